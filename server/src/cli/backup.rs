@@ -245,7 +245,9 @@ impl ProgressLines {
 
 impl Progress for ProgressLines {
     fn begin(&mut self, step: &str, bytes: u64) {
-        (self.step, self.done, self.total) = (step.to_owned(), 0, bytes);
+        self.step = step.to_owned();
+        self.done = 0;
+        self.total = bytes;
         self.print(&if bytes == 0 { step.to_owned() } else { format!("{step}: {}", size(bytes)) });
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::ensure;
 use clap::Args;
 use cleave_core::text;
 use protocol::api::calls::CallRequest;
@@ -104,29 +105,26 @@ fn arguments(argument: Option<&str>) -> Result<Value, Error> {
     })
 }
 
-fn interface(text: &str) -> Result<String, String> {
+fn interface(text: &str) -> anyhow::Result<String> {
     if HandlerName::parse(text).is_ok() {
         return Ok(text.to_owned());
     }
     let slash = text.find('/').unwrap_or(text.len());
     let interface = match text[..slash].split_once('@') {
         Some((handler, _)) => {
-            HandlerName::parse(handler).map_err(|error| error.to_string())?;
+            HandlerName::parse(handler)?;
             &text[handler.len() + 1..]
         }
         None => text,
     };
-    InterfaceName::parse(interface).map_err(|error| error.to_string())?;
+    InterfaceName::parse(interface)?;
     Ok(text.to_owned())
 }
 
-fn function(text: &str) -> Result<String, String> {
+fn function(text: &str) -> anyhow::Result<String> {
     let is_name = !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-    if is_name {
-        Ok(text.to_owned())
-    } else {
-        Err("a function name consists of letters, digits and `-`".to_owned())
-    }
+    ensure!(is_name, "a function name consists of letters, digits and `-`");
+    Ok(text.to_owned())
 }
 
 #[cfg(test)]
@@ -142,7 +140,7 @@ mod tests {
             "a@b:c/d@1.0.0",
             "email",
         ] {
-            assert_eq!(interface(good).as_deref(), Ok(good));
+            assert_eq!(interface(good).unwrap(), good);
         }
         for bad in [
             "",

@@ -11,7 +11,7 @@ use protocol::format::count;
 
 use super::error::{Error, usage};
 use super::handler::Selection;
-use super::output::{Table, duration, or_dash};
+use super::output::{Table, duration, or_dash, prefixed};
 use super::{Remote, deploy};
 
 /// Time in which all machines must have compiled a component.
@@ -136,11 +136,8 @@ impl StartArgs {
 }
 
 fn comparison(canary: &Canary) -> String {
-    let mut text = format!("canary of {}: {}", canary.handler, canary.state.label());
-    if let Some(reason) = &canary.reason {
-        text.push_str(&format!(", because {reason}"));
-    }
-    text.push('\n');
+    let reason = prefixed(", because ", canary.reason.as_ref());
+    let mut text = format!("canary of {}: {}{reason}\n", canary.handler, canary.state.label());
     if canary.state == CanaryState::Running {
         text.push_str(&format!(
             "sticky    {}\nrollback  {}\n",

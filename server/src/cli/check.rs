@@ -109,14 +109,18 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     // Without the secrets, only the reflection of a service that needs them fails.
     let settings = SettingsDispatch::new(config.read_settings().unwrap_or_default());
     let services = GrpcServices::new(&runtime, Arc::new(settings));
-    services.apply(&routes.map_err(Error::failed)?);
+    services.apply(&routes?);
     services.reflect().await;
     for (name, artifact) in &known {
         let unbound = services.warnings(name, artifact, &resolution);
-        (resolution.warnings.entry(name.clone()).or_default()).extend(unbound);
+        resolution
+            .warnings
+            .entry(name.clone())
+            .or_default()
+            .extend(unbound);
     }
     let problems = resolve_policies(&config, &config.edges, &known).problems;
-    let sections = config.public_sections().map_err(Error::failed)?;
+    let sections = config.public_sections()?;
     let exported = valid(&checked).flat_map(|good| good.accepted.exports.iter().map(|wit| (&good.name, wit)));
     let report = Report {
         public: &PublicApi::new(
@@ -137,7 +141,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let problems = problems
         .into_iter()
         .map(|(edge, reason)| config.edge_problem(&edge, reason));
-    (config.check_problems(problems.collect())).map_err(Error::failed)?;
+    config.check_problems(problems.collect())?;
     if is_good { Ok(()) } else { Err(Error::AlreadyReported) }
 }
 
@@ -148,8 +152,7 @@ fn valid(checked: &[Checked]) -> impl Iterator<Item = &ValidComponent> {
 pub(super) fn configuration(path: Option<&Path>) -> Result<Config, Error> {
     let default = Path::new("cleave.toml");
     let path = path.or_else(|| default.exists().then_some(default));
-    let loaded = path.map(Config::load).transpose();
-    Ok(loaded.map_err(Error::failed)?.unwrap_or_default())
+    Ok(path.map(Config::load).transpose()?.unwrap_or_default())
 }
 
 fn check(runtime: &Runtime, files: Vec<PathBuf>, config: &Config) -> Vec<Checked> {

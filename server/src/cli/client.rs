@@ -3,6 +3,7 @@
 
 use std::sync::LazyLock;
 
+use anyhow::{anyhow, bail, ensure};
 pub(super) use cleave_client::Client;
 use cleave_client::Credentials;
 use cleave_placement::cluster::Token;
@@ -36,28 +37,26 @@ pub(super) fn option_for(server: &str) -> String {
 }
 
 /// Validates `--server` or its default.
-pub(super) fn server(text: &str) -> Result<String, String> {
-    let is_variable = text == default_server();
-    url(text).map_err(|reason| {
-        if is_variable {
-            format!("it is from {SERVER_VARIABLE}; {reason}")
-        } else {
-            reason
-        }
-    })
+pub(super) fn server(text: &str) -> anyhow::Result<String> {
+    match url(text) {
+        Err(reason) if text == default_server() => bail!("it is from {SERVER_VARIABLE}; {reason}"),
+        checked => checked,
+    }
 }
 
-fn url(text: &str) -> Result<String, String> {
-    Address::refuse_credentials(text)?;
+fn url(text: &str) -> anyhow::Result<String> {
+    Address::refuse_credentials(text).map_err(anyhow::Error::msg)?;
     let uri: Uri = text
         .parse()
-        .map_err(|error| format!("{error}; write http://127.0.0.1:7070"))?;
-    if !matches!(uri.scheme_str(), Some("http" | "https")) || uri.authority().is_none() {
-        return Err("write the scheme and the port, e.g. http://127.0.0.1:7070".to_owned());
-    }
-    if uri.path_and_query().is_some_and(|path| path.as_str() != "/") {
-        return Err("leave out the path; it is added automatically".to_owned());
-    }
+        .map_err(|error| anyhow!("{error}; write http://127.0.0.1:7070"))?;
+    ensure!(
+        matches!(uri.scheme_str(), Some("http" | "https")) && uri.authority().is_some(),
+        "write the scheme and the port, e.g. http://127.0.0.1:7070"
+    );
+    ensure!(
+        uri.path_and_query().is_none_or(|path| path.as_str() == "/"),
+        "leave out the path; it is added automatically"
+    );
     Ok(text.trim_end_matches('/').to_owned())
 }
 

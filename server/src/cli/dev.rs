@@ -172,8 +172,8 @@ async fn serve(args: &DevArgs, project: &Project) -> Result<Option<Project>, Err
         let session = Session::new(args, project, &format!("http://{address}"), target);
         async move { session.run().await }
     });
-    let ended = Box::pin(running).await;
-    ended
+    Box::pin(running)
+        .await
         .map_err(|error| Error::Failed(error_chain::describe(&*error)))?
         .transpose()
 }

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::Remote;
 use super::error::Error;
 use super::machine::{NO_CLUSTER, home_release};
-use super::output::{Table, duration, eprint_line, print, print_json};
+use super::output::{Table, duration, eprint_line, prefixed, print, print_json};
 
 /// Longest time that the machines need to test all connections.
 const TEST_TIME: Duration = Duration::from_secs(30);
@@ -70,11 +70,7 @@ fn problems(machines: &[Machine], connections: &[TestedConnection]) -> Vec<Strin
     let mut problems = Vec::new();
     for machine in machines {
         let name = &machine.name;
-        let reason = machine
-            .last_error
-            .as_ref()
-            .map(|error| format!(": {error}"))
-            .unwrap_or_default();
+        let reason = prefixed(": ", machine.last_error.as_ref());
         match machine.state {
             MachineState::Lost => problems.push(format!("machine `{name}` is lost{reason}")),
             MachineState::Joining => {

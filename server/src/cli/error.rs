@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 pub(super) use cleave_client::Error as ApiError;
+use common::InvalidInput;
 
 /// Exit code of a command that ended at the second Ctrl-C, as shells report it.
 pub(super) const INTERRUPTED: i32 = 130;
@@ -14,6 +15,12 @@ pub(super) enum Error {
     /// A request to a node failed.
     #[error(transparent)]
     Api(#[from] ApiError),
+    /// `cleave.toml` cannot be used.
+    #[error(transparent)]
+    Config(#[from] cleave_node::config::Error),
+    /// A stored run cannot be read or written.
+    #[error(transparent)]
+    Runs(#[from] load::experiments::runs::Error),
     /// The arguments are invalid.
     #[error("{0}")]
     Usage(String),
@@ -63,5 +70,17 @@ impl Error {
             Self::Exited(code) => *code,
             _ => 1,
         }
+    }
+}
+
+impl From<InvalidInput> for Error {
+    fn from(error: InvalidInput) -> Self {
+        Self::Usage(error.reason)
+    }
+}
+
+impl From<anyhow::Error> for Error {
+    fn from(error: anyhow::Error) -> Self {
+        failed!("{error:#}")
     }
 }

@@ -4,6 +4,7 @@ mod partition;
 
 use std::time::Duration;
 
+use anyhow::bail;
 use clap::{Args, Subcommand};
 use load::format::parse_percent;
 use protocol::HandlerName;
@@ -288,11 +289,10 @@ fn lifetime(fault: &HandlerFault) -> String {
     humantime::format_duration(left).to_string()
 }
 
-pub(super) fn milliseconds(text: &str) -> Result<u64, String> {
-    let duration = humantime::parse_duration(text).map_err(|error| error.to_string())?;
-    match u64::try_from(duration.as_millis()) {
-        Ok(ms) if ms > 0 => Ok(ms),
-        _ => Err("write a duration of at least 1ms".to_owned()),
+pub(super) fn milliseconds(text: &str) -> anyhow::Result<u64> {
+    match u64::try_from(humantime::parse_duration(text)?.as_millis()) {
+        Ok(ms @ 1..) => Ok(ms),
+        _ => bail!("write a duration of at least 1ms"),
     }
 }
 
@@ -307,7 +307,10 @@ mod tests {
 
     #[test]
     fn parses_durations_and_shares() {
-        assert_eq!((milliseconds("200ms"), milliseconds("1m")), (Ok(200), Ok(60_000)));
+        assert_eq!(
+            ["200ms", "1m"].map(|text| milliseconds(text).unwrap()),
+            [200, 60_000]
+        );
         assert_eq!((share("30%"), share("0.5 %")), (Ok(0.3), Ok(0.005)));
         for text in ["", "0s", "10us", "5", "-1s", "999999999999years"] {
             assert!(milliseconds(text).is_err(), "{text}");

@@ -161,8 +161,9 @@ fn with_layout(command: Command) -> Command {
     };
     let paragraphs: Vec<String> = notes.split("\n\n").map(paragraph).collect();
     let room = SHORT_LINES_MAX.saturating_sub(command.get_arguments().count());
-    let examples =
-        (paragraphs.iter()).find(|text| text.starts_with("EXAMPLES") && text.lines().count() <= room);
+    let examples = paragraphs
+        .iter()
+        .find(|text| text.starts_with("EXAMPLES") && text.lines().count() <= room);
     command
         .after_help(examples.cloned().unwrap_or_default())
         .after_long_help(paragraphs.join("\n\n"))
@@ -172,7 +173,9 @@ fn with_layout(command: Command) -> Command {
 /// They stand beside their examples if all of them fit there, and otherwise below.
 fn paragraph(text: &str) -> String {
     let (prose, examples) = text.split_once("\n  ").unwrap_or((text, ""));
-    let examples: Vec<(&str, &str)> = (examples.lines().map(str::trim))
+    let examples: Vec<(&str, &str)> = examples
+        .lines()
+        .map(str::trim)
         .map(|line| line.split_once("  ").unwrap_or((line, "")))
         .map(|(example, explanation)| (example, explanation.trim_start()))
         .collect();

@@ -30,6 +30,7 @@ use std::time::Duration;
 
 use clap::{Arg, Args, Subcommand};
 use cleave_core::clock::Clock;
+use common::{InvalidInput, invalid};
 use load::experiments::run::{Options, USERS};
 use load::experiments::runs::diff::Baseline;
 use load::node::placement::Side;
@@ -47,12 +48,12 @@ use self::arg_values::side;
 
 pub(super) use self::arg_values::{measured_time, rate, time, url};
 use self::checks::CheckArgs;
-use self::demo_shop::ShopArgs;
+use self::demo_shop::{DemoShop, ShopArgs};
 use self::faults::FaultArgs;
 pub(super) use self::interrupt::interruptible;
 use self::measure::measure;
 use self::peak::PeakArgs;
-use self::progress::ProgressArgs;
+use self::progress::ProgressFormat;
 use self::repeat::RepeatArgs;
 use self::runs::RunsCommand;
 use self::saving::SavingArgs;
@@ -229,8 +230,9 @@ struct ResultArgs {
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 
-    #[command(flatten)]
-    progress: ProgressArgs,
+    /// Progress on standard error: `auto` is text on a terminal, `text` the same anywhere, `json` one object per line, `none` nothing
+    #[arg(long, value_name = "FORMAT", value_enum, default_value_t)]
+    progress: ProgressFormat,
 
     #[command(flatten)]
     checks: CheckArgs,
@@ -283,16 +285,16 @@ pub async fn run(args: LoadArgs) -> ExitCode {
 
 async fn execute(mut args: LoadArgs) -> Result<ExitCode, Error> {
     let scenario = match args.command.take() {
-        None if args.untrusted_scenario => scenario_file::read_untrusted().map_err(Error::Usage)?,
-        None => read_scenario(args.scenario.as_deref()).map_err(Error::Usage)?,
-        Some(LoadCommand::Repeat(repeat)) => repeat.apply(&mut args).map_err(Error::Failed)?,
+        None if args.untrusted_scenario => scenario_file::read_untrusted()?,
+        None => read_scenario(args.scenario.as_deref())?,
+        Some(LoadCommand::Repeat(repeat)) => repeat.apply(&mut args)?,
         Some(LoadCommand::Scenario(command)) => return command.run().map(|()| ExitCode::SUCCESS),
         Some(LoadCommand::Runs(command)) => return command.run().map(|()| ExitCode::SUCCESS),
     };
-    args.peak.check(&scenario).map_err(Error::Usage)?;
-    let baseline = args.adopt_baseline(&scenario).map_err(Error::Usage)?;
-    args.check(&scenario).map_err(Error::Usage)?;
-    let shop = args.shop.start().await?;
+    args.peak.check(&scenario)?;
+    let baseline = args.adopt_baseline(&scenario)?;
+    args.check(&scenario)?;
+    let shop = if args.shop.demo { Some(DemoShop::start().await?) } else { None };
     if let Some(shop) = &shop {
         args.target = Some(shop.shop.clone());
         args.server.clone_from(&shop.api);
@@ -391,8 +393,8 @@ impl LoadArgs {
     async fn resolve(&mut self, scenario: &Scenario) -> Result<(), Error> {
         if self.split.is_requested() {
             self.compare = self.split.sides(&self.server, &self.compare).await?;
-            check_sides("--compare", &self.compare).map_err(Error::Usage)?;
-            self.check_thresholds(scenario).map_err(Error::Usage)?;
+            check_sides("--compare", &self.compare)?;
+            self.check_thresholds(scenario)?;
         }
         if self.target.is_none() {
             self.target = Some(default_target(&self.server).await?);
@@ -400,16 +402,16 @@ impl LoadArgs {
         Ok(())
     }
 
-    fn check(&self, scenario: &Scenario) -> Result<(), String> {
+    fn check(&self, scenario: &Scenario) -> Result<(), InvalidInput> {
         check_sides("--verify", &self.verify.verify)?;
         if !self.is_comparison() && self.rate.len() > 1 {
-            return Err("several values of --rate need --compare or --split".to_owned());
+            return Err(invalid!("several values of --rate need --compare or --split"));
         }
         if self.compare_policies && !self.faults.is_requested() && !self.peak.is_requested() {
-            return Err("--compare-policies needs --faults or --peak".to_owned());
+            return Err(invalid!("--compare-policies needs --faults or --peak"));
         }
         if self.rate.len() > RATES_MAX {
-            return Err(format!("--rate takes at most {RATES_MAX} values"));
+            return Err(invalid!("--rate takes at most {RATES_MAX} values"));
         }
         if self.split.is_requested() {
             // Not all placements are known yet.
@@ -421,15 +423,15 @@ impl LoadArgs {
 }
 
 /// Checks the placements of an option, if there are any.
-fn check_sides(option: &str, sides: &[Side]) -> Result<(), String> {
+fn check_sides(option: &str, sides: &[Side]) -> Result<(), InvalidInput> {
     if sides.len() == 1 {
-        return Err(format!(
+        return Err(invalid!(
             "{option} needs at least two placements, e.g. `together,apart`"
         ));
     }
     for (index, side) in sides.iter().enumerate() {
         if sides[..index].iter().any(|earlier| earlier.name == side.name) {
-            return Err(format!("{option} names `{}` twice", side.name));
+            return Err(invalid!("{option} names `{}` twice", side.name));
         }
     }
     Ok(())
@@ -455,15 +457,9 @@ fn options(args: &LoadArgs, scenario: Scenario) -> Options {
 /// Returns the receiver of progress events of a command without `--progress`. `is_quiet` is true if the output goes to a
 /// script.
 pub(super) fn progress_sink(is_quiet: bool) -> Sink {
-    ProgressArgs::default().sink(is_quiet)
+    ProgressFormat::Auto.sink(is_quiet)
 }
 
 fn fail(error: Error) -> ExitCode {
     super::finish("load", Err(error))
-}
-
-impl From<anyhow::Error> for Error {
-    fn from(error: anyhow::Error) -> Self {
-        failed!("{error:#}")
-    }
 }

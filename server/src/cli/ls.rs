@@ -17,7 +17,7 @@ use protocol::{Transport, TransportChoice, TransportOptions, TransportSetting};
 
 use super::Remote;
 use super::error::{ApiError, Error, usage};
-use super::output::{Table, duration, enum_name, eprint_line, list, or_dash, size};
+use super::output::{Table, duration, enum_name, eprint_line, list, or_dash, prefixed, size};
 use super::trace::parse_time;
 
 /// Arguments of `cleave handler ls`.
@@ -224,8 +224,11 @@ pub(super) fn policy_decisions(edges: &[Edge]) -> String {
             list(notes)
         })
         .left("DECISIONS SINCE THE START", |edge| {
-            let counts = status(edge).decisions.by_name();
-            let made = counts.into_iter().filter(|(_, count)| *count > 0);
+            let made = status(edge)
+                .decisions
+                .by_name()
+                .into_iter()
+                .filter(|(_, count)| *count > 0);
             list(made.map(|(name, count)| format!("{} {count}", name.replace('_', " "))))
         })
         .render_section()
@@ -297,13 +300,8 @@ fn engine(queue: &Queue) -> String {
     let Some(engine) = &queue.engine else {
         return "-".to_owned();
     };
-    let problem = engine.problem.as_ref().map(|problem| format!("; {problem}"));
-    format!(
-        "{}, {}{}",
-        engine.name,
-        engine.durability,
-        problem.unwrap_or_default()
-    )
+    let problem = prefixed("; ", engine.problem.as_ref());
+    format!("{}, {}{problem}", engine.name, engine.durability)
 }
 
 #[cfg(test)]

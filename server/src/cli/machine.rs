@@ -194,8 +194,12 @@ fn running_nodes(machine: &Machine) -> Vec<NodeName> {
     if machine.state == MachineState::Lost {
         return Vec::new();
     }
-    let processes = machine.status.iter().flat_map(|status| &status.processes);
-    let mut nodes: Vec<NodeName> = processes.map(|process| process.node.clone()).collect();
+    let mut nodes: Vec<NodeName> = machine
+        .status
+        .iter()
+        .flat_map(|status| &status.processes)
+        .map(|process| process.node.clone())
+        .collect();
     nodes.extend(machine.nodes.iter().cloned());
     nodes.sort();
     nodes.dedup();

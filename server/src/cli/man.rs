@@ -10,6 +10,7 @@ use clap_mangen::Man;
 
 use super::error::{Error, failed};
 use super::help;
+use super::output::write_file;
 
 /// Arguments of `cleave man`.
 #[derive(Debug, Args)]
@@ -25,8 +26,7 @@ pub(super) struct ManArgs {
 pub(super) fn run(args: &ManArgs) -> Result<(), Error> {
     std::fs::create_dir_all(&args.directory).map_err(Error::writing(&args.directory))?;
     for (name, page) in pages()? {
-        let path = args.directory.join(name);
-        std::fs::write(&path, page).map_err(Error::writing(&path))?;
+        write_file(&args.directory.join(name), page)?;
     }
     Ok(())
 }

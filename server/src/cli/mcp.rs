@@ -63,8 +63,7 @@ pub(super) async fn run(args: &McpArgs) -> Result<(), Error> {
             ));
         }
     };
-    let ended = running.waiting().await;
-    ended.map(drop).map_err(Error::failed)
+    running.waiting().await.map(drop).map_err(Error::failed)
 }
 
 /// The tools of one node.

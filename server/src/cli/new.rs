@@ -12,6 +12,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use anyhow::ensure;
 use clap::Args;
 use protocol::api::endpoints;
 use protocol::{HandlerName, InterfaceName, did_you_mean};
@@ -93,7 +94,7 @@ pub(super) async fn run(args: &NewArgs) -> Result<(), Error> {
         is_added: args.add,
         sections: &sections,
     };
-    let scaffold = Scaffold::new(name, kind, place, packages, &args.imports).map_err(Error::Failed)?;
+    let scaffold = Scaffold::new(name, kind, place, packages, &args.imports)?;
     let mut files = scaffold.files();
     let config = files
         .extract_if(.., |(path, _)| args.add && path == CONFIG)
@@ -124,10 +125,9 @@ async fn find_imports(args: &NewArgs, project: Option<&Project>) -> Result<WitPa
     }
     for interface in &args.imports {
         let unusable = |error| failed!("the WIT of `{interface}` cannot be used: {error}");
-        let provider = siblings.iter().find(|(_, exports)| {
-            let mut exports = exports.iter().flatten();
-            exports.any(|export| interface.covers(export))
-        });
+        let provider = siblings
+            .iter()
+            .find(|(_, exports)| exports.iter().flatten().any(|export| interface.covers(export)));
         if let Some((build, _)) = provider {
             packages.add_handler(build).map_err(unusable)?;
         } else if packages.find(interface).is_none() {
@@ -178,8 +178,10 @@ async fn find_on_node(remote: &Remote, interface: &InterfaceName, known: &[Strin
         .items
         .iter()
         .flat_map(|handler| {
-            let exports = handler.exports.iter();
-            exports.map(move |export| (&handler.name, &export.interface))
+            handler
+                .exports
+                .iter()
+                .map(move |export| (&handler.name, &export.interface))
         })
         .collect();
     let provider = exports.iter().find(|(_, export)| interface.covers(export));
@@ -216,18 +218,21 @@ fn write(directory: &Path, files: &[(String, String)]) -> Result<(), Error> {
 }
 
 /// Validates the name of a project. It is also the name of a WIT package and part of names in the code.
-fn project_name(text: &str) -> Result<HandlerName, String> {
-    let name = HandlerName::parse(text).map_err(|error| error.to_string())?;
-    if name.is_reserved() {
-        return Err("Cleave uses this name itself; choose another one".to_owned());
-    }
-    if names::is_keyword(text) {
-        return Err("this is a keyword of WIT or Rust; choose another name".to_owned());
-    }
+fn project_name(text: &str) -> anyhow::Result<HandlerName> {
+    let name = HandlerName::parse(text)?;
+    ensure!(
+        !name.is_reserved(),
+        "Cleave uses this name itself; choose another one"
+    );
+    ensure!(
+        !names::is_keyword(text),
+        "this is a keyword of WIT or Rust; choose another name"
+    );
     let is_word = |word: &str| word.starts_with(|c: char| c.is_ascii_lowercase());
-    if !text.split('-').all(is_word) {
-        return Err("each word between `-` must start with a letter".to_owned());
-    }
+    ensure!(
+        text.split('-').all(is_word),
+        "each word between `-` must start with a letter"
+    );
     Ok(name)
 }
 

@@ -57,8 +57,8 @@ fn write(text: &str) -> Result<(), Error> {
 }
 
 /// Writes a file that the user asked for.
-pub(super) fn write_file(path: &Path, text: &str) -> Result<(), Error> {
-    std::fs::write(path, text).map_err(Error::writing(path))
+pub(super) fn write_file(path: &Path, content: impl AsRef<[u8]>) -> Result<(), Error> {
+    std::fs::write(path, content).map_err(Error::writing(path))
 }
 
 /// Writes a file, and creates its folders if they are missing.
@@ -110,6 +110,11 @@ pub(super) fn to_safe(text: &str) -> String {
 /// Formats a value that can be missing.
 pub(super) fn or_dash(value: Option<impl Display>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Formats an optional end of a line: the value behind `prefix`, or nothing.
+pub(super) fn prefixed(prefix: &str, value: Option<impl Display>) -> String {
+    value.map_or_else(String::new, |value| format!("{prefix}{value}"))
 }
 
 /// Formats a time in ms since the Unix epoch in the local time zone: `2026-11-22T17:30:00.000+08:00`, or with `Z` in

@@ -100,7 +100,7 @@ impl PlaceArgs {
         };
         if !self.split.is_empty() {
             let deployment = Deployment::read(&self.remote.client()).await?;
-            placement = deployment.split(placement, &self.split).map_err(Error::Usage)?;
+            placement = deployment.split(placement, &self.split)?;
         }
         let options = options.or(placement.transport_options());
         Ok(Some(placement.with_transport_options(options)))

@@ -265,7 +265,10 @@ async fn remove(client: &Client, args: &RmArgs) -> Result<PolicySettings, Error>
             Part::Timeout => change.timeout_ms = Some(0),
             Part::Breaker => change.breaker = None,
             Part::RateLimit => change.rate_limit = None,
-            Part::Retries => (change.idempotent, change.retries) = (Vec::new(), None),
+            Part::Retries => {
+                change.idempotent.clear();
+                change.retries = None;
+            }
             Part::Fallback => change.fallback = None,
         }
     }
@@ -287,7 +290,9 @@ async fn set_route(
     rate_limit: Option<RateLimit>,
 ) -> Result<PolicySettings, Error> {
     let route = route.to_owned();
-    Ok((client.send(&endpoints::SET_ROUTE_LIMIT, &RouteLimit { route, rate_limit })).await?)
+    Ok(client
+        .send(&endpoints::SET_ROUTE_LIMIT, &RouteLimit { route, rate_limit })
+        .await?)
 }
 
 fn only_rate_limit(route: &str) -> Error {

@@ -13,6 +13,7 @@ use clap::Args;
 use cleave_core::clock::Clock;
 use cleave_node::config;
 use load::experiments::run::{Options, USERS};
+use load::node::placement::{Side, requested_placement};
 use load::reports::document::Document;
 use load_generator::progress::Sink;
 use load_generator::stop;
@@ -257,7 +258,7 @@ pub(super) fn show(
     print_json: impl FnOnce() -> Result<(), Error>,
 ) -> Result<(), Error> {
     if let Some(path) = &args.html {
-        write_file(path, &document.to_html())?;
+        write_file(path, document.to_html())?;
     }
     if args.remote.json {
         print_json()
@@ -304,7 +305,7 @@ fn other_placement(args: &PredictArgs, deployment: &Deployment) -> Result<Predic
 }
 
 fn prediction(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Error> {
-    let scenario = read_scenario(args.scenario.as_deref()).map_err(Error::Usage)?;
+    let scenario = read_scenario(args.scenario.as_deref())?;
     let (current, target) = places(args, deployment)?;
     Ok(Predict {
         options: Options {
@@ -343,44 +344,33 @@ fn places(args: &PredictArgs, deployment: &Deployment) -> Result<(Places, Places
     let mut requested = match &args.placement {
         None => current.clone(),
         Some(text) => {
-            let requested = config::placement_argument(text).map_err(Error::usage)?;
-            with_current_settings(requested, &current)
+            let side = Side {
+                name: text.clone(),
+                placement: config::placement_argument(text).map_err(Error::usage)?,
+            };
+            requested_placement(&side, &current)
         }
     };
-    let places = |placement: Placement| -> Result<Places, String> {
-        let nodes = deployment.nodes(&placement)?;
-        Ok(Places { placement, nodes })
-    };
     for group in &args.merge {
-        requested = deployment
-            .join(requested, &handler_names(group.split(','))?)
-            .map_err(Error::Usage)?;
+        requested = deployment.join(requested, &handler_names(group.split(','))?)?;
     }
     let split = handler_names(args.split.iter().map(String::as_str))?;
     let alone = split.iter().find(|handler| is_alone(&requested, handler));
-    let target = deployment
-        .split(requested, &split)
-        .and_then(|target| match alone {
-            Some(alone) => Err(format!("`{alone}` already has a process of its own")),
-            None => places(target),
-        });
-    let current = places(current).map_err(Error::Failed)?;
-    Ok((current, target.map_err(Error::Usage)?))
+    let places = |placement: Placement| {
+        deployment
+            .nodes(&placement)
+            .map(|nodes| Places { placement, nodes })
+    };
+    let current = places(current).map_err(Error::failed)?;
+    let target = deployment.split(requested, &split)?;
+    if let Some(alone) = alone {
+        return Err(usage!("`{alone}` already has a process of its own"));
+    }
+    Ok((current, places(target)?))
 }
 
 fn handler_names<'n>(names: impl Iterator<Item = &'n str>) -> Result<Vec<HandlerName>, Error> {
     names
         .map(|name| HandlerName::parse(name).map_err(Error::usage))
         .collect()
-}
-
-/// Takes replicas and edges over from the current placement if the requested one has none, as a measurement does.
-fn with_current_settings(mut requested: Placement, current: &Placement) -> Placement {
-    if requested.replicas.is_empty() {
-        requested.replicas.clone_from(&current.replicas);
-    }
-    if requested.edges.is_empty() {
-        requested.edges.clone_from(&current.edges);
-    }
-    requested
 }

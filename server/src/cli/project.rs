@@ -41,7 +41,7 @@ impl Project {
         if !file.exists() {
             return Err(no_project(file));
         }
-        let config = Config::load(file).map_err(Error::failed)?;
+        let config = Config::load(file)?;
         let absolute = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
         let root = absolute.parent().map(Path::to_owned).unwrap_or_default();
         let mut builds = Vec::<Build>::new();

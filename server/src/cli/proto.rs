@@ -59,9 +59,9 @@ pub(super) async fn run(args: &ProtoArgs) -> Result<(), Error> {
             Some(_) => "updated",
         };
         let folder = path.parent().unwrap_or(&args.output);
-        let result =
-            std::fs::create_dir_all(folder).and_then(|()| atomic_file::write(&path, text.as_bytes()));
-        result.map_err(Error::writing(&path))?;
+        std::fs::create_dir_all(folder)
+            .and_then(|()| atomic_file::write(&path, text.as_bytes()))
+            .map_err(Error::writing(&path))?;
         if !args.remote.json {
             print(&format!("{action} {}\n", path.display()))?;
         }

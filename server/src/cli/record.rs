@@ -239,8 +239,8 @@ async fn serve(recording: &Path, data: PathBuf) -> Result<(), Error> {
         cleave_node::open_browser(map).await;
         std::future::pending().await
     };
-    let ended = dev::run(node, show).await;
-    ended
+    dev::run(node, show)
+        .await
         .map_err(|error| failed!("cannot show the recording: {error:#}"))?
         .unwrap_or(Ok(()))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use clap::Args;
 use protocol::HandlerName;
 use protocol::api::endpoints;
@@ -36,14 +37,14 @@ pub(super) struct ScaleArgs {
 }
 
 /// Parses a handler with its number of replicas, as in `catalog=2`.
-pub(super) fn parse_replicas(text: &str) -> Result<(HandlerName, u32), String> {
-    let (name, count) = text.split_once('=').ok_or("write HANDLER=N, e.g. catalog=2")?;
-    let name = HandlerName::parse(name).map_err(|error| error.to_string())?;
+pub(super) fn parse_replicas(text: &str) -> anyhow::Result<(HandlerName, u32)> {
+    let (name, count) = text.split_once('=').context("write HANDLER=N, e.g. catalog=2")?;
+    let name = HandlerName::parse(name)?;
     let count = count
         .parse()
         .ok()
         .filter(|count| (1..=REPLICAS_MAX).contains(count))
-        .ok_or_else(|| format!("a handler has 1 to {REPLICAS_MAX} replicas"))?;
+        .with_context(|| format!("a handler has 1 to {REPLICAS_MAX} replicas"))?;
     Ok((name, count))
 }
 
@@ -61,8 +62,8 @@ mod tests {
     #[test]
     fn parses_handler_and_replica_count() {
         assert_eq!(
-            parse_replicas("catalog=2"),
-            Ok((HandlerName::parse("catalog").unwrap(), 2))
+            parse_replicas("catalog=2").unwrap(),
+            (HandlerName::parse("catalog").unwrap(), 2)
         );
         for (text, says) in [
             ("catalog", "HANDLER=N"),
@@ -71,7 +72,10 @@ mod tests {
             ("catalog=17", "1 to 16"),
             ("catalog=", "1 to 16"),
         ] {
-            assert!(parse_replicas(text).unwrap_err().contains(says), "{text}");
+            assert!(
+                parse_replicas(text).unwrap_err().to_string().contains(says),
+                "{text}"
+            );
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cleave_placement::plan::{CHILDREN_MAX, members, plan};
+use common::{InvalidInput, invalid};
 use protocol::api::endpoints;
 use protocol::api::handlers::Handler;
 use protocol::api::placement::{Mode, Placement};
@@ -35,7 +36,7 @@ impl Deployment {
     }
 
     /// Returns the node of each handler in a placement, or every reason why the placement is impossible.
-    pub(super) fn nodes(&self, placement: &Placement) -> Result<Nodes, String> {
+    pub(super) fn nodes(&self, placement: &Placement) -> Result<Nodes, InvalidInput> {
         let plan = plan(placement, &members(&self.handlers), CHILDREN_MAX).map_err(|errors| {
             let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
             errors.join("\n  ")
@@ -52,15 +53,21 @@ impl Deployment {
     /// Returns the callers and callees whose calls cannot leave the process.
     pub(super) fn bound_pairs(&self) -> Vec<[HandlerName; 2]> {
         let pairs = members(&self.handlers).into_iter().flat_map(|member| {
-            let callees = member.bound_to.into_iter();
-            callees.map(move |edge| [member.name.clone(), edge.callee])
+            member
+                .bound_to
+                .into_iter()
+                .map(move |edge| [member.name.clone(), edge.callee])
         });
         pairs.collect()
     }
 
     /// Moves handlers into one process: home if one of them is there, and otherwise that of the first one. Fails if one
     /// is unknown.
-    pub(super) fn join(&self, placement: Placement, handlers: &[HandlerName]) -> Result<Placement, String> {
+    pub(super) fn join(
+        &self,
+        placement: Placement,
+        handlers: &[HandlerName],
+    ) -> Result<Placement, InvalidInput> {
         let mut nodes = self.nodes(&placement)?;
         if let Some(unknown) = handlers.iter().find(|handler| !nodes.contains_key(*handler)) {
             // The plan has the message with the most similar name.
@@ -82,7 +89,11 @@ impl Deployment {
     }
 
     /// Gives each of these handlers a process of its own. Fails if one is unknown or cannot be split off.
-    pub(super) fn split(&self, placement: Placement, handlers: &[HandlerName]) -> Result<Placement, String> {
+    pub(super) fn split(
+        &self,
+        placement: Placement,
+        handlers: &[HandlerName],
+    ) -> Result<Placement, InvalidInput> {
         let split = split(placement.clone(), handlers);
         // Only the names in groups are checked.
         if placement.mode == Mode::Apart && !handlers.is_empty() {
@@ -105,11 +116,11 @@ pub(super) fn is_alone(placement: &Placement, handler: &HandlerName) -> bool {
 }
 
 /// Moves those of the handlers home that have a process of their own.
-pub(super) fn merge(mut placement: Placement, handlers: &[HandlerName]) -> Result<Placement, String> {
+pub(super) fn merge(mut placement: Placement, handlers: &[HandlerName]) -> Result<Placement, InvalidInput> {
     if placement.mode == Mode::Apart {
-        return Err(
-            "every handler already has a process of its own; run `cleave place together` first".to_owned(),
-        );
+        return Err(invalid!(
+            "every handler already has a process of its own; run `cleave place together` first"
+        ));
     }
     placement
         .groups

@@ -239,8 +239,11 @@ async fn follow(args: &ListArgs) -> Result<(), Error> {
             }
             let traces = new_traces(&name, &data)?;
             let is_new = |trace: &&TraceSummary| earlier.iter().all(|old| old.trace_id != trace.trace_id);
-            let wanted = traces.iter().filter(|trace| args.matches(trace));
-            wanted.filter(is_new).try_for_each(print_trace)?;
+            traces
+                .iter()
+                .filter(|trace| args.matches(trace))
+                .filter(is_new)
+                .try_for_each(print_trace)?;
         }
         Err(failed!("the node closed the stream; is it shutting down?"))
     };
@@ -304,8 +307,10 @@ impl ListArgs {
 
     fn matches(&self, trace: &TraceSummary) -> bool {
         let is_in_trace = |wanted: &HandlerName| {
-            let mut names = trace.handlers.iter();
-            names.any(|name| name == wanted || service_slug(name.as_str()) == wanted.as_str())
+            trace
+                .handlers
+                .iter()
+                .any(|name| name == wanted || service_slug(name.as_str()) == wanted.as_str())
         };
         self.handler.as_ref().is_none_or(is_in_trace)
             && self

@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::Remote;
 use super::error::{Error, failed};
-use super::output::{enum_name, eprint_line, list};
+use super::output::{enum_name, eprint_line, list, prefixed};
 use super::placement_summary::summary;
 
 /// Interval between requests for the placement's status.
@@ -58,11 +58,7 @@ pub(super) async fn apply_and_wait<B: Serialize>(
             printed = progress;
         }
         if began.elapsed() >= timeout {
-            let error = status
-                .error
-                .as_ref()
-                .map(|error| format!(": {error}"))
-                .unwrap_or_default();
+            let error = prefixed(": ", status.error.as_ref());
             return Err(failed!(
                 "not applied after {:?}{error}; still in progress, check with `cleave place`\n  {printed}",
                 timeout

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use anyhow::ensure;
 use clap::Args;
 use cleave_client::ResponseStream;
 use cleave_core::clock::Clock;
@@ -15,7 +16,7 @@ use protocol::{HandlerName, QueueName};
 
 use super::client::Client;
 use super::error::{ApiError, Error, INTERRUPTED, failed};
-use super::output::{duration, eprint_line, print, print_json_line, stdout_closed, time};
+use super::output::{duration, eprint_line, prefixed, print, print_json_line, stdout_closed, time};
 use super::{Remote, to_ms};
 
 /// Text below the options of `cleave queue work`.
@@ -106,13 +107,13 @@ pub(super) async fn work(queue: &QueueName, args: &Options) -> Result<(), Error>
     }
 }
 
-fn attempt_timeout(text: &str) -> Result<Duration, String> {
-    let timeout = humantime::parse_duration(text).map_err(|error| error.to_string())?;
-    if (Duration::from_millis(1)..=TIMEOUT_MAX).contains(&timeout) {
-        Ok(timeout)
-    } else {
-        Err("write 1ms to 1h".to_owned())
-    }
+fn attempt_timeout(text: &str) -> anyhow::Result<Duration> {
+    let timeout = humantime::parse_duration(text)?;
+    ensure!(
+        (Duration::from_millis(1)..=TIMEOUT_MAX).contains(&timeout),
+        "write 1ms to 1h"
+    );
+    Ok(timeout)
 }
 
 /// Prints the events until the consumer ends. The first signal stops it, the second one exits at once.
@@ -217,7 +218,7 @@ fn result(event: &WorkEvent, tries: Option<u32>) -> String {
     else {
         return String::new();
     };
-    let of = tries.map(|tries| format!("/{tries}")).unwrap_or_default();
+    let of = prefixed("/", tries);
     let outcome = match outcome {
         WorkOutcome::Done => "done",
         WorkOutcome::Retry => "failed",

@@ -65,9 +65,12 @@ impl<'a> Report<'a> {
 
     /// Returns the queues whose handler is not among the given files.
     fn missing_consumers(self) -> impl Iterator<Item = (&'a QueueName, &'a HandlerName)> {
-        let queues = self.config.queue.consumers.iter();
-        let handlers = queues.filter_map(|(queue, consumer)| Some((queue, consumer.handler.as_ref()?)));
-        handlers.filter(move |(_, handler)| super::valid(self.checked).all(|good| good.name != **handler))
+        self.config
+            .queue
+            .consumers
+            .iter()
+            .filter_map(|(queue, consumer)| Some((queue, consumer.handler.as_ref()?)))
+            .filter(move |(_, handler)| super::valid(self.checked).all(|good| good.name != **handler))
     }
 
     /// Returns the handlers that miss something of each interface.
@@ -75,8 +78,10 @@ impl<'a> Report<'a> {
         let mut affected = BTreeMap::<_, BTreeSet<_>>::new();
         for (name, missing) in &self.resolution.missing {
             for missing in missing {
-                let names = affected.entry(missing.interface.clone()).or_default();
-                names.insert(name.clone());
+                affected
+                    .entry(missing.interface.clone())
+                    .or_default()
+                    .insert(name.clone());
             }
         }
         affected
@@ -188,12 +193,12 @@ impl<'a> Report<'a> {
     }
 
     fn public_interfaces(self, good: &ValidComponent) -> Vec<&'a InterfaceName> {
-        let own = self
-            .public
+        self.public
             .interfaces
             .iter()
-            .filter(|interface| interface.handler == good.name);
-        own.map(|interface| &interface.wit.name).collect()
+            .filter(|interface| interface.handler == good.name)
+            .map(|interface| &interface.wit.name)
+            .collect()
     }
 
     /// Returns the imports that no file among the given ones serves.
@@ -233,8 +238,11 @@ impl ValidComponent {
     }
 
     fn folders(&self) -> Vec<Value> {
-        let folders = self.accepted.artifact.files.folders.iter();
-        folders
+        self.accepted
+            .artifact
+            .files
+            .folders
+            .iter()
             .map(
                 |folder| json!({"path": folder.path, "files": folder.files, "size_bytes": folder.size_bytes}),
             )

@@ -8,7 +8,7 @@ use protocol::api::traces::TraceSummary;
 use crate::cli::client::Client;
 use crate::cli::error::{Error, failed};
 use crate::cli::logs::Tail;
-use crate::cli::output::{duration, log_text, print};
+use crate::cli::output::{duration, log_text, prefixed, print};
 
 /// Maximum number of traces that are printed at once. Under load, the newest ones are sufficient.
 const TRACES_MAX: usize = 3;
@@ -34,8 +34,9 @@ impl Activity<'_> {
         Tail::start(self.client, logs)
             .await?
             .follow(|lines| {
-                let records = lines.iter().map(|line| &line.record);
-                let text: String = records
+                let text: String = lines
+                    .iter()
+                    .map(|line| &line.record)
                     .filter(|record| self.handlers.contains(&record.handler))
                     .map(|record| match self.handlers {
                         [_] => format!("  | {}\n", log_text(&record.message)),
@@ -67,9 +68,7 @@ impl Activity<'_> {
     }
 
     fn line(&self, trace: &TraceSummary) -> String {
-        let status = trace
-            .http_status
-            .map_or_else(String::new, |status| format!(" {status}"));
+        let status = prefixed(" ", trace.http_status);
         let failure = trace
             .error
             .as_ref()

@@ -32,8 +32,7 @@ pub(super) async fn deploy(
     for build in builds {
         let mut component = build::component(build)?;
         let file = folder.join(format!("{}.wasm", build.handler));
-        let written = atomic_file::write(&file, &component);
-        written.map_err(Error::writing(&file))?;
+        atomic_file::write(&file, &component).map_err(Error::writing(&file))?;
         // The version also covers the folders that the node adds.
         let folders = config.folder_sources(&build.handler);
         add_folders(&mut component, &folders, Path::new(""), &file).map_err(Error::failed)?;

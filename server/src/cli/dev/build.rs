@@ -6,11 +6,11 @@ use cleave_runtime::comments::add_comments;
 use cleave_runtime::componentize::componentize;
 use cleave_runtime::files::add_folders;
 use tokio::process::Command;
-use wit_parser::Resolve;
 
 use super::tools;
 use crate::cli::error::{Error, failed};
 use crate::cli::project::Build;
+use crate::cli::project::wit_packages::read_folder;
 
 /// First bytes of a module, which is not yet a component.
 const MODULE: &[u8] = b"\0asm\x01\0\0\0";
@@ -66,14 +66,10 @@ pub(super) fn component(build: &Build) -> Result<Vec<u8>, Error> {
 
 /// Reports errors in WIT files with their lines. The messages of the languages' tools often have none.
 fn check_wit(folder: &Path) -> Result<(), Error> {
-    if !folder.exists() {
-        return Ok(());
+    if folder.exists() {
+        read_folder(folder).map_err(Error::Failed)?;
     }
-    let mut resolve = Resolve::new();
-    let parsed = resolve.push_path(folder);
-    parsed
-        .map(drop)
-        .map_err(|error| Error::Failed(resolve.render_error(&error)))
+    Ok(())
 }
 
 #[cfg(test)]

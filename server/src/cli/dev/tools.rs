@@ -69,8 +69,9 @@ pub(super) fn find(program: &str, root: &Path) -> Option<PathBuf> {
         return Some(root.join(program)).filter(|path| path.is_file());
     }
     let path = std::env::var_os("PATH")?;
-    let mut candidates = std::env::split_paths(&path).map(|folder| folder.join(program));
-    candidates.find(|path| path.is_file())
+    std::env::split_paths(&path)
+        .map(|folder| folder.join(program))
+        .find(|path| path.is_file())
 }
 
 /// Returns the numbers of a program's version, or nothing if it does not print one.
@@ -86,8 +87,9 @@ async fn version(program: &Path) -> Option<Vec<u32>> {
 
 /// Returns the first number with a dot, such as `20.19.2` of `v20.19.2`.
 fn first_version(text: &str) -> Option<Vec<u32>> {
-    let numbers = text.split(|c: char| !c.is_ascii_digit() && c != '.');
-    let mut versions = numbers.map(|number| number.trim_matches('.'));
+    let mut versions = text
+        .split(|c: char| !c.is_ascii_digit() && c != '.')
+        .map(|number| number.trim_matches('.'));
     let version = versions.find(|number| number.contains('.'))?;
     version.split('.').map(|number| number.parse().ok()).collect()
 }

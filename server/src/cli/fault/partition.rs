@@ -10,7 +10,7 @@ use protocol::api::{Page, endpoints};
 use super::{APPLY_TIMEOUT, lifetime, milliseconds};
 use crate::cli::Remote;
 use crate::cli::error::{Error, usage};
-use crate::cli::output::{list, print, print_json};
+use crate::cli::output::list;
 
 /// Arguments of `cleave fault partition`.
 #[derive(Debug, Args)]
@@ -41,9 +41,12 @@ pub(crate) struct PartitionArgs {
 #[derive(Debug, Clone, PartialEq)]
 struct Group(Vec<HandlerName>);
 
-fn parse_group(text: &str) -> Result<Group, String> {
-    let names: Result<Vec<_>, _> = text.split(',').map(HandlerName::parse).collect();
-    names.map(Group).map_err(|error| error.to_string())
+fn parse_group(text: &str) -> anyhow::Result<Group> {
+    Ok(Group(
+        text.split(',')
+            .map(HandlerName::parse)
+            .collect::<Result<_, _>>()?,
+    ))
 }
 
 pub(super) async fn run(args: &PartitionArgs) -> Result<(), Error> {
@@ -69,19 +72,17 @@ pub(super) async fn run(args: &PartitionArgs) -> Result<(), Error> {
         .waiting(APPLY_TIMEOUT)
         .send(&endpoints::SET_FAULTS, &body)
         .await?;
-    if args.remote.json {
-        return print_json(&set.items);
-    }
-    let Some(first) = set.items.first() else {
-        return print("no handlers to separate\n");
-    };
     let groups: Vec<String> = groups.iter().map(|group| list(&group.0)).collect();
-    print(&format!(
-        "{}: {} for {}\n",
-        groups.join(" | "),
-        first.fault,
-        lifetime(first)
-    ))
+    let text = match set.items.first() {
+        Some(first) => format!(
+            "{}: {} for {}\n",
+            groups.join(" | "),
+            first.fault,
+            lifetime(first)
+        ),
+        None => "no handlers to separate\n".to_owned(),
+    };
+    args.remote.print(&set.items, &text)
 }
 
 /// Returns the faults that cut the calls between different groups, in both directions.

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::ensure;
 use cleave_core::text;
 use cleave_node::config::CONFIG_BYTES_MAX;
 use common::InvalidInput;
@@ -16,13 +17,13 @@ const RATE_MAX: f64 = 1_000_000.0;
 /// Longest time for which requests are sent. The clock has a limit too.
 const TIME_MAX: Duration = Duration::from_secs(30 * 86_400);
 
-pub(in crate::cli) fn url(text: &str) -> Result<String, String> {
+pub(crate) fn url(text: &str) -> Result<String, String> {
     Target::check(text)
         .map(|()| text.to_owned())
         .map_err(|error| format!("{error:#}"))
 }
 
-pub(in crate::cli) fn rate(text: &str) -> Result<f64, String> {
+pub(crate) fn rate(text: &str) -> Result<f64, String> {
     let text = text.strip_suffix("/s").unwrap_or(text);
     match text.parse::<f64>() {
         Ok(rate) if rate > 0.0 && rate <= RATE_MAX => Ok(rate),
@@ -31,19 +32,21 @@ pub(in crate::cli) fn rate(text: &str) -> Result<f64, String> {
 }
 
 /// Parses a time for which requests are sent.
-pub(in crate::cli) fn time(text: &str) -> Result<Duration, String> {
-    let time = humantime::parse_duration(text).map_err(|error| error.to_string())?;
-    if time <= TIME_MAX {
-        Ok(time)
-    } else {
-        Err(format!("must be at most {} days", TIME_MAX.as_secs() / 86_400))
-    }
+pub(crate) fn time(text: &str) -> anyhow::Result<Duration> {
+    let time = humantime::parse_duration(text)?;
+    ensure!(
+        time <= TIME_MAX,
+        "must be at most {} days",
+        TIME_MAX.as_secs() / 86_400
+    );
+    Ok(time)
 }
 
 /// Parses a time to measure, which is above 0.
-pub(in crate::cli) fn measured_time(text: &str) -> Result<Duration, String> {
+pub(crate) fn measured_time(text: &str) -> anyhow::Result<Duration> {
     let time = time(text)?;
-    if time.is_zero() { Err("must be above 0".to_owned()) } else { Ok(time) }
+    ensure!(!time.is_zero(), "must be above 0");
+    Ok(time)
 }
 
 /// Parses a placement with transport options, such as `apart+2ms`.

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use common::{InvalidInput, invalid};
 use load::experiments::runs::diff::{Baseline, TOLERANCE};
 use load::experiments::runs::{Store, junit};
 use load::format::parse_percent;
@@ -58,7 +59,7 @@ impl CheckArgs {
         let Some(path) = &self.junit else {
             return Ok(());
         };
-        write_file(path, &junit::render(report))
+        write_file(path, junit::render(report))
     }
 }
 
@@ -79,7 +80,7 @@ pub(super) fn find_baseline(
         return Ok(baseline);
     }
     let store = folder.store()?;
-    let runs = store.list().map_err(Error::failed)?;
+    let runs = store.list()?;
     let similar = runs
         .iter()
         .filter(|run| {
@@ -99,7 +100,7 @@ pub(super) fn find_baseline(
 
 impl LoadArgs {
     /// Rejects thresholds that no result could meet.
-    pub(super) fn check_thresholds(&self, scenario: &Scenario) -> Result<(), String> {
+    pub(super) fn check_thresholds(&self, scenario: &Scenario) -> Result<(), InvalidInput> {
         let (compared, peak) = match self.repeated.as_ref().map(|plan| &plan.measurement) {
             Some(Measurement::Comparison(plan)) => (&plan.sides, None),
             Some(Measurement::Peak(plan)) => {
@@ -120,7 +121,7 @@ impl LoadArgs {
         }
         for threshold in &self.results.threshold {
             if compared.is_empty() && !self.is_comparison() && threshold.is_of_capacity() {
-                return Err(format!(
+                return Err(invalid!(
                     "only a comparison measures the capacity for --threshold '{threshold}'; add --compare, or use `rate`"
                 ));
             }
@@ -131,7 +132,7 @@ impl LoadArgs {
 
     /// Reads the baseline, if there is one, and takes its rate and seed unless they are given. Fails if the runs could
     /// not be compared.
-    pub(super) fn adopt_baseline(&mut self, scenario: &Scenario) -> Result<Option<Baseline>, String> {
+    pub(super) fn adopt_baseline(&mut self, scenario: &Scenario) -> Result<Option<Baseline>, InvalidInput> {
         let Some(selector) = &self.results.checks.baseline else {
             return Ok(None);
         };

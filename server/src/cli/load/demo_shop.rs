@@ -24,13 +24,6 @@ pub(super) struct ShopArgs {
     pub(super) demo: bool,
 }
 
-impl ShopArgs {
-    /// Starts a shop if it is requested.
-    pub(super) async fn start(&self) -> anyhow::Result<Option<DemoShop>> {
-        if self.demo { DemoShop::start().await.map(Some) } else { Ok(None) }
-    }
-}
-
 /// A running demo shop.
 #[derive(Debug)]
 pub(super) struct DemoShop {
@@ -45,7 +38,7 @@ pub(super) struct DemoShop {
 
 impl DemoShop {
     /// Starts the shop and waits until it serves. Its messages go to standard error.
-    async fn start() -> anyhow::Result<Self> {
+    pub(super) async fn start() -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("find the program file of `cleave`")?;
         let mut process = Command::new(program)
             .args(["demo", "--no-open", "--stop-with-parent"])

@@ -7,7 +7,7 @@ use crate::cli::error::INTERRUPTED;
 use crate::cli::output::eprint_line;
 
 /// Runs something that a signal can stop.
-pub(in crate::cli) async fn interruptible<T>(run: impl AsyncFnOnce(&Stop) -> T) -> T {
+pub(crate) async fn interruptible<T>(run: impl AsyncFnOnce(&Stop) -> T) -> T {
     let (handle, stop) = stop::channel();
     tokio::select! {
         // Boxed, because it contains the futures of a whole run.

@@ -42,11 +42,11 @@ impl LoadArgs {
             || self.faults.is_requested();
         if has_blocks && scenario.steps().any(|step| step.pause.is_some()) {
             eprint_line("not in effect: `pause` of the scenario, because this experiment has short blocks");
-            let steps = scenario
+            scenario
                 .operations
                 .iter_mut()
-                .flat_map(|operation| &mut operation.steps);
-            steps.for_each(|step| step.pause = None);
+                .flat_map(|operation| &mut operation.steps)
+                .for_each(|step| step.pause = None);
         }
         scenario
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use common::{InvalidInput, invalid};
 use load::reports::plan::PeakPlan;
 use load_generator::recorder::nanos;
 use load_model::scenario::Scenario;
@@ -36,11 +37,11 @@ impl PeakArgs {
     }
 
     /// Fails if the scenario lacks an operation, or one is named twice.
-    pub(super) fn check(&self, scenario: &Scenario) -> Result<(), String> {
+    pub(super) fn check(&self, scenario: &Scenario) -> Result<(), InvalidInput> {
         for (index, name) in self.operations.iter().enumerate() {
             scenario.with_operation(name)?;
             if self.operations[..index].contains(name) {
-                return Err(format!("--operations names `{name}` twice"));
+                return Err(invalid!("--operations names `{name}` twice"));
             }
         }
         Ok(())

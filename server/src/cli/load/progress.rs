@@ -3,22 +3,15 @@
 use std::io::IsTerminal;
 use std::sync::Arc;
 
-use clap::{Args, ValueEnum};
+use clap::ValueEnum;
 use load_generator::progress::{Event, Sink};
 use protocol::api::load_tests::{LoadProgress, LoadTestSecond};
 
 use crate::cli::output::eprint_line;
 
-/// Selects the format of the progress.
-#[derive(Debug, Clone, Copy, Default, Args)]
-pub(super) struct ProgressArgs {
-    /// Progress on standard error: `auto` is text on a terminal, `text` the same anywhere, `json` one object per line, `none` nothing
-    #[arg(long, value_name = "FORMAT", value_enum, default_value_t)]
-    progress: ProgressFormat,
-}
-
+/// The format of the progress.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-enum ProgressFormat {
+pub(super) enum ProgressFormat {
     #[default]
     Auto,
     Text,
@@ -26,21 +19,21 @@ enum ProgressFormat {
     None,
 }
 
-impl ProgressArgs {
+impl ProgressFormat {
     /// Returns the receiver of progress events. `is_quiet` is true if the report goes to a script.
     pub(super) fn sink(self, is_quiet: bool) -> Sink {
         let is_watched = !is_quiet && std::io::stderr().is_terminal();
-        match self.progress {
-            ProgressFormat::None => Arc::new(|_| {}),
-            ProgressFormat::Auto if !is_watched => Arc::new(|_| {}),
-            ProgressFormat::Auto | ProgressFormat::Text => Arc::new(|event| eprint_line(&event.to_string())),
-            ProgressFormat::Json => Arc::new(|event| print(&to_api(event))),
+        match self {
+            Self::None => Arc::new(|_| {}),
+            Self::Auto if !is_watched => Arc::new(|_| {}),
+            Self::Auto | Self::Text => Arc::new(|event| eprint_line(&event.to_string())),
+            Self::Json => Arc::new(|event| print(&to_api(event))),
         }
     }
 
     /// Returns true if a program reads the progress.
     pub(super) fn is_json(self) -> bool {
-        self.progress == ProgressFormat::Json
+        self == Self::Json
     }
 
     /// Reports the number of the stored run to programs. Returns false if the reader is a person.

@@ -9,6 +9,7 @@ use super::arg_values::url;
 use super::demo_shop::ShopArgs;
 use super::{LoadArgs, ResultArgs, read_scenario};
 use crate::cli::client;
+use crate::cli::error::{Error, failed};
 use crate::cli::help::short_help_has;
 
 /// Arguments of `cleave load repeat`.
@@ -50,21 +51,14 @@ pub(super) struct RepeatArgs {
 
 impl RepeatArgs {
     /// Changes the arguments of `cleave load` so that it repeats the run, and returns the scenario.
-    pub(super) fn apply(self, args: &mut LoadArgs) -> Result<Scenario, String> {
-        let report = self
-            .results
-            .saving
-            .folder
-            .find(&self.run)
-            .map_err(|error| error.to_string())?;
-        let fail = |reason: String| format!("cannot repeat `{}`: {reason}", self.run);
-        let plan = report
-            .plan
-            .ok_or_else(|| fail("its report has no `plan`".to_owned()))?;
+    pub(super) fn apply(self, args: &mut LoadArgs) -> Result<Scenario, Error> {
+        let report = self.results.saving.folder.find(&self.run)?;
+        let fail = |reason: &str| failed!("cannot repeat `{}`: {reason}", self.run);
+        let plan = report.plan.ok_or_else(|| fail("its report has no `plan`"))?;
         let file = self.scenario.as_deref().map(|path| read_scenario(Some(path)));
         let scenario = plan
-            .scenario(file.transpose()?)
-            .map_err(|error| fail(format!("{error:#}")))?;
+            .scenario(file.transpose().map_err(Error::failed)?)
+            .map_err(|error| fail(&format!("{error:#}")))?;
         args.shop.demo = self.shop.demo || (plan.demo && self.target.is_none() && self.server.is_none());
         // The addresses of a demo shop are gone, so the usual defaults remain.
         if !plan.demo {

@@ -130,7 +130,7 @@ impl RunsCommand {
 }
 
 fn ls(args: &ListArgs) -> Result<(), Error> {
-    let runs = args.folder.store()?.list().map_err(Error::failed)?;
+    let runs = args.folder.store()?.list()?;
     if args.json {
         return print_json(&runs);
     }
@@ -189,7 +189,7 @@ fn show(args: &ShowArgs) -> Result<(), Error> {
         return print_json_text(&report.to_json());
     }
     if let Some(path) = &args.html {
-        return write_file(path, &report.to_document().to_html());
+        return write_file(path, report.to_document().to_html());
     }
     let mut text = document_text(&report.to_document(), args.details);
     if let Some(run) = &report.run {
@@ -233,17 +233,19 @@ fn diff(args: &DiffArgs) -> Result<(), Error> {
 fn rm(args: &RemoveArgs) -> Result<(), Error> {
     let store = args.folder.store()?;
     let mut ids: Vec<u32> = if args.all {
-        let runs = store.list().map_err(Error::failed)?;
+        let runs = store.list()?;
         runs.iter().map(|run| run.id).collect()
     } else {
         // Nothing is deleted if one of them does not exist.
-        let found: Result<_, _> = args.runs.iter().map(|run| store.find(run)).collect();
-        found.map_err(Error::failed)?
+        args.runs
+            .iter()
+            .map(|run| store.find(run))
+            .collect::<Result<_, _>>()?
     };
     ids.sort_unstable();
     ids.dedup();
     for id in &ids {
-        store.remove(*id).map_err(Error::failed)?;
+        store.remove(*id)?;
     }
     if args.json {
         return print_json(&serde_json::json!({ "deleted": ids }));

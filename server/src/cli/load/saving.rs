@@ -54,8 +54,7 @@ impl FolderArgs {
                 .map_err(|reason| failed!("cannot read `{selector}`: {reason}"));
         }
         let store = self.store()?;
-        let found = store.find(selector).and_then(|id| store.read(id));
-        found.map_err(Error::failed)
+        Ok(store.read(store.find(selector)?)?)
     }
 }
 
@@ -76,8 +75,7 @@ impl SavingArgs {
         let ended_unix_ms = Clock::system().now_ms();
         let store = self.folder.store()?;
         earlier::add_differences(&store, report);
-        let saved = store.save(report, self.name.clone(), ended_unix_ms);
-        saved.map(Some).map_err(Error::failed)
+        Ok(Some(store.save(report, self.name.clone(), ended_unix_ms)?))
     }
 
     /// Returns true if the user expects the run to be stored. Otherwise a failure is only a remark.

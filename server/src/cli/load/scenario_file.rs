@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use cleave_core::text;
 use cleave_node::config::CONFIG_BYTES_MAX;
+use common::{InvalidInput, invalid};
 use load_model::scenario::{Inputs, Problems, Scenario};
 
 use crate::cli::input::read_text;
@@ -15,25 +16,25 @@ use crate::cli::output::eprint_line;
 const INPUT_BYTES_MAX: u64 = 16 << 20;
 
 /// Reads a scenario file. Without a path, returns the mix of the demo shop.
-pub(in crate::cli) fn read_scenario(path: Option<&Path>) -> Result<Scenario, String> {
+pub(crate) fn read_scenario(path: Option<&Path>) -> Result<Scenario, InvalidInput> {
     let Some(path) = path else {
         return Ok(Scenario::shop());
     };
     let text = read_text(path, CONFIG_BYTES_MAX)
-        .map_err(|error| format!("cannot read the scenario `{}`: {error}", path.display()))?;
+        .map_err(|error| invalid!("cannot read the scenario `{}`: {error}", path.display()))?;
     let folder = Folder(path.parent().unwrap_or(path));
     Scenario::parse_with(&text, &folder)
         .map_err(|problems| describe(&format!("`{}`", path.display()), &text, problems))
 }
 
 /// Reads a scenario from standard input. It is from another person, so it gets no files and no environment.
-pub(super) fn read_untrusted() -> Result<Scenario, String> {
+pub(super) fn read_untrusted() -> Result<Scenario, InvalidInput> {
     let text = text::read(std::io::stdin().lock(), CONFIG_BYTES_MAX)
-        .map_err(|error| format!("cannot read the scenario: {error}"))?;
+        .map_err(|error| invalid!("cannot read the scenario: {error}"))?;
     Scenario::parse(&text).map_err(|problems| describe("the scenario", &text, problems))
 }
 
-fn describe(name: &str, text: &str, mut problems: Problems) -> String {
+fn describe(name: &str, text: &str, mut problems: Problems) -> InvalidInput {
     let lines: Vec<&str> = text.lines().collect();
     for problem in &mut problems.0 {
         let line = lines.get(problem.line.saturating_sub(1));
@@ -41,7 +42,7 @@ fn describe(name: &str, text: &str, mut problems: Problems) -> String {
             problem.reason.push_str(&format!("; {hint}"));
         }
     }
-    format!("{name}:\n{problems}")
+    invalid!("{name}:\n{problems}")
 }
 
 /// Decodes a text as Excel saves it in Western countries. Returns `None` if it looks like another encoding: it has a

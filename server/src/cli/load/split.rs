@@ -46,11 +46,9 @@ impl SplitArgs {
         let deployment = Deployment::read(&client::for_server(server)).await?;
         let base = match given.first() {
             Some(first) => first.placement.clone(),
-            None => split::merge(deployment.placement.clone(), &self.split).map_err(Error::Usage)?,
+            None => split::merge(deployment.placement.clone(), &self.split)?,
         };
-        let other = deployment
-            .split(base.clone(), &self.split)
-            .map_err(Error::Usage)?;
+        let other = deployment.split(base.clone(), &self.split)?;
         if let Some(first) = given.first().filter(|_| other == base) {
             return Err(usage!(
                 "--split changes nothing in `{}`; begin --compare with another placement, such as `together`",

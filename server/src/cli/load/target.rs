@@ -12,7 +12,7 @@ use crate::cli::error::{Error, failed};
 const WITHOUT_NODE: &str = "http://127.0.0.1:8080";
 
 /// Returns the URL of a node's ingress.
-pub(in crate::cli) async fn default_target(server: &str) -> Result<String, Error> {
+pub(crate) async fn default_target(server: &str) -> Result<String, Error> {
     let status = match client::for_server(server).fetch(&endpoints::STATUS).await {
         Ok(status) => status,
         Err(_) if server == LOCAL_SERVER => return Ok(WITHOUT_NODE.to_owned()),

@@ -9,10 +9,10 @@ use crate::cli::output::{print, print_json_text, write_file};
 /// Writes the document as HTML, Markdown and text. `json` is the same report as JSON.
 pub(super) fn write_document(args: &LoadArgs, document: &Document, json: &str) -> Result<(), Error> {
     if let Some(path) = &args.results.html {
-        write_file(path, &document.to_html())?;
+        write_file(path, document.to_html())?;
     }
     if let Some(path) = &args.results.checks.markdown {
-        write_file(path, &document.to_markdown())?;
+        write_file(path, document.to_markdown())?;
     }
     write_report(args, &document_text(document, args.results.details), json)
 }

@@ -17,7 +17,7 @@ EXAMPLES:
   cleave machine token create                              for one machine, within an hour
   cleave machine token create --uses any --expires never   for machines that are created automatically
   cleave machine token rm 3f2a9c0d51e8b746")]
-pub(in crate::cli) enum TokenCommand {
+pub(crate) enum TokenCommand {
     /// Create a token, and print the command with which a machine joins
     Create(CreateArgs),
     /// List the tokens with which machines can still join
@@ -30,7 +30,7 @@ pub(in crate::cli) enum TokenCommand {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct CreateArgs {
+pub(crate) struct CreateArgs {
     /// Number of machines that can join with it, or `any`
     #[arg(long, value_name = "N", default_value = "1", value_parser = uses)]
     uses: u32,

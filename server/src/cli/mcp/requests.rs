@@ -49,7 +49,7 @@ impl Requests {
 
     /// Runs a tool and returns its result.
     pub(super) async fn run(&self, tool: &Tool, arguments: Map<String, Value>) -> Result<Value, Error> {
-        tool.check(&arguments).map_err(Error::Usage)?;
+        tool.check(&arguments)?;
         let arguments = Arguments(arguments);
         match tool.name {
             "list_handlers" => self.get(&endpoints::HANDLERS).await,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::{InvalidInput, invalid};
 use protocol::api::logs::LINES_MAX;
 use rmcp::model::ToolAnnotations;
 use serde_json::{Map, Value, json};
@@ -233,11 +234,11 @@ impl Tool {
     }
 
     /// Returns the first problem of the arguments: an unknown name or a missing one.
-    pub(super) fn check(&self, arguments: &Map<String, Value>) -> Result<(), String> {
+    pub(super) fn check(&self, arguments: &Map<String, Value>) -> Result<(), InvalidInput> {
         let names = || self.parameters.iter().map(|parameter| parameter.name);
         if let Some(unknown) = arguments.keys().find(|name| !names().any(|known| known == *name)) {
             let known: Vec<_> = names().collect();
-            return Err(format!(
+            return Err(invalid!(
                 "`{}` has no parameter `{unknown}`, only: {}",
                 self.name,
                 known.join(", ")
@@ -245,9 +246,11 @@ impl Tool {
         }
         let mut required = self.parameters.iter().filter(|parameter| parameter.is_required);
         match required.find(|parameter| !arguments.contains_key(parameter.name)) {
-            Some(missing) => Err(format!(
+            Some(missing) => Err(invalid!(
                 "`{}` needs `{}`: {}",
-                self.name, missing.name, missing.description
+                self.name,
+                missing.name,
+                missing.description
             )),
             None => Ok(()),
         }

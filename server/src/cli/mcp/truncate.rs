@@ -32,8 +32,10 @@ fn longest_list(value: &mut Value) -> Option<&mut Vec<Value>> {
         Value::Object(fields) => fields.values_mut().filter_map(Value::as_array_mut).collect(),
         _ => Vec::new(),
     };
-    let lists = lists.into_iter().filter(|list| !list.is_empty());
-    lists.max_by_key(|list| list.iter().map(|entry| entry.to_string().len()).sum::<usize>())
+    lists
+        .into_iter()
+        .filter(|list| !list.is_empty())
+        .max_by_key(|list| list.iter().map(|entry| entry.to_string().len()).sum::<usize>())
 }
 
 /// Returns the beginning of a text that has no list.

@@ -77,6 +77,6 @@ impl Addition {
                 atomic_file::write(Path::new(CONFIG), format!("{text}{}", self.appended).as_bytes())
             }
         };
-        written.map_err(|error| failed!("cannot write `{CONFIG}`: {error}"))
+        written.map_err(Error::writing(Path::new(CONFIG)))
     }
 }

@@ -101,8 +101,7 @@ impl Language {
         let calls: String = interfaces
             .iter()
             .flat_map(|interface| {
-                let functions = interface.functions.iter();
-                functions.map(move |(function, parameters)| {
+                interface.functions.iter().map(move |(function, parameters)| {
                     let arguments = if *parameters == 0 { "" } else { "…" };
                     format!(
                         "{}({arguments}){}\n",

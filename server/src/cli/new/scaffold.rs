@@ -11,6 +11,7 @@ use protocol::{HandlerName, InterfaceName};
 
 use super::language::Language;
 use super::names::snake_case;
+use crate::cli::error::{Error, failed};
 use crate::cli::project::wit_packages::{HTTP_HANDLER, Interface, WitPackages, is_wasi_0_3};
 
 /// Address of the ingress of `cleave dev`, if its port is free.
@@ -66,10 +67,10 @@ impl Scaffold {
         place: Place<'_>,
         mut packages: WitPackages,
         imports: &[InterfaceName],
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let language = kind.language;
         if kind.is_websocket && matches!(language, Language::C | Language::Go) {
-            return Err(format!(
+            return Err(failed!(
                 "there is no template with --websocket for {}; use `--import {}`, and export `{}` in `wit/world.wit`",
                 language.title(),
                 websocket::INTERFACE,
@@ -87,7 +88,7 @@ impl Scaffold {
         let mut roots = Vec::new();
         for import in imports.iter().chain(&own) {
             let found = packages.find(import);
-            let id = found.ok_or_else(|| format!("the interface `{import}` was not found"))?;
+            let id = found.ok_or_else(|| failed!("the interface `{import}` was not found"))?;
             if !roots.contains(&id) {
                 roots.push(id);
             }
@@ -100,7 +101,7 @@ impl Scaffold {
             .collect();
         let newer = interfaces.iter().find(|interface| is_wasi_0_3(&interface.id));
         if let Some(interface) = newer.filter(|_| kind.is_http || !language.has_async_imports()) {
-            return Err(format!(
+            return Err(failed!(
                 "`{}` needs async functions, which only the templates for Rust, Python and C without --http have; choose \
                  one of them, or import an interface of WASI 0.2",
                 interface.id

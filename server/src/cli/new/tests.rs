@@ -80,6 +80,7 @@ fn websocket_templates_export_the_events() {
                 scaffold
                     .err()
                     .unwrap()
+                    .to_string()
                     .contains("--import cleave:websocket/connections")
             );
             continue;

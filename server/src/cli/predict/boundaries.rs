@@ -3,16 +3,17 @@
 
 use std::time::Duration;
 
-use cleave_client::Error as ApiError;
 use cleave_core::clock::Clock;
+use common::InvalidInput;
+use load_generator::recorder::nanos;
 use load_predict::advice::{Advice, advise};
-use load_predict::boundaries::{Refused, SpanSet, TOKEN_VARIABLE, predict_files, predict_url};
+use load_predict::boundaries::{SpanSet, TOKEN_VARIABLE, predict_files, predict_url};
 use load_predict::document::describe;
 use protocol::api::endpoints;
 use protocol::api::predictions::{Prediction, PredictionRequest};
 
 use super::{AGE_DEFAULT, PredictArgs, prediction, show, write_file};
-use crate::cli::error::{Error, failed, usage};
+use crate::cli::error::{ApiError, Error, failed, usage};
 use crate::cli::load::{interruptible, progress_sink};
 use crate::cli::output::{eprint_line, print_json};
 use crate::cli::split::Deployment;
@@ -32,9 +33,7 @@ fn request(args: &PredictArgs) -> PredictionRequest {
             .collect(),
         split: args.split.clone(),
         by: args.by.clone(),
-        call_cost_ns: args
-            .call_cost
-            .map(|cost| u64::try_from(cost.as_nanos()).unwrap_or(u64::MAX)),
+        call_cost_ns: args.call_cost.map(nanos),
         seed: args.seed.map_or(0, u64::from),
         since: args.since.map(time_ms),
         until: args.until.map(time_ms),
@@ -47,13 +46,12 @@ fn request(args: &PredictArgs) -> PredictionRequest {
 
 /// Fails if the names of the arguments are invalid for any system.
 pub(super) fn check(args: &PredictArgs) -> Result<(), Error> {
-    SpanSet::new(&request(args))
-        .map(drop)
-        .map_err(|refused| Error::Usage(refused.0))
+    SpanSet::new(&request(args))?;
+    Ok(())
 }
 
 /// Predicts from the files or the URL of `--traces`.
-pub(in crate::cli) async fn from_files(args: &PredictArgs) -> Result<Prediction, Error> {
+pub(crate) async fn from_files(args: &PredictArgs) -> Result<Prediction, Error> {
     let sink = progress_sink(args.remote.json);
     let mut texts = args.traces.iter().filter_map(|path| path.to_str());
     let predicted = match texts.find(|text| text.starts_with("http://") || text.starts_with("https://")) {
@@ -69,8 +67,8 @@ pub(in crate::cli) async fn from_files(args: &PredictArgs) -> Result<Prediction,
             return Err(usage!("`--traces` takes either one URL or files"));
         }
     };
-    predicted.map_err(|error| match error.downcast::<Refused>() {
-        Ok(refused) => Error::Usage(refused.0),
+    predicted.map_err(|error| match error.downcast::<InvalidInput>() {
+        Ok(invalid) => Error::Usage(invalid.reason),
         Err(error) => error.into(),
     })
 }
@@ -101,9 +99,9 @@ pub(super) async fn of_handlers(args: &PredictArgs, deployment: &Deployment) -> 
     let sink = progress_sink(args.remote.json);
     let advised = interruptible(async |stop| advise(&advice, stop, &sink).await).await?;
     if let Some(placement) = &advised.placement {
-        deployment.nodes(placement).map_err(Error::Failed)?;
+        deployment.nodes(placement).map_err(Error::failed)?;
         if let Some(path) = &args.output {
-            write_file(path, &format!("[placement]\n{}", placement.to_toml()))?;
+            write_file(path, format!("[placement]\n{}", placement.to_toml()))?;
             let path = protocol::format::shell_word(&path.to_string_lossy());
             eprint_line(&format!(
                 "wrote the placement; apply it with `cleave place {path}`"

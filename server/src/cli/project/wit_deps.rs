@@ -23,7 +23,7 @@ struct OwnPackage<'p> {
     used: Vec<(PackageName, String)>,
 }
 
-pub(in crate::cli) fn update(project: &Project) -> Result<(), Error> {
+pub(crate) fn update(project: &Project) -> Result<(), Error> {
     let packages: Vec<_> = project.builds.iter().filter_map(OwnPackage::read).collect();
     // A package can be copied only when its own dependencies are there, so a chain needs one pass for each link.
     for _ in &packages {
@@ -42,8 +42,9 @@ impl<'p> OwnPackage<'p> {
     fn read(build: &'p Build) -> Option<Self> {
         let package = UnresolvedPackageGroup::parse_dir(build.wit()).ok()?.main;
         let used = package.foreign_deps.iter().flat_map(|(name, interfaces)| {
-            let interfaces = interfaces.keys();
-            interfaces.map(move |interface| (name.clone(), interface.clone()))
+            interfaces
+                .keys()
+                .map(move |interface| (name.clone(), interface.clone()))
         });
         Some(Self {
             build,
@@ -95,6 +96,10 @@ impl<'p> OwnPackage<'p> {
 /// Returns true if the WIT in a folder cannot be used, and packages can be added to it. With files of another layout,
 /// it could have the same package twice afterwards.
 fn lacks_packages(wit: &Path) -> bool {
-    let mut entries = fs::read_dir(wit.join("deps")).into_iter().flatten().flatten();
-    entries.all(|entry| entry.path().join(PACKAGE_FILE).is_file()) && Resolve::new().push_dir(wit).is_err()
+    fs::read_dir(wit.join("deps"))
+        .into_iter()
+        .flatten()
+        .flatten()
+        .all(|entry| entry.path().join(PACKAGE_FILE).is_file())
+        && Resolve::new().push_dir(wit).is_err()
 }

@@ -5,6 +5,7 @@
 //! interfaces too.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use cleave_embedded as embedded;
 use protocol::{HandlerName, InterfaceName};
@@ -12,9 +13,10 @@ use wit_component::WitPrinter;
 use wit_parser::{InterfaceId, PackageId, PackageName, Resolve, SourceMap, WorldItem};
 
 use super::Build;
+use crate::cli::output::prefixed;
 
 /// Interface of web services.
-pub(in crate::cli) const HTTP_HANDLER: &str = "wasi:http/incoming-handler";
+pub(crate) const HTTP_HANDLER: &str = "wasi:http/incoming-handler";
 /// Name of the file in each folder of `wit/deps`.
 pub(super) const PACKAGE_FILE: &str = "package.wit";
 /// Beginning of the comment above the interfaces of the WebAssembly System Interface.
@@ -25,28 +27,28 @@ const WITHOUT_LICENSE: [&str; 2] = ["blobstore", "messaging"];
 pub(super) const COPY_NOTE: &str = "// A copy that `cleave dev` renews.";
 
 /// Parsed WIT packages.
-pub(in crate::cli) struct WitPackages {
+pub(crate) struct WitPackages {
     resolve: Resolve,
     /// Packages that handlers of the project define.
     owners: BTreeMap<PackageName, HandlerName>,
 }
 
 /// An interface that a project imports.
-pub(in crate::cli) struct Interface {
+pub(crate) struct Interface {
     /// Name with its version.
-    pub(in crate::cli) id: String,
-    pub(in crate::cli) namespace: String,
-    pub(in crate::cli) package: String,
-    pub(in crate::cli) name: String,
+    pub(crate) id: String,
+    pub(crate) namespace: String,
+    pub(crate) package: String,
+    pub(crate) name: String,
     /// True if the project has another interface with the same name.
-    pub(in crate::cli) is_ambiguous: bool,
+    pub(crate) is_ambiguous: bool,
     /// Functions, each with the number of its parameters.
-    pub(in crate::cli) functions: Vec<(String, usize)>,
+    pub(crate) functions: Vec<(String, usize)>,
 }
 
 impl WitPackages {
     /// Returns the packages of Cleave, of the demo shop and of the published standards.
-    pub(in crate::cli) fn embedded() -> Self {
+    pub(crate) fn embedded() -> Self {
         let mut folders: BTreeMap<_, SourceMap> = BTreeMap::new();
         let templates = embedded::templates().iter();
         let standards =
@@ -65,8 +67,9 @@ impl WitPackages {
         // The folder with the empty name is the first one.
         let main = groups.next().expect("WIT is embedded");
         let mut resolve = Resolve::new();
-        let pushed = resolve.push_groups(main, groups.collect());
-        pushed.expect("the embedded WIT has all its dependencies");
+        resolve
+            .push_groups(main, groups.collect())
+            .expect("the embedded WIT has all its dependencies");
         Self {
             resolve,
             owners: BTreeMap::new(),
@@ -74,8 +77,8 @@ impl WitPackages {
     }
 
     /// Adds the packages in the WIT folder of a handler of the project.
-    pub(in crate::cli) fn add_handler(&mut self, build: &Build) -> Result<(), String> {
-        let (resolve, package) = read_folder(build)?;
+    pub(crate) fn add_handler(&mut self, build: &Build) -> Result<(), String> {
+        let (resolve, package) = read_folder(&build.wit())?;
         self.owners
             .insert(resolve.packages[package].name.clone(), build.handler.clone());
         self.resolve
@@ -85,19 +88,22 @@ impl WitPackages {
     }
 
     /// Adds the packages of a handler. `wit` is the text that the API returns for it.
-    pub(in crate::cli) fn add(&mut self, wit: &str) -> Result<(), String> {
+    pub(crate) fn add(&mut self, wit: &str) -> Result<(), String> {
         // The text begins with the world, which refers to interfaces of WASI that it does not contain.
         let packages = wit.find("\npackage ").map_or("", |start| &wit[start..]);
         let mut resolve = Resolve::new();
         let text = format!("package cleave:imported;\n{packages}");
-        let pushed = resolve.push_str("handler.wit", &text);
-        pushed.map_err(|error| resolve.render_error(&error))?;
-        let merged = self.resolve.merge(resolve);
-        merged.map(drop).map_err(|error| format!("{error:#}"))
+        resolve
+            .push_str("handler.wit", &text)
+            .map_err(|error| resolve.render_error(&error))?;
+        self.resolve
+            .merge(resolve)
+            .map(drop)
+            .map_err(|error| format!("{error:#}"))
     }
 
     /// Changes the version of the WASI interfaces to `0.2.PATCH`, for tools that support only that one.
-    pub(in crate::cli) fn set_wasi_patch(&mut self, patch: u64) {
+    pub(crate) fn set_wasi_patch(&mut self, patch: u64) {
         let current = self.wasi_version();
         for (_, package) in &mut self.resolve.packages {
             if let Some(version) = &mut package.name.version
@@ -110,7 +116,7 @@ impl WitPackages {
     }
 
     /// Returns the version of `wasi:http`, which most packages of WASI share.
-    pub(in crate::cli) fn wasi_version(&self) -> String {
+    pub(crate) fn wasi_version(&self) -> String {
         let http = self.resolve.interfaces[self.builtin(HTTP_HANDLER)]
             .package
             .and_then(|package| self.resolve.packages[package].name.version.as_ref());
@@ -118,14 +124,14 @@ impl WitPackages {
     }
 
     /// Returns one of the interfaces that are always there.
-    pub(in crate::cli) fn builtin(&self, name: &str) -> InterfaceId {
+    pub(crate) fn builtin(&self, name: &str) -> InterfaceId {
         let name = InterfaceName::parse(name).expect("this is an interface name");
         self.find(&name).expect("the interface is embedded")
     }
 
     /// Returns an interface that can be used where `name` is asked for. WASI 0.3 comes last, because few tools support
     /// it.
-    pub(in crate::cli) fn find(&self, name: &InterfaceName) -> Option<InterfaceId> {
+    pub(crate) fn find(&self, name: &InterfaceName) -> Option<InterfaceId> {
         let interfaces = self.resolve.interfaces.iter().filter_map(|(id, _)| {
             let found = InterfaceName::parse(&self.resolve.id_of(id)?).ok()?;
             name.covers(&found).then(|| (is_wasi_0_3(found.as_str()), id))
@@ -141,27 +147,27 @@ impl WitPackages {
             self.set_wasi_patch(version.patch);
         }
         let found = names.iter().filter_map(|(name, interface)| {
-            let mut packages = self
-                .resolve
+            self.resolve
                 .packages
                 .iter()
-                .filter(|(_, package)| package.name == *name);
-            packages.find_map(|(_, package)| package.interfaces.get(interface).copied())
+                .filter(|(_, package)| package.name == *name)
+                .find_map(|(_, package)| package.interfaces.get(interface).copied())
         });
         found.collect()
     }
 
     /// Returns the names of all interfaces, without versions.
-    pub(in crate::cli) fn interface_names(&self) -> Vec<String> {
-        let names = self.resolve.interfaces.iter();
-        names
+    pub(crate) fn interface_names(&self) -> Vec<String> {
+        self.resolve
+            .interfaces
+            .iter()
             .filter_map(|(id, _)| self.resolve.id_of(id))
             .map(|name| name.split('@').next().unwrap_or_default().to_owned())
             .collect()
     }
 
     /// Describes an imported interface. `roots` are all interfaces that the project uses itself.
-    pub(in crate::cli) fn describe(&self, id: InterfaceId, roots: &[InterfaceId]) -> Interface {
+    pub(crate) fn describe(&self, id: InterfaceId, roots: &[InterfaceId]) -> Interface {
         let interface = &self.resolve.interfaces[id];
         let package = interface
             .package
@@ -186,7 +192,7 @@ impl WitPackages {
     }
 
     /// Returns the files for a handler that uses the interfaces in `roots`, with their paths below its WIT folder.
-    pub(in crate::cli) fn files(&mut self, roots: &[InterfaceId]) -> Vec<(String, String)> {
+    pub(crate) fn files(&mut self, roots: &[InterfaceId]) -> Vec<(String, String)> {
         let mut roots = roots.to_vec();
         for id in self.with_dependencies(&roots) {
             let package = self.resolve.interfaces[id]
@@ -204,20 +210,17 @@ impl WitPackages {
             package.interfaces.retain(|_, id| used.contains(id));
             package.worlds.clear();
         }
-        let packages = self
-            .resolve
+        self.resolve
             .packages
             .iter()
-            .filter(|(_, package)| !package.interfaces.is_empty());
-        packages.map(|(id, _)| self.file(id)).collect()
+            .filter(|(_, package)| !package.interfaces.is_empty())
+            .map(|(id, _)| self.file(id))
+            .collect()
     }
 
     fn file(&self, id: PackageId) -> (String, String) {
         let name = &self.resolve.packages[id].name;
-        let version = name
-            .version
-            .as_ref()
-            .map_or_else(String::new, |version| format!("-{version}"));
+        let version = prefixed("-", name.version.as_ref());
         let path = format!("deps/{}-{}{version}/{PACKAGE_FILE}", name.namespace, name.name);
         let mut printer = WitPrinter::default();
         printer
@@ -246,18 +249,20 @@ impl WitPackages {
 }
 
 /// Returns true for an interface of WASI 0.3, which needs async functions.
-pub(in crate::cli) fn is_wasi_0_3(interface: &str) -> bool {
+pub(crate) fn is_wasi_0_3(interface: &str) -> bool {
     interface.starts_with("wasi:") && interface.contains("@0.3.")
 }
 
 /// Returns the interfaces that the worlds of a handler of the project export. A handler without WIT has none.
-pub(in crate::cli) fn exports(build: &Build) -> Result<Vec<InterfaceName>, String> {
+pub(crate) fn exports(build: &Build) -> Result<Vec<InterfaceName>, String> {
     if !build.wit().exists() {
         return Ok(Vec::new());
     }
-    let (resolve, package) = read_folder(build)?;
-    let worlds = resolve.packages[package].worlds.values();
-    let items = worlds.flat_map(|world| resolve.worlds[*world].exports.values());
+    let (resolve, package) = read_folder(&build.wit())?;
+    let items = resolve.packages[package]
+        .worlds
+        .values()
+        .flat_map(|world| resolve.worlds[*world].exports.values());
     let names = items.filter_map(|item| match item {
         WorldItem::Interface { id, .. } => InterfaceName::parse(&resolve.id_of(*id)?).ok(),
         _ => None,
@@ -265,9 +270,10 @@ pub(in crate::cli) fn exports(build: &Build) -> Result<Vec<InterfaceName>, Strin
     Ok(names.collect())
 }
 
-fn read_folder(build: &Build) -> Result<(Resolve, PackageId), String> {
+/// Parses the WIT in a folder. The error has the line.
+pub(crate) fn read_folder(folder: &Path) -> Result<(Resolve, PackageId), String> {
     let mut resolve = Resolve::new();
-    match resolve.push_path(build.wit()) {
+    match resolve.push_path(folder) {
         Ok((package, _)) => Ok((resolve, package)),
         Err(error) => Err(resolve.render_error(&error)),
     }

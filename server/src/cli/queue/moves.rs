@@ -10,7 +10,7 @@ use protocol::format::{count, plural};
 
 use crate::cli::Remote;
 use crate::cli::error::Error;
-use crate::cli::output::eprint_line;
+use crate::cli::output::{eprint_line, prefixed};
 
 /// Additional time to connect to the new engine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -70,11 +70,10 @@ fn progress(queue: &QueueName, state: &QueueMove) -> String {
     let remaining = state
         .remaining
         .map(|remaining| format!(", {} left", count(remaining)));
-    let problem = state.problem.as_ref().map(|problem| format!("; {problem}"));
+    let problem = prefixed("; ", state.problem.as_ref());
     format!(
-        "{queue}: {copied} moved{}{}",
-        remaining.unwrap_or_default(),
-        problem.unwrap_or_default()
+        "{queue}: {copied} moved{}{problem}",
+        remaining.unwrap_or_default()
     )
 }
 

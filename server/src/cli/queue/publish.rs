@@ -40,7 +40,7 @@ pub(crate) struct PublishArgs {
 
 /// Content and options of messages, for queues and topics.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct MessageArgs {
+pub(crate) struct MessageArgs {
     /// Content of the message; `-` reads standard input
     #[arg(value_name = "TEXT", required_unless_present_any = ["file", "lines"])]
     text: Option<String>,
@@ -87,7 +87,7 @@ pub(super) async fn publish(args: &PublishArgs) -> Result<(), Error> {
 }
 
 /// Sends the messages to a queue or a topic, and prints the result.
-pub(in crate::cli) async fn send(
+pub(crate) async fn send(
     endpoint: &Endpoint<(), SendRequest, Sent, 1>,
     name: &QueueName,
     args: &MessageArgs,

@@ -94,8 +94,7 @@ impl Folder {
         // Readers of traces skip hidden files.
         let copy = self.path.join(".copy.jsonl");
         for (file, _) in files(&self.path) {
-            let copied = copy_lines(&file, &copy, attributes);
-            copied
+            copy_lines(&file, &copy, attributes)
                 .and_then(|()| fs::rename(&copy, &file))
                 .map_err(Error::writing(&file))?;
         }

@@ -120,12 +120,11 @@ impl Project {
         };
         let mut packages = BTreeMap::new();
         for module in node.clone() {
-            let mut folders = module
+            let package = module
                 .0
                 .ancestors()
                 .skip(1)
-                .take_while(|folder| folder.starts_with(root));
-            let package = folders
+                .take_while(|folder| folder.starts_with(root))
                 .find(|folder| folder.join("tsconfig.json").exists())
                 .unwrap_or(root);
             let outputs = packages
@@ -241,10 +240,10 @@ fn shortest_names(paths: &[PathBuf]) -> Vec<String> {
 fn outputs(package: &Path, typescript: &[&Path]) -> BTreeSet<PathBuf> {
     // The file can have comments, so it is not JSON.
     let settings = fs::read_to_string(package.join("tsconfig.json")).unwrap_or_default();
-    let mut lines = settings
+    let stated = settings
         .lines()
-        .filter(|line| !line.trim_start().starts_with('/'));
-    let stated = lines.find_map(|line| line.split_once("\"outDir\"")?.1.split('"').nth(1));
+        .filter(|line| !line.trim_start().starts_with('/'))
+        .find_map(|line| line.split_once("\"outDir\"")?.1.split('"').nth(1));
     let resolve = |name| PathBuf::from_iter(package.join(name).components());
     let is_output =
         |folder: &PathBuf| !typescript.is_empty() && !typescript.iter().any(|file| file.starts_with(folder));
@@ -271,10 +270,11 @@ fn compiled((path, name): &Module, package: &Path, outputs: &BTreeSet<PathBuf>) 
     let shorter = PathBuf::from_iter(below.iter().skip(1));
     let has_shorter = below.starts_with("src") || shorter != Path::new("");
     let forms = Vec::from_iter([below].into_iter().chain(has_shorter.then_some(shorter)));
-    let paths = outputs
+    outputs
         .iter()
-        .flat_map(|output| forms.iter().map(move |form| output.iter().chain(form).collect()));
-    paths.map(|path| (path, name.clone())).collect()
+        .flat_map(|output| forms.iter().map(move |form| output.iter().chain(form).collect()))
+        .map(|path| (path, name.clone()))
+        .collect()
 }
 
 #[cfg(test)]

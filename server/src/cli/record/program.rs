@@ -66,8 +66,9 @@ impl Program {
         let mut ticks = interval(WATCH_INTERVAL);
         let status = loop {
             let signal = poll_fn(|context| {
-                let mut signals = self.signals.iter_mut();
-                let received = signals
+                let received = self
+                    .signals
+                    .iter_mut()
                     .find_map(|(signal, listener)| listener.poll_recv(context).is_ready().then_some(*signal));
                 received.map_or(Poll::Pending, Poll::Ready)
             });
@@ -107,8 +108,7 @@ impl Program {
 
 /// Starts a process that waits for its input. The input is a pipe from Cleave, so both end together.
 fn start_witness() -> Option<Child> {
-    let mut witness = Command::new("cat");
-    witness
+    Command::new("cat")
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::null())

@@ -60,7 +60,7 @@ pub(super) async fn run(remote: &Remote, from: &[PathBuf]) -> Result<(), Error> 
 }
 
 /// Imports a folder, and returns the URL of the map that shows it.
-pub(in crate::cli) async fn import_for_map(remote: &Remote, folder: &Path) -> Result<String, Error> {
+pub(crate) async fn import_for_map(remote: &Remote, folder: &Path) -> Result<String, Error> {
     let report = import(remote, &[folder.to_owned()]).await?;
     if let Err(problems) = report.outcome() {
         eprint_line(&problems.to_string());

@@ -32,7 +32,7 @@ pub(super) async fn list(client: &Client, mut query: TraceQuery, limit: u32) -> 
 }
 
 /// Parses an age such as `10m`, or a time in RFC 3339. Returns milliseconds since the Unix epoch.
-pub(in crate::cli) fn parse_time(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_time(text: &str) -> Result<u64, String> {
     let ms = |time: Duration| u64::try_from(time.as_millis()).ok();
     let moment = match humantime::parse_duration(text) {
         Ok(past) => ms(past).and_then(|past| Clock::system().now_ms().checked_sub(past)),
