@@ -297,11 +297,7 @@ pub struct Problems(pub Vec<Problem>);
 
 impl fmt::Display for Problems {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, problem) in self.0.iter().enumerate() {
-            let separator = if index == 0 { "" } else { "\n" };
-            write!(out, "{separator}{problem}")?;
-        }
-        Ok(())
+        out.write_str(&Vec::from_iter(self.0.iter().map(Problem::to_string)).join("\n"))
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) fn scenario(source: &str, inputs: Option<&dyn Inputs>) -> Result<Scen
     // After a syntax error, missing keys would only report it a second time.
     let scenario = document
         .is_well_formed()
-        .then(|| reader.scenario(&document.root()));
+        .then(|| reader.scenario(&mut document.root()));
     let mut problems = document.into_problems(|message, _| message.to_owned());
     for problem in &mut problems {
         problem.value = None;
@@ -81,7 +81,7 @@ impl Reader<'_> {
         self.document.report(Problem::new(line, reason));
     }
 
-    fn scenario(&mut self, root: &Section<'_, '_>) -> Scenario {
+    fn scenario(&mut self, root: &mut Section<'_, '_>) -> Scenario {
         root.check_keys(
             &[
                 "name",
@@ -95,11 +95,9 @@ impl Reader<'_> {
             ],
             "",
         );
-        let name = root.item("name").and_then(|item| item.read(non_empty));
-        let timeout = root.item("timeout").and_then(|item| item.read(text(duration)));
-        let retries = root
-            .item("retries")
-            .and_then(|item| item.read(integer(0..=RETRIES_MAX)));
+        let name = root.get("name", non_empty);
+        let timeout = root.get("timeout", text(duration));
+        let retries = root.get("retries", integer(0..=RETRIES_MAX));
         self.variables(root);
         self.proto = root.item("proto").and_then(|item| self.proto_file(&item));
         self.uncaptured = Some(BTreeMap::new());
@@ -156,18 +154,15 @@ impl Reader<'_> {
             if operations.iter().any(|earlier| earlier.name == name) {
                 table.report(format!("two operations are named `{name}`; rename one"));
             }
-            let table = table.owned_by(format!("operation `{name}`"));
-            operations.extend(self.operation(&table, name));
+            let mut table = table.owned_by(format!("operation `{name}`"));
+            operations.extend(self.operation(&mut table, name));
         }
         operations
     }
 
-    fn operation(&mut self, table: &Section<'_, '_>, name: String) -> Option<Operation> {
+    fn operation(&mut self, table: &mut Section<'_, '_>, name: String) -> Option<Operation> {
         table.check_keys(&["name", "weight", "steps"], "");
-        let weight = table
-            .item("weight")
-            .and_then(|item| item.read(integer(1..=1_000_000)))
-            .unwrap_or(1);
+        let weight = table.get("weight", integer(1..=1_000_000)).unwrap_or(1);
         let Some(steps) = table.item("steps") else {
             table.report(format!("has no `steps`; give at least one, e.g. {STEPS_EXAMPLE}"));
             return None;

@@ -18,7 +18,7 @@ use crate::scenario::{Capture, Expect, ResponsePart, Template, suggestion_text};
 const REGEX_BYTES_MAX: usize = 4 << 20;
 
 impl Reader<'_> {
-    pub(super) fn expect(&mut self, step: &Section<'_, '_>) -> Expect {
+    pub(super) fn expect(&mut self, step: &mut Section<'_, '_>) -> Expect {
         let statuses = step
             .item("status")
             .into_iter()
@@ -29,13 +29,13 @@ impl Reader<'_> {
         };
         let mut expect = Expect {
             statuses: statuses.filter_map(read).collect(),
-            contains: step.item("contains").and_then(|item| item.read(non_empty)),
+            contains: step.get("contains", non_empty),
             fields: Vec::new(),
         };
         if is_grpc && expect.statuses.is_empty() {
             expect.statuses.push(Code::Ok as u16);
         }
-        let fields = step.item("check").and_then(|item| item.section());
+        let fields = step.section("check");
         for (key, item) in fields.iter().flat_map(Section::items) {
             let pointer = pointer(key).map_err(|reason| item.report(reason));
             let mut expected = Template::default();
@@ -48,8 +48,8 @@ impl Reader<'_> {
     }
 
     /// Reads the captures of a step, and makes their variables available to the next one.
-    pub(super) fn captures(&mut self, step: &Section<'_, '_>) -> Vec<Capture> {
-        let table = step.item("capture").and_then(|item| item.section());
+    pub(super) fn captures(&mut self, step: &mut Section<'_, '_>) -> Vec<Capture> {
+        let table = step.section("capture");
         let mut captures = Vec::new();
         for (name, item) in table.iter().flat_map(Section::items) {
             let variable = self.capture_into(name, &item);

@@ -32,23 +32,23 @@ const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OP
 
 impl Reader<'_> {
     pub(super) fn step(&mut self, table: Section<'_, '_>, name: &str) -> Step {
-        let table = table.owned_by(name.to_owned());
+        let mut table = table.owned_by(name.to_owned());
         table.check_keys(&KEYS, "");
         let mut step = Step {
             label: name.to_owned(),
-            headers: self.headers(&table),
+            headers: self.headers(&mut table),
             pause: table.item("pause").and_then(|item| pause(&item)),
-            expect: self.expect(&table),
+            expect: self.expect(&mut table),
             ..Step::default()
         };
         let media_type = if table.has("grpc") {
             step.grpc = self.grpc_call(&table, &mut step).map(Into::into);
             None
         } else {
-            self.http_request(&table, &mut step)
+            self.http_request(&mut table, &mut step)
         };
         self.complete(&mut step, media_type);
-        step.captures = self.captures(&table);
+        step.captures = self.captures(&mut table);
         if step.grpc.is_none() && step.reads_body() && accepts_compression(&step) {
             table.report("cannot examine a compressed response; remove the header `Accept-Encoding`");
         }
@@ -56,10 +56,8 @@ impl Reader<'_> {
     }
 
     /// Reads method, path and body. Returns the media type if the headers of all steps may replace it.
-    fn http_request(&mut self, table: &Section<'_, '_>, step: &mut Step) -> Option<&'static str> {
-        let method = table
-            .item("method")
-            .and_then(|item| item.read(|value| Ok(method(&non_empty(value)?)?)));
+    fn http_request(&mut self, table: &mut Section<'_, '_>, step: &mut Step) -> Option<&'static str> {
+        let method = table.get("method", |value| Ok(method(&non_empty(value)?)?));
         step.method = method.unwrap_or_default();
         if let Some(item) = table.required("path")
             && let Some(path) = item.read(non_empty)
@@ -109,8 +107,8 @@ impl Reader<'_> {
     }
 
     /// Reads the key `headers` of a table.
-    pub(super) fn headers(&mut self, table: &Section<'_, '_>) -> Vec<(HeaderName, Template)> {
-        let table = table.item("headers").and_then(|item| item.section());
+    pub(super) fn headers(&mut self, table: &mut Section<'_, '_>) -> Vec<(HeaderName, Template)> {
+        let table = table.section("headers");
         let mut headers: Vec<(HeaderName, Template)> = Vec::new();
         for (name, item) in table.iter().flat_map(Section::items) {
             // An invalid name is not quoted, because it can be a whole header with its secret.

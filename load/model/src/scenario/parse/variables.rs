@@ -118,8 +118,8 @@ impl Definitions {
 }
 
 impl Reader<'_> {
-    pub(super) fn variables(&mut self, root: &Section<'_, '_>) {
-        let table = root.item("variables").and_then(|item| item.section());
+    pub(super) fn variables(&mut self, root: &mut Section<'_, '_>) {
+        let table = root.section("variables");
         for (definition, (name, item)) in table.iter().flat_map(Section::items).enumerate() {
             if definition == ENTRIES_MAX {
                 item.report(format!("more than {ENTRIES_MAX} variables; split the scenario"));
