@@ -3,6 +3,7 @@
 //! Each user sends its next request as soon as the previous one is answered. The result is the highest throughput with
 //! that many requests in flight. It says nothing about latency, and reports label it closed-loop.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -73,7 +74,7 @@ pub async fn run<M: Meter>(
     let measured = start + plan.warmup;
     let mut workers = JoinSet::new();
     for index in 0..plan.threads {
-        workers.spawn(spawn_thread(plan, index, start, &window, stop)?.join());
+        workers.spawn(spawn_thread(plan, index, measured, &window, stop)?.join());
     }
     let mut before = None;
     let mut recorder = Recorder::new(operations);
@@ -113,80 +114,66 @@ pub async fn run<M: Meter>(
 fn spawn_thread(
     plan: &CapacityPlan,
     index: usize,
-    start: Instant,
+    measured: Instant,
     window: &Window,
     stop: &Stop,
 ) -> anyhow::Result<WorkerThread<Recorder>> {
-    let users = worker_thread::users_per_thread(plan.users, plan.threads);
-    let plan = plan.clone();
-    let window = window.clone();
-    let stop = stop.clone();
-    WorkerThread::spawn(index, move || run_thread(plan, index, users, start, window, stop))
+    let users = Users {
+        plan: plan.clone(),
+        counted: measured..measured + plan.duration,
+        window: window.clone(),
+        recorder: Mutex::new(Recorder::new(plan.work.scenario.operations.len())),
+        stop: stop.clone(),
+    };
+    WorkerThread::spawn(index, move || Arc::new(users).run_all(index))
 }
 
-async fn run_thread(
+/// The virtual users of one thread. They have no think time.
+struct Users {
     plan: CapacityPlan,
-    index: usize,
-    users: usize,
-    start: Instant,
+    /// Requests that end in this time are recorded.
+    counted: Range<Instant>,
     window: Window,
+    recorder: Mutex<Recorder>,
     stop: Stop,
-) -> anyhow::Result<Recorder> {
-    let recorder = Arc::new(Mutex::new(Recorder::new(plan.work.scenario.operations.len())));
-    let mut loops = JoinSet::new();
-    for user in 0..users {
-        let id = (user * plan.threads + index) as u64;
-        let user = User {
-            work: Arc::clone(&plan.work),
-            session: Session::new(id),
-            schedule: Schedule::new(
-                splitmix64(plan.seed, id),
-                Arrivals::Constant,
-                1.0,
-                &plan.work.scenario.weights(),
-            ),
-            from: start + plan.warmup,
-            to: start + plan.warmup + plan.duration,
-            window: window.clone(),
-            recorder: Arc::clone(&recorder),
-        };
-        loops.spawn(user.run(stop.clone()));
+}
+
+impl Users {
+    async fn run_all(self: Arc<Self>, thread: usize) -> anyhow::Result<Recorder> {
+        let CapacityPlan { users, threads, .. } = self.plan;
+        let mut loops = JoinSet::new();
+        for user in 0..worker_thread::users_per_thread(users, threads) {
+            loops.spawn(Arc::clone(&self).run((user * threads + thread) as u64));
+        }
+        loops.join_all().await;
+        Ok(self.recorder.lock().clone())
     }
-    loops.join_all().await;
-    let recorder = recorder.lock().clone();
-    Ok(recorder)
-}
 
-/// A virtual user without think time.
-struct User {
-    work: Arc<Workload>,
-    session: Session,
-    schedule: Schedule,
-    from: Instant,
-    to: Instant,
-    window: Window,
-    recorder: Arc<Mutex<Recorder>>,
-}
-
-impl User {
-    async fn run(mut self, mut stop: Stop) {
+    async fn run(self: Arc<Self>, id: u64) {
+        let CapacityPlan { work, seed, .. } = &self.plan;
+        let mut stop = self.stop.clone();
+        let mut session = Session::new(id);
         let mut samples = Vec::new();
-        while Instant::now() < self.to && !stop.is_stopped() {
-            let Some(arrival) = self.schedule.next() else {
-                return;
-            };
-            samples.clear();
+        for arrival in Schedule::new(
+            splitmix64(*seed, id),
+            Arrivals::Constant,
+            1.0,
+            &work.scenario.weights(),
+        ) {
             let now = Instant::now();
-            let performing = self.work.perform(&mut self.session, &arrival, now, &mut samples);
+            if now >= self.counted.end || stop.is_stopped() {
+                return;
+            }
+            samples.clear();
             // An operation that is in flight at the end is completed but not counted. Aborting it would cause errors in
             // the server.
             tokio::select! {
-                () = performing => {}
+                () = work.perform(&mut session, &arrival, now, &mut samples) => {}
                 () = stop.stopped() => return,
             }
             for sample in &samples {
                 self.window.record(sample);
-                if sample.end >= self.from && sample.end < self.to {
+                if self.counted.contains(&sample.end) {
                     self.recorder.lock().record(sample);
                 }
             }

@@ -75,6 +75,29 @@ pub struct OpenLoopPlan {
     pub label: String,
 }
 
+impl OpenLoopPlan {
+    fn operations_per_s(&self) -> f64 {
+        self.rate_per_s / self.work.scenario.mean_steps()
+    }
+
+    /// Returns the arrivals of all threads in a part of this length.
+    fn schedule(
+        &self,
+        seed: u64,
+        peak: Option<Peak>,
+        length: Duration,
+    ) -> impl Iterator<Item = Arrival> + use<> {
+        Schedule::new(
+            seed,
+            self.arrivals,
+            self.operations_per_s(),
+            &self.work.scenario.weights(),
+        )
+        .with_peak(peak)
+        .take_while(move |arrival| Duration::from_nanos(arrival.at_ns) < length)
+    }
+}
+
 /// Result of an open-loop run.
 #[derive(Debug)]
 pub struct OpenLoopOutcome<R> {
@@ -179,6 +202,8 @@ pub async fn run<M: Meter>(
     })
 }
 
+/// Starts a thread that connects its users, waits for the other threads, and sends its arrivals.
+///
 /// Not `async`, so that the work of the thread is compiled in this crate, which is optimized.
 fn spawn_thread(
     plan: &OpenLoopPlan,
@@ -191,35 +216,26 @@ fn spawn_thread(
     let start_line = Arc::clone(start_line);
     let stop = stop.clone();
     let progress = progress.clone();
-    WorkerThread::spawn(index, move || run_thread(plan, index, start_line, stop, progress))
-}
-
-/// Connects the users of one thread, waits for the other threads, and sends its arrivals.
-async fn run_thread(
-    plan: OpenLoopPlan,
-    index: usize,
-    start_line: Arc<StartLine>,
-    stop: Stop,
-    progress: Window,
-) -> anyhow::Result<Recorder> {
-    let sessions = plan.work.connect(user_numbers(&plan, index).0, &stop).await;
-    let recorder = Recorder::new(plan.work.scenario.operations.len());
-    let start = start_line.wait().await;
-    let window = start + plan.warmup..start + plan.warmup + plan.duration;
-    let records = Records {
-        recorder: Arc::new(Mutex::new(recorder.with_timeline(&window))),
-        progress,
-        window,
-    };
-    let sender = Sender {
-        plan,
-        index,
-        start,
-        stop,
-        records,
-        usage: None,
-    };
-    sender.run(sessions).await
+    WorkerThread::spawn(index, move || async move {
+        let sessions = plan.work.connect(user_numbers(&plan, index).0, &stop).await;
+        let recorder = Recorder::new(plan.work.scenario.operations.len());
+        let start = start_line.wait().await;
+        let window = start + plan.warmup..start + plan.warmup + plan.duration;
+        let records = Records {
+            recorder: Arc::new(Mutex::new(recorder.with_timeline(&window))),
+            progress,
+            window,
+        };
+        let sender = Sender {
+            plan,
+            index,
+            start,
+            stop,
+            records,
+            usage: None,
+        };
+        sender.run(sessions).await
+    })
 }
 
 /// Returns the arrivals of one thread, each with its due time and true if it is recorded. The warm-up has its own
@@ -230,15 +246,11 @@ fn arrivals(
     start: Instant,
     index: usize,
 ) -> impl Iterator<Item = (Arrival, Instant, bool)> + use<> {
-    let operations_per_s = plan.rate_per_s / plan.work.scenario.mean_steps();
-    let weights = plan.work.scenario.weights();
     let workers = plan.threads as u64;
     let index = index as u64;
-    let operations = weights.len() as u64;
+    let operations = plan.work.scenario.operations.len() as u64;
     let part = |seed: u64, from: Instant, length: Duration, is_recorded: bool| {
-        Schedule::new(seed, plan.arrivals, operations_per_s, &weights)
-            .with_peak(plan.peak.filter(|_| is_recorded))
-            .take_while(move |arrival| Duration::from_nanos(arrival.at_ns) < length)
+        plan.schedule(seed, plan.peak.filter(|_| is_recorded), length)
             .filter(move |arrival| arrival.index % workers == index)
             .map(move |mut arrival| {
                 if !is_recorded && arrival.index < operations {
@@ -254,10 +266,7 @@ fn arrivals(
 /// Counts what was due in the first `length` of the recorded schedule.
 pub fn due(plan: &OpenLoopPlan, length: Duration) -> Due {
     let scenario = &plan.work.scenario;
-    let operations_per_s = plan.rate_per_s / scenario.mean_steps();
-    Schedule::new(plan.seed, plan.arrivals, operations_per_s, &scenario.weights())
-        .with_peak(plan.peak)
-        .take_while(|arrival| Duration::from_nanos(arrival.at_ns) < length)
+    plan.schedule(plan.seed, plan.peak, length)
         .fold(Due::default(), |due, arrival| Due {
             operations: due.operations + 1,
             requests: due.requests + scenario.operations[arrival.operation].steps.len() as u64,
@@ -370,8 +379,7 @@ impl Sender {
             return Ok(None);
         }
         let idle = users.take_idle().or_else(|| {
-            let per_s =
-                self.plan.rate_per_s / self.plan.work.scenario.mean_steps() / self.plan.threads as f64;
+            let per_s = self.plan.operations_per_s() / self.plan.threads as f64;
             users.add((due.elapsed().as_secs_f64() * per_s) as usize);
             users.take_idle()
         });

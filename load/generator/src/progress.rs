@@ -4,11 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use protocol::format;
 
-use crate::recorder::{Sample, histogram, is_timed, nanos};
+use crate::recorder::{Sample, Times, is_timed, nanos};
 
 /// A progress event.
 #[derive(Debug, Clone, PartialEq)]
@@ -76,24 +75,14 @@ impl fmt::Display for Event {
 pub type Sink = Arc<dyn Fn(&Event) + Send + Sync>;
 
 /// Stats that worker threads add to and the reporter resets each second.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Window(Arc<Mutex<Interval>>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Interval {
     requests: u64,
     errors: u64,
-    response: Histogram<u64>,
-}
-
-impl Default for Window {
-    fn default() -> Self {
-        Self(Arc::new(Mutex::new(Interval {
-            requests: 0,
-            errors: 0,
-            response: histogram(),
-        })))
-    }
+    response: Times,
 }
 
 impl Window {
@@ -103,9 +92,7 @@ impl Window {
         interval.requests += 1;
         interval.errors += u64::from(sample.outcome.is_err());
         if is_timed(&sample.outcome) {
-            interval
-                .response
-                .saturating_record(nanos(sample.end.saturating_duration_since(sample.intended)));
+            interval.response.saturating_record(nanos(sample.response_time()));
         }
     }
 

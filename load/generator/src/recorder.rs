@@ -6,7 +6,7 @@
 //! are only counted, because a fast error page is not a fast response.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
+use std::ops::{Deref, DerefMut, Range};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
@@ -31,6 +31,36 @@ pub fn histogram() -> Histogram<u64> {
         Histogram::new_with_bounds(1, NANOS_MAX, DIGITS).expect("the bounds are constants that HDR accepts")
     });
     EMPTY.clone()
+}
+
+/// A [`histogram`] of times. All of them have the same bounds, so they can be merged.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Times(Histogram<u64>);
+
+impl Times {
+    pub fn merge(&mut self, other: &Self) {
+        self.0.add(&other.0).expect("all histograms have the same bounds");
+    }
+}
+
+impl Default for Times {
+    fn default() -> Self {
+        Self(histogram())
+    }
+}
+
+impl Deref for Times {
+    type Target = Histogram<u64>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl DerefMut for Times {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.0
+    }
 }
 
 /// A completed request.
@@ -59,6 +89,18 @@ pub struct Sample {
     pub trace_id: Option<TraceId>,
 }
 
+impl Sample {
+    /// Returns the time from the intended send to the end.
+    pub fn response_time(&self) -> Duration {
+        self.end.saturating_duration_since(self.intended)
+    }
+
+    /// Returns the time from the actual send to the end.
+    pub fn service_time(&self) -> Duration {
+        self.end.saturating_duration_since(self.sent)
+    }
+}
+
 /// The step of an operation that a request belongs to, by their indexes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StepIndex {
@@ -67,16 +109,16 @@ pub struct StepIndex {
 }
 
 /// Stats of the requests of one operation.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct OperationRecord {
     /// Completed requests, including failed ones.
     pub requests: u64,
     /// Failed requests.
     pub errors: u64,
     /// Response times, in ns.
-    pub response: Histogram<u64>,
+    pub response: Times,
     /// Times of whole operations in ns, from the intended start to the end of the last response, without pauses.
-    pub duration: Histogram<u64>,
+    pub duration: Times,
 }
 
 /// Requests that ended within the recorded time, whenever they were due.
@@ -112,12 +154,11 @@ impl WindowCounts {
 
 /// Returns the time for which the user of an operation has waited.
 fn without_pauses(samples: &[Sample]) -> Duration {
-    let waited = |sample: &Sample| sample.end.saturating_duration_since(sample.intended);
-    samples.iter().map(waited).sum()
+    samples.iter().map(Sample::response_time).sum()
 }
 
 /// Recorded requests of a run, or of one thread of it.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Recorder {
     /// Completed requests, including failed ones.
     pub requests: u64,
@@ -136,19 +177,19 @@ pub struct Recorder {
     /// Operations that waited for a free user because the limit was reached.
     pub queued: u64,
     /// End − intended, in ns.
-    pub response: Histogram<u64>,
+    pub response: Times,
     /// End − sent, in ns.
-    pub service: Histogram<u64>,
+    pub service: Times,
     /// End − sent, in ns, of requests that began while most users were idle, also in the warm-up.
-    pub unloaded_service: Histogram<u64>,
+    pub unloaded_service: Times,
     /// Largest number of users of a block. Only an open loop counts them.
     pub users: usize,
     /// Traces of the newest successful requests of a block.
     pub trace_ids: VecDeque<(TraceId, StepIndex)>,
     /// Sent − intended, in ns, of first requests only.
-    pub queue_delay: Histogram<u64>,
+    pub queue_delay: Times,
     /// Lateness caused by the generator itself, in ns, without the wait for a free user.
-    pub schedule_error: Histogram<u64>,
+    pub schedule_error: Times,
     /// Largest share of the recorded time in which a thread of the generator ran or waited for a CPU. `None` if it was
     /// not measured.
     pub busy: Option<f64>,
@@ -191,31 +232,9 @@ impl Recorder {
 
     /// Creates an empty recorder for the given number of operations.
     pub fn new(operations: usize) -> Self {
-        let operation = OperationRecord {
-            requests: 0,
-            errors: 0,
-            response: histogram(),
-            duration: histogram(),
-        };
         Self {
-            requests: 0,
-            errors: 0,
-            retries: 0,
-            logins: 0,
-            statuses: BTreeMap::new(),
-            failures: BTreeMap::new(),
-            window: WindowCounts::default(),
-            queued: 0,
-            response: histogram(),
-            service: histogram(),
-            unloaded_service: histogram(),
-            users: 0,
-            trace_ids: VecDeque::new(),
-            queue_delay: histogram(),
-            schedule_error: histogram(),
-            busy: None,
-            operations: vec![operation; operations],
-            timeline: None,
+            operations: vec![OperationRecord::default(); operations],
+            ..Self::default()
         }
     }
 
@@ -249,7 +268,7 @@ impl Recorder {
 
     /// Records one request.
     pub fn record(&mut self, sample: &Sample) {
-        let response = nanos(sample.end.saturating_duration_since(sample.intended));
+        let response = nanos(sample.response_time());
         let operation = &mut self.operations[sample.operation];
         self.requests += 1;
         self.retries += u64::from(sample.retries);
@@ -276,8 +295,7 @@ impl Recorder {
             timeline.record(sample.intended, sample.outcome.is_err(), timed);
         }
         if is_timed(&sample.outcome) && sample.outcome != Err(Failure::Unsent) {
-            self.service
-                .saturating_record(nanos(sample.end.saturating_duration_since(sample.sent)));
+            self.service.saturating_record(nanos(sample.service_time()));
         }
     }
 
@@ -302,17 +320,17 @@ impl Recorder {
         for (failure, count) in &other.failures {
             *self.failures.entry(failure.clone()).or_default() += count;
         }
-        add(&mut self.response, &other.response);
-        add(&mut self.service, &other.service);
-        add(&mut self.unloaded_service, &other.unloaded_service);
+        self.response.merge(&other.response);
+        self.service.merge(&other.service);
+        self.unloaded_service.merge(&other.unloaded_service);
         self.users = self.users.max(other.users);
-        add(&mut self.queue_delay, &other.queue_delay);
-        add(&mut self.schedule_error, &other.schedule_error);
+        self.queue_delay.merge(&other.queue_delay);
+        self.schedule_error.merge(&other.schedule_error);
         for (mine, theirs) in self.operations.iter_mut().zip(&other.operations) {
             mine.requests += theirs.requests;
             mine.errors += theirs.errors;
-            add(&mut mine.response, &theirs.response);
-            add(&mut mine.duration, &theirs.duration);
+            mine.response.merge(&theirs.response);
+            mine.duration.merge(&theirs.duration);
         }
     }
 
@@ -346,10 +364,6 @@ pub fn quantile_of_timed(quantile: f64, shed_share: f64) -> Option<f64> {
 /// Converts a duration to whole nanoseconds.
 pub fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
-}
-
-fn add(mine: &mut Histogram<u64>, theirs: &Histogram<u64>) {
-    mine.add(theirs).expect("all histograms have the same bounds");
 }
 
 #[cfg(test)]

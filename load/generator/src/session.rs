@@ -18,6 +18,7 @@ use crate::client::{Connection, GrpcConnection, Response};
 pub use request_timeout::RequestTimeout;
 
 /// One virtual user.
+#[derive(Default)]
 pub struct Session {
     /// Number of the user, unique within a run.
     pub id: u64,
@@ -45,20 +46,9 @@ pub struct Session {
 impl Session {
     /// Creates a user that has not sent anything.
     pub fn new(id: u64) -> Self {
-        Self {
-            id,
-            connection: None,
-            grpc_connection: None,
-            timeout: RequestTimeout::default(),
-            request: None,
-            response: None,
-            has_ignored_cookie: false,
-            futile_logins: BTreeMap::new(),
-            body: Vec::new(),
-            state: UserState::default(),
-            has_begun: false,
-            kept: None,
-        }
+        let mut session = Self::default();
+        session.id = id;
+        session
     }
 
     /// Continues with the state of its user, if there are any.

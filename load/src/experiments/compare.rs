@@ -151,7 +151,7 @@ pub async fn run(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<
     // The setup of many users could use up the time limit.
     let preparation = began.elapsed();
     run.driver.set_up().await?;
-    let fallbacks = FallbackCounter::start(&run.driver.api, &[]).await;
+    let fallbacks = FallbackCounter::start(run.driver.meter.api(), &[]).await;
     let measured = run.measure(Instant::now() - preparation).await;
     run.driver.notes.extend(fallbacks.note(&run.driver.api).await);
     let restored = run.placements.restore(&run.driver.api, sink).await;
@@ -223,12 +223,7 @@ impl Run<'_> {
     async fn run_rounds(&mut self, layout: RoundPlan, began: Instant) -> anyhow::Result<RoundPlan> {
         let sides = self.compare.sides.len();
         let mut counter = QueryCounter::start(self.driver.meter.api()).await;
-        let blocks = rounds::order(
-            layout.rounds,
-            sides,
-            self.driver.options.seed,
-            self.placements.active(),
-        );
+        let blocks = rounds::order(layout.rounds, sides, self.driver.options.seed);
         for (round, blocks) in blocks.chunks(sides).enumerate() {
             let round_began = Instant::now();
             for block in blocks {

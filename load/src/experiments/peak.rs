@@ -112,7 +112,7 @@ async fn measure(
         .meter
         .api()
         .map(|api| QueueReader::new(api.clone(), interval));
-    let fallbacks = FallbackCounter::start_if(driver.meter.api()).await;
+    let fallbacks = FallbackCounter::start(driver.meter.api(), &[]).await;
     let mut block = driver.plan(
         name,
         plan.rate_per_s,

@@ -98,7 +98,7 @@ pub async fn run(
     // The statements of the setup are not those of the mix.
     driver.set_up().await?;
     let queries = QueryCounter::start(driver.meter.api()).await;
-    let fallbacks = FallbackCounter::start_if(driver.meter.api()).await;
+    let fallbacks = FallbackCounter::start(driver.meter.api(), &[]).await;
     let plan = driver.plan(&name, rate_per_s, warmup, duration);
     let outcome = driver.open_loop(&plan).await?;
     let totals = driver.totals(&plan, &outcome, queries).await;

@@ -219,7 +219,7 @@ impl Run<'_> {
     async fn measure(&mut self, began: Instant) -> anyhow::Result<()> {
         let sides = self.sides.len();
         let seed = self.scale.options.seed;
-        let order = rounds::order(self.scale.timing.rounds_max, sides, seed, None);
+        let order = rounds::order(self.scale.timing.rounds_max, sides, seed);
         let mut longest = Duration::ZERO;
         for round in order.chunks(sides) {
             let is_late = began.elapsed() + longest + RESERVE > self.scale.budget;

@@ -77,7 +77,7 @@ pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<Ve
     let names = sides.iter().map(|side| side.name.clone());
     let tables = run.statements.iter().map(TracedStatements::shared_tables);
     Ok(VerifyReport {
-        schema: VerifyReport::SCHEMA,
+        schema: report::SCHEMA,
         scenario: options.scenario.name.clone(),
         target: options.target.clone(),
         seed: options.seed,
@@ -102,9 +102,7 @@ fn interval(sampling: &str) -> Duration {
 fn observe_nothing(side: &Side) -> Observations {
     Observations {
         placement: side.name.clone(),
-        replays: Vec::with_capacity(REPLAYS),
-        has_restarts: false,
-        calls_without_error_type: Default::default(),
+        ..Observations::default()
     }
 }
 

@@ -45,6 +45,12 @@ impl Machine {
         }
     }
 
+    /// Returns the end of the line that says how a run was measured.
+    pub(crate) fn run_details(&self, seed: u64, is_interrupted: bool) -> String {
+        let early = if is_interrupted { " · ended early" } else { "" };
+        format!("{} of {} · seed {seed}{early}", self.cores_text(), self.model)
+    }
+
     /// Returns the number of cores as text: `2 cores`.
     pub fn cores_text(&self) -> String {
         format::plural(self.cores as u64, "core", "cores")

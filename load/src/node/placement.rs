@@ -98,11 +98,6 @@ impl PlacementSwitch {
         }
     }
 
-    /// Returns the side that is applied now.
-    pub fn active(&self) -> Option<usize> {
-        self.active
-    }
-
     /// Returns the average time of a placement change so far.
     pub fn usual_switch(&self) -> Duration {
         self.switches.0 / self.switches.1.max(1)
@@ -209,7 +204,7 @@ pub fn restore_note(restored: anyhow::Result<()>) -> Option<String> {
 
 /// Returns the placement to request for a side. Replicas and edges that the side does not set are those of the original
 /// placement.
-fn requested_placement(side: &Side, found: &Placement) -> Placement {
+pub fn requested_placement(side: &Side, found: &Placement) -> Placement {
     let mut placement = side.placement.clone();
     if placement.replicas.is_empty() {
         placement.replicas = found.replicas.clone();

@@ -59,17 +59,11 @@ pub struct FallbackCounter<'c> {
 }
 
 impl<'c> FallbackCounter<'c> {
-    pub async fn start(api: &Api, callees: &'c [HandlerName]) -> Self {
+    /// Takes the first reading, if the target has an API.
+    pub async fn start(api: Option<&Api>, callees: &'c [HandlerName]) -> Self {
+        let Some(api) = api else { return Self::default() };
         let before = total(api, callees).await;
         Self { callees, before }
-    }
-
-    /// Counts the calls to all handlers, if the target has an API.
-    pub async fn start_if(api: Option<&Api>) -> Self {
-        match api {
-            Some(api) => Self::start(api, &[]).await,
-            None => Self::default(),
-        }
     }
 
     /// Returns the number since the start, or `None` if it is unknown. Call it after the last request.

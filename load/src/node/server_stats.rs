@@ -78,13 +78,9 @@ impl Meter for StatsReader {
     /// Reads everything except memory. A value that cannot be read is missing; the run continues.
     async fn read(&mut self) -> ServerStats {
         let generator_cpu_seconds = ProcessStat::read("self").map(|stat| stat.cpu_seconds());
-        let nodes = match &self.api {
-            Some(api) => api.nodes().await.ok(),
-            None => None,
-        };
-        let handlers = match &self.api {
-            Some(api) => api.handlers().await.ok(),
-            None => None,
+        let (nodes, handlers) = match &self.api {
+            Some(api) => (api.nodes().await.ok(), api.handlers().await.ok()),
+            None => (None, None),
         };
         let is_local = self.api.as_ref().is_some_and(|api| !api.is_remote());
         let home = nodes

@@ -118,6 +118,13 @@ impl Section {
         }
     }
 
+    /// Adds sentences before the table.
+    #[must_use]
+    pub fn introduced_by(mut self, paragraphs: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.paragraphs.extend(paragraphs.into_iter().map(Into::into));
+        self
+    }
+
     /// Makes this a part that few readers need.
     #[must_use]
     pub fn into_detail(self) -> Self {

@@ -4,13 +4,10 @@ use crate::format;
 use crate::reports::document::{Section, Table};
 use crate::statistics::statements::SharedTable;
 
-/// Says what a shared table means, and how to avoid it. `user` is what uses tables, such as `handler`.
-pub fn meaning(user: &str) -> String {
-    format!(
-        "The split works, but its sides are not independent: they need the same database, and a change of such a table \
-         concerns both. To separate them, let one {user} own the table, and let the others call it."
-    )
-}
+/// Says what a shared table means, and how to avoid it.
+const MEANING: &str = "The split works, but its sides are not independent: they need the same database, and a \
+    change of such a table concerns both. To separate them, let one handler own the table, and let \
+    the others call it.";
 
 /// Counts the shared tables of a placement, if it has any.
 pub fn sentence(placement: &str, tables: &[SharedTable]) -> Option<String> {
@@ -34,8 +31,8 @@ pub fn section(placement: &str, tables: &[SharedTable]) -> Option<Section> {
             table.row([&shared.database, &shared.table, handler, node, access, &traces]);
         }
     }
-    (!tables.is_empty()).then(|| Section {
-        paragraphs: vec![meaning("handler")],
-        ..Section::with_table(&format!("Tables that both sides use in {placement}"), table)
+    (!tables.is_empty()).then(|| {
+        Section::with_table(&format!("Tables that both sides use in {placement}"), table)
+            .introduced_by([MEANING])
     })
 }

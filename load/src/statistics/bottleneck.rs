@@ -3,7 +3,7 @@
 use cleave_core::open_files;
 use hdrhistogram::Histogram;
 use load_generator::client::Failure;
-use load_generator::recorder::Recorder;
+use load_generator::recorder::{Recorder, Times};
 use load_generator::worker_thread::BUSY_SHARE;
 use serde::{Deserialize, Serialize};
 
@@ -67,11 +67,9 @@ impl Generator {
 
     /// Returns the stats over all placements. The limits are checked for each placement separately.
     pub fn assess(placements: &[PlacementTotals], threads: usize, users: usize) -> Self {
-        let mut error = load_generator::recorder::histogram();
+        let mut error = Times::default();
         for totals in placements {
-            error
-                .add(&totals.recorder.schedule_error)
-                .expect("all histograms have the same bounds");
+            error.merge(&totals.recorder.schedule_error);
         }
         let reason = placements.iter().find_map(limit);
         let seconds: f64 = placements.iter().map(|totals| totals.elapsed_seconds).sum();
@@ -238,8 +236,8 @@ mod tests {
     /// Returns the result of a run with 100 responses of 7 ms.
     fn assess(busy: f64, late_ns: u64) -> Generator {
         let mut totals = PlacementTotals::new("apart", 1);
-        totals.recorder.response = histogram_of(&[(7_000_000, 100)]);
-        totals.recorder.schedule_error = histogram_of(&[(late_ns, 100)]);
+        *totals.recorder.response = histogram_of(&[(7_000_000, 100)]);
+        *totals.recorder.schedule_error = histogram_of(&[(late_ns, 100)]);
         totals.recorder.busy = Some(busy);
         Generator::assess(&[totals], 1, 64)
     }
@@ -281,8 +279,8 @@ mod tests {
         let mut totals = PlacementTotals::new("apart", 1);
         for (round, (busy, late_ns)) in blocks.into_iter().enumerate() {
             let mut recorder = Recorder::new(1);
-            recorder.response = histogram_of(&[(7_000_000, 100)]);
-            recorder.schedule_error = histogram_of(&[(late_ns, 100)]);
+            *recorder.response = histogram_of(&[(7_000_000, 100)]);
+            *recorder.schedule_error = histogram_of(&[(late_ns, 100)]);
             recorder.busy = Some(busy);
             let now = Instant::now();
             let outcome = OpenLoopOutcome {

@@ -30,25 +30,17 @@ pub struct Block {
     pub round: usize,
     /// Index of the side.
     pub side: usize,
-    /// True if another side ran before, so that the placement must change.
-    pub is_switch: bool,
 }
 
-/// Returns the blocks of all rounds. The seed decides which side begins. `current` is the side that is applied now.
-pub fn order(rounds: usize, sides: usize, seed: u64, current: Option<usize>) -> Vec<Block> {
+/// Returns the blocks of all rounds. The seed decides which side begins.
+pub fn order(rounds: usize, sides: usize, seed: u64) -> Vec<Block> {
     let starts_backwards = splitmix64(seed, u64::MAX) & 1 == 1;
     let mut blocks = Vec::with_capacity(rounds * sides);
-    let mut active = current;
     for round in 0..rounds {
         let is_backwards = (round % 2 == 1) != starts_backwards;
         for position in 0..sides {
             let side = if is_backwards { sides - 1 - position } else { position };
-            blocks.push(Block {
-                round,
-                side,
-                is_switch: active != Some(side),
-            });
-            active = Some(side);
+            blocks.push(Block { round, side });
         }
     }
     blocks
@@ -215,7 +207,7 @@ mod tests {
 
     #[test]
     fn two_sides_alternate_abba() {
-        let starts: Vec<Vec<usize>> = (0..20).map(|seed| sides(&order(4, 2, seed, None))).collect();
+        let starts: Vec<Vec<usize>> = (0..20).map(|seed| sides(&order(4, 2, seed))).collect();
         assert!(starts.contains(&vec![0, 1, 1, 0, 0, 1, 1, 0]));
         assert!(starts.contains(&vec![1, 0, 0, 1, 1, 0, 0, 1]));
         assert!(
@@ -227,7 +219,7 @@ mod tests {
 
     #[test]
     fn each_side_runs_once_per_round() {
-        let blocks = order(5, 3, 1, None);
+        let blocks = order(5, 3, 1);
         for round in 0..5 {
             let mut of_round = sides(
                 &blocks
@@ -239,12 +231,6 @@ mod tests {
             of_round.sort_unstable();
             assert_eq!(of_round, [0, 1, 2]);
         }
-        for pair in blocks.windows(2) {
-            assert_eq!(pair[1].is_switch, pair[0].side != pair[1].side);
-        }
-        let first = order(1, 2, 1, None)[0].side;
-        assert!(!order(1, 2, 1, Some(first))[0].is_switch);
-        assert!(order(1, 2, 1, None)[0].is_switch);
     }
 
     #[test]

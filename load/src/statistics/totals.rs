@@ -18,7 +18,7 @@ use crate::statistics::timeline::BlockTimeline;
 use crate::statistics::traced_calls::TracedCalls;
 
 /// Totals of one placement.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct PlacementTotals {
     pub name: String,
     /// All recorded requests.
@@ -134,28 +134,12 @@ impl PlacementTotals {
         Self {
             name: name.to_owned(),
             recorder: Recorder::new(operations),
-            capacity: None,
-            seconds: 0.0,
-            elapsed_seconds: 0.0,
-            due: Due::default(),
-            in_flight: 0.0,
             cpu_seconds: Some(0.0),
             local_cpu_seconds: Some(0.0),
             bytes: Some(0),
             cold_starts: Some(0),
-            start_p50_us: None,
             generator_cpu_seconds: Some(0.0),
-            other_processes: Vec::new(),
-            memory_bytes: None,
-            processes: None,
-            other_machines: 0,
-            blocks: Vec::new(),
-            timelines: Vec::new(),
-            parts: Parts::default(),
-            periods: Vec::new(),
-            calls: None,
-            statements: TracedStatements::default(),
-            queries: QueryCounts::default(),
+            ..Self::default()
         }
     }
 
@@ -188,11 +172,13 @@ impl PlacementTotals {
 
     /// Adds an open-loop block. A block that was stopped early counts in the totals, but not as a round.
     pub fn add_block(&mut self, outcome: &OpenLoopOutcome<ServerStats>, round: usize) {
-        let recorder = &outcome.recorder;
-        let cpu = outcome.after.cpu_seconds_since(&outcome.before);
-        let local_cpu = outcome.after.local_cpu_seconds_since(&outcome.before);
-        let bytes = outcome.after.bytes_since(&outcome.before);
-        let generator = outcome.after.generator_cpu_seconds_since(&outcome.before);
+        let OpenLoopOutcome {
+            recorder,
+            before,
+            after,
+            ..
+        } = outcome;
+        let cpu = after.cpu_seconds_since(before);
         self.seconds += outcome.seconds;
         self.elapsed_seconds += outcome.elapsed_seconds;
         self.due.operations += outcome.due.operations;
@@ -204,16 +190,17 @@ impl PlacementTotals {
             self.in_flight += in_flight.min(outcome.due.requests as f64);
         }
         add(&mut self.cpu_seconds, cpu);
-        add(&mut self.local_cpu_seconds, local_cpu);
-        self.other_machines = self.other_machines.max(outcome.after.other_machines());
-        add(&mut self.bytes, bytes);
-        let cold = outcome.after.cold_starts_since(&outcome.before);
-        add(&mut self.cold_starts, cold);
-        self.start_p50_us = self.start_p50_us.max(outcome.after.cold_starts.map(|(_, us)| us));
-        add(&mut self.generator_cpu_seconds, generator);
-        self.other_processes
-            .extend(outcome.after.other_processes_since(&outcome.before));
-        if let Some(memory) = outcome.after.memory {
+        add(&mut self.local_cpu_seconds, after.local_cpu_seconds_since(before));
+        add(
+            &mut self.generator_cpu_seconds,
+            after.generator_cpu_seconds_since(before),
+        );
+        add(&mut self.bytes, after.bytes_since(before));
+        add(&mut self.cold_starts, after.cold_starts_since(before));
+        self.other_machines = self.other_machines.max(after.other_machines());
+        self.start_p50_us = self.start_p50_us.max(after.cold_starts.map(|(_, us)| us));
+        self.other_processes.extend(after.other_processes_since(before));
+        if let Some(memory) = after.memory {
             self.memory_bytes = self.memory_bytes.max(Some(memory.bytes));
             self.processes = self.processes.max(Some(memory.processes));
         }

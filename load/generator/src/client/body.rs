@@ -4,13 +4,9 @@ use httparse::Status;
 
 use super::response::{HEADERS_MAX, Malformed, incomplete};
 
-/// Decoder of one body.
+/// Decoder of one body. Its state is what comes next.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Body(Next);
-
-/// What comes next in a body.
-#[derive(Debug, PartialEq, Eq)]
-enum Next {
+pub enum Body {
     /// This many bytes, and then the end.
     Rest(u64),
     /// All bytes until the server closes the connection.
@@ -29,36 +25,13 @@ enum Next {
 impl Body {
     /// Starts a body of known length.
     pub fn of_length(bytes: u64) -> Self {
-        Self(match bytes {
-            0 => Next::End,
-            _ => Next::Rest(bytes),
-        })
-    }
-
-    /// Starts a body in chunks.
-    pub fn chunked() -> Self {
-        Self(Next::ChunkSize)
-    }
-
-    /// Starts a body that ends when the server closes the connection.
-    pub fn until_close() -> Self {
-        Self(Next::UntilClose)
-    }
-
-    /// Returns true if nothing of the body is missing.
-    pub fn is_complete(&self) -> bool {
-        self.0 == Next::End
-    }
-
-    /// Returns true if the body ends when the server closes the connection.
-    pub fn is_until_close(&self) -> bool {
-        self.0 == Next::UntilClose
+        if bytes == 0 { Self::End } else { Self::Rest(bytes) }
     }
 
     /// Returns the number of bytes that are known to follow.
     pub fn expected_bytes(&self) -> u64 {
-        match self.0 {
-            Next::Rest(left) | Next::Chunk(left) => left,
+        match *self {
+            Self::Rest(left) | Self::Chunk(left) => left,
             _ => 0,
         }
     }
@@ -77,41 +50,41 @@ impl Body {
         let Some(first) = input.first() else {
             return Ok(None);
         };
-        let (used, next) = match self.0 {
-            Next::End => return Ok(None),
-            Next::UntilClose => {
+        let (used, next) = match *self {
+            Self::End => return Ok(None),
+            Self::UntilClose => {
                 out.extend_from_slice(input);
-                (input.len(), Next::UntilClose)
+                (input.len(), Self::UntilClose)
             }
-            Next::Rest(left) => match copy(left, input, out) {
-                (used, 0) => (used, Next::End),
-                (used, left) => (used, Next::Rest(left)),
+            Self::Rest(left) => match copy(left, input, out) {
+                (used, 0) => (used, Self::End),
+                (used, left) => (used, Self::Rest(left)),
             },
-            Next::Chunk(left) => match copy(left, input, out) {
-                (used, 0) => (used, Next::ChunkEnd),
-                (used, left) => (used, Next::Chunk(left)),
+            Self::Chunk(left) => match copy(left, input, out) {
+                (used, 0) => (used, Self::ChunkEnd),
+                (used, left) => (used, Self::Chunk(left)),
             },
-            Next::ChunkEnd => match input {
-                [b'\r', b'\n', ..] => (2, Next::ChunkSize),
+            Self::ChunkEnd => match input {
+                [b'\r', b'\n', ..] => (2, Self::ChunkSize),
                 [b'\r'] => return Ok(None),
                 _ => return Err(Malformed),
             },
             // The parser takes a line without digits for zero.
-            Next::ChunkSize if !first.is_ascii_hexdigit() => return Err(Malformed),
-            Next::ChunkSize => match httparse::parse_chunk_size(input).map_err(|_| Malformed)? {
-                Status::Complete((used, 0)) => (used, Next::Trailers),
-                Status::Complete((used, size)) => (used, Next::Chunk(size)),
+            Self::ChunkSize if !first.is_ascii_hexdigit() => return Err(Malformed),
+            Self::ChunkSize => match httparse::parse_chunk_size(input).map_err(|_| Malformed)? {
+                Status::Complete((used, 0)) => (used, Self::Trailers),
+                Status::Complete((used, size)) => (used, Self::Chunk(size)),
                 Status::Partial => return incomplete(input),
             },
-            Next::Trailers => {
+            Self::Trailers => {
                 let mut trailers = [httparse::EMPTY_HEADER; HEADERS_MAX];
                 match httparse::parse_headers(input, &mut trailers).map_err(|_| Malformed)? {
-                    Status::Complete((used, _)) => (used, Next::End),
+                    Status::Complete((used, _)) => (used, Self::End),
                     Status::Partial => return incomplete(input),
                 }
             }
         };
-        self.0 = next;
+        *self = next;
         Ok(Some(used))
     }
 }
@@ -130,7 +103,7 @@ mod tests {
 
     /// Decodes a chunked body that arrives in parts of `part` bytes. Returns the body and the number of bytes after it.
     fn decode(text: &[u8], part: usize) -> Result<Option<(Vec<u8>, usize)>, Malformed> {
-        let mut body = Body::chunked();
+        let mut body = Body::ChunkSize;
         let mut out = Vec::new();
         let mut input = Vec::new();
         let mut left = text.len();
@@ -139,7 +112,7 @@ mod tests {
             left -= bytes.len();
             let used = body.decode(&input, &mut out)?;
             input.drain(..used);
-            if body.is_complete() {
+            if body == Body::End {
                 return Ok(Some((out, input.len() + left)));
             }
         }

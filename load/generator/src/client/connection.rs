@@ -16,6 +16,7 @@ use http::header::{CONTENT_LENGTH, HOST};
 use http::{Method, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
+use super::body::Body;
 use super::response::{Head, Malformed, Response};
 use super::{Failure, Target};
 
@@ -174,11 +175,11 @@ impl Connection {
             } else if head.response.body_bytes > BODY_BYTES_MAX {
                 return Err(Failure::TooLarge);
             }
-            if head.body.is_complete() {
+            if head.body == Body::End {
                 return Ok(head);
             }
             if self.receive(head.body.expected_bytes()).await? == 0 {
-                return if head.body.is_until_close() { Ok(head) } else { Err(Failure::Broken) };
+                return if head.body == Body::UntilClose { Ok(head) } else { Err(Failure::Broken) };
             }
         }
     }

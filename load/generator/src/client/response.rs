@@ -96,7 +96,7 @@ impl Head {
             _ => has_token(&headers, &CONNECTION, "keep-alive") && !headers.contains_key(TRANSFER_ENCODING),
         };
         Ok(Some(Self {
-            keeps_alive: keeps_alive && !body.is_until_close() && status != StatusCode::SWITCHING_PROTOCOLS,
+            keeps_alive: keeps_alive && body != Body::UntilClose && status != StatusCode::SWITCHING_PROTOCOLS,
             response: Response {
                 status,
                 grpc_status: None,
@@ -140,12 +140,12 @@ fn body(method: &Method, status: StatusCode, headers: &HeaderMap) -> Result<Body
         || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
         || method == Method::HEAD;
     if is_bodiless {
-        return Ok(Body::of_length(0));
+        return Ok(Body::End);
     }
     if let Some(last) = headers.get_all(TRANSFER_ENCODING).iter().next_back() {
         let coding = last.as_bytes().rsplit(|byte| *byte == b',').next();
         let is_chunked = coding.is_some_and(|coding| coding.trim_ascii().eq_ignore_ascii_case(b"chunked"));
-        return Ok(if is_chunked { Body::chunked() } else { Body::until_close() });
+        return Ok(if is_chunked { Body::ChunkSize } else { Body::UntilClose });
     }
     let mut length = None;
     let values = headers.get_all(CONTENT_LENGTH).iter();
@@ -157,7 +157,7 @@ fn body(method: &Method, status: StatusCode, headers: &HeaderMap) -> Result<Body
         }
         length = Some(value);
     }
-    Ok(length.map_or_else(Body::until_close, Body::of_length))
+    Ok(length.map_or(Body::UntilClose, Body::of_length))
 }
 
 /// Parses digits without a sign.

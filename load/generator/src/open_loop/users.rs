@@ -216,8 +216,9 @@ impl Records {
         for sample in samples {
             self.progress.record(sample);
             if operation.is_unloaded && sample.outcome.is_ok() {
-                let service = sample.end.saturating_duration_since(sample.sent);
-                recorder.unloaded_service.saturating_record(nanos(service));
+                recorder
+                    .unloaded_service
+                    .saturating_record(nanos(sample.service_time()));
             }
         }
         if operation.is_recorded {

@@ -369,7 +369,7 @@ async fn stopped_search_for_knees_has_a_report() {
 
 fn seed_that_starts_apart() -> u64 {
     (0..100)
-        .find(|seed| rounds::order(1, 2, *seed, None)[0].side == 1)
+        .find(|seed| rounds::order(1, 2, *seed)[0].side == 1)
         .unwrap()
 }
 

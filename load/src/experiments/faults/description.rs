@@ -97,20 +97,14 @@ fn title(report: &FaultReport, kinds: &[FaultKind]) -> String {
 
 fn details(report: &FaultReport) -> String {
     let seconds = |seconds: f64| format::duration_f64(seconds * 1e9);
-    let mut details = format!(
-        "{} mix · {} requests/s · slow and overloaded for {} · visitors give up after {} · {} of {} · seed {}",
+    format!(
+        "{} mix · {} requests/s · slow and overloaded for {} · visitors give up after {} · {}",
         report.scenario,
         format::significant(report.rate_per_s),
         seconds(report.fault_seconds),
         seconds(report.patience_seconds),
-        report.machine.cores_text(),
-        report.machine.model,
-        report.seed
-    );
-    if report.interrupted {
-        details.push_str(" · ended early");
-    }
-    details
+        report.machine.run_details(report.seed, report.interrupted)
+    )
 }
 
 /// Summarizes the effects of a kind of fault on one side.
@@ -187,10 +181,7 @@ fn section(report: &FaultReport, kind: FaultKind) -> Section {
             "The calls of the handler need two cores. A process gives such calls all its threads but one.",
         ),
     };
-    Section {
-        paragraphs: vec![explanation.to_owned()],
-        ..Section::with_table(heading, table)
-    }
+    Section::with_table(heading, table).introduced_by([explanation])
 }
 
 #[cfg(test)]

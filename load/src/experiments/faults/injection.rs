@@ -86,7 +86,7 @@ impl Run<'_> {
     ) -> anyhow::Result<Option<Impact>> {
         let handler = handlers.first().context("find a handler for the fault")?;
         let calls_per_s = self.calls_per_s.get(handler).copied().unwrap_or_default();
-        let fallbacks = FallbackCounter::start(&self.driver.api, &handlers).await;
+        let fallbacks = FallbackCounter::start(self.driver.meter.api(), &handlers).await;
         let traffic = self.start_traffic();
         let killed = match kind.fault(self.plan.fault_time, self.plan.visitor_timeout, calls_per_s) {
             None => Some(self.kill(handler).await?),

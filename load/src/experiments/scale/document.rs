@@ -58,21 +58,14 @@ fn throughput_text(comparison: &ScaleComparison) -> String {
 }
 
 fn details(report: &ScaleReport) -> String {
-    let machine = &report.machine;
-    let mut details = format!(
-        "{} mix · closed loop of {} · {} of {:.1} s per placement · {} of {} · seed {}",
+    format!(
+        "{} mix · closed loop of {} · {} of {:.1} s per placement · {}",
         report.scenario,
         plural(report.users as u64, "user", "users"),
         plural(report.rounds as u64, "round", "rounds"),
         report.block_seconds,
-        machine.cores_text(),
-        machine.model,
-        report.seed
-    );
-    if report.interrupted {
-        details.push_str(" · ended early");
-    }
-    details
+        report.machine.run_details(report.seed, report.interrupted)
+    )
 }
 
 fn summary(report: &ScaleReport) -> Vec<String> {
@@ -147,10 +140,7 @@ fn dedicated(report: &ScaleReport) -> Section {
     let method = "Calculated from the CPU time that a request needs in each process, measured with one process per \
                   handler. Each process of a handler has one core, home and the application in one process have as many \
                   as they use. Waiting is ignored, so these are upper limits.";
-    Section {
-        paragraphs: vec![method.to_owned()],
-        ..Section::with_table("One core for each process", table)
-    }
+    Section::with_table("One core for each process", table).introduced_by([method])
 }
 
 fn measured(report: &ScaleReport) -> Section {
@@ -172,10 +162,7 @@ fn measured(report: &ScaleReport) -> Section {
             report.machine.cores_text()
         )
     });
-    Section {
-        paragraphs: limit.into_iter().collect(),
-        ..Section::with_table("Measured on this machine", table)
-    }
+    Section::with_table("Measured on this machine", table).introduced_by(limit)
 }
 
 fn measured_row(variant: &VariantResult) -> [Cell; 6] {
@@ -231,8 +218,5 @@ fn cpu_shares(report: &ScaleReport) -> Section {
     }
     let home =
         format!("{HOME} receives the requests, and stores state, queues and traces. It has no replicas.");
-    Section {
-        paragraphs: vec![home],
-        ..Section::with_table("CPU time with one process per handler", table)
-    }
+    Section::with_table("CPU time with one process per handler", table).introduced_by([home])
 }

@@ -22,7 +22,7 @@ pub(super) const REPLAYS: usize = 3;
 const LOST_MIN: usize = 5;
 
 /// What was observed in one placement.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Observations {
     pub(super) placement: String,
     /// Three replays. If the placement has child processes, they were new at the start of each, and were restarted in

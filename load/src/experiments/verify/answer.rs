@@ -9,8 +9,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use http::header::HeaderMap;
-use load_generator::client;
-use load_generator::client::{Failure, Response};
+use load_generator::client::{self, Failure, Response};
+use load_model::schedule::splitmix64;
 
 use super::finding::FindingKind;
 use super::tokens::{self, Hunk};
@@ -122,9 +122,9 @@ fn header_lines(headers: &HeaderMap) -> String {
 }
 
 fn describe_binary(body: &[u8]) -> String {
-    let mut hash = load_model::schedule::splitmix64(0, body.len() as u64);
+    let mut hash = splitmix64(0, body.len() as u64);
     for byte in body {
-        hash = load_model::schedule::splitmix64(hash, u64::from(*byte));
+        hash = splitmix64(hash, u64::from(*byte));
     }
     format!("binary-{hash:016x} of {} bytes", body.len())
 }
@@ -252,15 +252,13 @@ fn shared_change(reference: &[&str], found: &[Vec<&str>], noise: &Noise) -> Opti
     if shared.is_empty() {
         return None;
     }
-    let changed = shared.iter().flat_map(|hunk| {
-        let removed = words(&reference[hunk.old.clone()]);
-        removed.into_iter().chain(words(&first[hunk.new.clone()]))
-    });
+    let removed = Vec::from_iter(shared.iter().flat_map(|hunk| words(&reference[hunk.old.clone()])));
+    let added = Vec::from_iter(shared.iter().flat_map(|hunk| words(&first[hunk.new.clone()])));
     Some(AnswerChange {
-        kind: classify(reference, first, &shared),
+        words: removed.iter().chain(&added).map(ToString::to_string).collect(),
+        kind: classify(removed, added, first, &shared),
         expected: excerpt_of(reference, &shared, |hunk| &hunk.old),
         found: excerpt_of(first, &shared, |hunk| &hunk.new),
-        words: changed.map(str::to_owned).collect(),
     })
 }
 
@@ -327,13 +325,7 @@ fn words<'t>(tokens: &[&'t str]) -> Vec<&'t str> {
 }
 
 /// Returns the kind of a change: the same words in another order, words that are repeated, or anything else.
-fn classify(old: &[&str], new: &[&str], hunks: &[Hunk]) -> FindingKind {
-    let collect = |text: &[&str], part: fn(&Hunk) -> &Range<usize>| -> Vec<String> {
-        let parts = hunks.iter().flat_map(|hunk| words(&text[part(hunk).clone()]));
-        parts.map(str::to_owned).collect()
-    };
-    let mut removed = collect(old, |hunk| &hunk.old);
-    let mut added = collect(new, |hunk| &hunk.new);
+fn classify(mut removed: Vec<&str>, mut added: Vec<&str>, new: &[&str], hunks: &[Hunk]) -> FindingKind {
     if removed.is_empty() && !added.is_empty() && hunks.iter().all(|hunk| is_repeated(new, hunk)) {
         return FindingKind::Duplicate;
     }

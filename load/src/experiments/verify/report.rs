@@ -12,7 +12,7 @@ use crate::reports::shared_tables;
 use crate::statistics::statements::SharedTable;
 
 /// Version of the JSON schema.
-const SCHEMA: u32 = 1;
+pub(super) const SCHEMA: u32 = 1;
 /// Exit code if there are findings.
 const FINDINGS: u8 = 6;
 
@@ -42,9 +42,6 @@ pub struct VerifyReport {
 }
 
 impl VerifyReport {
-    /// The current version of the JSON schema.
-    pub const SCHEMA: u32 = SCHEMA;
-
     /// Returns the exit code: 0 without findings, else 6.
     pub fn exit_code(&self) -> u8 {
         if self.findings.is_empty() { 0 } else { FINDINGS }

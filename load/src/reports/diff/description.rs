@@ -200,10 +200,8 @@ impl RunDiff {
                 metric.metric.label()
             ))
         });
-        Section {
-            paragraphs: spreads.collect(),
-            ..Section::with_table(&format!("{} against {}", placement.name, self.baseline), table)
-        }
+        Section::with_table(&format!("{} against {}", placement.name, self.baseline), table)
+            .introduced_by(spreads)
     }
 
     fn calls_section(&self) -> Section {

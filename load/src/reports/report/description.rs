@@ -103,10 +103,7 @@ impl Report {
             chart: over_time::chart(self, Vec::new()),
             ..Section::default()
         }));
-        sections.push(Section {
-            paragraphs: summary::remarks(self),
-            ..quality::section(self)
-        });
+        sections.push(quality::section(self).introduced_by(summary::remarks(self)));
         sections
     }
 

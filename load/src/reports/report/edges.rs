@@ -110,13 +110,12 @@ pub(super) fn section(report: &Report, placement: &PlacementResult, count: usize
     }
     let which = if count < calls.edges.len() { "Costliest edges" } else { "All edges" };
     let traces = format::plural(calls.requests, "trace", "traces");
-    (!table.rows.is_empty()).then(|| Section {
-        paragraphs: vec![format!(
-            "An average request of {traces} of this run. The wait is the time of a call without the work of the called handler. It is \
-             0 for a call that the request does not wait for."
-        )],
-        ..Section::with_table(&format!("{which} in {}{}", placement.name, report.at_rate()), table)
-    })
+    let heading = format!("{which} in {}{}", placement.name, report.at_rate());
+    let explanation = format!(
+        "An average request of {traces} of this run. The wait is the time of a call without the work of the called \
+         handler. It is 0 for a call that the request does not wait for."
+    );
+    (!table.rows.is_empty()).then(|| Section::with_table(&heading, table).introduced_by([explanation]))
 }
 
 fn name(caller: &str, callee: &str) -> String {

@@ -25,11 +25,9 @@ pub(super) fn section(report: &Report, placement: &PlacementResult) -> Section {
     ] {
         row(name, placement.requests, placement.errors, latency);
     }
-    Section {
-        paragraphs: Vec::from_iter(placement.statuses_text()),
-        ..Section::with_table(
-            &format!("Operations in {}{}", placement.name, report.at_rate()),
-            table,
-        )
-    }
+    Section::with_table(
+        &format!("Operations in {}{}", placement.name, report.at_rate()),
+        table,
+    )
+    .introduced_by(placement.statuses_text())
 }

@@ -141,14 +141,12 @@ fn loops_section(report: &Report) -> Option<Section> {
             ]);
         }
     }
-    Some(Section {
-        paragraphs: vec![format!(
-            "One call of a handler runs each of these statements at least {LOOP_MIN} times. Use one statement for all \
-             rows, such as a join. For an example, see `cleave trace {}`.",
-            example?
-        )],
-        ..Section::with_table("Queries in a loop", table)
-    })
+    let advice = format!(
+        "One call of a handler runs each of these statements at least {LOOP_MIN} times. Use one statement for all \
+         rows, such as a join. For an example, see `cleave trace {}`.",
+        example?
+    );
+    Some(Section::with_table("Queries in a loop", table).introduced_by([advice]))
 }
 
 /// Puts a statement on one line. A long one loses its middle, because its tables and conditions follow its columns.

@@ -38,15 +38,12 @@ fn head_is_parsed_once_it_is_complete() {
 fn headers_define_the_end_of_the_body() {
     assert_eq!(framing("Content-Length: 3\r\n"), (Body::of_length(3), true));
     assert_eq!(framing("Content-Length: 3, 3\r\n"), (Body::of_length(3), true));
-    assert_eq!(framing(""), (Body::until_close(), false));
+    assert_eq!(framing(""), (Body::UntilClose, false));
     assert_eq!(
         framing("Transfer-Encoding: gzip, Chunked\r\nContent-Length: 3\r\n"),
-        (Body::chunked(), true)
+        (Body::ChunkSize, true)
     );
-    assert_eq!(
-        framing("Transfer-Encoding: gzip\r\n"),
-        (Body::until_close(), false)
-    );
+    assert_eq!(framing("Transfer-Encoding: gzip\r\n"), (Body::UntilClose, false));
     assert_eq!(
         framing("Content-Length: 0\r\nConnection: x, Close\r\n"),
         (Body::of_length(0), false)
@@ -200,7 +197,7 @@ fn receive(text: &[u8], part_max: usize, random: &mut Random) -> Result<Option<R
             input.drain(..used);
         }
     }
-    let ended = head.filter(|head| head.body.is_complete() || head.body.is_until_close());
+    let ended = head.filter(|head| matches!(head.body, Body::End | Body::UntilClose));
     Ok(ended.map(|head| (head.response.status.as_u16(), body, input)))
 }
 

@@ -74,7 +74,7 @@ impl World {
         };
         totals.iter_mut().for_each(|side| side.blocks.clear());
         let mut drift = noise.normal();
-        for block in rounds::order(plan.rounds, 2, noise.0, None).chunks(2) {
+        for block in rounds::order(plan.rounds, 2, noise.0).chunks(2) {
             let (round, requests) = (block[0].round, 5 + (40.0 * noise.uniform()) as usize);
             for side in [block[0].side, block[1].side] {
                 drift = 0.7 * drift + 0.714 * noise.normal();
