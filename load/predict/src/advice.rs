@@ -20,10 +20,9 @@ use protocol::{HandlerName, NodeName, Transport};
 use super::boundaries::{SpanSet, ties};
 use super::estimate::{self, Estimate, Input};
 use super::report::common_table;
-use super::request::Request;
 use super::source::Source;
 use super::traces::Stored;
-use super::{Places, Predict, REQUESTS_MIN, Traffic, headline, notes, outcome, too_few};
+use super::{Places, Predict, check_complete, headline, notes, outcome};
 
 /// What to advise on.
 #[derive(Debug, Clone)]
@@ -50,15 +49,11 @@ pub async fn advise(advice: &Advice, stop: &Stop, sink: &Sink) -> anyhow::Result
     let predict = &advice.predict;
     let mut source = Source::new(predict, Api::new(&predict.options.server), stop, sink);
     let (mut stored, usage) = source.stored(advice.age_max).await?;
-    if stop.is_stopped() {
-        bail!("stopped before the prediction");
-    }
-    if stored.requests.len() < REQUESTS_MIN {
-        bail!(
-            "{}",
-            too_few(&stored, Traffic::Stored(advice.age_max)).replace(", or add `--run`", "")
-        );
-    }
+    check_complete(
+        &stored,
+        stop,
+        "send some requests, for example with `cleave load`",
+    )?;
     let costs = source.costs(&stored.requests).await?;
     sink(&Event::Phase("replaying the requests".to_owned()));
     let input = Input {
@@ -134,7 +129,7 @@ impl<'a> Advisor<'a> {
                 .collect();
             units.push(joined);
         }
-        let calls = input.requests.iter().flat_map(Request::calls_with_messages);
+        let calls = input.calls();
         let called: BTreeSet<&HandlerName> =
             calls.flat_map(|call| [&call.edge.caller, &call.callee]).collect();
         units.retain(|unit| !unit.is_disjoint(&called));
@@ -198,8 +193,9 @@ impl<'a> Advisor<'a> {
 
     /// Returns each pair of processes that call each other, as one process.
     fn merges(&self) -> Vec<(Vec<String>, Places)> {
-        let calls = self.input.requests.iter().flat_map(Request::calls_with_messages);
-        let pairs = calls
+        let pairs = self
+            .input
+            .calls()
             .map(|call| self.input.current.nodes_of(call))
             .filter(|[caller, callee]| caller != callee);
         let home_first = |mut pair: [NodeName; 2]| {
@@ -233,7 +229,7 @@ impl<'a> Advisor<'a> {
     }
 
     fn row(&self, names: Vec<String>, target: &Places, estimate: &Estimate<'_>) -> RankedBoundary {
-        let calls = self.input.requests.iter().flat_map(Request::calls_with_messages);
+        let calls = self.input.calls();
         let changed =
             calls.filter(|call| self.input.current.route(call).is_remote() != target.route(call).is_remote());
         estimate.outcome.ranked(
@@ -256,7 +252,7 @@ impl<'a> Advisor<'a> {
         let apart = self.with_groups(self.units.clone());
         let units: BTreeMap<NodeName, usize> = (1..count).map(|unit| (new_node(unit - 1), unit)).collect();
         let mut calls = vec![vec![0; count]; count];
-        for call in self.input.requests.iter().flat_map(Request::calls_with_messages) {
+        for call in self.input.calls() {
             let [caller, callee] = apart
                 .nodes_of(call)
                 .map(|node| units.get(&node).copied().unwrap_or(0));

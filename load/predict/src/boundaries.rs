@@ -26,8 +26,8 @@ mod span_set;
 mod tests;
 
 use std::collections::BTreeSet;
-use std::fmt;
 
+use common::InvalidInput;
 use protocol::api::predictions::{Prediction, PredictionRequest};
 
 use self::call_costs::CallCosts;
@@ -48,21 +48,9 @@ const CALL_COST_NS_MAX: u64 = 60_000_000_000;
 /// Maximum number of names that a sentence lists.
 const LISTED_MAX: usize = 20;
 
-/// Why a request is invalid, or does not fit the traces.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refused(pub String);
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Refused {}
-
 impl SpanSet {
     /// Answers the request from the spans that were added.
-    pub fn predict(mut self) -> Result<Prediction, Refused> {
+    pub fn predict(mut self) -> Result<Prediction, InvalidInput> {
         let mut prediction = Prediction {
             schema: SCHEMA,
             request: self.request.clone(),
@@ -135,7 +123,7 @@ fn edge_name(text: &str) -> String {
 }
 
 /// Checks what does not depend on the traces.
-fn validate(request: &PredictionRequest) -> Result<(), Refused> {
+fn validate(request: &PredictionRequest) -> Result<(), InvalidInput> {
     let names = || {
         let lists = [&request.split, &request.batch, &request.shared, &request.proxies];
         request.merge.iter().chain(lists).flatten()
@@ -165,14 +153,14 @@ fn validate(request: &PredictionRequest) -> Result<(), Refused> {
     } else {
         return Ok(());
     };
-    Err(Refused(reason))
+    Err(reason.into())
 }
 
 /// Lists the first names, separated by commas, and counts the others.
-pub fn list<'n>(names: impl IntoIterator<Item = &'n str>) -> String {
-    let names = Vec::from_iter(names);
-    let text = names[..names.len().min(LISTED_MAX)].join(", ");
-    match names.len().saturating_sub(LISTED_MAX) {
+pub fn list(names: impl IntoIterator<Item = impl ToString>) -> String {
+    let mut names = names.into_iter().map(|name| name.to_string());
+    let text = Vec::from_iter(names.by_ref().take(LISTED_MAX)).join(", ");
+    match names.count() {
         0 => text,
         more => format!("{text} and {more} more"),
     }

@@ -178,10 +178,7 @@ pub(crate) fn section(
     rows.take(ROWS_MAX).for_each(|row| table.row(row));
     let more =
         (all > ROWS_MAX).then(|| format!("The first {ROWS_MAX} of {}; `--json` has all.", count(all as u64)));
-    (all > 0).then(|| Section {
-        paragraphs: more.into_iter().collect(),
-        ..Section::with_table(heading, table)
-    })
+    (all > 0).then(|| Section::with_table(heading, table).introduced_by(more))
 }
 
 fn requests(prediction: &Prediction) -> Option<Section> {
@@ -272,17 +269,16 @@ fn edges(prediction: &Prediction) -> Option<Section> {
         "#transport",
         "#frameworks",
     ];
-    let mut section = section("Calls", &columns, rows)?;
     let mark = if prediction.edges.iter().any(|edge| edge.changed) {
         " Edges with * change."
     } else {
         ""
     };
-    section.paragraphs.push(format!(
+    let explanation = format!(
         "Times are medians. The overhead of a call is its client time minus its server time. Transport is the overhead of \
          calls that did not wait. The time of the frameworks is an estimate.{mark}"
-    ));
-    Some(section)
+    );
+    Some(section("Calls", &columns, rows)?.introduced_by([explanation]))
 }
 
 fn findings(prediction: &Prediction) -> Option<Section> {
@@ -297,7 +293,7 @@ fn findings(prediction: &Prediction) -> Option<Section> {
 
 fn attributes(prediction: &Prediction) -> Option<Section> {
     let rows = prediction.attributes.iter().map(|attribute| {
-        let modules = list(attribute.modules.iter().map(String::as_str));
+        let modules = list(&attribute.modules);
         [attribute.by.clone(), attribute.service.clone(), modules]
             .map(Cell::from)
             .to_vec()

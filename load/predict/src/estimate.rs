@@ -79,6 +79,11 @@ pub fn operations(requests: &[Request]) -> HashMap<&str, String> {
 }
 
 impl<'i> Input<'i> {
+    /// Returns the calls of all requests, and those of the consumers of their messages.
+    pub fn calls(self) -> impl Iterator<Item = &'i Call> {
+        self.requests.iter().flat_map(Request::calls_with_messages)
+    }
+
     /// Replays all requests.
     pub fn estimate(&self) -> Estimate<'i> {
         let usage = self
@@ -188,7 +193,7 @@ impl<'i> Input<'i> {
                 0.0
             }
         };
-        for call in self.requests.iter().flat_map(Request::calls_with_messages) {
+        for call in self.calls() {
             sum += cpu(&self.target.route(call)) - cpu(&self.current.route(call));
         }
         sum / self.requests.len().max(1) as f64

@@ -13,7 +13,7 @@ pub(crate) const WORTHWHILE: f64 = 0.05;
 pub(crate) fn names(names: &[String]) -> String {
     match names {
         [first, second] => format!("{first} and {second}"),
-        _ => list(names.iter().map(String::as_str)),
+        _ => list(names),
     }
 }
 

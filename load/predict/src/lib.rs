@@ -30,7 +30,7 @@ mod traces;
 
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use protocol::api::load_tests::{LoadWarning, LoadWarningKind};
 
 use self::costs::{Basis, Costs};
@@ -104,12 +104,11 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
         Traffic::Stored(age_max) => source.stored(age_max).await?,
         Traffic::Sent(load) => source.send(load, "current placement").await?,
     };
-    if stop.is_stopped() {
-        bail!("stopped before the prediction");
-    }
-    if stored.requests.len() < REQUESTS_MIN {
-        bail!("{}", too_few(&stored, predict.traffic));
-    }
+    let remedy = match predict.traffic {
+        Traffic::Stored(_) => "send some requests, for example with `cleave load`, or add `--run`",
+        Traffic::Sent(_) => "measure for longer, or at a higher rate",
+    };
+    check_complete(&stored, stop, remedy)?;
     sink(&Event::Phase("replaying the requests".to_owned()));
     let costs = source.costs(&stored.requests).await?;
     let input = Input {
@@ -153,23 +152,24 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
     Ok(report)
 }
 
-/// Describes why a prediction is impossible.
-fn too_few(stored: &Stored, traffic: Traffic) -> String {
-    let found = stored.requests.len() as u64;
-    let found = format::plural(found, "usable request is", "usable requests are");
-    let mut text = format!("{found} stored for the current placement, and {REQUESTS_MIN} are needed");
-    if !stored.unusable.is_empty() {
-        let unusable = stored.unusable.iter();
-        let reasons: Vec<String> = unusable
-            .map(|(reason, count)| format!("{count} {reason}"))
-            .collect();
-        text.push_str(&format!(" (not usable: {})", reasons.join(", ")));
-    }
-    text.push_str(match traffic {
-        Traffic::Stored(_) => "; send some requests, for example with `cleave load`, or add `--run`",
-        Traffic::Sent(_) => "; measure for longer, or at a higher rate",
-    });
-    text
+/// Fails if the reading was stopped, or if there are too few requests for a prediction.
+fn check_complete(stored: &Stored, stop: &Stop, remedy: &str) -> anyhow::Result<()> {
+    ensure!(!stop.is_stopped(), "stopped before the prediction");
+    let reasons = Vec::from_iter(
+        stored
+            .unusable
+            .iter()
+            .map(|(reason, count)| format!("{count} {reason}")),
+    );
+    let unusable = (!reasons.is_empty()).then(|| format!(" (not usable: {})", reasons.join(", ")));
+    let found = stored.requests.len();
+    ensure!(
+        found >= REQUESTS_MIN,
+        "{} stored for the current placement, and {REQUESTS_MIN} are needed{}; {remedy}",
+        format::plural(found as u64, "usable request is", "usable requests are"),
+        unusable.unwrap_or_default()
+    );
+    Ok(())
 }
 
 /// Returns the reasons to distrust a prediction.

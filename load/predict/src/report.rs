@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use load::format::{capitalized, duration, significant};
+use load::format::{duration, sentences, significant};
 use load::reports::document::{Cell, Document, Section};
 use load::reports::report::{indented_json, warnings};
 use load::statistics::statements::SharedTable;
@@ -201,9 +201,7 @@ impl Report {
         document
             .summary
             .extend(self.transports.iter().map(TransportRow::sentence));
-        document
-            .summary
-            .extend(self.notes.iter().map(|note| format!("{}.", capitalized(note))));
+        document.summary.extend(sentences(&self.notes));
         document.summary.extend(self.total.measured.is_none().then(|| {
             let text = if self.interrupted {
                 "The run was stopped before it had measured the placement."

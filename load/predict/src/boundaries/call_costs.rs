@@ -106,15 +106,10 @@ impl CallCosts {
                 .map(|ns| ns.saturating_mul(SPREAD_MAX))
                 .as_ref()
         {
-            let edges = Vec::from_iter(
-                transports
-                    .iter()
-                    .map(|(edge, ns)| format!("{edge}: {}", precise(*ns))),
-            );
-            let lack = format!(
-                "remote calls differ widely ({})",
-                list(edges.iter().map(String::as_str))
-            );
+            let edges = transports
+                .iter()
+                .map(|(edge, ns)| format!("{edge}: {}", precise(*ns)));
+            let lack = format!("remote calls differ widely ({})", list(edges));
             return Self {
                 lack,
                 ..Self::default()

@@ -5,14 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cleave_traces::service_calls::Name;
+use common::{InvalidInput, invalid};
 use protocol::api::predictions::{PredictionRequest, PricedEdgeKind};
 use protocol::{TraceId, suggest};
 
 use super::call_costs::CallCosts;
+use super::list;
 use super::modules::Modules;
 use super::recording::{Boundary, Crossing, Recording, Request};
 use super::span_set::SpanSet;
-use super::{Refused, list};
 use crate::outcome::{Durations, Outcome};
 use crate::replay::Replay;
 
@@ -51,7 +52,7 @@ impl Change {
         set: &SpanSet,
         recording: &Recording,
         modules: &Modules,
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, InvalidInput> {
         let PredictionRequest {
             merge, split, batch, ..
         } = &set.request;
@@ -104,14 +105,10 @@ impl Change {
         }
         let edges = BTreeSet::from_iter(recording.findings.edges().map(|ends| recording.edge_name(ends)));
         match batch.iter().find(|edge| !edges.contains(&super::edge_name(edge))) {
-            Some(edge) => Err(Refused(format!(
+            Some(edge) => Err(invalid!(
                 "the traces have no repeated call `{edge}`; they have {}",
-                if edges.is_empty() {
-                    "none".to_owned()
-                } else {
-                    list(edges.iter().map(String::as_str))
-                }
-            ))),
+                if edges.is_empty() { "none".to_owned() } else { list(&edges) }
+            )),
             None => Ok(change),
         }
     }
@@ -255,11 +252,11 @@ impl Change {
     }
 }
 
-fn unknown_service(name: &str, known: &BTreeMap<&str, Name>) -> Refused {
+fn unknown_service(name: &str, known: &BTreeMap<&str, Name>) -> InvalidInput {
     let near = suggest(name, known.keys().copied()).map(|near| format!(" (did you mean `{near}`?)"));
-    Refused(format!(
+    invalid!(
         "the traces have no service `{name}`{}; they have {}. Modules can be merged if `--split` names them too",
         near.unwrap_or_default(),
-        list(known.keys().copied())
-    ))
+        list(known.keys())
+    )
 }

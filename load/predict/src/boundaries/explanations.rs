@@ -149,9 +149,7 @@ fn of_table(
     let uses = [("written", writers), ("read", readers)]
         .into_iter()
         .filter(|(_, users)| !users.is_empty());
-    let uses = Vec::from_iter(
-        uses.map(|(verb, users)| format!("{verb} by {}", list(users.iter().map(String::as_str)))),
-    );
+    let uses = Vec::from_iter(uses.map(|(verb, users)| format!("{verb} by {}", list(users))));
     let places = if locations.is_empty() {
         String::new()
     } else {

@@ -14,6 +14,7 @@ use cleave_core::clock::Clock;
 use cleave_core::connector::{Connector, TlsClient};
 use cleave_traces::otlp::SpanConverter;
 use cleave_traces::otlp::files::{Documents, read_part};
+use common::{InvalidInput, invalid};
 use futures_util::{StreamExt, stream};
 use http::header::{ACCEPT, AUTHORIZATION};
 use http::{Request, Uri};
@@ -27,7 +28,6 @@ use protocol::api::predictions::{Prediction, PredictionRequest};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
-use super::Refused;
 use super::files::Read;
 use super::selection::Selection;
 
@@ -46,7 +46,7 @@ const TOTAL_TIME: Duration = Duration::from_secs(600);
 /// Services under which Jaeger traces its own work.
 const JAEGER_SERVICES: [&str; 3] = ["jaeger", "jaeger-all-in-one", "jaeger-query"];
 
-/// Answers a request from the Jaeger or Tempo at `url`. The error is a [`Refused`] if the arguments are at fault.
+/// Answers a request from the Jaeger or Tempo at `url`. The error is an [`InvalidInput`] if the arguments are at fault.
 pub async fn predict_url(
     url: &str,
     token: Option<String>,
@@ -59,7 +59,7 @@ pub async fn predict_url(
         .since
         .unwrap_or_else(|| until_ms.saturating_sub(RANGE_DEFAULT_MS));
     if asked_ms >= until_ms {
-        bail!(Refused("`--since` must be earlier than `--until`".to_owned()));
+        bail!(invalid!("`--since` must be earlier than `--until`"));
     }
     let mut fetch = Fetch {
         server: &server,
@@ -114,9 +114,9 @@ struct Server {
 }
 
 impl Server {
-    fn new(url: &str, token: Option<String>) -> Result<Self, Refused> {
+    fn new(url: &str, token: Option<String>) -> Result<Self, InvalidInput> {
         // The URL is not repeated, because it may have a password.
-        let refused = |reason: &str| Refused(format!("the URL of `--traces` {reason}"));
+        let refused = |reason: &str| invalid!("the URL of `--traces` {reason}");
         let invalid = || refused("is invalid; an example is http://localhost:16686");
         let uri: Uri = url.parse().map_err(|_| invalid())?;
         let (scheme, authority) = uri.scheme_str().zip(uri.authority()).ok_or_else(invalid)?;

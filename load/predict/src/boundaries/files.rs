@@ -8,12 +8,12 @@ use anyhow::bail;
 use cleave_core::clock::Clock;
 use cleave_traces::otlp::files::paths;
 use cleave_traces::otlp::{Ingested, SpanConverter};
+use common::InvalidInput;
 use load::format::{count, plural};
 use load_generator::progress::{Event, Sink};
 use parking_lot::Mutex;
 use protocol::api::predictions::{Prediction, PredictionRequest};
 
-use super::Refused;
 use super::span_set::SpanSet;
 
 /// Maximum number of threads. Each holds a part of a file in memory.
@@ -31,7 +31,7 @@ pub(super) struct Read {
     reported: Instant,
 }
 
-/// Answers a request from files and folders. The error is a [`Refused`] if the request is at fault.
+/// Answers a request from files and folders. The error is an [`InvalidInput`] if the request is at fault.
 pub fn predict_files(
     paths: &[PathBuf],
     request: &PredictionRequest,
@@ -93,7 +93,7 @@ pub fn predict_files(
 }
 
 impl Read {
-    pub(super) fn new(request: &PredictionRequest) -> Result<Self, Refused> {
+    pub(super) fn new(request: &PredictionRequest) -> Result<Self, InvalidInput> {
         Ok(Self {
             spans: SpanSet::new(request)?,
             count: 0,
@@ -120,7 +120,7 @@ impl Read {
         }
     }
 
-    pub(super) fn predict(self, sink: &Sink) -> Result<Prediction, Refused> {
+    pub(super) fn predict(self, sink: &Sink) -> Result<Prediction, InvalidInput> {
         sink(&Event::Phase(format!(
             "replaying {}",
             plural(self.count, "span", "spans")

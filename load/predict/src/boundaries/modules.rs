@@ -8,13 +8,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cleave_core::telemetry::fields;
 use cleave_traces::service_calls::{Name, Names};
+use common::{InvalidInput, invalid};
 use protocol::api::predictions::{ModuleAttribute, PredictionRequest, PricedEdgeKind, ServiceModule};
 use protocol::{Span, SpanKind, suggest};
 
 use super::labels::first_text;
+use super::list;
 use super::recording::Recording;
 use super::span_set::{Record, SpanSet};
-use super::{Refused, list};
 
 /// Number of attributes that are kept of each span.
 pub(super) const SLOTS: usize = 4;
@@ -156,7 +157,7 @@ type Values<'n> = BTreeMap<&'n str, BTreeSet<&'n str>>;
 
 impl Modules {
     /// Uses the attribute of the request, or the first one that fits it.
-    pub(super) fn choose(set: &mut SpanSet) -> Result<Self, Refused> {
+    pub(super) fn choose(set: &mut SpanSet) -> Result<Self, InvalidInput> {
         let known = [By::Module, By::Namespace, By::Scope].into_iter();
         let candidates = known
             .chain(set.by.clone().filter(|by| matches!(by, By::Key(_))))
@@ -378,19 +379,19 @@ fn check(
     values: &BTreeSet<&str>,
     unknown: Option<&String>,
     attributes: &[ModuleAttribute],
-) -> Result<(), Refused> {
+) -> Result<(), InvalidInput> {
     let key = by.as_str();
     let reason = if values.is_empty() {
         format!("no span has the attribute `{key}`; {}", offer(attributes))
     } else if values.len() > VALUES_MAX {
         format!("`{key}` has more than {VALUES_MAX} values; name another attribute with `--by`")
     } else if let Some(name) = unknown {
-        let values = list(values.iter().copied());
+        let values = list(values);
         format!("no span has `{name}` in `{key}`; its values are {values}")
     } else {
         return Ok(());
     };
-    Err(Refused(reason))
+    Err(reason.into())
 }
 
 fn values_of<'s>(set: &'s SpanSet, by: &By) -> Values<'s> {
@@ -465,7 +466,11 @@ fn attributes(set: &SpanSet, candidates: &[(Values<'_>, By)]) -> Vec<ModuleAttri
     attributes
 }
 
-fn unknown_module(name: &str, attributes: &[ModuleAttribute], candidates: &[(Values<'_>, By)]) -> Refused {
+fn unknown_module(
+    name: &str,
+    attributes: &[ModuleAttribute],
+    candidates: &[(Values<'_>, By)],
+) -> InvalidInput {
     let known = candidates
         .iter()
         .flat_map(|(values, _)| values.values().flatten());
@@ -473,24 +478,23 @@ fn unknown_module(name: &str, attributes: &[ModuleAttribute], candidates: &[(Val
         .filter(|near| *near != name)
         .map(|near| format!(" (did you mean `{near}`?)"))
         .unwrap_or_default();
-    Refused(format!(
+    invalid!(
         "the traces have no module or service `{name}`{near}; {}",
         offer(attributes)
-    ))
+    )
 }
 
 /// Says which attributes the user can name.
 fn offer(attributes: &[ModuleAttribute]) -> String {
     let describe = |attribute: &ModuleAttribute| {
-        let modules = list(attribute.modules.iter().map(String::as_str));
+        let modules = list(&attribute.modules);
         format!("`--by {}` in {} ({modules})", attribute.by, attribute.service)
     };
-    let offers = Vec::from_iter(attributes.iter().map(describe));
-    if offers.is_empty() {
+    if attributes.is_empty() {
         "no attribute divides a service, so start a span with `code.namespace` or `module.identifier` where a module is \
          entered"
             .to_owned()
     } else {
-        format!("candidates are {}", list(offers.iter().map(String::as_str)))
+        format!("candidates are {}", list(attributes.iter().map(describe)))
     }
 }

@@ -1,10 +1,10 @@
 //! `Selection`: the traces that a prediction uses. It has the filter and the times of the request, and no health checks.
 
 use cleave_core::telemetry::fields;
+use common::{InvalidInput, invalid};
 use protocol::Span;
 use protocol::api::predictions::PredictionRequest;
 
-use super::Refused;
 use super::labels::first_text;
 use super::span_set::Record;
 
@@ -44,17 +44,15 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn new(request: &PredictionRequest) -> Result<Self, Refused> {
+    pub(super) fn new(request: &PredictionRequest) -> Result<Self, InvalidInput> {
         if request.filter.len() > CONDITIONS_MAX {
-            return Err(Refused(format!(
-                "a filter can have at most {CONDITIONS_MAX} conditions"
-            )));
+            return Err(invalid!("a filter can have at most {CONDITIONS_MAX} conditions"));
         }
         let parse = |text: &String| {
             let (key, pattern) = text.split_once('=').ok_or_else(|| {
-                Refused(format!(
+                invalid!(
                     "the filter `{text}` has no `=`; write it as in `operation=GET /cart*` or `KEY!=VALUE`"
-                ))
+                )
             })?;
             let name = key.trim_end_matches('!').trim();
             Ok(Condition {
@@ -64,7 +62,11 @@ impl Selection {
             })
         };
         Ok(Self {
-            conditions: request.filter.iter().map(parse).collect::<Result<_, _>>()?,
+            conditions: request
+                .filter
+                .iter()
+                .map(parse)
+                .collect::<Result<_, InvalidInput>>()?,
             times_ms: request.since.unwrap_or(0)..request.until.unwrap_or(u64::MAX),
         })
     }

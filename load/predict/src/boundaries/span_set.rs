@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cleave_core::telemetry::fields;
 use cleave_traces::service_calls::{Name, Names, PartyKind, SpanFacts};
+use common::InvalidInput;
 use common::splitmix64::mix;
 use protocol::api::predictions::PredictionRequest;
 use protocol::span::Value;
@@ -18,7 +19,7 @@ use super::labels::{self, TableUse, first_text};
 use super::modules::{self, By};
 use super::recorded::{self, CostCurve};
 use super::selection::{Selection, is_probe};
-use super::{Refused, validate};
+use super::validate;
 
 /// Maximum number of spans. With their requests, they take less than 1 GiB.
 const SPANS_MAX: usize = 2_500_000;
@@ -111,7 +112,7 @@ pub(super) struct Record {
 
 impl SpanSet {
     /// Creates an empty set. Fails if the request is invalid.
-    pub fn new(request: &PredictionRequest) -> Result<Self, Refused> {
+    pub fn new(request: &PredictionRequest) -> Result<Self, InvalidInput> {
         validate(request)?;
         Ok(Self {
             request: request.clone(),

@@ -80,7 +80,7 @@ fn traces(ids: std::ops::Range<u128>, lines: &[&str]) -> Vec<Span> {
     ids.flat_map(trace).collect()
 }
 
-fn predict(spans: &[Span], request: &str) -> Result<Prediction, Refused> {
+fn predict(spans: &[Span], request: &str) -> Result<Prediction, InvalidInput> {
     let mut set = SpanSet::new(&serde_json::from_str(request).unwrap())?;
     set.add(spans);
     set.predict()
@@ -111,7 +111,7 @@ fn merge_saves_the_overheads_on_the_critical_path() {
         );
     }
     let error = predict(&traces(0..1, HOTEL), r#"{"merge": [["web", "serch"]]}"#).unwrap_err();
-    assert!(error.0.contains("did you mean `search`?"), "{error}");
+    assert!(error.reason.contains("did you mean `search`?"), "{error}");
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn split_adds_a_call_for_each_awaited_crossing() {
     let unknown = predict(&traces(0..30, MONOLITH), r#"{"split": ["billing"]}"#).unwrap();
     assert!(unknown.total.predicted_ns.is_none() && unknown.no_number.unwrap().contains("--call-cost"));
     let error = predict(&traces(0..1, MONOLITH), r#"{"split": ["b"]}"#).unwrap_err();
-    assert!(error.0.contains("`--by team` in shop (a, b)"), "{error}");
+    assert!(error.reason.contains("`--by team` in shop (a, b)"), "{error}");
 }
 
 #[test]

@@ -3,15 +3,16 @@
 use std::collections::{HashMap, HashSet};
 
 use cleave_traces::service_calls::{Name, Party, PartyKind, TraceCalls};
+use common::{InvalidInput, invalid};
 
 use super::{Record, SpanSet};
+use crate::boundaries::edge_ends;
 use crate::boundaries::simplify::{Exclusions, simplify};
-use crate::boundaries::{Refused, edge_ends};
 use crate::names;
 
 impl SpanSet {
     /// Fails if the request names a proxy that the traces lack.
-    pub(in crate::boundaries) fn complete(&mut self) -> Result<(), Refused> {
+    pub(in crate::boundaries) fn complete(&mut self) -> Result<(), InvalidInput> {
         let order =
             |Record { trace, facts, .. }: &Record| (*trace, facts.start_unix_ns, facts.id, facts.duration_ns);
         self.records.sort_unstable_by_key(order);
@@ -27,9 +28,9 @@ impl SpanSet {
             .iter()
             .find(|proxy| !services.contains(proxy.as_str()))
         {
-            return Err(Refused(format!(
+            return Err(invalid!(
                 "the traces have no service `{proxy}`, which `--proxy` names"
-            )));
+            ));
         }
         self.qualify_services();
         self.fold_paths();

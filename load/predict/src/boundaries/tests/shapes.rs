@@ -167,7 +167,7 @@ fn range_ends_with_the_frameworks_of_the_cheapest_requests() {
     assert!(
         predict(&spans, r#"{"batch": ["b->a"]}"#)
             .unwrap_err()
-            .0
+            .reason
             .contains("they have a → b")
     );
 }
