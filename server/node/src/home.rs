@@ -5,6 +5,7 @@
 //! progress finish, consumers stop, children drain, spans are flushed, databases are closed.
 
 mod announcement;
+mod api_backend;
 pub(crate) mod args;
 mod canaries;
 mod context;

@@ -14,7 +14,6 @@
 mod access_control;
 mod affinity;
 mod agent;
-mod api_backend;
 pub mod backup;
 mod browser;
 mod cert_rotation;

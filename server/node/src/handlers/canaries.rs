@@ -1,7 +1,7 @@
 //! The canary of each handler on home: its component, its share, and the calls that the nodes report.
 //!
 //! A canary belongs to one stable version, and ends when that is replaced, stopped or removed. It is kept only in
-//! memory. `api_backend/canaries.rs` has the order of the steps by which no call fails.
+//! memory. `home/api_backend/canaries.rs` has the order of the steps by which no call fails.
 
 mod admission;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cleave_api::load_tests::LoadTests;
 
 use super::Home;
-use crate::api_backend::ApiBackend;
+use super::api_backend::ApiBackend;
 
 impl Home {
     /// Returns the shared state of the ingress, which has the same view of home as the API.

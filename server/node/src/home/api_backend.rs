@@ -34,14 +34,14 @@ use protocol::control::RejectionCounters;
 use protocol::{EdgeName, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
 use tokio::sync::watch;
 
-use super::handlers::Handlers;
-use super::local_node::LocalNode;
-use super::nodes::NodeRegistry;
-use super::otlp::OtlpEndpoints;
 use crate::affinity::exported_functions;
 use crate::cluster::home::ClusterHome;
 use crate::cluster::machine_monitor::disk_problem;
 use crate::demo::labs;
+use crate::handlers::Handlers;
+use crate::local_node::LocalNode;
+use crate::nodes::NodeRegistry;
+use crate::otlp::OtlpEndpoints;
 
 /// Timeout for loading, compiling and placing an uploaded handler.
 const DEPLOY_TIMEOUT: Duration = Duration::from_secs(60);
