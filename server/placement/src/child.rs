@@ -90,21 +90,11 @@ fn watch_for_eof(
     overdue: impl FnOnce() + Send + 'static,
 ) -> Result<impl Future<Output = ()> + Send, Error> {
     let (gone, wait) = oneshot::channel::<()>();
-    let (sender, receiver) = std::sync::mpsc::sync_channel::<()>(1);
     let run = move || {
-        let mut ignored = [0; 512];
-        loop {
-            match from.read(&mut ignored) {
-                Ok(0) => break,
-                Ok(_) => {}
-                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-                Err(_) => break,
-            }
-        }
+        // An error ends the input too.
+        let _ = std::io::copy(&mut from, &mut std::io::sink());
         drop(gone);
-        // This thread still owns the sender, so the call always waits for the whole grace period.
-        let _ = receiver.recv_timeout(grace);
-        drop(sender);
+        std::thread::sleep(grace);
         overdue();
     };
     std::thread::Builder::new()

@@ -145,7 +145,7 @@ pub enum ChildEvent {
 }
 
 /// Current state of a child's process.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChildStatus {
     /// Process id. `None` while the process is down.
     pub pid: Option<u32>,
@@ -162,7 +162,7 @@ pub struct ChildStatus {
 }
 
 /// Starts and supervises children. Clones share the incarnation counters.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Children {
     local: LocalStarter,
     /// Starts nodes on other machines.
@@ -233,14 +233,7 @@ impl Children {
     pub async fn start(&self, bootstrap: NodeBootstrap) -> Result<Child, Error> {
         let (stop, stop_receiver) = watch::channel(None);
         let (credentials, credentials_receiver) = watch::channel(None);
-        let (status, status_receiver) = watch::channel(ChildStatus {
-            pid: None,
-            address: None,
-            incarnation: 0,
-            started_unix_ms: 0,
-            last_error: None,
-            ended: false,
-        });
+        let (status, status_receiver) = watch::channel(ChildStatus::default());
         let kill = Arc::new(Notify::new());
         let child = Child {
             stop,
@@ -258,11 +251,8 @@ impl Children {
             status,
         };
         self.tasks.spawn("child", supervisor.run(first));
-        match started.await {
-            Ok(Ok(())) => Ok(child),
-            Ok(Err(error)) => Err(error),
-            Err(_) => Err(Error::Stopped),
-        }
+        started.await.unwrap_or(Err(Error::Stopped))?;
+        Ok(child)
     }
 
     fn next_incarnation(&self, node: &NodeName) -> u64 {
@@ -433,10 +423,9 @@ impl Supervisor {
         self.status.send_modify(|status| {
             status.pid = None;
             status.address = None;
-            status.last_error = again_in
-                .is_some()
-                .then(|| reason.clone())
-                .or_else(|| status.last_error.take());
+            if again_in.is_some() {
+                status.last_error = Some(reason.clone());
+            }
         });
         match again_in {
             Some(pause) => tracing::warn!(

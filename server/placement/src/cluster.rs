@@ -51,7 +51,7 @@ pub enum Error {
 #[derive(Debug, Clone)]
 pub struct ClusterStore {
     storage: Arc<dyn DocumentStorage>,
-    data: Arc<watch::Sender<Arc<ClusterData>>>,
+    data: watch::Sender<Arc<ClusterData>>,
 }
 
 impl ClusterStore {
@@ -60,7 +60,7 @@ impl ClusterStore {
         let data = document::load(&*storage).await?;
         Ok(Self {
             storage,
-            data: Arc::new(watch::Sender::new(Arc::new(data))),
+            data: watch::Sender::new(Arc::new(data)),
         })
     }
 
@@ -133,8 +133,19 @@ impl ClusterStore {
         Ok(token)
     }
 
+    /// Revokes a token whose role is selected. Returns false if there is none with this id.
+    pub async fn revoke_token(&self, id: &str, is_selected: fn(Role) -> bool) -> Result<bool, Error> {
+        let change = |data: &mut ClusterData| {
+            let mut tokens = data.tokens.iter_mut();
+            let found = tokens.find(|record| record.id == id && !record.revoked && is_selected(record.role));
+            Ok(found.map(|record| record.revoked = true).is_some())
+        };
+        self.update(change).await
+    }
+
     /// Returns the record of a valid token. This does not use it up; see [`ClusterData::use_token`].
     pub fn verify(&self, token: &Token, now_ms: u64) -> Result<TokenRecord, TokenError> {
-        self.data().find_token(token, now_ms).cloned()
+        let data = self.data();
+        Ok(data.tokens[data.find_token(token, now_ms)?].clone())
     }
 }

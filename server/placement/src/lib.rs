@@ -91,7 +91,7 @@ pub struct KeepFields {
 /// Accepts placement requests. Clones share the same state.
 #[derive(Debug, Clone)]
 pub struct PlacementController {
-    desired: Arc<watch::Sender<DesiredState>>,
+    desired: watch::Sender<DesiredState>,
     status: watch::Receiver<PlacementStatus>,
 }
 
@@ -127,7 +127,7 @@ impl PlacementController {
         });
         let (status, status_receiver) = watch::channel(status);
         let controller = Self {
-            desired: Arc::new(desired),
+            desired,
             status: status_receiver,
         };
         let input = ReconcilerInput {

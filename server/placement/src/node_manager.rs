@@ -1,6 +1,5 @@
 //! `NodeManager`: the operations on nodes that the reconciler needs. Tests implement it without processes.
 
-use std::future::Future;
 use std::sync::Arc;
 
 use protocol::control::{NodeRoute, Routes};

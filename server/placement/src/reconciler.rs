@@ -347,11 +347,8 @@ impl<F: NodeManager> Reconciler<F> {
 
     fn cancel_pending(&mut self, pending: PendingNode) {
         pending.cancel.cancel();
-        let started = match pending.phase {
-            StartPhase::WaitingForDrain | StartPhase::Starting => false,
-            StartPhase::Started(_) | StartPhase::Preparing(_) | StartPhase::Ready(_) => true,
-            StartPhase::Failed { started, .. } => started,
-        };
+        let started = pending.phase.route().is_some()
+            || matches!(pending.phase, StartPhase::Failed { started: true, .. });
         if started && !pending.is_serving {
             self.launch_drain(pending.spec.name);
         }
@@ -458,6 +455,24 @@ impl<F: NodeManager> Reconciler<F> {
         if self.transition.is_none() {
             self.start_transition().await;
         }
+    }
+}
+
+impl StartPhase {
+    /// Returns the route of a process that has started and not failed.
+    fn route(&self) -> Option<&NodeRoute> {
+        match self {
+            Self::Started(route) | Self::Preparing(route) | Self::Ready(route) => Some(route),
+            Self::WaitingForDrain | Self::Starting | Self::Failed { .. } => None,
+        }
+    }
+}
+
+impl AppliedState {
+    /// Returns true if a handler is placed on a node, and that has loaded it.
+    fn is_loaded(&self, handler: &HandlerName, node: &NodeName) -> bool {
+        self.places.get(handler).is_some_and(|nodes| nodes.contains(node))
+            && !self.load_failures.contains_key(&(handler.clone(), node.clone()))
     }
 }
 

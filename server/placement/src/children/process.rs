@@ -15,7 +15,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use protocol::NodeName;
 use protocol::control::NodeBootstrap;
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{ChildStdin, ChildStdout, Command};
 use tokio::task::JoinHandle;
 
@@ -54,7 +54,6 @@ impl ProcessStarter for LocalStarter {
 }
 
 /// One run of a child's process.
-#[derive(Debug)]
 struct Process {
     pid: u32,
     address: SocketAddr,
@@ -65,7 +64,6 @@ struct Process {
 }
 
 /// Reads and logs a child's stderr.
-#[derive(Debug)]
 struct StderrReader {
     last_line: Arc<Mutex<String>>,
     reader: Option<JoinHandle<Option<()>>>,
@@ -80,8 +78,10 @@ impl Process {
         let limit = starter.announce_timeout;
         let started = tokio::time::timeout(limit, handshake(&mut child, bootstrap)).await;
         match started {
-            Ok(Ok((stdin, stdout, address))) => {
-                starter.tasks.spawn("child stdout", drain_output(stdout));
+            Ok(Ok((stdin, mut stdout, address))) => {
+                // Further output is discarded, so that the child never blocks on a full pipe.
+                let discard = async move { tokio::io::copy_buf(&mut stdout, &mut tokio::io::sink()).await };
+                starter.tasks.spawn("child stdout", discard);
                 Ok(Self {
                     pid: child.id().unwrap_or_default(),
                     address,
@@ -256,30 +256,18 @@ fn log(node: &NodeName, line: &str) {
     }
 }
 
-/// Reads and discards the output, so that the child never blocks on a full pipe.
-async fn drain_output(mut stdout: BufReader<ChildStdout>) {
-    while next_line(&mut stdout).await.is_some() {}
-}
-
 /// Reads the next line, truncated to the limit. Returns `None` at the end.
 async fn next_line(from: &mut (impl AsyncBufRead + Unpin)) -> Option<String> {
     let mut line = Vec::new();
-    let mut any = false;
     loop {
-        let available = from.fill_buf().await.ok()?;
-        if available.is_empty() {
-            return any.then(|| String::from_utf8_lossy(&line).into_owned());
+        let mut part = (&mut *from).take(LINE_BYTES_MAX as u64);
+        let has_ended = part.read_until(b'\n', &mut line).await.ok()? == 0;
+        if line.is_empty() {
+            return None;
         }
-        any = true;
-        let end = available.iter().position(|byte| *byte == b'\n');
-        let part = available
-            .get(..end.unwrap_or(available.len()))
-            .unwrap_or_default();
-        let room = LINE_BYTES_MAX - line.len();
-        line.extend(part.iter().take(room));
-        let used = part.len() + usize::from(end.is_some());
-        from.consume(used);
-        if end.is_some() {
+        let is_complete = has_ended || line.pop_if(|last| *last == b'\n').is_some();
+        line.truncate(LINE_BYTES_MAX);
+        if is_complete {
             return Some(String::from_utf8_lossy(&line).into_owned());
         }
     }

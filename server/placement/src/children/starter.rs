@@ -3,7 +3,6 @@
 //! `Children` decides when a process starts again, and numbers the starts. Implementations only start one process,
 //! report its end, and end it.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use protocol::control::NodeBootstrap;
 use super::Error;
 
 /// Starts processes of nodes.
-pub trait ProcessStarter: fmt::Debug + Send + Sync + 'static {
+pub trait ProcessStarter: Send + Sync + 'static {
     /// Starts a process and waits until it announces its address. Dropping the future ends the process.
     fn start<'a>(
         &'a self,
@@ -22,7 +21,7 @@ pub trait ProcessStarter: fmt::Debug + Send + Sync + 'static {
 }
 
 /// One run of a node's process. Dropping it kills the process.
-pub trait NodeProcess: fmt::Debug + Send + 'static {
+pub trait NodeProcess: Send + 'static {
     /// Returns the process id on its machine.
     fn pid(&self) -> u32;
 

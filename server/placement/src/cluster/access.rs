@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use protocol::api::access::{AccessToken, AuditEntry, NewAccessToken, UserRole};
 use tokio::sync::watch;
 
-use super::{ClusterData, ClusterStore, Error, NewToken, Role, Token, TokenError, TokenRecord};
+use super::{ClusterStore, Error, NewToken, Role, Token, TokenError, TokenRecord};
 use audit_log::AuditLog;
 use failed_logins::FailedLogins;
 use repetitions::Repetitions;
@@ -82,12 +82,6 @@ pub enum Denied {
     /// The client tried too many invalid tokens.
     #[error("too many failed logins from this address; wait {} s", .0.as_secs_f64().ceil())]
     Wait(Duration),
-}
-
-impl std::fmt::Debug for Access {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Access").finish_non_exhaustive()
-    }
 }
 
 impl Access {
@@ -259,15 +253,7 @@ impl Access {
 
     /// Revokes the token of a user, which also ends its sessions. Returns false if there is none with this id.
     pub async fn revoke_token(&self, id: &str) -> Result<bool, Error> {
-        let change = |data: &mut ClusterData| {
-            let mut users = data
-                .tokens
-                .iter_mut()
-                .filter(|record| record.role != Role::Machine);
-            let found = users.find(|record| record.id == id && !record.revoked);
-            Ok(found.map(|record| record.revoked = true).is_some())
-        };
-        self.store.update(change).await
+        self.store.revoke_token(id, |role| role != Role::Machine).await
     }
 }
 

@@ -109,25 +109,21 @@ impl ClusterData {
         }
     }
 
-    /// Returns the record of a valid token.
-    pub(super) fn find_token(&self, token: &Token, now_ms: u64) -> Result<&TokenRecord, TokenError> {
-        let record = self
+    /// Returns the position of a valid token.
+    pub(super) fn find_token(&self, token: &Token, now_ms: u64) -> Result<usize, TokenError> {
+        let position = self
             .tokens
             .iter()
-            .find(|record| record.is_of(token))
+            .position(|record| record.is_of(token))
             .ok_or_else(|| TokenError::Unknown { id: token.id() })?;
-        record.check(now_ms)?;
-        Ok(record)
+        self.tokens[position].check(now_ms)?;
+        Ok(position)
     }
 
     /// Uses a valid token once, and returns its record.
     pub fn use_token(&mut self, token: &Token, now_ms: u64) -> Result<TokenRecord, TokenError> {
-        self.find_token(token, now_ms)?;
-        let record = self
-            .tokens
-            .iter_mut()
-            .find(|record| record.is_of(token))
-            .ok_or_else(|| TokenError::Unknown { id: token.id() })?;
+        let position = self.find_token(token, now_ms)?;
+        let record = &mut self.tokens[position];
         record.uses = record.uses.map(|uses| uses.saturating_sub(1));
         Ok(record.clone())
     }

@@ -205,11 +205,7 @@ impl<F: NodeManager> Reconciler<F> {
         };
         let mut places = applied.places.clone();
         for (handler, nodes) in &mut places {
-            nodes.retain(|node| {
-                !applied
-                    .load_failures
-                    .contains_key(&(handler.clone(), node.clone()))
-            });
+            nodes.retain(|node| applied.is_loaded(handler, node));
         }
         let nodes = self.serving.values().map(|node| node.route.clone());
         let nodes = std::iter::once(self.home.clone()).chain(nodes).collect();

@@ -40,8 +40,10 @@ impl<F: NodeManager> Reconciler<F> {
         }
         if let Some(pending) = self.pending.get_mut(name) {
             match &pending.phase {
-                StartPhase::Started(route) | StartPhase::Preparing(route) | StartPhase::Ready(route)
-                    if route.incarnation == incarnation =>
+                phase
+                    if phase
+                        .route()
+                        .is_some_and(|route| route.incarnation == incarnation) =>
                 {
                     pending.cancel.cancel();
                     pending.phase = StartPhase::Failed {
@@ -137,16 +139,7 @@ impl<F: NodeManager> Reconciler<F> {
         };
         let served = |handler: &HandlerName| {
             let applied = self.applied.as_ref().filter(|_| pending.is_serving);
-            applied.is_some_and(|applied| {
-                let is_placed = applied
-                    .places
-                    .get(handler)
-                    .is_some_and(|nodes| nodes.contains(name));
-                is_placed
-                    && !applied
-                        .load_failures
-                        .contains_key(&(handler.clone(), name.clone()))
-            })
+            applied.is_some_and(|applied| applied.is_loaded(handler, name))
         };
         let reason = match outcome {
             Ok(failures) if failures.is_empty() => None,

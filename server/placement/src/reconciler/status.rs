@@ -77,12 +77,10 @@ impl<F: NodeManager> Reconciler<F> {
             .cloned()
             .unwrap_or_default();
         let serves = |node: &&NodeName| {
-            let key = (handler.name.clone(), (*node).clone());
-            let has_failed = applied.is_some_and(|applied| applied.load_failures.contains_key(&key));
             let serving = self.serving.get(*node);
             let is_up = **node == NodeName::home()
                 || serving.is_some_and(|serving| matches!(serving.health, NodeHealth::Up));
-            is_up && !has_failed
+            is_up && applied.is_some_and(|applied| applied.is_loaded(&handler.name, node))
         };
         let serving = nodes.iter().filter(serves).count();
         let state = match serving {

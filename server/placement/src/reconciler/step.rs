@@ -1,11 +1,11 @@
 //! Long operations of the reconciler: starting, preparing and draining nodes, each with a timeout. It handles events
 //! meanwhile.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use protocol::control::{NodeRoute, Routes};
 use protocol::{HandlerName, NodeName};
@@ -17,7 +17,7 @@ use crate::plan::NodeSpec;
 use crate::routes;
 
 /// Operations in progress.
-pub(super) type RunningSteps = FuturesUnordered<Pin<Box<dyn Future<Output = StepOutcome> + Send>>>;
+pub(super) type RunningSteps = FuturesUnordered<BoxFuture<'static, StepOutcome>>;
 
 /// Handlers that could not be loaded, with the reasons, or the reason why loading failed altogether.
 pub(super) type LoadResult = Result<Vec<(HandlerName, String)>, String>;
@@ -47,15 +47,12 @@ impl<F: NodeManager> Reconciler<F> {
         let mut phase = StartPhase::WaitingForDrain;
         if !self.draining.contains(&name) {
             phase = StartPhase::Starting;
-            let node_manager = Arc::clone(&self.nodes);
+            let nodes = Arc::clone(&self.nodes);
             let spec = spec.clone();
-            let cancel = cancel.clone();
-            let name = name.clone();
-            self.running_steps.push(Box::pin(async move {
-                match with_timeout(&cancel, "start", START_TIMEOUT, node_manager.start(spec)).await {
-                    Some(outcome) => StepOutcome::Started { name, outcome },
-                    None => StepOutcome::Cancelled,
-                }
+            self.running_steps.push(cancellable(&cancel, async move {
+                let name = spec.name.clone();
+                let outcome = with_timeout("start", START_TIMEOUT, nodes.start(spec)).await;
+                StepOutcome::Started { name, outcome }
             }));
         }
         let pending = PendingNode {
@@ -77,12 +74,10 @@ impl<F: NodeManager> Reconciler<F> {
         if !self.pending.values().any(is_started) {
             return;
         }
-        let started = self.pending.values().filter_map(|pending| match &pending.phase {
-            StartPhase::Started(route) | StartPhase::Preparing(route) | StartPhase::Ready(route) => {
-                Some(route.clone())
-            }
-            _ => None,
-        });
+        let started = self
+            .pending
+            .values()
+            .filter_map(|pending| pending.phase.route().cloned());
         let others = self
             .serving
             .iter()
@@ -105,14 +100,10 @@ impl<F: NodeManager> Reconciler<F> {
             if let StartPhase::Started(route) = &pending.phase {
                 let route = route.clone();
                 pending.phase = StartPhase::Preparing(route.clone());
-                let work = prepare_node(&self.nodes, route, Arc::clone(&routes), pending.cancel.clone());
                 let name = name.clone();
-                self.running_steps.push(Box::pin(async move {
-                    match work.await {
-                        Some(outcome) => StepOutcome::Prepared { name, outcome },
-                        None => StepOutcome::Cancelled,
-                    }
-                }));
+                let step = prepare_node(Arc::clone(&self.nodes), route, Arc::clone(&routes))
+                    .map(|outcome| StepOutcome::Prepared { name, outcome });
+                self.running_steps.push(cancellable(&pending.cancel, step));
             }
         }
     }
@@ -146,13 +137,9 @@ impl<F: NodeManager> Reconciler<F> {
             &applied.inventory,
         );
         let name = route.name.clone();
-        let work = prepare_node(&self.nodes, route, Arc::new(routes), cancel);
-        self.running_steps.push(Box::pin(async move {
-            match work.await {
-                Some(outcome) => StepOutcome::Reloaded { name, outcome },
-                None => StepOutcome::Cancelled,
-            }
-        }));
+        let step = prepare_node(Arc::clone(&self.nodes), route, Arc::new(routes))
+            .map(|outcome| StepOutcome::Reloaded { name, outcome });
+        self.running_steps.push(cancellable(&cancel, step));
     }
 
     /// Starts draining a node, which ends its process.
@@ -171,38 +158,33 @@ impl<F: NodeManager> Reconciler<F> {
     }
 }
 
-fn prepare_node<F: NodeManager>(
-    node_manager: &Arc<F>,
-    route: NodeRoute,
-    routes: Arc<Routes>,
-    cancel: CancellationToken,
-) -> impl Future<Output = Option<LoadResult>> + Send + use<F> {
-    let node_manager = Arc::clone(node_manager);
-    async move {
-        with_timeout(
-            &cancel,
-            "load its handlers",
-            PREPARE_TIMEOUT,
-            node_manager.prepare(route, routes),
-        )
-        .await
-    }
+async fn prepare_node(nodes: Arc<impl NodeManager>, route: NodeRoute, routes: Arc<Routes>) -> LoadResult {
+    with_timeout("load its handlers", PREPARE_TIMEOUT, nodes.prepare(route, routes)).await
 }
 
-/// Runs an operation with a timeout. Returns `None` if it was cancelled; its outcome is then ignored.
-async fn with_timeout<T>(
+/// Returns a step that ends when it is cancelled. Its own outcome is then ignored, even if it is ready.
+fn cancellable(
     cancel: &CancellationToken,
+    step: impl Future<Output = StepOutcome> + Send + 'static,
+) -> BoxFuture<'static, StepOutcome> {
+    let cancel = cancel.clone();
+    Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = cancel.cancelled() => StepOutcome::Cancelled,
+            outcome = step => outcome,
+        }
+    })
+}
+
+async fn with_timeout<T>(
     operation: &str,
     limit: Duration,
     work: impl Future<Output = Result<T, String>>,
-) -> Option<Result<T, String>> {
-    tokio::select! {
-        biased;
-        () = cancel.cancelled() => None,
-        outcome = tokio::time::timeout(limit, work) => Some(outcome.unwrap_or_else(|_| {
-            Err(format!("did not {operation} within {}", humantime::format_duration(limit)))
-        })),
-    }
+) -> Result<T, String> {
+    tokio::time::timeout(limit, work)
+        .await
+        .map_err(|_| format!("did not {operation} within {}", humantime::format_duration(limit)))?
 }
 
 /// Formats handlers that could not be loaded, for messages.
