@@ -252,10 +252,8 @@ impl Refusal {
         let failure = match self {
             Self::Failed(failure) | Self::Role(_, failure) => return failure.into_response(),
             Self::Denied(Denied::Wait(wait)) => {
-                let mut response = Failure::from(Denied::Wait(wait)).into_response();
-                let seconds = HeaderValue::from(wait.as_secs() + 1);
-                response.headers_mut().insert(RETRY_AFTER, seconds);
-                return response;
+                let retry_after = [(RETRY_AFTER, wait.as_secs() + 1)];
+                return (retry_after, Failure::from(Denied::Wait(wait))).into_response();
             }
             _ if is_page_request(request) => return login_redirect(request),
             Self::Denied(denied) => denied.into(),

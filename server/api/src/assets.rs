@@ -17,7 +17,7 @@ use http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
     IF_NONE_MATCH, VARY,
 };
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, StatusCode};
 
 /// Content security policy: no inline scripts or styles, and no foreign origins. WebAssembly needs `wasm-unsafe-eval`.
 const CONTENT_SECURITY: &str = "default-src 'self'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self'; img-src 'self' data:; \
@@ -37,7 +37,7 @@ struct Asset {
     /// Decompressed content, set when a client without Brotli requests the file.
     decompressed: OnceLock<Bytes>,
     /// Quoted hash of the content.
-    etag: HeaderValue,
+    etag: String,
 }
 
 /// Returns the UI that is embedded in this binary.
@@ -50,11 +50,10 @@ impl Assets {
     fn new(files: &[File]) -> Self {
         let assets = files.iter().map(|file| {
             let hash = blake3::hash(file.stored()).to_hex();
-            let etag = HeaderValue::try_from(format!("\"{}\"", &hash[..16])).expect("hexadecimal digits");
             let asset = Asset {
                 file: *file,
                 decompressed: OnceLock::new(),
-                etag,
+                etag: format!("\"{}\"", &hash[..16]),
             };
             (file.path, asset)
         });
@@ -70,7 +69,7 @@ impl Assets {
             None if path.starts_with("assets/") => return asset_not_found(),
             None => match self.0.get(INDEX_HTML) {
                 Some(asset) => (INDEX_HTML, asset),
-                None => return html_response(UI_NOT_BUILT_PAGE),
+                None => return ui_not_built(),
             },
         };
         asset.respond(name, headers)
@@ -83,33 +82,21 @@ impl Asset {
             .get_all(IF_NONE_MATCH)
             .iter()
             .any(|header| etag_matches(header, self.etag.as_bytes()));
-        let mut response = Response::new(Body::empty());
+        let cache_control = if name.starts_with("assets/") { IMMUTABLE } else { "no-cache" };
+        let head = [
+            (CACHE_CONTROL, cache_control),
+            (ETAG, &self.etag),
+            (VARY, "accept-encoding"),
+            (CONTENT_TYPE, media_type(name)),
+            (CONTENT_SECURITY_POLICY, CONTENT_SECURITY),
+        ];
         if is_cached {
-            *response.status_mut() = StatusCode::NOT_MODIFIED;
+            return (StatusCode::NOT_MODIFIED, head).into_response();
         }
-        let is_immutable = name.starts_with("assets/");
-        let cache_control = if is_immutable { IMMUTABLE } else { "no-cache" };
-        let response_headers = response.headers_mut();
-        response_headers.insert(CACHE_CONTROL, HeaderValue::from_static(cache_control));
-        response_headers.insert(ETAG, self.etag.clone());
-        response_headers.insert(VARY, HeaderValue::from_static("accept-encoding"));
-        response_headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type(name)));
-        response_headers.insert(
-            CONTENT_SECURITY_POLICY,
-            HeaderValue::from_static(CONTENT_SECURITY),
-        );
-        if is_cached {
-            return response;
+        match self.file.brotli().filter(|_| accepts_brotli(headers)) {
+            Some(brotli) => (head, [(CONTENT_ENCODING, "br")], Body::from(brotli)).into_response(),
+            None => (head, Body::from(self.decompressed())).into_response(),
         }
-        let bytes = match self.file.brotli().filter(|_| accepts_brotli(headers)) {
-            Some(brotli) => {
-                response_headers.insert(CONTENT_ENCODING, HeaderValue::from_static("br"));
-                Bytes::from_static(brotli)
-            }
-            None => self.decompressed(),
-        };
-        *response.body_mut() = Body::from(bytes);
-        response
     }
 
     fn decompressed(&self) -> Bytes {
@@ -135,12 +122,12 @@ fn accepts_brotli(headers: &HeaderMap) -> bool {
     })
 }
 
-fn html_response(html: impl Into<Cow<'static, str>>) -> Response {
+fn ui_not_built() -> Response {
     let headers = [
         (CACHE_CONTROL, "no-store"),
         (CONTENT_SECURITY_POLICY, CONTENT_SECURITY),
     ];
-    (headers, Html(html.into())).into_response()
+    (headers, Html(UI_NOT_BUILT_PAGE)).into_response()
 }
 
 fn asset_not_found() -> Response {

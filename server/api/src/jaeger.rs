@@ -69,7 +69,7 @@ async fn services(app: AppState) -> JaegerResult {
 
 async fn operations(app: AppState, Query(parameters): Query<QueryPairs>) -> JaegerResult {
     let service = parameters.get("service");
-    let handler = params::service_to_handler(
+    let handler = otlp::handler_name_for_service(
         service.ok_or_else(|| Failure::invalid("parameter `service` is required"))?,
     );
     let kind = params::param_alias(&parameters, "spanKind", "span_kind");

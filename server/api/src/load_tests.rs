@@ -19,7 +19,7 @@ use load::experiments::runs::{self, Store};
 use load::reports::report::Report;
 use parking_lot::Mutex;
 use protocol::api::load_runs::{LoadDiff, LoadRun};
-use protocol::api::load_tests::{LoadSummary, LoadTest, LoadTestRequest, LoadTestState, SCENARIO_FILE};
+use protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestState, SCENARIO_FILE};
 use protocol::format::shell_word;
 use tokio_util::sync::CancellationToken;
 
@@ -41,7 +41,7 @@ pub enum Error {
     Busy,
     /// No run has this number.
     #[error("there is no stored run {0}; `cleave load ls` lists them")]
-    NotFound(u32),
+    NotFound(String),
     /// A file cannot be read or written, or the process cannot be started.
     #[error("{0}")]
     Io(String),
@@ -54,6 +54,15 @@ impl From<Error> for Failure {
             Error::Busy => Self::load_test_running(error),
             Error::NotFound(_) => Self::not_found(error),
             Error::Io(_) => Self::internal(&error),
+        }
+    }
+}
+
+impl From<runs::Error> for Error {
+    fn from(error: runs::Error) -> Self {
+        match error {
+            runs::Error::NotFound(id) => Self::NotFound(id),
+            error => Self::Io(error.to_string()),
         }
     }
 }
@@ -203,25 +212,12 @@ impl LoadTests {
 
     /// Returns the stored runs, the newest first. Blocks on files.
     pub fn runs(&self) -> Result<Vec<LoadRun>, Error> {
-        self.store.list().map_err(|error| Error::Io(error.to_string()))
+        Ok(self.store.list()?)
     }
 
     /// Reads the report of a stored run. Blocks on files.
     pub fn report(&self, id: u32) -> Result<Report, Error> {
-        self.store.read(id).map_err(|error| match error {
-            runs::Error::NotFound(_) => Error::NotFound(id),
-            error => Error::Io(error.to_string()),
-        })
-    }
-
-    /// Returns the report of a stored run as a page without scripts. Blocks on files.
-    pub fn page(&self, id: u32) -> Result<String, Error> {
-        self.report(id).map(|report| report.to_document().to_html())
-    }
-
-    /// Returns the result of a stored run in a few sentences. Blocks on files.
-    pub fn summary(&self, id: u32) -> Result<LoadSummary, Error> {
-        self.report(id).map(|report| report.summary())
+        Ok(self.store.read(id)?)
     }
 
     /// Compares a stored run with an earlier one. Blocks on files.
@@ -231,10 +227,7 @@ impl LoadTests {
 
     /// Deletes a stored run. Blocks on files.
     pub fn remove(&self, id: u32) -> Result<(), Error> {
-        self.store.remove(id).map_err(|error| match error {
-            runs::Error::NotFound(_) => Error::NotFound(id),
-            error => Error::Io(error.to_string()),
-        })
+        Ok(self.store.remove(id)?)
     }
 }
 

@@ -62,9 +62,8 @@ async fn log_in(
         Ok(session) => with_cookie(redirect(&next), &session, SESSION_LIFETIME),
         Err(denied) => {
             let failure = Failure::from(denied);
-            let mut response = page(&login_form(&next, &failure.problem().detail));
-            *response.status_mut() = failure.status();
-            response
+            let form = login_form(&next, &failure.problem().detail);
+            (failure.status(), page(&form)).into_response()
         }
     })
 }
@@ -76,22 +75,18 @@ async fn log_out(app: AppState, headers: HeaderMap) -> Response {
     with_cookie(redirect("/login"), "", Duration::ZERO)
 }
 
-fn with_cookie(mut response: Response, session: &str, lifetime: Duration) -> Response {
+fn with_cookie(response: Response, session: &str, lifetime: Duration) -> Response {
     let cookie = format!(
         "{SESSION_COOKIE}={session}; Path=/; Max-Age={}; Secure; HttpOnly; SameSite=Lax",
         lifetime.as_secs()
     );
-    let cookie = HeaderValue::try_from(cookie).expect("a session is base64");
-    response.headers_mut().insert(SET_COOKIE, cookie);
-    response
+    ([(SET_COOKIE, cookie)], response).into_response()
 }
 
 /// Sends a browser to another page.
 pub(super) fn redirect(to: &str) -> Response {
-    let mut response = StatusCode::SEE_OTHER.into_response();
     let to = HeaderValue::try_from(to).unwrap_or(HeaderValue::from_static("/"));
-    response.headers_mut().insert(LOCATION, to);
-    response
+    (StatusCode::SEE_OTHER, [(LOCATION, to)]).into_response()
 }
 
 /// Returns the page that was requested before the login. Other sites cannot be the target.

@@ -71,16 +71,19 @@ impl Registration {
 
     /// Returns a body with one event per line.
     pub(super) fn into_body(self, events: mpsc::Receiver<WorkEvent>) -> Body {
-        let stream = WorkStream {
-            events,
-            is_stopping: false,
-            registration: self,
-        };
-        Body::from_stream(unfold(stream, |mut stream| async move {
-            let event = stream.next().await?;
+        Body::from_stream(unfold((self, events), |(stream, mut events)| async move {
+            let event = tokio::select! {
+                biased;
+                () = stream.stop.cancelled() => {
+                    // The consumer has reserved a place for the result of each running attempt.
+                    events.close();
+                    events.recv().await?
+                }
+                event = events.recv() => event?,
+            };
             let mut line = serde_json::to_vec(&event).expect("events are text and numbers");
             line.push(b'\n');
-            Some((Ok::<_, Infallible>(line), stream))
+            Some((Ok::<_, Infallible>(line), (stream, events)))
         }))
     }
 }
@@ -88,28 +91,6 @@ impl Registration {
 impl Drop for Registration {
     fn drop(&mut self) {
         self.streams.stops.lock().remove(&self.key);
-    }
-}
-
-struct WorkStream {
-    events: mpsc::Receiver<WorkEvent>,
-    is_stopping: bool,
-    registration: Registration,
-}
-
-impl WorkStream {
-    async fn next(&mut self) -> Option<WorkEvent> {
-        loop {
-            tokio::select! {
-                biased;
-                () = self.registration.stop.cancelled(), if !self.is_stopping => {
-                    // The consumer has reserved a place for the result of each running attempt.
-                    self.events.close();
-                    self.is_stopping = true;
-                }
-                event = self.events.recv() => return event,
-            }
-        }
     }
 }
 

@@ -14,12 +14,12 @@ use axum::Json;
 use bytes::Bytes;
 use cleave_core::dispatch::{Call, Dispatch};
 use cleave_core::json;
-use cleave_core::telemetry::{new_span_id, new_trace_id, redact_error};
+use cleave_core::telemetry::{redact_error, unsampled_context};
 use cleave_ingress::CallableFunction;
 use cleave_ingress::error::Failure;
 use load_generator::worker_thread::WorkerThread;
 use protocol::api::calls::{CallProtocol, Measurement, MeasurementRequest, MessageSize};
-use protocol::{FunctionPath, HandlerName, TraceContext};
+use protocol::{FunctionPath, HandlerName};
 
 use self::ingress_client::IngressCall;
 use super::calls::find_remotable;
@@ -119,7 +119,7 @@ async fn repeat_rpc(
             type_hash: None,
             args: args.clone(),
             deadline,
-            trace: new_trace(),
+            trace: unsampled_context(),
             hop: 0,
             lift_ns: 0,
             body: None,
@@ -149,14 +149,6 @@ async fn repeat_rpc(
         });
     }
     Ok(summarize(&samples))
-}
-
-fn new_trace() -> TraceContext {
-    TraceContext {
-        trace_id: new_trace_id(),
-        span_id: new_span_id(),
-        sampled: false,
-    }
 }
 
 /// Returns the medians of the calls after the warm-up.

@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
 use tokio::time::{Duration, Instant};
 
+use super::AppState;
 use crate::request_guard::{APPLICATION_JSON, APPLICATION_WASM};
 
 /// Maximum size of a JSON body in bytes. Arguments have at most 16 MiB in the wire encoding, which is shorter than
@@ -41,14 +42,10 @@ async fn path<T: DeserializeOwned + Send>(parts: &mut Parts) -> Result<T, Failur
 /// The only path parameter, parsed.
 pub(super) struct PathParam<T>(pub(super) T);
 
-impl<S, T> FromRequestParts<S> for PathParam<T>
-where
-    S: Send + Sync,
-    T: FromStr<Err: Display> + Send,
-{
+impl<T: FromStr<Err: Display> + Send> FromRequestParts<AppState> for PathParam<T> {
     type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Failure> {
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Failure> {
         let text: String = path(parts).await?;
         text.parse().map(Self).map_err(Failure::invalid)
     }
@@ -61,10 +58,10 @@ pub(super) struct FunctionParam {
     pub(super) function: String,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for FunctionParam {
+impl FromRequestParts<AppState> for FunctionParam {
     type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Failure> {
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Failure> {
         let mut segments: Vec<String> = path(parts).await?;
         let function = segments.pop().unwrap_or_default();
         let interface = segments.join("/");
@@ -78,10 +75,10 @@ pub(super) struct QueueItemParam {
     pub(super) id: i64,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for QueueItemParam {
+impl FromRequestParts<AppState> for QueueItemParam {
     type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Failure> {
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Failure> {
         let (queue, id): (String, String) = path(parts).await?;
         let queue = QueueName::parse(&queue).map_err(Failure::invalid)?;
         let id = id
@@ -94,14 +91,10 @@ impl<S: Send + Sync> FromRequestParts<S> for QueueItemParam {
 /// The query string, parsed.
 pub(super) struct QueryParams<T>(pub(super) T);
 
-impl<S, T> FromRequestParts<S> for QueryParams<T>
-where
-    S: Send + Sync,
-    T: DeserializeOwned,
-{
+impl<T: DeserializeOwned> FromRequestParts<AppState> for QueryParams<T> {
     type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Failure> {
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Failure> {
         parse_query(&parts.uri).map(Self)
     }
 }
@@ -136,14 +129,10 @@ pub(super) fn check_range<T: PartialOrd + Display>(
 /// A JSON body. An empty body counts as `{}`.
 pub(super) struct JsonBody<T>(pub(super) T);
 
-impl<S, T> FromRequest<S> for JsonBody<T>
-where
-    S: Send + Sync,
-    T: DeserializeOwned,
-{
+impl<T: DeserializeOwned> FromRequest<AppState> for JsonBody<T> {
     type Rejection = Failure;
 
-    async fn from_request(request: Request, _state: &S) -> Result<Self, Failure> {
+    async fn from_request(request: Request, _: &AppState) -> Result<Self, Failure> {
         let json = read_json(request).await?;
         check_value_count(&json)?;
         parse_json(json.as_bytes()).map(Self)
@@ -172,12 +161,12 @@ fn check_value_count(json: &str) -> Result<(), Failure> {
         is_escaped = byte == b'\\' && !is_escaped;
         values += usize::from(!is_text && matches!(byte, b',' | b'[' | b'{'));
         objects += usize::from(!is_text && byte == b'{');
-    }
-    if values > JSON_VALUES_MAX || objects > JSON_OBJECTS_MAX {
-        let detail = format!(
-            "the body has more than {JSON_VALUES_MAX} values or {JSON_OBJECTS_MAX} objects; send less at a time"
-        );
-        return Err(Failure::invalid(detail));
+        if values > JSON_VALUES_MAX || objects > JSON_OBJECTS_MAX {
+            let detail = format!(
+                "the body has more than {JSON_VALUES_MAX} values or {JSON_OBJECTS_MAX} objects; send less at a time"
+            );
+            return Err(Failure::invalid(detail));
+        }
     }
     Ok(())
 }
@@ -215,10 +204,10 @@ fn pointer_segment(segment: &Segment) -> String {
 /// A body with a WebAssembly component.
 pub(super) struct WasmBody(pub(super) Bytes);
 
-impl<S: Send + Sync> FromRequest<S> for WasmBody {
+impl FromRequest<AppState> for WasmBody {
     type Rejection = Failure;
 
-    async fn from_request(request: Request, _state: &S) -> Result<Self, Failure> {
+    async fn from_request(request: Request, _: &AppState) -> Result<Self, Failure> {
         read_typed_body(request, APPLICATION_WASM, FILE_BYTES_MAX as usize)
             .await
             .map(Self)

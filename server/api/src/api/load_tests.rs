@@ -58,7 +58,9 @@ pub(super) async fn remove(app: AppState, PathParam(id): PathParam<u32>) -> Resu
 }
 
 pub(super) async fn summary(app: AppState, PathParam(id): PathParam<u32>) -> JsonResult<LoadSummary> {
-    read(app, move |tests| tests.summary(id)).await.map(Json)
+    read(app, move |tests| Ok(tests.report(id)?.summary()))
+        .await
+        .map(Json)
 }
 
 pub(super) async fn diff(
@@ -70,7 +72,9 @@ pub(super) async fn diff(
 }
 
 pub(super) async fn report(app: AppState, PathParam(id): PathParam<u32>) -> Result<Response, Failure> {
-    read(app, move |tests| tests.page(id)).await.map(report_page)
+    read(app, move |tests| Ok(tests.report(id)?.to_document().to_html()))
+        .await
+        .map(report_page)
 }
 
 pub(super) async fn last_report(app: AppState) -> Result<Response, Failure> {

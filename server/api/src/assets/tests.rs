@@ -1,5 +1,6 @@
 //! Tests with files, pages and unknown paths.
 
+use http::HeaderValue;
 use http_body_util::BodyExt;
 
 use super::*;

@@ -56,7 +56,7 @@ impl SnapshotKind {
 }
 
 /// Newest snapshot of one kind.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Snapshot {
     /// Name of the event.
     pub(super) name: &'static str,
@@ -81,14 +81,9 @@ pub(crate) struct Hub {
 impl Hub {
     /// Starts the task that takes snapshots.
     pub(crate) fn start(context: Arc<Context>, tasks: &Tasks) -> Arc<Self> {
-        let snapshots = SnapshotKind::ALL.map(|_| Snapshot {
-            name: "",
-            data: "".into(),
-            version: 0,
-        });
         let hub = Arc::new(Self {
             context,
-            snapshots: watch::Sender::new(snapshots),
+            snapshots: watch::Sender::default(),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             token: tasks.token(),
         });

@@ -7,7 +7,6 @@ use cleave_ingress::error::Failure;
 use cleave_traces::otlp::conventions::SCOPE;
 use cleave_traces::otlp::{handler_name_for_service, parse_rfc3339};
 use cleave_traces::{Column, Condition, Field, KINDS, Literal, Op, Query};
-use protocol::HandlerName;
 use serde::Deserialize;
 
 use super::super::trace_search::{TraceSearch, attribute_equals, equals, name_compares, parse_go_duration};
@@ -33,11 +32,6 @@ impl QueryPairs {
 /// Jaeger's default limit.
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1_500;
-
-/// Returns the handler name for a service name.
-pub(super) fn service_to_handler(service: &str) -> HandlerName {
-    handler_name_for_service(service)
-}
 
 /// Returns a parameter by its current or its former name.
 pub(super) fn param_alias<'a>(parameters: &'a QueryPairs, now: &str, before: &str) -> Option<&'a str> {
@@ -144,7 +138,10 @@ struct SearchParams<'a> {
 fn build_search(params: SearchParams<'_>) -> Result<TraceSearch, Failure> {
     let mut all = Condition::All;
     if let Some(service) = params.service {
-        all = all.and(equals(Column::Handler, service_to_handler(service).as_str()));
+        all = all.and(equals(
+            Column::Handler,
+            handler_name_for_service(service).as_str(),
+        ));
     }
     if let Some(operation) = params.operation {
         all = all.and(name_compares(Column::Name, Op::Equal, operation));

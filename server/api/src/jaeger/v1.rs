@@ -6,12 +6,13 @@ use axum::Json;
 use axum::extract::{Path, Query};
 use axum::response::{IntoResponse, Response};
 use cleave_core::telemetry::fields;
+use cleave_traces::otlp::handler_name_for_service;
 use cleave_traces::otlp::model::{
     self, Event, InstrumentationScope, KeyValue, Resource, ResourceSpans, Span,
 };
 use serde_json::{Value, json};
 
-use super::params::{QueryPairs, parse_v1_search, service_to_handler};
+use super::params::{QueryPairs, parse_v1_search};
 use super::{AppState, Failure, MatchedTrace, search, trace_search};
 
 /// Largest integer that JavaScript represents exactly.
@@ -50,7 +51,7 @@ pub(super) async fn services(app: AppState) -> JaegerV1Result {
 }
 
 pub(super) async fn operations(app: AppState, Path(service): Path<String>) -> JaegerV1Result {
-    let operations = trace_search::operations(&app.traces, Some(service_to_handler(&service))).await?;
+    let operations = trace_search::operations(&app.traces, Some(handler_name_for_service(&service))).await?;
     let mut names: Vec<String> = operations.into_iter().map(|(name, _)| name).collect();
     names.dedup();
     Ok(wrap_data(names.into_iter().map(Value::from).collect()))
@@ -63,7 +64,7 @@ pub(super) async fn operations_for_service(
     let service = parameters
         .get("service")
         .ok_or_else(|| Failure::invalid("parameter 'service' is required"))?;
-    let operations = trace_search::operations(&app.traces, Some(service_to_handler(service))).await?;
+    let operations = trace_search::operations(&app.traces, Some(handler_name_for_service(service))).await?;
     let rows = operations
         .into_iter()
         .map(|(name, kind)| json!({ "name": name, "spanKind": kind }));

@@ -29,10 +29,12 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
     let node_right = scene.width - margin - outer_lanes;
     let handler_right = node_right - PADDING - inner_lanes;
     for node in scene.nodes.values_mut() {
-        (node.x, node.w) = (margin, node_right - margin);
+        node.x = margin;
+        node.w = node_right - margin;
     }
     for handler in &mut scene.handlers {
-        (handler.x, handler.w) = (margin + PADDING, handler_right - margin - PADDING);
+        handler.x = margin + PADDING;
+        handler.w = handler_right - margin - PADDING;
     }
     let route = |(edge, lane): (&(usize, usize), usize)| {
         let side = if input.is_within_node(*edge) { handler_right } else { node_right - PADDING };

@@ -195,7 +195,8 @@ impl<'a> Plan<'a> {
                 break;
             }
             let mut frame = Part::frame(Kind::Machine(at), parts);
-            (frame.columns, frame.section) = (0..=last_column, at);
+            frame.columns = 0..=last_column;
+            frame.section = at;
             outermost.push(frame);
         }
         Part::frame(Kind::Map, outermost)

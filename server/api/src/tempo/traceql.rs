@@ -179,7 +179,8 @@ fn regex_alternatives(expression: &str) -> Option<Vec<LikePattern>> {
                 }
                 let text = std::mem::take(&mut text);
                 all.push(LikePattern { text, is_plain });
-                (is_plain, has_literal_wildcard) = (true, false);
+                is_plain = true;
+                has_literal_wildcard = false;
                 if char.is_none() {
                     return Some(all);
                 }

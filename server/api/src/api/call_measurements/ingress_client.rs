@@ -7,13 +7,14 @@ use std::time::Instant;
 
 use anyhow::ensure;
 use bytes::Bytes;
+use cleave_core::telemetry::unsampled_context;
 use http::Request;
 use load_generator::client::{Connection, GrpcConnection, Target, describe_status};
 use protocol::api::calls::Measurement;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::io::{InspectReader, InspectWriter};
 
-use super::{CALLS, Sample, WARMUP_CALLS, new_trace, summarize};
+use super::{CALLS, Sample, WARMUP_CALLS, summarize};
 
 /// Bytes to the server and from it.
 type ByteCounters = [Cell<usize>; 2];
@@ -48,7 +49,7 @@ impl IngressCall {
         for _ in 0..WARMUP_CALLS + CALLS {
             let request = Request::post(&self.path)
                 .header("content-type", media_type)
-                .header("traceparent", new_trace().to_header())
+                .header("traceparent", unsampled_context().to_header())
                 .body(self.payload.clone())?;
             let began = Instant::now();
             let response = if self.is_grpc {
