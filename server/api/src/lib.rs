@@ -70,11 +70,11 @@ use protocol::api::edges::{Delivery, Edge};
 use protocol::api::event_log::{EventLogQuery, LifecycleEvent};
 use protocol::api::faults::HandlerFault;
 use protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, Lab};
-use protocol::api::machines::{CreatedMachineToken, Machine, MachineToken, NewMachineToken};
+use protocol::api::machines::{CreatedMachineToken, Machine, NewMachineToken};
 use protocol::api::nodes::{Node, UsageHistory};
 use protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
 use protocol::control::RejectionCounters;
-use protocol::{EdgeName, HandlerName, MachineName, NodeName};
+use protocol::{EdgeName, HandlerName, NodeName};
 use tokio::net::TcpListener;
 
 use crate::load_tests::LoadTests;
@@ -220,23 +220,14 @@ pub trait MachineApi: Send + Sync + 'static {
     /// Returns all machines, home's first.
     fn list(&self) -> Vec<Machine>;
 
-    /// Moves the handlers of a machine to others, or allows new ones. Returns false if there is no such machine.
-    fn set_draining(&self, name: MachineName, draining: bool) -> BoxFuture<'_, Result<bool, cluster::Error>>;
-
-    /// Removes a machine from the cluster. Returns false if there is no such machine.
-    fn remove(&self, name: MachineName) -> BoxFuture<'_, Result<bool, cluster::Error>>;
-
-    /// Returns the tokens with which machines can join.
-    fn tokens(&self) -> Vec<MachineToken>;
+    /// Returns the document with the machines and the tokens. The node follows its changes.
+    fn store(&self) -> &cluster::ClusterStore;
 
     /// Creates a token with which machines can join.
     fn create_token(
         &self,
         new: NewMachineToken,
     ) -> BoxFuture<'_, Result<CreatedMachineToken, cluster::Error>>;
-
-    /// Revokes such a token. Returns false if there is none with this id.
-    fn revoke_token(&self, id: String) -> BoxFuture<'_, Result<bool, cluster::Error>>;
 
     /// Tests the connections between all machines.
     fn test_connections(&self) -> BoxFuture<'_, Vec<TestedConnection>>;

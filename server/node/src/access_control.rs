@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 
 use cleave_runtime::host::names::selects_callees;
 use cleave_transport::{PeerTransport, Permissions};
-use parking_lot::Mutex;
 use protocol::control::{NodeRoute, Routes};
 use protocol::policy::Fallback;
 use protocol::{FunctionPath, HandlerName, InterfaceName, NodeName, builtin, http_call};
@@ -27,11 +26,6 @@ const OLDER_ROUTES_MAX: usize = 16;
 /// Permissions from all routes that still count.
 #[derive(Debug, Default)]
 pub(super) struct AccessControl {
-    state: Mutex<AccessState>,
-}
-
-#[derive(Debug, Default)]
-struct AccessState {
     prepared: Option<Arc<Routes>>,
     current: Arc<Routes>,
     /// Replaced routes with the time of their replacement, oldest first.
@@ -42,45 +36,56 @@ struct AccessState {
 
 impl AccessControl {
     /// Grants access by routes that other nodes may apply before this one.
-    pub(super) fn prepare(&self, quic: &PeerTransport, routes: &Routes) {
-        let mut state = self.state.lock();
-        if grants_equal(&state.current, routes) {
+    pub(super) fn prepare(&mut self, quic: &PeerTransport, routes: &Routes) {
+        if grants_equal(&self.current, routes) {
             return;
         }
-        state.prepared = Some(Arc::new(routes.clone()));
-        update_endpoint(quic, &mut state);
+        self.prepared = Some(Arc::new(routes.clone()));
+        self.update_endpoint(quic);
     }
 
     /// Makes these routes the current ones.
-    pub(super) fn apply(&self, quic: &PeerTransport, routes: &Arc<Routes>) {
-        let mut state = self.state.lock();
-        state.prepared = None;
+    pub(super) fn apply(&mut self, quic: &PeerTransport, routes: &Arc<Routes>) {
+        self.prepared = None;
         let now = Instant::now();
-        let before = std::mem::replace(&mut state.current, Arc::clone(routes));
+        let before = std::mem::replace(&mut self.current, Arc::clone(routes));
         if !grants_equal(&before, routes) {
-            state.older.push_back((now, before));
+            self.older.push_back((now, before));
         }
-        state.prune(now);
-        update_endpoint(quic, &mut state);
+        self.prune(now);
+        self.update_endpoint(quic);
     }
 
     /// Removes expired routes.
-    pub(super) fn prune_expired(&self, quic: &PeerTransport) {
-        let mut state = self.state.lock();
-        state.prune(Instant::now());
-        update_endpoint(quic, &mut state);
+    pub(super) fn prune_expired(&mut self, quic: &PeerTransport) {
+        self.prune(Instant::now());
+        self.update_endpoint(quic);
     }
 
     /// Withdraws what only replaced routes grant to processes that have ended.
-    pub(super) fn withdraw_ended(&self, quic: &PeerTransport) {
-        let mut state = self.state.lock();
-        if !state.older.is_empty() {
-            update_callers(quic, &mut state);
+    pub(super) fn withdraw_ended(&mut self, quic: &PeerTransport) {
+        if !self.older.is_empty() {
+            self.update_callers(quic);
         }
     }
-}
 
-impl AccessState {
+    fn update_endpoint(&mut self, quic: &PeerTransport) {
+        let mut permissions = Permissions::default();
+        self.all_routes()
+            .for_each(|routes| add_permissions(routes, &mut permissions));
+        quic.set_permissions(permissions);
+        self.update_callers(quic);
+    }
+
+    fn update_callers(&mut self, quic: &PeerTransport) {
+        let callers = self.next_callers(|node| quic.is_gone(&node.name, node.incarnation));
+        for (node, names) in callers {
+            if node != *quic.node() {
+                quic.set_callers(&node, names);
+            }
+        }
+    }
+
     fn prune(&mut self, now: Instant) {
         let is_old = |replaced: &Instant| now.saturating_duration_since(*replaced) >= ACCESS_GRACE;
         while self.older.len() > OLDER_ROUTES_MAX || self.older.front().is_some_and(|(at, _)| is_old(at)) {
@@ -174,24 +179,6 @@ fn fallbacks(routes: &Routes) -> impl Iterator<Item = (&HandlerName, &InterfaceN
             Some(Fallback::Handler(handler)) => Some((&edge.caller, &edge.interface, handler)),
             _ => None,
         })
-}
-
-fn update_endpoint(quic: &PeerTransport, state: &mut AccessState) {
-    let mut permissions = Permissions::default();
-    state
-        .all_routes()
-        .for_each(|routes| add_permissions(routes, &mut permissions));
-    quic.set_permissions(permissions);
-    update_callers(quic, state);
-}
-
-fn update_callers(quic: &PeerTransport, state: &mut AccessState) {
-    let callers = state.next_callers(|node| quic.is_gone(&node.name, node.incarnation));
-    for (node, names) in callers {
-        if node != *quic.node() {
-            quic.set_callers(&node, names);
-        }
-    }
 }
 
 /// Adds the calls that these routes allow, each with its callee: another handler, the fallback or the queue of the edge,
@@ -297,13 +284,13 @@ mod tests {
     fn node_without_routes_may_act_for_nobody() {
         let node = NodeName::parse("cart@b").unwrap();
         // Returns the number of handlers, or `None` if nothing changes for the node.
-        let handlers = |state: &mut AccessState, has_ended: bool| {
+        let handlers = |state: &mut AccessControl, has_ended: bool| {
             let callers = state.next_callers(|route| has_ended && route.name == node);
             callers.get(&node).map(HashSet::len)
         };
-        let mut state = AccessState {
+        let mut state = AccessControl {
             current: Arc::new(routes(&["cart@b", "email"])),
-            ..AccessState::default()
+            ..AccessControl::default()
         };
         // Its process may have been restarted.
         assert_eq!(handlers(&mut state, true), Some(1));
@@ -339,9 +326,9 @@ mod tests {
         add_permissions(&routes, &mut permissions);
         expected.allow(&name("mailer"), &HandlerName::state(), &load);
         assert_eq!(permissions, expected);
-        let mut state = AccessState {
+        let mut state = AccessControl {
             current: Arc::new(routes),
-            ..AccessState::default()
+            ..AccessControl::default()
         };
         let callers = state.next_callers(|_| false);
         let greeter = NodeName::parse("greeter").unwrap();

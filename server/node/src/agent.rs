@@ -297,13 +297,10 @@ impl Agent {
                 Ok(MachineReply::Done)
             }
             MachineRequest::Probe { targets } => {
-                let quic = self.quic()?;
-                let probes = targets.into_iter().map(|(node, address)| {
-                    let quic = Arc::clone(&quic);
-                    async move {
-                        let round_trip = quic.probe(&node, address).await;
-                        (node, round_trip.map(|time| time.as_micros() as u64))
-                    }
+                let quic = &self.quic()?;
+                let probes = targets.into_iter().map(|(node, address)| async move {
+                    let round_trip = quic.probe(&node, address).await;
+                    (node, round_trip.map(|time| time.as_micros() as u64))
                 });
                 let results = join_all(probes).await;
                 Ok(MachineReply::Probed { results })

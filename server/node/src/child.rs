@@ -12,23 +12,19 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use cleave_core::clock::Clock;
-use cleave_core::dispatch::Dispatcher;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
 use cleave_placement::child as life;
 use cleave_router::Router;
 use cleave_router::edges::Edges;
 use cleave_transport as transport;
-use cleave_transport::{CodecLoopback, Identity, PeerTransport};
+use cleave_transport::{Identity, PeerTransport};
 use common::error_chain;
-use parking_lot::Mutex;
 use protocol::NodeName;
 use protocol::control::{Control, NodeBootstrap, NodeMetrics, Routes, WithNames};
 use protocol::policy::PolicyMetrics;
 use tokio::sync::mpsc;
 
-use super::access_control::AccessControl;
-use super::grpc_services::GrpcServices;
 use super::local_dispatch::LocalDispatch;
 use super::local_node::LocalNode;
 use crate::cluster::CONNECTIONS_MAX;
@@ -71,14 +67,16 @@ async fn run(bootstrap: NodeBootstrap) -> anyhow::Result<()> {
     let clock = Clock::system();
     let (recorder, spans) = Recorder::channel(bootstrap.node.clone(), clock.clone());
     let finished = Outbox::new(spans, recorder.log_lines());
-    let edges = Arc::new(Edges::new(clock.clone()));
-    let router = Router::new(Arc::clone(&recorder), Arc::clone(&edges));
+    let router = Router::new(Arc::clone(&recorder), Arc::new(Edges::new(clock)));
     let router = Arc::new(router.with_recorded_args(bootstrap.record_arguments));
-    let dispatcher: Dispatcher = Arc::clone(&router) as Dispatcher;
-    let runtime = cleave_wasi::runtime(&bootstrap.cache_dir, dispatcher, Arc::clone(&recorder))?
-        .with_faults(Arc::clone(router.faults()))
-        .with_shedding(Arc::clone(router.shedding()))
-        .with_home_process(std::os::unix::process::parent_id());
+    let runtime = cleave_wasi::runtime(
+        &bootstrap.cache_dir,
+        Arc::clone(&router) as _,
+        Arc::clone(&recorder),
+    )?
+    .with_faults(Arc::clone(router.faults()))
+    .with_shedding(Arc::clone(router.shedding()))
+    .with_home_process(std::os::unix::process::parent_id());
     let runtime = Arc::new(runtime);
     runtime.start_maintenance(&tasks);
     let local = LocalDispatch::dispatcher(Arc::clone(&runtime), None);
@@ -97,26 +95,12 @@ async fn run(bootstrap: NodeBootstrap) -> anyhow::Result<()> {
         ..defaults
     };
     let quic = PeerTransport::bind(config, Arc::clone(&local), control, tasks.child())?;
-    let local_node = Arc::new(LocalNode {
-        node: bootstrap.node,
-        grpc_services: GrpcServices::new(&runtime, Arc::clone(&router) as _),
-        runtime,
-        router,
-        quic,
-        codec_loopback: CodecLoopback::wrap(Arc::clone(&local)),
-        local,
-        tasks: tasks.child(),
-        built_in_exports: Mutex::default(),
-        routes: Mutex::default(),
-        access: AccessControl::default(),
-        assigned: Mutex::default(),
-    });
+    let local_node = LocalNode::new(runtime, router, local, quic, &tasks);
     life::announce_address(local_node.quic.local_addr())?;
     let context = ChildContext {
         local_node,
         home: bootstrap.home,
         recorder,
-        edges,
     };
     // On the main thread, each batch of spans would wake two threads.
     let serving = async move { context.serve(finished, inbox, home_gone).await };
@@ -132,7 +116,6 @@ struct ChildContext {
     local_node: Arc<LocalNode>,
     home: SocketAddr,
     recorder: Arc<Recorder>,
-    edges: Arc<Edges>,
 }
 
 impl ChildContext {
@@ -223,15 +206,15 @@ impl ChildContext {
     }
 
     async fn send_metrics(&self) {
-        let (quic_bytes_sent, quic_bytes_received) = self.local_node.quic.transferred_bytes();
+        let (network_bytes_sent, network_bytes_received) = self.local_node.quic.transferred_bytes();
         let metrics = NodeMetrics {
             incarnation: 0,
             spans_finished: self.recorder.finished(),
             spans_dropped: self.recorder.dropped(),
-            network_bytes_sent: quic_bytes_sent,
-            network_bytes_received: quic_bytes_received,
+            network_bytes_sent,
+            network_bytes_received,
             rejections: self.local_node.quic.rejection_counters(),
-            edges: self.edges.export_counters(),
+            edges: self.local_node.router.edges().export_counters(),
             instances: self.local_node.runtime.instance_stats(),
             policies: WithNames(PolicyMetrics {
                 edges: self.local_node.router.export_decisions(),

@@ -17,36 +17,33 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use cleave_core::clock::Clock;
-use cleave_core::dispatch::Dispatcher;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
-use cleave_placement::children::{NodeCommand, ProcessStarter, RestartPolicy};
+use cleave_placement::children::{NodeCommand, RestartPolicy};
 use cleave_placement::cluster::{
     ClusterData, ClusterStore, Document, DocumentStorage, FileStorage, HomeRecord,
 };
 use cleave_placement::{ChildEvent, Children, Inventory, PlacementController, Reconciler};
 use cleave_router::Router;
+use cleave_router::edges::Edges;
 use cleave_transport as transport;
-use cleave_transport::{CertificateAuthority, CodecLoopback, PeerTransport};
-use parking_lot::Mutex;
+use cleave_transport::{CertificateAuthority, PeerTransport};
 use protocol::NodeName;
 use protocol::api::placement::Placement;
 use protocol::control::{Control, NodeRoute, Routes, incarnation};
 use tokio::sync::mpsc;
 
-use super::access_control::AccessControl;
 use super::cert_rotation;
 use super::event_log::EventLog;
-use super::grpc_services::GrpcServices;
 use super::local_dispatch::LocalDispatch;
 use super::local_node::LocalNode;
-use super::nodes::{NodeRegistry, NodeRegistryConfig};
+use super::nodes::NodeRegistry;
 use super::services::{Services, built_in_exports};
 use crate::config::Config;
 use crate::origin::Directory;
 use home::ClusterHome;
 use join::MachineJoins;
-use machines::{MachineRegistry, MachineRegistryConfig};
+use machines::MachineRegistry;
 
 /// Maximum number of messages from children that wait for home.
 const CONTROL_QUEUE_MAX: usize = 1_024;
@@ -66,7 +63,7 @@ pub(super) struct ClusterConfig<'a> {
     /// The document of the cluster, if there are other machines.
     pub(super) store: Option<ClusterStore>,
     pub(super) recorder: &'a Arc<Recorder>,
-    pub(super) router: Arc<Router>,
+    pub(super) edges: &'a Arc<Edges>,
     pub(super) tasks: &'a Tasks,
 }
 
@@ -75,11 +72,9 @@ pub(super) struct Cluster {
     pub(super) local_node: Arc<LocalNode>,
     pub(super) nodes: Arc<NodeRegistry>,
     pub(super) placement: PlacementController,
-    /// Admits other machines, if home has an address for them.
-    pub(super) joins: Option<MachineJoins>,
-    /// The machines that have joined.
+    /// The machines that have joined, if home has an address for them.
     pub(super) machines: Option<Arc<MachineRegistry>>,
-    pub(super) control_messages: mpsc::Receiver<(NodeName, Control)>,
+    pub(super) control_messages: ControlMessages,
     pub(super) child_events: mpsc::Receiver<ChildEvent>,
 }
 
@@ -94,37 +89,21 @@ impl ClusterConfig<'_> {
             .store
             .as_ref()
             .filter(|_| self.config.cluster.listen.is_some());
-        let joins = store.map(|store| MachineJoins {
-            store: store.clone(),
-            authority: Arc::clone(&self.authority),
-            clock: clock.clone(),
-            address,
-            copies: Arc::default(),
-        });
         let event_log = Arc::new(EventLog::new(clock.clone()));
-        let machines = joins.clone().map(|joins| {
+        let machines = store.map(|store| {
+            let joins = MachineJoins {
+                store: store.clone(),
+                authority: Arc::clone(&self.authority),
+                clock: clock.clone(),
+                address,
+                copies: Arc::default(),
+            };
             joins.start(&local_node.quic, self.tasks);
-            MachineRegistry::start(MachineRegistryConfig {
-                joins,
-                local_node: Arc::clone(&local_node),
-                event_log: Arc::clone(&event_log),
-                lost_after: self.config.cluster.lost_after,
-            })
+            MachineRegistry::start(joins, &local_node, &event_log, self.config.cluster.lost_after)
         });
         let (children, child_events) = self.children(machines.clone())?;
-        let (nodes, node_events) = NodeRegistry::new(NodeRegistryConfig {
-            local_node: Arc::clone(&local_node),
-            authority: Arc::clone(&self.authority),
-            children,
-            machines: machines.clone(),
-            event_log,
-            cluster_address: joins.as_ref().map(|joins| joins.address),
-            cache: self.code_cache(),
-            sockets,
-            sampling: self.config.traces.sampling.to_string(),
-            arguments: self.config.traces.arguments,
-            clock: clock.clone(),
-        });
+        let (nodes, node_events) =
+            NodeRegistry::new(&self, &local_node, children, machines.clone(), event_log, sockets);
         let rotation = cert_rotation::run_cert_rotation(Arc::clone(&nodes), clock);
         let rotation = self.tasks.token().run_until_cancelled_owned(rotation);
         self.tasks.spawn("certificate rotation", rotation);
@@ -141,7 +120,6 @@ impl ClusterConfig<'_> {
             local_node,
             nodes,
             placement,
-            joins,
             machines,
             control_messages,
             child_events,
@@ -159,7 +137,7 @@ impl ClusterConfig<'_> {
         let clock = self.recorder.clock().clone();
         let (children, events) = Children::new(command, policy, self.tasks.child(), clock);
         let children = match machines {
-            Some(machines) => children.with_remote(machines as Arc<dyn ProcessStarter>),
+            Some(machines) => children.with_remote(machines),
             None => children,
         };
         Ok((children.with_epoch(self.epoch()), events))
@@ -171,10 +149,15 @@ impl ClusterConfig<'_> {
         services: Services,
         sockets: &Path,
     ) -> anyhow::Result<(Arc<LocalNode>, ControlMessages)> {
-        let dispatcher: Dispatcher = Arc::clone(&self.router) as Dispatcher;
-        let runtime = cleave_wasi::runtime(&self.code_cache(), dispatcher, Arc::clone(self.recorder))?
-            .with_faults(Arc::clone(self.router.faults()))
-            .with_shedding(Arc::clone(self.router.shedding()));
+        let router = Router::new(Arc::clone(self.recorder), Arc::clone(self.edges));
+        let router = Arc::new(router.with_recorded_args(self.config.traces.arguments));
+        let runtime = cleave_wasi::runtime(
+            &self.code_cache(),
+            Arc::clone(&router) as _,
+            Arc::clone(self.recorder),
+        )?
+        .with_faults(Arc::clone(router.faults()))
+        .with_shedding(Arc::clone(router.shedding()));
         let runtime = Arc::new(match self.config.cluster.listen {
             Some(_) => runtime.with_component_store(),
             None => runtime,
@@ -191,20 +174,8 @@ impl ClusterConfig<'_> {
             Some(address) => quic.with_context(|| unusable_address(address))?,
             None => quic?,
         };
-        let local_node = Arc::new(LocalNode {
-            node: NodeName::home(),
-            grpc_services: GrpcServices::new(&runtime, Arc::clone(&self.router) as _),
-            runtime,
-            router: Arc::clone(&self.router),
-            quic,
-            codec_loopback: CodecLoopback::wrap(Arc::clone(&local)),
-            local,
-            tasks: self.tasks.child(),
-            built_in_exports: Mutex::new(built_in_exports()),
-            routes: Mutex::default(),
-            access: AccessControl::default(),
-            assigned: Mutex::default(),
-        });
+        let local_node = LocalNode::new(runtime, router, local, quic, self.tasks);
+        *local_node.built_in_exports.lock() = built_in_exports();
         local_node.grpc_services.apply(&self.config.service_routes()?);
         local_node.route_built_ins(&Routes::default());
         Ok((local_node, control_messages))
@@ -239,7 +210,7 @@ impl ClusterConfig<'_> {
     }
 
     /// Returns the directory of compiled code.
-    fn code_cache(&self) -> PathBuf {
+    pub(super) fn code_cache(&self) -> PathBuf {
         self.data.join("code")
     }
 }

@@ -45,7 +45,7 @@ pub(super) async fn run_code_cleanup(
 
 /// Returns the hashes of all code that is in use: active versions, pending versions, and those in the current routes.
 fn hashes_in_use(handlers: &Handlers, local_node: &LocalNode) -> HashSet<String> {
-    let routes = Arc::clone(&local_node.routes.lock());
+    let routes = local_node.routes();
     let mut in_use = handlers.hashes();
     in_use.extend(routes.handlers.iter().map(|handler| handler.artifact.clone()));
     in_use

@@ -39,6 +39,7 @@ use cleave_storage::queue::QueueSettings;
 use cleave_traces::Retention;
 use cleave_traces::logs;
 use common::toml_document::Located;
+use protocol::api::edges::Delivery;
 use protocol::api::placement::{Mode, Placement};
 use protocol::control::Limits;
 use protocol::policy::EdgePolicy;
@@ -237,21 +238,11 @@ impl Default for Code {
     }
 }
 
-/// Delivery of an edge's calls.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Via {
-    /// The caller waits for the reply.
-    #[default]
-    Call,
-    /// The call is put in a queue, and a consumer makes it later.
-    Queue,
-}
-
 /// Settings of one edge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EdgeRule {
     /// Direct or queued delivery.
-    pub via: Via,
+    pub via: Delivery,
     /// Number of attempts until a message is dead.
     pub tries: u32,
     /// Delay after the first failed attempt. It grows with each further one.
@@ -266,7 +257,7 @@ pub struct EdgeRule {
 impl EdgeRule {
     /// Returns the policy as users see it. The timeout of a queued edge is no part of it.
     pub(crate) fn policy_with_timeout(&self) -> EdgePolicy {
-        let timeout = self.timeout.filter(|_| self.via == Via::Call);
+        let timeout = self.timeout.filter(|_| self.via == Delivery::Call);
         EdgePolicy {
             timeout_ms: timeout.map(|timeout| timeout.as_millis() as u64),
             ..self.policy.clone()
@@ -277,7 +268,7 @@ impl EdgeRule {
 impl Default for EdgeRule {
     fn default() -> Self {
         Self {
-            via: Via::Call,
+            via: Delivery::Call,
             tries: 3,
             backoff: Duration::from_secs(10),
             timeout: None,
@@ -370,7 +361,7 @@ impl Config {
 
     /// Returns true if a handler's calls to an interface go through a queue.
     pub fn is_queued(&self, caller: &HandlerName, interface: &InterfaceName) -> bool {
-        let mut rules = self.edges.iter().filter(|(_, rule)| rule.via == Via::Queue);
+        let mut rules = self.edges.iter().filter(|(_, rule)| rule.via == Delivery::Queue);
         rules.any(|(edge, _)| edge.matches(caller, interface))
     }
 

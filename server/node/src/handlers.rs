@@ -68,7 +68,7 @@ struct Entry {
     /// Version in the directory that cannot replace the active one yet.
     pending_version: Option<Version>,
     migration: MigrationState,
-    /// Reason why the current file cannot be used, or why the migrations at the start have failed.
+    /// Reason why the current file cannot be used.
     rejection: Option<Rejection>,
     /// True if the user stopped the handler.
     is_stopped: bool,
@@ -79,6 +79,11 @@ struct Entry {
 }
 
 impl Entry {
+    /// Returns the active version, unless the handler is stopped.
+    fn serving(&self) -> Option<&Version> {
+        self.version.as_ref().filter(|_| !self.is_stopped)
+    }
+
     /// Returns the instance policy of the active version.
     fn policy(&self, limits: Limits) -> Option<InstancePolicy> {
         let engine = self.version.as_ref()?.artifact().engine;
@@ -99,27 +104,22 @@ struct HandlerTable {
 }
 
 impl HandlerTable {
+    /// Returns the component of the selected version of each handler.
+    fn artifacts(&self, select: fn(&Entry) -> Option<&Version>) -> Artifacts {
+        self.entries
+            .iter()
+            .filter_map(|(name, entry)| Some((name.clone(), Arc::clone(select(entry)?.artifact()))))
+            .collect()
+    }
+
     /// Returns the active versions, without stopped handlers.
     fn serving(&self) -> Artifacts {
-        let versions = self
-            .entries
-            .iter()
-            .filter(|(_, entry)| !entry.is_stopped)
-            .filter_map(|(name, entry)| Some((name, entry.version.as_ref()?)));
-        versions
-            .map(|(name, version)| (name.clone(), Arc::clone(version.artifact())))
-            .collect()
+        self.artifacts(Entry::serving)
     }
 
     /// Returns the versions that wait for activation.
     fn pending_versions(&self) -> Artifacts {
-        let versions = self
-            .entries
-            .iter()
-            .filter_map(|(name, entry)| Some((name, entry.pending_version.as_ref()?)));
-        versions
-            .map(|(name, version)| (name.clone(), Arc::clone(version.artifact())))
-            .collect()
+        self.artifacts(|entry| entry.pending_version.as_ref())
     }
 
     fn incompatible_versions(&self, newer: &Artifacts, config: &Config) -> BTreeMap<HandlerName, Rejection> {
@@ -292,8 +292,7 @@ impl Handlers {
 
     /// Returns the names of all handlers.
     pub(super) fn names(&self) -> Vec<HandlerName> {
-        let table = self.table.read();
-        table.entries.keys().cloned().collect()
+        self.table.read().entries.keys().cloned().collect()
     }
 
     /// Returns the content hashes of all active and pending versions.
@@ -308,23 +307,17 @@ impl Handlers {
 
     /// Returns the active version of a handler.
     pub(super) fn version(&self, name: &HandlerName) -> Option<Version> {
-        let table = self.table.read();
-        table.entries.get(name)?.version.clone()
+        self.table.read().entries.get(name)?.version.clone()
     }
 
     /// Returns the components of all active versions, also those of stopped handlers.
     pub(super) fn artifacts(&self) -> Artifacts {
-        let table = self.table.read();
-        let entries = table.entries.iter();
-        let artifacts = entries
-            .filter_map(|(name, entry)| Some((name.clone(), Arc::clone(entry.version.as_ref()?.artifact()))));
-        artifacts.collect()
+        self.table.read().artifacts(|entry| entry.version.as_ref())
     }
 
     /// Returns the provider of each import.
     pub(super) fn resolution(&self) -> Resolution {
-        let table = self.table.read();
-        table.resolution.clone()
+        self.table.read().resolution.clone()
     }
 
     /// Returns the current provider of an import.
@@ -358,8 +351,8 @@ impl Handlers {
         };
         let stopped = table.entries.iter().filter(|(_, entry)| entry.is_stopped);
         inventory.stopped = stopped.map(|(name, _)| name.clone()).collect();
-        for (name, entry) in table.entries.iter().filter(|(_, entry)| !entry.is_stopped) {
-            let Some(version) = &entry.version else { continue };
+        for (name, entry) in &table.entries {
+            let Some(version) = entry.serving() else { continue };
             let member = bound.iter().find(|member| member.name == *name);
             inventory.handlers.push(DeployedHandler {
                 name: name.clone(),

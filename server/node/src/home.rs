@@ -16,6 +16,7 @@ mod listeners;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -31,7 +32,6 @@ use cleave_ingress::{Listener, WebsocketService, serve_ingress};
 use cleave_placement::cluster::ClusterStore;
 use cleave_placement::cluster::access::Access;
 use cleave_placement::{ChildEvent, PlacementController};
-use cleave_router::Router;
 use cleave_router::edges::Edges;
 use cleave_runtime::folder::Folder;
 use cleave_storage::queue::{ConsumerConfig, Consumers, QueueEdge, ScheduleRunner};
@@ -59,7 +59,6 @@ use super::services::{Services, read_settings};
 use super::stores::Stores;
 use super::{code_cleanup, placement_events};
 use crate::cluster::home::ClusterHome;
-use crate::cluster::join::MachineJoins;
 use crate::cluster::machine_placement::MachinePlacement;
 use crate::cluster::machines::MachineRegistry;
 use crate::cluster::{ClusterConfig, open_cluster_store};
@@ -236,14 +235,17 @@ pub(super) struct Home {
     cluster: Option<Arc<ClusterHome>>,
     /// The document of the cluster, if there are other machines or home nodes.
     cluster_store: Option<ClusterStore>,
-    joins: Option<MachineJoins>,
     /// The other machines of the cluster, if there is one.
     machines: Option<Arc<MachineRegistry>>,
     consumers: Consumers,
     pub(super) addresses: Addresses,
     /// Users on other machines, if they can reach the UI. Set before the listeners start.
     access: OnceLock<Arc<Access>>,
-    otlp: Arc<OtlpEndpoints>,
+    otlp: OtlpEndpoints,
+    /// See [`protocol::api::Status::start_id`].
+    start_id: String,
+    /// True once every handler that existed at startup has been served.
+    is_ready: AtomicBool,
 }
 
 impl Home {
@@ -281,7 +283,7 @@ impl Home {
             authority: Arc::new(authority),
             store: cluster_store.clone(),
             recorder: &stores.recorder,
-            router: new_router(&config, &stores, &edges),
+            edges: &edges,
             tasks: &background_tasks,
         };
         let cluster = match cluster_config.start(services, placement) {
@@ -301,7 +303,7 @@ impl Home {
         ));
         let home = Arc::new(Self {
             data: data.to_owned(),
-            otlp: Arc::new(OtlpEndpoints::new(&stores, &config, otlp, &clock)),
+            otlp: OtlpEndpoints::new(&stores, &config, otlp, &clock),
             consumers: spawn_consumers(&stores, &cluster.local_node, &handlers, &listener_tasks),
             policies: Arc::new(HomePolicies::new(&config, &handlers, &cluster.nodes)),
             handlers,
@@ -319,10 +321,11 @@ impl Home {
             placement: cluster.placement,
             cluster: cluster_home,
             cluster_store,
-            joins: cluster.joins,
             machines: cluster.machines,
             addresses,
             access: OnceLock::new(),
+            start_id: format!("{:032x}", rand::random::<u128>()),
+            is_ready: AtomicBool::new(false),
         });
         home.start_loops(cluster.control_messages, cluster.child_events);
         Ok(home)
@@ -403,7 +406,7 @@ impl Home {
         ingress: Listener,
         otlp: OtlpListeners,
     ) -> anyhow::Result<()> {
-        let folder_path = self.data.join("handlers");
+        let folder_path = self.handlers_folder();
         let mut folder = Folder::open(&folder_path)
             .with_context(|| format!("cannot watch `{}`", folder_path.display()))?;
         let context = self.api_context();
@@ -529,27 +532,14 @@ impl Home {
     }
 
     async fn stop(self: Arc<Self>) {
-        log_unfinished(
-            "listener tasks",
-            LISTENER_DRAIN_MAX,
-            self.listener_tasks.drain(LISTENER_DRAIN_MAX).await,
-        );
+        drain("listener tasks", &self.listener_tasks, LISTENER_DRAIN_MAX).await;
         self.nodes.drain_all().await;
         if let Err(error) = self.local_node.quic.drain(BACKEND_DRAIN_MAX).await {
             tracing::warn!("{error}");
         }
-        log_unfinished(
-            "background tasks",
-            BACKEND_DRAIN_MAX,
-            self.background_tasks.drain(BACKEND_DRAIN_MAX).await,
-        );
+        drain("background tasks", &self.background_tasks, BACKEND_DRAIN_MAX).await;
         self.stores.close().await;
     }
-}
-
-fn new_router(config: &Config, stores: &Stores, edges: &Arc<Edges>) -> Arc<Router> {
-    let router = Router::new(Arc::clone(&stores.recorder), Arc::clone(edges));
-    Arc::new(router.with_recorded_args(config.traces.arguments))
 }
 
 /// Starts the consumers of the queues, which end with `tasks`.
@@ -567,9 +557,9 @@ fn spawn_consumers(
     Consumers::spawn(stores.queues.clone(), config, tasks)
 }
 
-/// Logs the tasks that did not end in time.
-fn log_unfinished(tasks: &str, within: Duration, outcome: Result<(), Vec<&'static str>>) {
-    if let Err(names) = outcome {
-        tracing::warn!("{tasks} still running after {within:?}: {}", names.join(", "));
+/// Cancels tasks and waits for them. Logs those that do not end in time.
+async fn drain(kind: &str, tasks: &Tasks, within: Duration) {
+    if let Err(names) = tasks.drain(within).await {
+        tracing::warn!("{kind} still running after {within:?}: {}", names.join(", "));
     }
 }

@@ -4,7 +4,7 @@
 //! node, beside the current ones. *Apply* switches to the new routes. Handlers that are no longer assigned are unloaded
 //! later, because calls by the old routes may still arrive.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use cleave_core::dispatch::Dispatcher;
 use cleave_core::shutdown::Tasks;
 use cleave_router::{RouteTable, Router, Target};
 use cleave_runtime::{HandlerPolicy, Runtime};
-use cleave_transport::{ExportEntry, PeerTransport};
+use cleave_transport::{CodecLoopback, ExportEntry, PeerTransport};
 use parking_lot::Mutex;
 use protocol::control::Routes;
 use protocol::transport::TransportConfig;
@@ -32,22 +32,51 @@ pub(super) struct LocalNode {
     pub(super) runtime: Arc<Runtime>,
     pub(super) router: Arc<Router>,
     pub(super) quic: Arc<PeerTransport>,
-    pub(super) local: Dispatcher,
+    local: Dispatcher,
     /// Like `local`, but through the wire encoding.
-    pub(super) codec_loopback: Dispatcher,
+    codec_loopback: Dispatcher,
     pub(super) grpc_services: Arc<GrpcServices>,
     pub(super) tasks: Tasks,
     /// Built-in functions and queued edges that home serves to its children.
     pub(super) built_in_exports: Mutex<Vec<ExportEntry>>,
-    pub(super) routes: Mutex<Arc<Routes>>,
+    routes: Mutex<Arc<Routes>>,
     /// Permissions of callers on this node.
-    pub(super) access: AccessControl,
+    access: Mutex<AccessControl>,
     /// Handlers that the last prepared routes assign to this node, applied or not. They must not be unloaded. The lock
     /// is held while handlers are loaded or unloaded.
-    pub(super) assigned: Mutex<HashSet<HandlerName>>,
+    assigned: Mutex<Vec<HandlerName>>,
 }
 
 impl LocalNode {
+    /// Combines the parts of a node, which has no routes yet. `local` is the dispatcher that `quic` serves.
+    pub(super) fn new(
+        runtime: Arc<Runtime>,
+        router: Arc<Router>,
+        local: Dispatcher,
+        quic: Arc<PeerTransport>,
+        tasks: &Tasks,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: quic.node().clone(),
+            grpc_services: GrpcServices::new(&runtime, Arc::clone(&router) as _),
+            runtime,
+            router,
+            quic,
+            codec_loopback: CodecLoopback::wrap(Arc::clone(&local)),
+            local,
+            tasks: tasks.child(),
+            built_in_exports: Mutex::default(),
+            routes: Mutex::default(),
+            access: Mutex::default(),
+            assigned: Mutex::default(),
+        })
+    }
+
+    /// Returns the current routes.
+    pub(super) fn routes(&self) -> Arc<Routes> {
+        Arc::clone(&self.routes.lock())
+    }
+
     /// Makes only the built-in services of home reachable. A new node needs them before it applies its first routes,
     /// because instances start with their settings.
     pub(super) fn route_built_ins(&self, routes: &Routes) {
@@ -67,9 +96,9 @@ impl LocalNode {
         if self.generation() == 0 {
             self.route_built_ins(routes);
         }
-        self.access.prepare(&self.quic, routes);
+        self.access.lock().prepare(&self.quic, routes);
         let mut prepared = self.assigned.lock();
-        *prepared = assigned_handlers(routes, &self.node);
+        *prepared = served_by(routes, &self.node);
         let deployed: HashMap<_, _> = self
             .runtime
             .deployed()
@@ -128,7 +157,7 @@ impl LocalNode {
     /// Switches to these routes. Handlers that they do not assign are unloaded later.
     pub(super) fn apply(self: &Arc<Self>, routes: &Arc<Routes>) {
         *self.routes.lock() = Arc::clone(routes);
-        self.access.apply(&self.quic, routes);
+        self.access.lock().apply(&self.quic, routes);
         let table = RouteTable::build(routes, |node, config| self.dispatch_target(routes, node, config));
         let services = self.grpc_services.apply(&routes.services);
         self.router.swap(table.with_services(services));
@@ -139,13 +168,12 @@ impl LocalNode {
     /// Reports that the process of another node has ended. Calls to it fail, and replaced routes grant it nothing more.
     pub(super) fn peer_down(&self, node: &NodeName, incarnation: u64) {
         self.quic.peer_down(node, incarnation);
-        self.access.withdraw_ended(&self.quic);
+        self.access.lock().withdraw_ended(&self.quic);
     }
 
     /// Returns true if the current routes assign a handler to this node.
     pub(super) fn serves(&self, handler: &HandlerName) -> bool {
-        let routes = Arc::clone(&self.routes.lock());
-        assigned_handlers(&routes, &self.node).contains(handler)
+        served_by(&self.routes(), &self.node).contains(handler)
     }
 
     /// Ends the instances of a handler on this node, as a crash would. Further calls get new instances.
@@ -197,11 +225,11 @@ impl LocalNode {
                 () = token.cancelled() => return,
                 () = tokio::time::sleep(UNLOAD_GRACE) => {}
             }
-            let routes = Arc::clone(&local_node.routes.lock());
+            let routes = local_node.routes();
             if routes.generation != generation {
                 return;
             }
-            local_node.unload_unassigned(&assigned_handlers(&routes, &local_node.node));
+            local_node.unload_unassigned(&served_by(&routes, &local_node.node));
             // `UNLOAD_GRACE` has passed already.
             let rest = ACCESS_GRACE.saturating_sub(UNLOAD_GRACE);
             if token
@@ -209,13 +237,13 @@ impl LocalNode {
                 .await
                 .is_some()
             {
-                local_node.access.prune_expired(&local_node.quic);
+                local_node.access.lock().prune_expired(&local_node.quic);
             }
         });
     }
 
     /// Unloads handlers that neither `assigned` nor the routes in preparation contain.
-    fn unload_unassigned(&self, assigned: &HashSet<HandlerName>) {
+    fn unload_unassigned(&self, assigned: &[HandlerName]) {
         let prepared = self.assigned.lock();
         for (name, ..) in self.runtime.deployed() {
             if !assigned.contains(&name) && !prepared.contains(&name) {
@@ -251,7 +279,7 @@ impl LocalNode {
 }
 
 /// Returns the handlers that the routes assign to a node.
-fn assigned_handlers(routes: &Routes, node: &NodeName) -> HashSet<HandlerName> {
+pub(super) fn served_by(routes: &Routes, node: &NodeName) -> Vec<HandlerName> {
     let own = routes.handlers.iter().filter(|handler| handler.node == *node);
     own.map(|handler| handler.name.clone()).collect()
 }

@@ -34,9 +34,9 @@ use self::encoded_routes::EncodedRoutes;
 use self::instance_totals::{CreatedInstances, InstanceTotals};
 use self::replies::{ExpectedReply, FailedHandlers, PendingReplies};
 use super::event_log::EventLog;
-use super::local_node::LocalNode;
+use super::local_node::{LocalNode, served_by};
 use crate::cluster::machines::MachineRegistry;
-use crate::cluster::node_ports;
+use crate::cluster::{ClusterConfig, node_ports};
 
 /// Timeout for a child's reply to a control message.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -60,15 +60,15 @@ struct ChildState {
 pub(super) struct NodeRegistry {
     pub(super) local_node: Arc<LocalNode>,
     pub(super) authority: Arc<CertificateAuthority>,
-    pub(super) children: Children,
+    children: Children,
     /// Home's address for other machines. Without one, all nodes are on loopback.
     pub(super) cluster_address: Option<SocketAddr>,
     /// The other machines, if this home has a cluster.
     machines: Option<Arc<MachineRegistry>>,
-    pub(super) cache: PathBuf,
-    pub(super) sockets: PathBuf,
-    pub(super) sampling: String,
-    pub(super) arguments: bool,
+    cache: PathBuf,
+    sockets: PathBuf,
+    sampling: String,
+    arguments: bool,
     pub(super) started_unix_ms: u64,
     pub(super) event_log: Arc<EventLog>,
     clock: Clock,
@@ -80,7 +80,10 @@ pub(super) struct NodeRegistry {
     child_states: Mutex<BTreeMap<NodeName, ChildState>>,
     instance_totals: Mutex<InstanceTotals>,
     pending_replies: PendingReplies,
-    encoded_routes: EncodedRoutes,
+    /// Routes by which nodes call each other.
+    current_routes: EncodedRoutes,
+    /// Routes for which nodes only load their handlers.
+    next_routes: EncodedRoutes,
     events: mpsc::Sender<NodeEvent>,
     changes: watch::Sender<u64>,
     /// The last routes that all running nodes were asked to apply, after their replies.
@@ -88,46 +91,39 @@ pub(super) struct NodeRegistry {
     usage: usage::UsageHistory,
 }
 
-/// Input of [`NodeRegistry::new`].
-pub(super) struct NodeRegistryConfig {
-    pub(super) local_node: Arc<LocalNode>,
-    pub(super) authority: Arc<CertificateAuthority>,
-    pub(super) children: Children,
-    pub(super) cluster_address: Option<SocketAddr>,
-    /// The other machines, if this home has a cluster.
-    pub(super) machines: Option<Arc<MachineRegistry>>,
-    pub(super) event_log: Arc<EventLog>,
-    pub(super) cache: PathBuf,
-    pub(super) sockets: PathBuf,
-    pub(super) sampling: String,
-    pub(super) arguments: bool,
-    pub(super) clock: Clock,
-}
-
 impl NodeRegistry {
-    pub(super) fn new(config: NodeRegistryConfig) -> (Arc<Self>, mpsc::Receiver<NodeEvent>) {
+    pub(super) fn new(
+        cluster: &ClusterConfig<'_>,
+        local_node: &Arc<LocalNode>,
+        children: Children,
+        machines: Option<Arc<MachineRegistry>>,
+        event_log: Arc<EventLog>,
+        sockets: PathBuf,
+    ) -> (Arc<Self>, mpsc::Receiver<NodeEvent>) {
         let (events, receiver) = mpsc::channel(256);
-        let started_unix_ms = config.clock.now_ms();
+        let clock = cluster.recorder.clock().clone();
+        let started_unix_ms = clock.now_ms();
         let nodes = Self {
-            event_log: config.event_log,
-            clock: config.clock,
+            event_log,
+            clock,
             certificate_issued_unix_ms: AtomicU64::new(started_unix_ms),
             next_rotation_unix_ms: AtomicU64::new(0),
-            local_node: config.local_node,
-            authority: config.authority,
-            children: config.children,
-            cluster_address: config.cluster_address,
-            machines: config.machines,
-            cache: config.cache,
-            sockets: config.sockets,
-            sampling: config.sampling,
-            arguments: config.arguments,
+            local_node: Arc::clone(local_node),
+            authority: Arc::clone(&cluster.authority),
+            children,
+            cluster_address: machines.as_ref().map(|machines| machines.joins.address),
+            machines,
+            cache: cluster.code_cache(),
+            sockets,
+            sampling: cluster.config.traces.sampling.to_string(),
+            arguments: cluster.config.traces.arguments,
             started_unix_ms,
             faults_changed: Notify::new(),
             child_states: Mutex::default(),
             instance_totals: Mutex::default(),
             pending_replies: PendingReplies::default(),
-            encoded_routes: EncodedRoutes::default(),
+            current_routes: EncodedRoutes::default(),
+            next_routes: EncodedRoutes::default(),
             events,
             changes: watch::Sender::new(0),
             published: watch::Sender::default(),
@@ -392,16 +388,16 @@ impl NodeRegistry {
         }
         // A new node first gets the current routes. Until all nodes have switched, others may still call it by those
         // routes, for handlers that only those routes assign to the calling node.
-        let current = Arc::clone(&self.local_node.routes.lock());
+        let current = self.local_node.routes();
         if current.generation > 0 {
-            let current = self.encoded_routes.current(&current)?;
+            let current = self.current_routes.encode(&current, Control::Routes)?;
             self.quic()
                 .send_message(&node.name, node.address, &current)
                 .await?;
         }
         self.send_faults(&node).await?;
         let step = ExpectedReply::Prepared(node.name.clone(), routes.generation);
-        let next = self.encoded_routes.next(&routes)?;
+        let next = self.next_routes.encode(&routes, Control::Prepare)?;
         let failed = self.request(&node, step, &next).await?;
         let is_new = self.update_children(|children| {
             let entry = children.get_mut(&node.name)?;
@@ -461,25 +457,16 @@ impl NodeManager for NodeRegistry {
             address,
             incarnation: status.incarnation,
         };
-        self.update_children(|children| {
-            let state = NodeState::Starting;
-            let first_incarnation = status.incarnation;
-            let certificate_issued_unix_ms = self.clock.reread().now_ms();
-            let child = Some(child);
-            let handlers = spec.handlers;
-            children.insert(
-                spec.name,
-                ChildState {
-                    child,
-                    handlers,
-                    stats: NodeMetrics::default(),
-                    state,
-                    first_incarnation,
-                    certificate_issued_unix_ms,
-                    is_serving_logged: false,
-                },
-            )
-        });
+        let state = ChildState {
+            child: Some(child),
+            handlers: spec.handlers,
+            stats: NodeMetrics::default(),
+            state: NodeState::Starting,
+            first_incarnation: status.incarnation,
+            certificate_issued_unix_ms: self.clock.reread().now_ms(),
+            is_serving_logged: false,
+        };
+        self.update_children(|children| children.insert(spec.name, state));
         Ok(route)
     }
 
@@ -498,7 +485,7 @@ impl NodeManager for NodeRegistry {
         self.count_instances();
         self.local_node.apply(&routes);
         self.count_instances();
-        let message = match self.encoded_routes.current(&routes) {
+        let message = match self.current_routes.encode(&routes, Control::Routes) {
             Ok(message) => message,
             Err(error) => {
                 tracing::error!("the routes cannot be sent to other nodes: {error}");
@@ -549,13 +536,4 @@ fn process_usage(process: impl Display) -> (f64, u64) {
         stat.map_or(0.0, |stat| stat.cpu_seconds()),
         procfs::resident_bytes(&process).unwrap_or_default(),
     )
-}
-
-fn served_by(routes: &Routes, node: &NodeName) -> Vec<HandlerName> {
-    routes
-        .handlers
-        .iter()
-        .filter(|handler| handler.node == *node)
-        .map(|handler| handler.name.clone())
-        .collect()
 }

@@ -1,4 +1,4 @@
-//! `OtlpEndpoints`: home's OTLP listeners and export, with their status and the health of the databases.
+//! `OtlpEndpoints`: home's OTLP listeners and export, with their status.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,16 +7,15 @@ use cleave_api::{OtlpReceiver, serve_otlp};
 use cleave_core::clock::Clock;
 use cleave_core::connector::TlsClient;
 use cleave_core::shutdown::Tasks;
-use cleave_storage::queue::Queues;
 use cleave_traces::ExportSubscription;
 use cleave_traces::otlp::SpanConverter;
-use cleave_traces::otlp::export::ExportStats;
+use cleave_traces::otlp::export::{ExportStats, Exporter};
 use http::Uri;
-use protocol::api::{self, StoreFault};
+use protocol::api;
 use tokio::net::TcpListener;
 
 use super::listen::bind_on_loopback;
-use super::stores::{Stores, StoresHealth};
+use super::stores::Stores;
 use crate::config::{Config, Otlp};
 
 /// Open sockets of the enabled listeners.
@@ -40,17 +39,13 @@ impl OtlpListeners {
 
     /// Serves both listeners until the tasks are cancelled.
     pub(super) fn serve(self, receiver: &Arc<OtlpReceiver>, tasks: &Tasks) {
-        if let Some(listener) = self.http {
-            tasks.spawn(
-                "otlp",
-                serve_otlp(listener, Arc::clone(receiver), false, tasks.clone()),
-            );
-        }
-        if let Some(listener) = self.grpc {
-            tasks.spawn(
-                "otlp-grpc",
-                serve_otlp(listener, Arc::clone(receiver), true, tasks.clone()),
-            );
+        for (name, listener, is_grpc) in [("otlp", self.http, false), ("otlp-grpc", self.grpc, true)] {
+            if let Some(listener) = listener {
+                tasks.spawn(
+                    name,
+                    serve_otlp(listener, Arc::clone(receiver), is_grpc, tasks.clone()),
+                );
+            }
         }
     }
 }
@@ -63,6 +58,30 @@ struct Export {
     span_stream: Arc<ExportSubscription>,
 }
 
+impl Export {
+    /// Exports stored spans until the databases are closed, if there is a collector.
+    fn start(stores: &Stores, config: &Config) -> Option<Self> {
+        let to = config.otlp.export.clone()?;
+        // A file that cannot be read fails the start elsewhere, in `Config::read_settings`.
+        let roots = config.read_roots(&mut Vec::new());
+        let (span_stream, spans) = stores.traces.subscribe_export()?;
+        let exporter = Exporter::new(to.clone(), TlsClient::new(roots));
+        let stats = exporter.stats();
+        let counter = Arc::clone(&span_stream);
+        let run = exporter.run(
+            spans,
+            move |count| counter.mark_received(count),
+            stores.writers.token(),
+        );
+        stores.writers.spawn("export", run);
+        Some(Self {
+            to,
+            stats,
+            span_stream,
+        })
+    }
+}
+
 /// OTLP endpoints of a home node.
 #[derive(Debug)]
 pub(super) struct OtlpEndpoints {
@@ -70,8 +89,6 @@ pub(super) struct OtlpEndpoints {
     http: Option<SocketAddr>,
     grpc: Option<SocketAddr>,
     export: Option<Export>,
-    stores: StoresHealth,
-    queues: Queues,
 }
 
 impl OtlpEndpoints {
@@ -80,49 +97,12 @@ impl OtlpEndpoints {
         let address = |listener: &Option<TcpListener>| {
             listener.as_ref().and_then(|listener| listener.local_addr().ok())
         };
-        let export = config.otlp.export.as_ref().and_then(|to| {
-            // A file that cannot be read fails the start elsewhere, in `Config::read_settings`.
-            let roots = config.read_roots(&mut Vec::new());
-            let (stats, subscription) = stores.start_export(to, TlsClient::new(roots))?;
-            Some(Export {
-                to: to.clone(),
-                stats,
-                span_stream: subscription,
-            })
-        });
         Self {
             receiver: Arc::new(OtlpReceiver::new(stores.traces.clone(), intake)),
             http: address(&listeners.http),
             grpc: address(&listeners.grpc),
-            export,
-            stores: stores.health(),
-            queues: stores.queues.clone(),
+            export: Export::start(stores, config),
         }
-    }
-
-    /// Returns the databases and queue engines that have a fault.
-    pub(super) fn store_faults(&self) -> Vec<StoreFault> {
-        let databases = self
-            .stores
-            .faults()
-            .into_iter()
-            .map(|(store, reason)| StoreFault {
-                store: store.to_owned(),
-                reason,
-                is_server: false,
-                location: self.queues.state_location().filter(|_| store == "queue"),
-            });
-        let servers = self
-            .queues
-            .server_problems()
-            .into_iter()
-            .map(|(store, reason)| StoreFault {
-                store,
-                reason,
-                is_server: true,
-                location: None,
-            });
-        databases.chain(servers).collect()
     }
 
     /// Returns the lines that are printed at startup.

@@ -16,6 +16,7 @@ use common::{InvalidInput, invalid};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use protocol::api::edges::Delivery;
 use protocol::api::edges::Edge;
 use protocol::api::event_log::EventKind;
 use protocol::api::policies::{
@@ -27,7 +28,7 @@ use protocol::{HandlerName, format};
 use self::activity::Activity;
 
 pub use self::resolve::{ResolvedPolicies, resolve_policies};
-use crate::config::{Config, EdgeName, PolicySwitches, Via};
+use crate::config::{Config, EdgeName, PolicySwitches};
 use crate::handlers::Handlers;
 use crate::nodes::NodeRegistry;
 use crate::queued_edges::edge_timeouts;
@@ -177,7 +178,7 @@ impl PolicyApi for HomePolicies {
             if policy.is_empty() && applied.is_none() {
                 interface?;
             } else if !policy.is_empty() {
-                if rule.via == Via::Queue {
+                if rule.via == Delivery::Queue {
                     return Err("its calls are queued, so they have `tries` and `backoff` instead".to_owned());
                 }
                 if let Some(Fallback::Handler(name)) = &policy.fallback
@@ -192,7 +193,7 @@ impl PolicyApi for HomePolicies {
             let before = rule.policy_with_timeout();
             rule.policy = policy;
             let timeout_ms = rule.policy.timeout_ms.take();
-            if change.timeout_ms.is_some() && rule.via == Via::Call {
+            if change.timeout_ms.is_some() && rule.via == Delivery::Call {
                 rule.timeout = timeout_ms.map(Duration::from_millis);
             }
             let after = rule.policy_with_timeout();
@@ -238,7 +239,7 @@ impl PolicyApi for HomePolicies {
 
     fn describe(&self, edges: &mut [Edge]) {
         let mut decisions = self.nodes.local_node.router.decisions();
-        let routes = Arc::clone(&self.nodes.local_node.routes.lock());
+        let routes = self.nodes.local_node.routes();
         let activity = self.activity.lock();
         for edge in edges {
             let applied = routes.policies.0.edges.iter().find(|applied| {

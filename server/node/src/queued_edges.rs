@@ -11,13 +11,14 @@ use cleave_core::wit_type::WitType;
 use cleave_runtime::artifact::{ImportedFunction, ImportedInterface};
 use cleave_storage::queue::{EdgeSettings, ErrorFormatter, ImmediateReply};
 use cleave_transport::ExportEntry;
+use protocol::api::edges::Delivery;
 use protocol::api::handlers::ImportKind;
 use protocol::control::{EdgeTimeout, QueuedEdge};
 use protocol::{FunctionPath, HandlerName, InterfaceName, QueueName, http_call};
 
 use super::affinity::exported_functions;
 use super::handlers::{Handlers, Version};
-use crate::config::{ATTEMPT_TIMEOUT_DEFAULT, EdgeName, Via};
+use crate::config::{ATTEMPT_TIMEOUT_DEFAULT, EdgeName};
 
 /// Maximum size of an error value that is stored as JSON.
 const ERROR_JSON_BYTES_MAX: usize = 64 * 1_024;
@@ -41,7 +42,7 @@ pub(super) struct QueuedEdges {
 pub(super) fn resolve_queued_edges(handlers: &Handlers) -> QueuedEdges {
     let mut queued = QueuedEdges::default();
     let rules = handlers.edge_rules();
-    for (name, rule) in rules.iter().filter(|(_, rule)| rule.via == Via::Queue) {
+    for (name, rule) in rules.iter().filter(|(_, rule)| rule.via == Delivery::Queue) {
         let caller = &name.caller;
         if name.is_http() {
             queued
@@ -114,7 +115,7 @@ fn handler_imports(version: &Version) -> impl Iterator<Item = &ImportedInterface
 
 /// Checks that the caller of an edge has this import, and that its functions can be queued if `via` says so. Returns the
 /// import with its version.
-pub(super) fn check(handlers: &Handlers, edge: &EdgeName, via: Via) -> Result<InterfaceName, String> {
+pub(super) fn check(handlers: &Handlers, edge: &EdgeName, via: Delivery) -> Result<InterfaceName, String> {
     if edge.is_http() {
         return Err(HTTP_IS_NOT_QUEUED.to_owned());
     }
@@ -123,7 +124,7 @@ pub(super) fn check(handlers: &Handlers, edge: &EdgeName, via: Via) -> Result<In
         .ok_or_else(|| format!("there is no handler `{}`", edge.caller))?;
     let import = handler_imports(&version).find(|import| edge.interface.covers(&import.name));
     let import = import.ok_or_else(|| format!("`{}` does not import `{}`", edge.caller, edge.interface))?;
-    if via == Via::Queue {
+    if via == Delivery::Queue {
         immediate_replies(import)?;
     }
     Ok(import.name.clone())

@@ -8,17 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_core::clock::Clock;
-use cleave_core::connector::TlsClient;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
-use cleave_db::Health;
 use cleave_storage::queue::Queues;
 use cleave_storage::state::StateStore;
+use cleave_traces::Traces;
 use cleave_traces::logs::Logs;
-use cleave_traces::otlp::export::{ExportStats, Exporter};
-use cleave_traces::{ExportSubscription, Traces};
-use http::Uri;
 use protocol::NodeName;
+use protocol::api::StoreFault;
 
 use crate::cluster::home::ClusterHome;
 use crate::config::Config;
@@ -34,7 +31,8 @@ pub(super) struct Stores {
     pub(super) logs: Logs,
     pub(super) queues: Queues,
     pub(super) state: StateStore,
-    writers: Tasks,
+    /// Tasks that end when the databases are closed.
+    pub(super) writers: Tasks,
 }
 
 impl Stores {
@@ -107,32 +105,33 @@ impl Stores {
         })
     }
 
-    /// Exports stored spans to a collector until the databases are closed.
-    pub(super) fn start_export(
-        &self,
-        to: &Uri,
-        tls: TlsClient,
-    ) -> Option<(Arc<ExportStats>, Arc<ExportSubscription>)> {
-        let (subscription, spans) = self.traces.subscribe_export()?;
-        let exporter = Exporter::new(to.clone(), tls);
-        let stats = exporter.stats();
-        let counter = Arc::clone(&subscription);
-        let run = exporter.run(
-            spans,
-            move |count| counter.mark_received(count),
-            self.writers.token(),
-        );
-        self.writers.spawn("export", run);
-        Some((stats, subscription))
-    }
-
-    /// Returns the health of all databases.
-    pub(super) fn health(&self) -> StoresHealth {
-        StoresHealth {
-            state: self.state.clone(),
-            traces: self.traces.health().clone(),
-            logs: self.logs.health().clone(),
-        }
+    /// Returns the databases and queue engines that have a fault. A database has the name of its file without `.db`. The
+    /// state is in that of the queues.
+    pub(super) fn faults(&self) -> Vec<StoreFault> {
+        let databases = [
+            ("queue", self.state.fault()),
+            ("traces", self.traces.health().fault()),
+            ("logs", self.logs.health().fault()),
+        ];
+        let databases = databases.into_iter().filter_map(|(store, reason)| {
+            Some(StoreFault {
+                store: store.to_owned(),
+                reason: reason?,
+                is_server: false,
+                location: self.queues.state_location().filter(|_| store == "queue"),
+            })
+        });
+        let servers = self
+            .queues
+            .server_problems()
+            .into_iter()
+            .map(|(store, reason)| StoreFault {
+                store,
+                reason,
+                is_server: true,
+                location: None,
+            });
+        databases.chain(servers).collect()
     }
 
     /// Writes all accepted data and closes the databases.
@@ -145,29 +144,6 @@ impl Stores {
         if let Err(names) = self.writers.drain(CLOSE_MAX).await {
             tracing::warn!("still writing after {CLOSE_MAX:?}: {}", names.join(", "));
         }
-    }
-}
-
-/// Health of the databases. The state is in that of the queues.
-#[derive(Debug)]
-pub(super) struct StoresHealth {
-    state: StateStore,
-    traces: Health,
-    logs: Health,
-}
-
-impl StoresHealth {
-    /// Returns the databases that cannot be written, with the reason. Their names are those of the files without `.db`.
-    pub(super) fn faults(&self) -> Vec<(&'static str, String)> {
-        let stores = [
-            ("queue", self.state.fault()),
-            ("traces", self.traces.fault()),
-            ("logs", self.logs.fault()),
-        ];
-        let faults = stores
-            .into_iter()
-            .filter_map(|(name, fault)| Some((name, fault?)));
-        faults.collect()
     }
 }
 

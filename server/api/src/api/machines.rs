@@ -3,6 +3,7 @@
 
 use axum::Json;
 use cleave_ingress::error::Failure;
+use cleave_placement::cluster::{ClusterData, Role, TokenRecord};
 use http::StatusCode;
 use protocol::MachineName;
 use protocol::api::Page;
@@ -27,7 +28,13 @@ pub(super) async fn set_draining(
 ) -> JsonResult<Draining> {
     let machines = cluster(&app)?;
     require_remote(&name, "cannot be drained; stop it with Ctrl-C in its terminal")?;
-    if machines.set_draining(name.clone(), request.draining).await? {
+    let change = |data: &mut ClusterData| {
+        let machine = data.machines.get_mut(&name);
+        Ok(machine
+            .map(|machine| machine.draining = request.draining)
+            .is_some())
+    };
+    if machines.store().update(change).await? {
         Ok(Json(request))
     } else {
         Err(machine_not_found(&name, &machines.list()))
@@ -40,7 +47,8 @@ pub(super) async fn remove(
 ) -> Result<StatusCode, Failure> {
     let machines = cluster(&app)?;
     require_remote(&name, "cannot be removed from its own cluster")?;
-    if machines.remove(name.clone()).await? {
+    let change = |data: &mut ClusterData| Ok(data.machines.remove(&name).is_some());
+    if machines.store().update(change).await? {
         Ok(StatusCode::NO_CONTENT)
     } else {
         Err(machine_not_found(&name, &machines.list()))
@@ -48,8 +56,19 @@ pub(super) async fn remove(
 }
 
 pub(super) async fn tokens(app: AppState) -> Json<Page<MachineToken>> {
-    let machines = app.machines.as_ref();
-    single_page(machines.map_or_else(Vec::new, |machines| machines.tokens()))
+    let Some(machines) = &app.machines else {
+        return single_page(Vec::new());
+    };
+    let data = machines.store().data();
+    let now_ms = app.recorder.clock().reread().now_ms();
+    let is_listed = |token: &&TokenRecord| token.role == Role::Machine && token.check(now_ms).is_ok();
+    let tokens = data.tokens.iter().filter(is_listed).map(|token| MachineToken {
+        id: token.id.clone(),
+        name: token.name.clone(),
+        expires_unix_ms: token.expires_unix_ms,
+        uses: token.uses,
+    });
+    single_page(tokens.collect())
 }
 
 pub(super) async fn create_token(
@@ -68,7 +87,8 @@ pub(super) async fn revoke_token(
     app: AppState,
     PathParam(id): PathParam<String>,
 ) -> Result<StatusCode, Failure> {
-    if cluster(&app)?.revoke_token(id.clone()).await? {
+    let store = cluster(&app)?.store();
+    if store.revoke_token(&id, |role| role == Role::Machine).await? {
         Ok(StatusCode::NO_CONTENT)
     } else {
         Err(Failure::not_found(format!(

@@ -260,16 +260,17 @@ impl Processes {
 
     /// Waits for the end of a process. The reply is `Running` if it takes longer.
     async fn wait(&self, key: &ProcessKey, limit: Duration) -> MachineReply {
-        let running = {
+        let mut exit_reason = {
             let table = self.table.lock();
-            match table.running.get(key) {
-                Some(process) => Ok(process.exit_reason.clone()),
-                None => Err(table.exit_reason(key)),
-            }
-        };
-        let mut exit_reason = match running {
-            Ok(exit_reason) => exit_reason,
-            Err(reason) => return MachineReply::Ended { reason },
+            let Some(process) = table.running.get(key) else {
+                let reason = table
+                    .find_ended(key)
+                    .unwrap_or("the agent of its machine was restarted");
+                return MachineReply::Ended {
+                    reason: reason.to_owned(),
+                };
+            };
+            process.exit_reason.clone()
         };
         let ended = tokio::time::timeout(limit, exit_reason.wait_for(Option::is_some)).await;
         match ended.map(|reason| reason.ok().and_then(|reason| reason.clone())) {
@@ -321,14 +322,6 @@ impl ProcessTable {
         let mut ended = self.ended.iter().rev();
         let (_, reason) = ended.find(|(ended, _)| ended == key)?;
         Some(reason)
-    }
-
-    /// Returns how a process has ended.
-    fn exit_reason(&self, key: &ProcessKey) -> String {
-        let reason = self.find_ended(key);
-        reason
-            .unwrap_or("the agent of its machine was restarted")
-            .to_owned()
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use cleave_placement::cluster::{ClusterData, HomeRecord};
+use cleave_placement::cluster::{ClusterData, Error, HomeRecord};
 use cleave_transport::{
     CertificateAuthority, JoinAttempt, JoinConnection, PeerTransport, signing_request, wire_versions,
 };
@@ -41,7 +41,7 @@ impl Copies {
     }
 
     /// Fails if a request to join comes from a copy of home, or of a machine that is running.
-    pub(super) async fn check(&self, data: &ClusterData, attempt: &JoinAttempt) -> Result<(), String> {
+    pub(super) async fn check(&self, data: &ClusterData, attempt: &JoinAttempt) -> Result<(), Error> {
         let JoinRequest { name, listen, .. } = &attempt.request;
         let agent = NodeName::agent(name);
         let known = data
@@ -64,7 +64,7 @@ impl Copies {
         tracing::warn!("{reason}");
         let refusal = (Instant::now(), reason.clone());
         self.refused.lock().insert(name.clone(), refusal);
-        Err(reason)
+        Err(Error::Refused(reason))
     }
 
     /// Returns the reason for which a copy of a machine was refused recently.

@@ -41,38 +41,14 @@ impl JoinService for MachineJoins {
     fn join(&self, attempt: JoinAttempt) -> BoxFuture<'_, JoinReply> {
         Box::pin(async move {
             let admitted = self.admit(&attempt).await;
-            admitted.unwrap_or_else(|refusal| JoinReply::Refused {
-                reason: refusal.reason,
-                is_temporary: refusal.is_temporary,
+            admitted.unwrap_or_else(|error| JoinReply::Refused {
+                is_temporary: matches!(error, Error::Storage { .. } | Error::Busy),
+                reason: match error {
+                    Error::Token(error) => format!("{error}; {CREATE_TOKEN}"),
+                    error => error.to_string(),
+                },
             })
         })
-    }
-}
-
-/// Why a machine may not join.
-struct Refusal {
-    reason: String,
-    is_temporary: bool,
-}
-
-impl From<String> for Refusal {
-    fn from(reason: String) -> Self {
-        Self {
-            reason,
-            is_temporary: false,
-        }
-    }
-}
-
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Self {
-        Self {
-            is_temporary: matches!(error, Error::Storage { .. } | Error::Busy),
-            reason: match error {
-                Error::Token(error) => format!("{error}; {CREATE_TOKEN}"),
-                error => error.to_string(),
-            },
-        }
     }
 }
 
@@ -121,7 +97,7 @@ impl MachineJoins {
         }
     }
 
-    async fn admit(&self, attempt: &JoinAttempt) -> Result<JoinReply, Refusal> {
+    async fn admit(&self, attempt: &JoinAttempt) -> Result<JoinReply, Error> {
         let request = &attempt.request;
         self.copies.check(&self.store.data(), attempt).await?;
         check_versions(request)?;
@@ -130,7 +106,7 @@ impl MachineJoins {
             .as_deref()
             .map(Token::parse)
             .transpose()
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| Error::Refused(error.to_string()))?;
         let now_ms = self.clock.reread().now_ms();
         let admission = self
             .store
@@ -138,7 +114,7 @@ impl MachineJoins {
         admission.await?;
         let agent = NodeName::agent(&request.name);
         let signed = self.authority.sign(&agent, &request.csr_pem);
-        let (authority_pem, certificate_pem) = signed.map_err(|error| error.to_string())?;
+        let (authority_pem, certificate_pem) = signed.map_err(|error| Error::Refused(error.to_string()))?;
         tracing::info!("machine `{}` joined from {}", request.name, request.listen);
         Ok(JoinReply::Accepted {
             authority_pem,
@@ -187,7 +163,7 @@ impl MachineJoins {
 }
 
 /// Fails if home and the machine have no version of the wire protocol in common.
-fn check_versions(request: &JoinRequest) -> Result<(), String> {
+fn check_versions(request: &JoinRequest) -> Result<(), Error> {
     let own = wire_versions();
     let theirs = request.wire;
     if own.0 <= theirs.1 && theirs.0 <= own.1 {
@@ -201,7 +177,7 @@ fn check_versions(request: &JoinRequest) -> Result<(), String> {
         }
     };
     let release = env!("CARGO_PKG_VERSION");
-    Err(format!(
+    Err(Error::Refused(format!(
         "home (Cleave {release}) speaks {} of the wire protocol, and `{}` (Cleave {}) speaks {}; install Cleave \
          {release} on `{}`",
         range(own),
@@ -209,7 +185,7 @@ fn check_versions(request: &JoinRequest) -> Result<(), String> {
         request.release,
         range(theirs),
         request.name
-    ))
+    )))
 }
 
 fn use_join_token(

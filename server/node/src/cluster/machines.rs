@@ -14,7 +14,6 @@ mod process;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +21,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow};
 use cleave_core::dispatch::Dispatcher;
 use cleave_placement::children::{self, NodeProcess, ProcessStarter};
-use cleave_placement::cluster::{ClusterData, ClusterStore};
-use cleave_transport::CertificateAuthority;
+use cleave_placement::cluster::ClusterData;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -37,28 +35,16 @@ use tokio_util::sync::CancellationToken;
 use self::components::KnownComponents;
 use self::link::{LinkContext, MachineLink, Timing};
 use self::process::RemoteProcess;
-use super::copies::Copies;
 use super::join::MachineJoins;
 use super::machine_monitor::MachineMonitor;
 use crate::event_log::EventLog;
 use crate::local_node::LocalNode;
 
-/// Input of [`MachineRegistry::start`].
-pub(crate) struct MachineRegistryConfig {
-    pub(crate) joins: MachineJoins,
-    pub(crate) local_node: Arc<LocalNode>,
-    pub(crate) event_log: Arc<EventLog>,
-    /// Longest time until a machine that does not respond counts as lost.
-    pub(crate) lost_after: Duration,
-}
-
 /// Registry of the other machines.
 pub(crate) struct MachineRegistry {
-    store: ClusterStore,
-    authority: Arc<CertificateAuthority>,
+    pub(crate) joins: MachineJoins,
     local_node: Arc<LocalNode>,
     monitor: MachineMonitor,
-    copies: Arc<Copies>,
     context: Arc<LinkContext>,
     members: Mutex<BTreeMap<MachineName, Member>>,
     components: watch::Sender<KnownComponents>,
@@ -71,44 +57,35 @@ struct Member {
     removed: CancellationToken,
 }
 
-impl fmt::Debug for MachineRegistry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MachineRegistry").finish_non_exhaustive()
-    }
-}
-
 impl MachineRegistry {
-    /// Connects to all machines, and follows changes of the cluster document.
-    pub(crate) fn start(config: MachineRegistryConfig) -> Arc<Self> {
-        let MachineJoins {
-            store,
-            authority,
-            clock,
-            copies,
-            ..
-        } = config.joins;
-        let quic = Arc::clone(&config.local_node.quic);
+    /// Connects to all machines, and follows changes of the cluster document. A machine that does not respond counts as
+    /// lost after at most `lost_after`.
+    pub(crate) fn start(
+        joins: MachineJoins,
+        local_node: &Arc<LocalNode>,
+        event_log: &Arc<EventLog>,
+        lost_after: Duration,
+    ) -> Arc<Self> {
+        let quic = Arc::clone(&local_node.quic);
         let connect =
             move |agent: &NodeName, address: SocketAddr| quic.client(agent, address, 0) as Dispatcher;
         let context = LinkContext {
             connect: Box::new(connect),
-            clock: clock.clone(),
-            epoch: store.data().epoch,
-            timing: Timing::new(config.lost_after),
-            event_log: config.event_log,
+            clock: joins.clock.clone(),
+            epoch: joins.store.data().epoch,
+            timing: Timing::new(lost_after),
+            event_log: Arc::clone(event_log),
             changes: watch::Sender::new(0),
         };
         let registry = Arc::new(Self {
-            store,
-            authority,
-            local_node: config.local_node,
-            monitor: MachineMonitor::new(clock),
-            copies,
+            local_node: Arc::clone(local_node),
+            monitor: MachineMonitor::new(joins.clock.clone()),
+            joins,
             context: Arc::new(context),
             members: Mutex::default(),
             components: watch::Sender::default(),
         });
-        let tasks = &registry.local_node.tasks;
+        let tasks = &local_node.tasks;
         let following = Arc::clone(&registry).follow_members();
         tasks.spawn(
             "machine registry",
@@ -124,8 +101,8 @@ impl MachineRegistry {
 
     /// Returns all machines, home's first.
     pub(crate) fn list(&self) -> Vec<Machine> {
-        let data = self.store.data();
-        let routes = Arc::clone(&self.local_node.routes.lock());
+        let data = self.joins.store.data();
+        let routes = self.local_node.routes();
         let nodes_on = |machine: Option<&MachineName>| {
             let names = routes
                 .nodes
@@ -138,19 +115,19 @@ impl MachineRegistry {
             name: MachineName::home(),
             is_home: true,
             state: MachineState::Ready,
-            address: Some(self.local_node.quic.local_addr().to_string()),
+            address: Some(self.joins.address.to_string()),
             status: Some(self.monitor.status()),
             clock_offset_ns: 0,
             clock_error_ns: 0,
             nodes: nodes_on(None),
             last_error: None,
-            conflict: self.copies.conflict(&MachineName::home()),
+            conflict: self.joins.copies.conflict(&MachineName::home()),
         };
         let members = self.members.lock();
         let others = members.iter().map(|(name, member)| {
             let is_draining = data.machines.get(name).is_some_and(|record| record.draining);
             Machine {
-                conflict: self.copies.conflict(name),
+                conflict: self.joins.copies.conflict(name),
                 ..member.link.describe(is_draining, nodes_on(Some(name)))
             }
         });
@@ -212,7 +189,7 @@ impl MachineRegistry {
     }
 
     async fn follow_members(self: Arc<Self>) {
-        let mut changes = self.store.changes();
+        let mut changes = self.joins.store.changes();
         loop {
             let data = Arc::clone(&changes.borrow_and_update());
             self.update_members(&data);

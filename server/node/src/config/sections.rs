@@ -12,6 +12,7 @@ use cleave_traces::otlp::export::parse_endpoint;
 use cleave_traces::{SlowThreshold, TailSamplingPolicy};
 use common::toml_document::values::{boolean, choice, fraction_ppm, integer, path, text};
 use common::toml_document::{Located, Section, TomlDocument};
+use protocol::api::edges::Delivery;
 use protocol::api::placement::{Mode, Placement, REPLICAS_MAX};
 use protocol::control::{InstancePolicy, Limits};
 use protocol::{
@@ -19,7 +20,7 @@ use protocol::{
 };
 
 use super::quantity::{bytes, duration, duration_within, milliseconds};
-use super::{Config, EdgeName, EdgeRule, Problem, Traces, Via};
+use super::{Config, EdgeName, EdgeRule, Problem, Traces};
 use super::{
     cluster, databases, dev, folders, grpc, ingress, listeners, policies, queues, services, settings, store,
     websocket,
@@ -257,14 +258,14 @@ fn socket(address: &str) -> Result<HostGrant, &'static str> {
 fn edges(root: &mut Section<'_, '_>, config: &mut Config) {
     for (name, mut section) in root.sections("edge") {
         let mut rule = EdgeRule::default();
-        let words = [("call", Via::Call), ("queue", Via::Queue)];
+        let words = [("call", Delivery::Call), ("queue", Delivery::Queue)];
         let via = section.get("via", choice(&words));
-        rule.via = via.unwrap_or_default();
+        rule.via = via.unwrap_or(Delivery::Call);
         section.set("tries", &mut rule.tries, integer(1..=100));
         section.set("backoff", &mut rule.backoff, duration(MILLISECOND..=DAY));
         rule.timeout = section.get("timeout", duration(MILLISECOND..=HOUR));
         // If the value of `via` is invalid, it was perhaps meant as `queue`.
-        if via == Some(Via::Call) || !section.has("via") {
+        if via == Some(Delivery::Call) || !section.has("via") {
             let reason = "has an effect only with `via = \"queue\"`; add that or remove the key";
             section.refuse("tries", reason);
             section.refuse("backoff", reason);
@@ -272,14 +273,14 @@ fn edges(root: &mut Section<'_, '_>, config: &mut Config) {
         let options = transport_settings(&mut section);
         rule.policy = policies::read_edge(&mut section, config);
         section.report_unknown_keys();
-        if rule.via == Via::Queue {
+        if rule.via == Delivery::Queue {
             let reason = "has no effect with `via = \"queue\"`, which has `tries` and `backoff`; remove one of the two";
             let items = policies::EDGE_KEYS.iter().filter_map(|key| section.item(key));
             items.for_each(|item| item.report(reason));
         }
         let edge = match name.parse::<EdgeName>() {
             Ok(edge) if edge.caller != HandlerName::ingress() => edge_name(name),
-            Ok(_) if rule.via == Via::Queue || !options.is_empty() => {
+            Ok(_) if rule.via == Delivery::Queue || !options.is_empty() => {
                 Err("the calls of `ingress` can have only policies and a `timeout`".to_owned())
             }
             other => other,

@@ -76,7 +76,7 @@ fn commented_example_settings_are_defaults() {
         )])
     );
     let rule = EdgeRule {
-        via: Via::Queue,
+        via: Delivery::Queue,
         timeout: Some(ATTEMPT_TIMEOUT_DEFAULT),
         ..EdgeRule::default()
     };
@@ -199,8 +199,8 @@ fn containers_in_kubernetes_accept_requests_of_others() {
 fn shop_config_queues_only_confirmation() {
     let config = Config::parse(SHOP).unwrap();
     let email = interface("shop:email/email@0.1.0");
-    assert_eq!(edge(&config, "checkout", &email).via, Via::Queue);
-    assert_eq!(edge(&config, "frontend", &email).via, Via::Call);
+    assert_eq!(edge(&config, "checkout", &email).via, Delivery::Queue);
+    assert_eq!(edge(&config, "frontend", &email).via, Delivery::Call);
     assert_eq!(config.placement, Placement::default());
     let known = BTreeSet::from([handler("frontend"), handler("checkout")]);
     let folder = Path::new("data/handlers");
@@ -533,7 +533,7 @@ fn direct_edge_rejects_retry_settings() {
     let rule = config.edges.values().next().unwrap();
     assert_eq!(
         (rule.via, rule.timeout),
-        (Via::Call, Some(Duration::from_millis(250)))
+        (Delivery::Call, Some(Duration::from_millis(250)))
     );
     insta::assert_snapshot!(
         problems(&format!("{edge}tries = 2\nbackoff = \"1s\"\ntimeout = \"1s\"\n")),

@@ -16,7 +16,7 @@ use protocol::canary::{ALL_PPM, CanaryMetrics, CanaryRoute, STALLED_AFTER, Versi
 use protocol::format::plural;
 use protocol::{FunctionPath, HandlerName, NodeName};
 
-use super::{HandlerTable, Handlers, Version};
+use super::{Entry, HandlerTable, Handlers, Version};
 
 /// The running or the last canary of a handler.
 pub(super) struct Release {
@@ -227,8 +227,7 @@ impl Handlers {
             let Some(candidate) = &release.candidate else {
                 continue;
             };
-            let entry = table.entries.get(name).filter(|entry| !entry.is_stopped);
-            let reason = match entry.and_then(|entry| entry.version.as_ref()) {
+            let reason = match table.entries.get(name).and_then(Entry::serving) {
                 None => Some("the handler was stopped or removed".to_owned()),
                 Some(active) if active.short_hash() == release.stable_version => {
                     match self.check_imports(table, name, candidate.version.artifact()) {
@@ -249,7 +248,8 @@ impl Handlers {
 
     /// Ends a canary. It was promoted if there is no reason for a rollback.
     fn end_canary(&self, release: &mut Release, reason: Option<String>) {
-        let ((stable, canary), name) = (release.stats(), &release.route.handler);
+        let (stable, canary) = release.stats();
+        let name = &release.route.handler;
         let (state, kind, text) = match &reason {
             Some(reason) => (
                 CanaryState::RolledBack,
@@ -268,7 +268,9 @@ impl Handlers {
             ),
         };
         self.event_log.record_handler(name, kind, text);
-        (release.state, release.reason, release.candidate) = (state, reason, None);
+        release.state = state;
+        release.reason = reason;
+        release.candidate = None;
         self.switched.notify_one();
         self.notify_changed();
     }

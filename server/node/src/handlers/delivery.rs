@@ -7,7 +7,7 @@ use protocol::api::edges::Delivery;
 use protocol::{HandlerName, InterfaceName};
 
 use super::Handlers;
-use crate::config::{EdgeName, EdgeRule, Via};
+use crate::config::{EdgeName, EdgeRule};
 use crate::queued_edges;
 
 impl Handlers {
@@ -29,26 +29,22 @@ impl Handlers {
     /// Returns true if a handler's calls to an interface go through a queue.
     pub(super) fn is_queued(&self, caller: &HandlerName, interface: &InterfaceName) -> bool {
         let rules = self.edge_rules.read();
-        EdgeName::find_rule(&rules, caller, interface).is_some_and(|(_, rule)| rule.via == Via::Queue)
+        EdgeName::find_rule(&rules, caller, interface).is_some_and(|(_, rule)| rule.via == Delivery::Queue)
     }
 
     /// Changes the delivery of an edge until the home node restarts. Messages that already wait are delivered when the
     /// edge is queued again.
-    pub(crate) fn set_delivery(&self, edge: &EdgeName, delivery: Delivery) -> Result<(), Rejection> {
-        let via = match delivery {
-            Delivery::Call => Via::Call,
-            Delivery::Queue => Via::Queue,
-        };
+    pub(crate) fn set_delivery(&self, edge: &EdgeName, via: Delivery) -> Result<(), Rejection> {
         let import = queued_edges::check(self, edge, via)
             .map_err(|reason| Rejection::new(reason, "see its imports with `cleave handler ls`"))?;
         let rules = self.edge_rules();
         let applied = EdgeName::find_rule(&rules, &edge.caller, &import);
-        if via == Via::Queue && applied.is_some_and(|(_, rule)| !rule.policy.is_empty()) {
+        if via == Delivery::Queue && applied.is_some_and(|(_, rule)| !rule.policy.is_empty()) {
             let reason = format!("`{edge}` has a policy, which queued calls cannot have");
             return Err(Rejection::new(reason, "remove it with `cleave policy rm`"));
         }
         if set_via(&mut self.edge_rules.write(), edge, &import, via) {
-            tracing::info!(edge = %edge, "calls of `{edge}` now use a {}", delivery.as_str());
+            tracing::info!(edge = %edge, "calls of `{edge}` now use a {}", via.as_str());
             self.notify_changed();
             self.switched.notify_one();
         }
@@ -61,7 +57,7 @@ fn set_via(
     rules: &mut BTreeMap<EdgeName, EdgeRule>,
     edge: &EdgeName,
     import: &InterfaceName,
-    via: Via,
+    via: Delivery,
 ) -> bool {
     // It can name the interface with another version or without one.
     let applied = EdgeName::find_rule(rules, &edge.caller, import).map(|(name, _)| name.clone());
@@ -83,9 +79,9 @@ mod tests {
         let mut rules = BTreeMap::from([(edge("checkout -> shop:email/email"), configured.clone())]);
         let import = InterfaceName::parse("shop:email/email@0.1.2").unwrap();
         for (name, via) in [
-            ("checkout -> shop:email/email@0.1.0", Via::Queue),
-            ("checkout -> shop:email/email", Via::Call),
-            ("checkout -> shop:email/email@0.1.2", Via::Queue),
+            ("checkout -> shop:email/email@0.1.0", Delivery::Queue),
+            ("checkout -> shop:email/email", Delivery::Call),
+            ("checkout -> shop:email/email@0.1.2", Delivery::Queue),
         ] {
             assert!(set_via(&mut rules, &edge(name), &import, via));
             assert!(!set_via(&mut rules, &edge(name), &import, via));

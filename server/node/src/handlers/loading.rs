@@ -175,7 +175,6 @@ impl Handlers {
                 if let Some(failure) = &failure {
                     tracing::warn!(handler = %name, "`{name}` serves as before, but {failure}");
                 }
-                entry.rejection = None;
                 let text = format!("version {} deployed", version.short_hash());
                 self.event_log
                     .record_handler(name, EventKind::HandlerServes, text);

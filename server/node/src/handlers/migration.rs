@@ -74,7 +74,8 @@ impl Handlers {
             Ok(()) => entry.migration = MigrationState::Done,
             Err(rejection) => {
                 self.log_rejection(name, &rejection);
-                (entry.pending_version, entry.rejection) = (None, Some(rejection));
+                entry.pending_version = None;
+                entry.rejection = Some(rejection);
             }
         }
         self.resolve_table(&mut table);

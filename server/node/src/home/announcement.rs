@@ -24,15 +24,13 @@ impl Home {
             print_line(&format!("         {url}"));
         }
         self.otlp.addresses().iter().for_each(|line| print_line(line));
-        if let Some(joins) = &self.joins {
-            joins
-                .instructions()
-                .await
-                .iter()
-                .for_each(|line| print_line(line));
+        if let Some(machines) = &self.machines {
+            for line in machines.joins.instructions().await {
+                print_line(&line);
+            }
         }
         let count = self.handlers.names().len();
-        let folder = self.data.join("handlers");
+        let folder = self.handlers_folder();
         print_line(&format!("handlers {count} in {}", folder.display()));
         if count == 0 {
             args::next_steps(&folder).iter().for_each(|line| print_line(line));

@@ -1,29 +1,24 @@
-//! `ApiBackend`: home's state for the HTTP API, collected for each request.
+//! Home's state for the HTTP API, collected for each request, and the changes that the API asks for.
 
 mod canaries;
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
 use cleave_api::{CanaryCommand, FaultFilter, HomeApi};
 use cleave_core::rejection::Rejection;
-use cleave_core::telemetry::Sampling;
 use cleave_grpc::public::PublicApi;
 use cleave_ingress::{CallableFunction, HomeState};
-use cleave_placement::PlacementController;
-use cleave_router::edges::Edges;
 use cleave_runtime::load_component::check_size;
-use cleave_traces::Traces;
 use common::error_chain;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use protocol::api::attention::Concern;
-use protocol::api::canaries::Canary;
+use protocol::api::canaries::{Canary, CanaryState};
 use protocol::api::edges::Delivery;
 use protocol::api::event_log::{EventKind, EventLogQuery, LifecycleEvent};
 use protocol::api::faults::HandlerFault;
@@ -34,46 +29,16 @@ use protocol::control::RejectionCounters;
 use protocol::{EdgeName, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
 use tokio::sync::watch;
 
+use super::Home;
 use crate::affinity::exported_functions;
-use crate::cluster::home::ClusterHome;
 use crate::cluster::machine_monitor::disk_problem;
 use crate::demo::labs;
-use crate::handlers::Handlers;
-use crate::local_node::LocalNode;
-use crate::nodes::NodeRegistry;
-use crate::otlp::OtlpEndpoints;
 
 /// Timeout for loading, compiling and placing an uploaded handler.
 const DEPLOY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Shared parts of home that the API reads.
-pub(super) struct ApiBackend {
-    pub(super) data: PathBuf,
-    pub(super) sampling: Sampling,
-    pub(super) edges: Arc<Edges>,
-    pub(super) traces: Traces,
-    pub(super) local_node: Arc<LocalNode>,
-    pub(super) handlers: Arc<Handlers>,
-    pub(super) nodes: Arc<NodeRegistry>,
-    pub(super) placement: PlacementController,
-    pub(super) ui: SocketAddr,
-    pub(super) ingress: SocketAddr,
-    /// URLs for other machines.
-    pub(super) ui_url: Option<String>,
-    pub(super) ingress_url: Option<String>,
-    /// See [`Status::start_id`].
-    pub(super) start_id: String,
-    pub(super) otlp: Arc<OtlpEndpoints>,
-    /// Set if another node can replace this one.
-    pub(super) cluster: Option<Arc<ClusterHome>>,
-    /// True if the configuration has the participants of the labs.
-    pub(super) has_labs: bool,
-    /// True once every handler that existed at startup has been served.
-    pub(super) is_ready: AtomicBool,
-}
-
-impl ApiBackend {
-    fn handlers_folder(&self) -> PathBuf {
+impl Home {
+    pub(super) fn handlers_folder(&self) -> PathBuf {
         self.data.join("handlers")
     }
 
@@ -218,7 +183,7 @@ fn is_serving(handler: &Handler) -> bool {
     handler.state == HandlerState::Serving && !handler.nodes.is_empty()
 }
 
-impl HomeState for ApiBackend {
+impl HomeState for Home {
     fn function(
         &self,
         handler: Option<&HandlerName>,
@@ -268,19 +233,19 @@ impl HomeState for ApiBackend {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             data: self.data.display().to_string(),
             handlers_folder: folder.display().to_string(),
-            ui: self.ui.to_string(),
-            ingress: self.ingress.to_string(),
-            ui_url: self.ui_url.clone(),
-            ingress_url: self.ingress_url.clone(),
+            ui: self.addresses.ui.to_string(),
+            ingress: self.addresses.ingress.to_string(),
+            ui_url: self.addresses.public_ui.clone(),
+            ingress_url: self.addresses.public_ingress.clone(),
             cluster: self.nodes.cluster_address.map(|address| address.to_string()),
-            sampling: self.sampling.to_string(),
+            sampling: self.sampler.mode().to_string(),
             started_unix_ms: self.nodes.started_unix_ms,
             start_id: self.start_id.clone(),
             requests_per_s,
             failed_requests_per_s,
-            spans: self.traces.counts(),
+            spans: self.stores.traces.counts(),
             otlp: self.otlp.status().map(Box::new),
-            store_faults: self.otlp.store_faults(),
+            store_faults: self.stores.faults(),
         }
     }
 
@@ -298,7 +263,7 @@ impl HomeState for ApiBackend {
     }
 }
 
-impl HomeApi for ApiBackend {
+impl HomeApi for Home {
     fn handler(&self, name: &HandlerName) -> Option<HandlerDetail> {
         let handler = self
             .handlers()
@@ -363,7 +328,7 @@ impl HomeApi for ApiBackend {
     }
 
     fn labs(&self) -> Vec<Lab> {
-        if self.has_labs { labs::list() } else { Vec::new() }
+        if self.config.lab_handlers.is_empty() { Vec::new() } else { labs::list() }
     }
 
     fn set_lab(&self, name: String, is_deployed: bool) -> BoxFuture<'_, Result<(), Rejection>> {
@@ -377,7 +342,14 @@ impl HomeApi for ApiBackend {
     }
 
     fn canaries(&self) -> Vec<Canary> {
-        self.list_canaries()
+        let mut canaries = self.handlers.canaries();
+        for canary in canaries
+            .iter_mut()
+            .filter(|canary| canary.state == CanaryState::Running)
+        {
+            canary.notes.extend(self.nodes_without_canary(&canary.handler));
+        }
+        canaries
     }
 
     fn control_canary(
@@ -385,7 +357,7 @@ impl HomeApi for ApiBackend {
         name: HandlerName,
         command: CanaryCommand,
     ) -> BoxFuture<'_, Result<(), Rejection>> {
-        async move { self.run_canary_command(&name, command).await }.boxed()
+        self.run_canary_command(name, command).boxed()
     }
 
     fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>> {

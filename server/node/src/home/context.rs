@@ -6,7 +6,6 @@ use std::sync::Arc;
 use cleave_api::load_tests::LoadTests;
 
 use super::Home;
-use super::api_backend::ApiBackend;
 
 impl Home {
     /// Returns the shared state of the ingress, which has the same view of home as the API.
@@ -30,7 +29,7 @@ impl Home {
     }
 
     /// Returns the shared state of the API.
-    pub(super) fn api_context(&self) -> Arc<cleave_api::Context> {
+    pub(super) fn api_context(self: &Arc<Self>) -> Arc<cleave_api::Context> {
         Arc::new(cleave_api::Context {
             policies: Arc::clone(&self.policies) as _,
             router: Arc::clone(&self.local_node.router),
@@ -50,37 +49,11 @@ impl Home {
             placement: self.placement.clone(),
             queues: self.stores.queues.clone(),
             consumers: self.consumers.clone(),
-            home: Arc::new(self.api_backend()),
-            machines: self
-                .machines
-                .clone()
-                .map(|machines| machines as Arc<dyn cleave_api::MachineApi>),
+            home: Arc::clone(self) as _,
+            machines: self.machines.clone().map(|machines| machines as _),
             access: self.access.get().cloned(),
             otlp: Arc::clone(&self.otlp.receiver),
             websockets: Arc::clone(&self.websockets),
         })
-    }
-
-    /// Returns the API's handle on home, which does not own it.
-    fn api_backend(&self) -> ApiBackend {
-        ApiBackend {
-            data: self.data.clone(),
-            sampling: self.sampler.mode(),
-            edges: Arc::clone(&self.edges),
-            traces: self.stores.traces.clone(),
-            local_node: Arc::clone(&self.local_node),
-            handlers: Arc::clone(&self.handlers),
-            nodes: Arc::clone(&self.nodes),
-            placement: self.placement.clone(),
-            ui: self.addresses.ui,
-            ingress: self.addresses.ingress,
-            ui_url: self.addresses.public_ui.clone(),
-            ingress_url: self.addresses.public_ingress.clone(),
-            start_id: format!("{:032x}", rand::random::<u128>()),
-            otlp: Arc::clone(&self.otlp),
-            cluster: self.cluster.clone(),
-            has_labs: !self.config.lab_handlers.is_empty(),
-            is_ready: Default::default(),
-        }
     }
 }

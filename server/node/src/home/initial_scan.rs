@@ -99,7 +99,7 @@ impl Home {
     /// which do not prevent the start.
     fn check_config(&self) -> anyhow::Result<Vec<Problem>> {
         let known = self.handlers.names().into_iter().collect();
-        let folder = self.data.join("handlers");
+        let folder = self.handlers_folder();
         let placement = self.placement.status().desired;
         let former = former_names::read(&self.data);
         let unknown = self.config.unknown_handlers(&placement, &known, &former, &folder);

@@ -64,7 +64,8 @@ impl InstanceTotals {
     /// Returns the handlers that lose instances again and again.
     pub(super) fn concerns(&self) -> Vec<Concern> {
         let concerns = self.drops.iter().filter_map(|(name, drops)| {
-            let ((oldest, _), (_, reason)) = (drops.front()?, drops.get(DROPS_MIN - 1)?);
+            let (oldest, _) = drops.front()?;
+            let (_, reason) = drops.get(DROPS_MIN - 1)?;
             let text = format!(
                 "{DROPS_MIN} or more were dropped in the last minute, the last for the reason `{reason}`; see `cleave logs {name}`"
             );

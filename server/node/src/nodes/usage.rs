@@ -41,7 +41,8 @@ impl UsageHistory {
             // A new process starts at zero.
             let is_same = !is_new && samples.incarnation == node.incarnation;
             let used = node.cpu_seconds - if is_same { samples.cpu_seconds } else { 0.0 };
-            (samples.incarnation, samples.cpu_seconds) = (node.incarnation, node.cpu_seconds);
+            samples.incarnation = node.incarnation;
+            samples.cpu_seconds = node.cpu_seconds;
             // The CPU time before the first sample belongs to an unknown period.
             let share = if is_new { 0.0 } else { (used / elapsed.as_secs_f64()).max(0.0) };
             if samples.values.len() == SAMPLES_MAX {

@@ -27,7 +27,8 @@ impl MachineRegistry {
         let MachineReply::Csr { csr_pem } = reply else {
             anyhow::bail!("the answer of machine `{machine}` has no signing request");
         };
-        let (authority_pem, certificate_pem) = self.authority.sign(&NodeName::agent(machine), &csr_pem)?;
+        let (authority_pem, certificate_pem) =
+            self.joins.authority.sign(&NodeName::agent(machine), &csr_pem)?;
         let certificate = MachineRequest::Certificate {
             authority_pem,
             certificate_pem,

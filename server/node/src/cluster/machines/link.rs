@@ -4,7 +4,6 @@
 //! which takes the same time, even if the connection breaks at once. Failures count and not time, so that a home that
 //! was frozen does not lose its machines. The first request after a loss ends all processes of the machine.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +15,7 @@ use cleave_core::telemetry::unsampled_context;
 use parking_lot::Mutex;
 use protocol::api::event_log::EventKind;
 use protocol::api::machines::{Machine, MachineState};
-use protocol::machine::{ComponentPart, Function, MachineReply, MachineRequest, MachineStatus, handler};
+use protocol::machine::{Function, MachineReply, MachineRequest, MachineStatus, handler};
 use protocol::{CallError, ErrorCode, HandlerName, MachineName, NodeName};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -96,14 +95,6 @@ struct LinkState {
     component_error: Option<String>,
 }
 
-impl fmt::Debug for MachineLink {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MachineLink")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
-    }
-}
-
 impl MachineLink {
     pub(super) fn new(name: MachineName, address: SocketAddr, context: Arc<LinkContext>) -> Self {
         let agent = (context.connect)(&NodeName::agent(&name), address);
@@ -139,16 +130,6 @@ impl MachineLink {
         reply.map_err(|error| describe_error(error, within))
     }
 
-    /// Sends a part of a component to the agent.
-    pub(super) async fn send_part(
-        &self,
-        part: &ComponentPart,
-        within: Duration,
-    ) -> Result<MachineReply, String> {
-        let reply = self.call(Function::Component, part.encode(), within).await;
-        reply.map_err(|error| describe_error(error, within))
-    }
-
     async fn try_request(
         &self,
         request: &MachineRequest,
@@ -159,7 +140,8 @@ impl MachineLink {
         self.call(Function::Request, json.into(), within).await
     }
 
-    async fn call(
+    /// Calls a function of the agent.
+    pub(super) async fn call(
         &self,
         function: Function,
         args: Bytes,
@@ -373,7 +355,7 @@ impl MachineLink {
 }
 
 /// Returns the reason for which a request to an agent failed.
-fn describe_error(error: CallError, within: Duration) -> String {
+pub(super) fn describe_error(error: CallError, within: Duration) -> String {
     match error.code {
         ErrorCode::Deadline => format!("no answer within {}", humantime::format_duration(within)),
         _ => error.message,

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -51,7 +50,7 @@ impl MachineRegistry {
 
     /// Returns the node with the highest port of each machine.
     fn last_nodes(&self) -> BTreeMap<MachineName, Target> {
-        let routes = Arc::clone(&self.local_node.routes.lock());
+        let routes = self.local_node.routes();
         let mut last: BTreeMap<MachineName, Target> = BTreeMap::new();
         for node in &routes.nodes {
             let machine = node.name.machine().unwrap_or_else(MachineName::home);

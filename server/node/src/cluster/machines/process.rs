@@ -26,7 +26,6 @@ const START_TIMEOUT: Duration = Duration::from_secs(14);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// One run of a node's process on another machine.
-#[derive(Debug)]
 pub(super) struct RemoteProcess {
     handle: ProcessHandle,
     pid: u32,
@@ -34,7 +33,6 @@ pub(super) struct RemoteProcess {
 }
 
 /// Ends a process when it is dropped, unless it has ended by itself.
-#[derive(Debug)]
 struct ProcessHandle {
     link: Arc<MachineLink>,
     key: ProcessKey,

@@ -87,7 +87,6 @@ fn runtime(directory: &Path) -> Runtime {
 }
 
 /// Starts processes by way of an agent.
-#[derive(Debug)]
 struct RemoteStarter(Arc<MachineLink>);
 
 impl ProcessStarter for RemoteStarter {

@@ -19,7 +19,7 @@ use protocol::canary::{CanaryRoute, StickyKey};
 
 use super::{Candidate, Release};
 use crate::affinity::affinity_routes;
-use crate::handlers::{HandlerTable, Handlers, Version};
+use crate::handlers::{Entry, HandlerTable, Handlers, Version};
 
 const DEPLOY_INSTEAD: &str = "deploy it without a canary";
 
@@ -102,9 +102,11 @@ impl Handlers {
             let reason = format!("`{name}` has a canary already");
             return Err(Rejection::new(reason, "promote it or roll it back first"));
         }
-        let entry = table.entries.get(name).filter(|entry| !entry.is_stopped);
-        let version = entry.and_then(|entry| entry.version.clone());
-        version
+        table
+            .entries
+            .get(name)
+            .and_then(Entry::serving)
+            .cloned()
             .ok_or_else(|| Rejection::new(format!("`{name}` is not in service"), "see `cleave handler ls`"))
     }
 

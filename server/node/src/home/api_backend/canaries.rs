@@ -7,41 +7,30 @@ use bytes::Bytes;
 use cleave_api::CanaryCommand;
 use cleave_core::rejection::Rejection;
 use protocol::HandlerName;
-use protocol::api::canaries::{Canary, CanarySettings, CanaryState};
+use protocol::api::canaries::CanarySettings;
 use protocol::canary::CanaryRoute;
 use protocol::control::Routes;
 
-use super::{ApiBackend, DEPLOY_TIMEOUT};
+use super::{DEPLOY_TIMEOUT, Home};
 
-impl ApiBackend {
-    pub(super) fn list_canaries(&self) -> Vec<Canary> {
-        let mut canaries = self.handlers.canaries();
-        for canary in canaries
-            .iter_mut()
-            .filter(|canary| canary.state == CanaryState::Running)
-        {
-            canary.notes.extend(self.nodes_without_canary(&canary.handler));
-        }
-        canaries
-    }
-
+impl Home {
     pub(super) async fn run_canary_command(
         &self,
-        name: &HandlerName,
+        name: HandlerName,
         command: CanaryCommand,
     ) -> Result<(), Rejection> {
         match command {
-            CanaryCommand::Start(file, settings) => self.start_canary(name, file, &settings).await?,
-            CanaryCommand::SetShare(share) => self.handlers.set_canary_share(name, share)?,
+            CanaryCommand::Start(file, settings) => self.start_canary(&name, file, &settings).await?,
+            CanaryCommand::SetShare(share) => self.handlers.set_canary_share(&name, share)?,
             CanaryCommand::RollBack => self
                 .handlers
-                .roll_back_canary(name, "a user asked for it".to_owned())?,
+                .roll_back_canary(&name, "a user asked for it".to_owned())?,
             CanaryCommand::Promote => {
-                let (file, _promotion) = self.handlers.begin_promotion(name)?;
+                let (file, _promotion) = self.handlers.begin_promotion(&name)?;
                 self.deploy(name.clone(), file).await?;
             }
         }
-        self.canary_published(name).await
+        self.canary_published(&name).await
     }
 
     async fn start_canary(
@@ -83,7 +72,7 @@ impl ApiBackend {
     }
 
     /// Describes the nodes that serve a handler but do not report its canary.
-    fn nodes_without_canary(&self, name: &HandlerName) -> Option<String> {
+    pub(super) fn nodes_without_canary(&self, name: &HandlerName) -> Option<String> {
         let reporting = self.handlers.canary_nodes(name);
         let routes = self.nodes.published.borrow().clone();
         canary_route(&routes, name)?;
