@@ -38,7 +38,7 @@ use cleave_grpc::errors::HIDDEN_EXCEPTION;
 use cleave_grpc::public::PublicApi;
 use cleave_router::Router;
 use cleave_storage::queue::Queues;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use hyper::body::Incoming;
 use protocol::api::Status;
 use protocol::api::handlers::Handler;
@@ -128,7 +128,12 @@ pub trait HomeState: Send + Sync + 'static {
 
 /// Serves the ingress until the tasks are cancelled, then finishes requests in progress. New connections get a 503
 /// response during that time.
-pub async fn serve_ingress(listener: Listener, context: Arc<Context>, tasks: Tasks) {
+pub fn serve_ingress(listener: Listener, context: Arc<Context>, tasks: Tasks) -> BoxFuture<'static, ()> {
+    // A future is compiled in the crate that polls or boxes it, and only this crate is optimized for speed.
+    Box::pin(serve_until_cancelled(listener, context, tasks))
+}
+
+async fn serve_until_cancelled(listener: Listener, context: Arc<Context>, tasks: Tasks) {
     let proxies = Arc::clone(&listener.proxies);
     let mut sockets = Vec::new();
     let mut spares = Vec::new();
