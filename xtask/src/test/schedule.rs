@@ -1,9 +1,9 @@
 //! The order in which test binaries run, and which of them run side by side.
 //!
-//! 1. Unit tests: one binary for each core, so that waits for leases and elections overlap with work.
-//! 2. The integration tests, whose nodes and browsers use all cores.
-//! 3. Tests that measure, one at a time and after the lints.
+//! 1. One binary for each core, so that waits for leases, elections and pages overlap with work.
+//! 2. Tests that measure, one at a time and after the lints.
 
+use std::cmp::Reverse;
 use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
@@ -21,35 +21,18 @@ const TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Some tests of one binary.
 type Job<'a> = (&'a Binary, Vec<String>);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    Unit,
-    Integration,
-    Measuring,
-}
-
-impl Phase {
-    fn of(binary: &Binary, test: &Test) -> Self {
-        if test.needs.iter().any(|need| need == QUIET) {
-            Self::Measuring
-        } else if binary.name == INTEGRATION {
-            Self::Integration
-        } else {
-            Self::Unit
-        }
+/// Returns the tests that measure, or the others. The integration tests take longest, so they come first. Then come
+/// binaries with many tests, so that none of them is left for the end.
+fn jobs(selection: &[(Binary, Vec<Test>)], measures: bool) -> Vec<Job<'_>> {
+    let is_wanted = |test: &&Test| test.needs.iter().any(|need| need == QUIET) == measures;
+    let mut jobs = Vec::new();
+    for (binary, tests) in selection {
+        let own = tests.iter().filter(is_wanted);
+        jobs.push((binary, Vec::from_iter(own.map(|test| test.name.clone()))));
     }
-
-    /// Returns the tests of this phase. Binaries with many tests come first, so that none of them is left for the end.
-    fn jobs(self, selection: &[(Binary, Vec<Test>)]) -> Vec<Job<'_>> {
-        let mut jobs = Vec::new();
-        for (binary, tests) in selection {
-            let own = tests.iter().filter(|test| Self::of(binary, test) == self);
-            jobs.push((binary, Vec::from_iter(own.map(|test| test.name.clone()))));
-        }
-        jobs.retain(|(_, tests)| !tests.is_empty());
-        jobs.sort_by_key(|(_, tests)| std::cmp::Reverse(tests.len()));
-        jobs
-    }
+    jobs.retain(|(_, tests)| !tests.is_empty());
+    jobs.sort_by_key(|(binary, tests)| Reverse((binary.name == INTEGRATION, tests.len())));
+    jobs
 }
 
 /// Runs the selected tests with these arguments.
@@ -62,20 +45,19 @@ pub fn run(
 ) -> Result<Vec<Outcome>> {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let mut outcomes = Vec::new();
-    for (phase, title, binaries, threads) in [
-        (Phase::Unit, "Run the unit tests", cores, cores),
-        (Phase::Integration, "Run the integration tests", 1, cores),
-        (Phase::Measuring, "Run the tests that measure", 1, 1),
+    for (measures, title, workers) in [
+        (false, "Run the tests", cores),
+        (true, "Run the tests that measure", 1),
     ] {
-        let jobs = phase.jobs(selection);
+        let jobs = jobs(selection, measures);
         if jobs.is_empty() {
             continue;
         }
-        if let Some(lints) = lints.as_mut().filter(|_| phase == Phase::Measuring) {
+        if let Some(lints) = lints.as_mut().filter(|_| measures) {
             steps.run("Wait for the lints", || Ok(lints.process.0.wait()?))?;
         }
-        let run = |(binary, tests): Job<'_>| binary.run(&tests, threads, arguments, needs, TIMEOUT);
-        outcomes.extend(steps.run(title, || side_by_side(jobs, binaries, run))?);
+        let run = |(binary, tests): Job<'_>| binary.run(&tests, workers, arguments, needs, TIMEOUT);
+        outcomes.extend(steps.run(title, || side_by_side(jobs, workers, run))?);
     }
     Ok(outcomes)
 }
