@@ -75,6 +75,9 @@ impl Needs {
             }
             QUIET => return Ok(Ok(())),
             "standalone" => {
+                if let Err(reason) = find(project, "git") {
+                    return Ok(Err(reason));
+                }
                 let wasm_std = build::wasm_std(project, steps)?;
                 return steps
                     .run("Build a standalone handler", || {

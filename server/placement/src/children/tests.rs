@@ -129,16 +129,19 @@ async fn restarts_crashed_child_with_backoff() {
     assert_eq!(harness.tasks.drain(WATCHDOG).await, Ok(()));
 }
 
+/// Uses the shell, because a minimal Debian has no program `kill`.
+fn kill(pid: u32) {
+    let killed = std::process::Command::new("sh")
+        .args(["-c", &format!("kill -9 {pid}")])
+        .status();
+    assert!(killed.unwrap().success());
+}
+
 #[tokio::test]
 async fn restarts_killed_child_and_reports_signal() {
     let mut harness = harness(EXITS_ON_EOF);
     let child = harness.children.start(cart_bootstrap()).await.unwrap();
-    let pid = child.status().pid.unwrap().to_string();
-    let killed = std::process::Command::new("kill")
-        .args(["-9", &pid])
-        .status()
-        .unwrap();
-    assert!(killed.success());
+    kill(child.status().pid.unwrap());
     let (incarnation, reason, again_in) = harness.next_exit().await;
     assert_eq!((incarnation, reason.as_str()), (1, "killed (signal 9)"));
     assert!(again_in.is_some());
@@ -160,11 +163,7 @@ async fn restarted_child_gets_latest_credentials() {
         certificate_pem: "later certificate".to_owned(),
         key_pem: "later key".to_owned(),
     });
-    let killed = std::process::Command::new("kill")
-        .args(["-9", &child.status().pid.unwrap().to_string()])
-        .status()
-        .unwrap();
-    assert!(killed.success());
+    kill(child.status().pid.unwrap());
     let pid = loop {
         if let ChildEvent::Started {
             incarnation: 2, pid, ..
@@ -173,7 +172,7 @@ async fn restarted_child_gets_latest_credentials() {
             break pid;
         }
     };
-    child.stop(Duration::from_secs(30)).await;
+    child.stop(Duration::ZERO).await;
     let written = std::fs::read(folder.path().join(pid.to_string())).unwrap();
     let bootstrap = crate::child::decode_bootstrap(&mut written.as_slice()).unwrap();
     assert_eq!(
