@@ -48,7 +48,7 @@ const SHOPS: PythonTool = PythonTool {
 };
 
 pub fn run(project: &Project) -> Result<()> {
-    server::build(project, &server::UNOPTIMIZED)?;
+    server::build(project, &[])?;
     let data = project
         .target
         .join(format!("interop/data-{}", std::process::id()));

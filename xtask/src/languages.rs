@@ -59,9 +59,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     let samples: Vec<&'static Sample> = SAMPLES.iter().filter(is_chosen).collect();
     let needs_rust = samples.iter().any(|sample| sample.language == "rust");
     let mut steps = Progress::new(samples.len() + 3 + usize::from(needs_rust));
-    steps.run("Build the server", || {
-        server::build(project, &server::UNOPTIMIZED)
-    })?;
+    steps.run("Build the server", || server::build(project, &[]))?;
     let wasm_std = if needs_rust { Some(build::wasm_std(project, &mut steps)?) } else { None };
     let folder = project.target.join("languages");
     let mut built = Vec::new();

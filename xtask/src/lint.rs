@@ -114,8 +114,7 @@ fn skip(what: &str, reason: &str) -> Result<()> {
 
 fn clippy(project: &Project) -> Result<()> {
     let mut cargo = project.cargo();
-    // The release profile, so that build scripts and procedural macros are compiled only once.
-    cargo.args(["clippy", "--quiet", "--keep-going", "--release"]);
+    cargo.args(["clippy", "--quiet", "--keep-going"]);
     command::run(cargo.args(["--workspace", "--all-targets", "--", "-D", "warnings"]))
 }
 

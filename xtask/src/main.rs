@@ -45,7 +45,7 @@ mod web_ui;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
-use project::Project;
+use project::{Profile, Project};
 
 /// Build, test and start Cleave
 #[derive(Debug, Parser)]
@@ -119,7 +119,12 @@ fn run(cli: Cli) -> anyhow::Result<()> {
     let Some(command) = cli.command else {
         return Ok(Cli::command().print_help()?);
     };
-    let project = Project::find()?;
+    let mut project = Project::find()?;
+    project.profile = match &command {
+        Command::Test(options) if !options.optimized => Profile::Dev,
+        Command::Languages(_) | Command::Interop => Profile::Dev,
+        _ => Profile::Release,
+    };
     let is_check = matches!(command, Command::Test(_) | Command::Lint | Command::Soak(_));
     debian::MAY_CHANGE.get_or_init(|| !is_check || cli.install || command::is_ci());
     match command {

@@ -14,6 +14,25 @@ use crate::command;
 pub struct Project {
     pub root: PathBuf,
     pub target: PathBuf,
+    /// The profile in which the current command builds the server.
+    pub profile: Profile,
+}
+
+/// A profile of the root Cargo.toml for this machine.
+#[derive(Debug, Clone, Copy)]
+pub enum Profile {
+    Dev,
+    Release,
+}
+
+impl Profile {
+    /// Returns the argument of cargo that selects it.
+    pub fn argument(self) -> &'static str {
+        match self {
+            Self::Dev => "--profile=dev",
+            Self::Release => "--profile=release",
+        }
+    }
 }
 
 /// A package of the workspace, with the parts that the build needs.
@@ -41,7 +60,11 @@ impl Project {
             Some(directory) => std::path::absolute(directory).context("resolve CARGO_TARGET_DIR")?,
             None => root.join("target"),
         };
-        Ok(Self { root, target })
+        Ok(Self {
+            root,
+            target,
+            profile: Profile::Release,
+        })
     }
 
     /// Returns a command for the pinned toolchain's cargo. It runs in the root and builds into the target directory.
@@ -60,7 +83,10 @@ impl Project {
 
     /// Returns the path of the built binary.
     pub fn binary_path(&self) -> PathBuf {
-        self.target.join("release/cleave")
+        self.target.join(match self.profile {
+            Profile::Dev => "debug/cleave",
+            Profile::Release => "release/cleave",
+        })
     }
 
     /// Formats a path relative to the root.

@@ -9,11 +9,7 @@ use clap::Args;
 
 use crate::command;
 use crate::progress::print_detail;
-use crate::project::Project;
-
-/// Arguments that compile the product's own code without optimization, which takes a fifth of the time. Dependencies
-/// stay optimized, so they are compiled once for both.
-pub const UNOPTIMIZED: [&str; 2] = ["--config", ".cargo/unoptimized.toml"];
+use crate::project::{Profile, Project};
 
 /// Profile of the binary in packages. Cargo gives its folder in the target directory the same name.
 const COMPACT: &str = "compact";
@@ -27,16 +23,17 @@ const HOT_CODE_TOGETHER: [&str; 2] = [
 
 /// Returns a `cargo build` with the features of `cargo test --workspace`. Cargo enables the union of the features that
 /// the selected packages need. With only one package, wasmtime and 60 other crates would be compiled a second time.
-pub fn cargo_build(project: &Project) -> Command {
+pub fn cargo_build(project: &Project, profile: Profile) -> Command {
     let mut cargo = project.cargo();
-    cargo.args(["build", "--release", "--workspace", "--test", "tidy"]);
+    cargo.args(["build", profile.argument(), "--workspace", "--test", "tidy"]);
     cargo
 }
 
-/// Builds the server with more arguments for cargo, for example [`UNOPTIMIZED`].
+/// Builds the server, with more arguments for cargo.
 pub fn build(project: &Project, arguments: &[&str]) -> Result<()> {
     check_c_compiler()?;
-    command::run(cargo_build(project).args(["--bin", "cleave"]).args(arguments))?;
+    let mut cargo = cargo_build(project, project.profile);
+    command::run(cargo.args(["--bin", "cleave"]).args(arguments))?;
     print_detail(&format!("{}", project.relative(&project.binary_path())));
     Ok(())
 }

@@ -12,7 +12,7 @@ use clap::builder::PossibleValuesParser;
 
 use crate::needs::Needs;
 use crate::progress::{Progress, format_duration};
-use crate::project::{Project, empty_folder};
+use crate::project::{Profile, Project, empty_folder};
 use crate::test::WITH_ALL_FEATURES;
 use crate::test::binary::{self, SOAK};
 use crate::test::summary::Summary;
@@ -252,13 +252,12 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     for test in tests {
         let count = options.count.unwrap_or(test.count);
         needs.variables.insert(test.variable, count.to_string().into());
+        // A test of a finished binary is compiled as for `cargo xtask test`, which has often done that before.
+        let is_finished = options.binary.is_some() && test.binary == INTEGRATION;
+        let profile = if is_finished { Profile::Dev } else { Profile::Release };
         let mut cargo = project.cargo();
-        cargo.args(["test", "--release"]).args(test.binary);
+        cargo.args(["test", profile.argument()]).args(test.binary);
         cargo.args(WITH_ALL_FEATURES.map(|name| format!("--package={name}")));
-        if options.binary.is_some() && test.binary == INTEGRATION {
-            // The test itself is compiled as for `cargo xtask test`, which has often done that before.
-            cargo.args(server::UNOPTIMIZED);
-        }
         let arguments = [test.test, "--nocapture"].map(str::to_owned);
         for binary in steps.run("Build the test", || binary::build(cargo))? {
             let mut selected = Vec::new();

@@ -52,7 +52,7 @@ pub struct Options {
     #[arg(long)]
     pub no_browser: bool,
 
-    /// Optimize the server as for a release: compiling it takes several minutes more
+    /// Optimize the server as for a release: compiling it takes about twice as long
     #[arg(long)]
     pub optimized: bool,
 
@@ -200,10 +200,7 @@ fn owner<'a>(packages: &'a [Package], file: &str) -> Option<&'a Package> {
 
 fn cargo_test(project: &Project, options: &Options, packages: &[Package]) -> Command {
     let mut cargo = project.cargo();
-    cargo.args(["test", "--release"]);
-    if !options.optimized {
-        cargo.args(server::UNOPTIMIZED);
-    }
+    cargo.args(["test", project.profile.argument()]);
     if options.fast {
         cargo.args(["--test", TIDY]);
     }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::project::Project;
+use crate::project::{Profile, Project};
 use crate::wasm_std::{TARGET, WasmStd};
 use crate::{command, server};
 
@@ -27,7 +27,7 @@ const OUTPUT: &str = "server/embedded/ui";
 pub fn build(project: &Project, wasm_std: &WasmStd) -> Result<()> {
     let module = compile(project, wasm_std)?;
     // `cargo run` would compile the bundler's dependencies a second time, with other features.
-    command::run(server::cargo_build(project).args(["--bin", BUNDLER]))?;
+    command::run(server::cargo_build(project, Profile::Release).args(["--bin", BUNDLER]))?;
     let mut bundler = command::program(project.target.join("release").join(BUNDLER));
     bundler
         .arg(module)

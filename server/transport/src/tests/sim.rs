@@ -5,7 +5,7 @@
 //! Each run checks these invariants: a call ends exactly once, by its deadline, with its own reply. No call runs twice.
 //! After the faults end, every node can reach every other, and no call is left running.
 //!
-//! A failed run prints the command that repeats its seed: `CLEAVE_SEED=N cargo test --release --workspace --lib
+//! A failed run prints the command that repeats its seed: `CLEAVE_SEED=N cargo test --workspace --lib
 //! transport::tests::sim`.
 
 mod liveness;
