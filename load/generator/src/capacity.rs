@@ -118,14 +118,21 @@ fn spawn_thread(
     window: &Window,
     stop: &Stop,
 ) -> anyhow::Result<WorkerThread<Recorder>> {
-    let users = Users {
-        plan: plan.clone(),
-        counted: measured..measured + plan.duration,
-        window: window.clone(),
-        recorder: Mutex::new(Recorder::new(plan.work.scenario.operations.len())),
-        stop: stop.clone(),
-    };
-    WorkerThread::spawn(index, move || Arc::new(users).run_all(index))
+    let plan = plan.clone();
+    let window = window.clone();
+    let stop = stop.clone();
+    WorkerThread::spawn(index, move || {
+        // Histograms are large, so each thread allocates its own while the others start.
+        let recorder = Recorder::new(plan.work.scenario.operations.len());
+        let users = Users {
+            counted: measured..measured + plan.duration,
+            recorder: Mutex::new(recorder),
+            plan,
+            window,
+            stop,
+        };
+        Arc::new(users).run_all(index)
+    })
 }
 
 /// The virtual users of one thread. They have no think time.

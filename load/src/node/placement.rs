@@ -89,7 +89,7 @@ impl PlacementSwitch {
         Self {
             requested: sides
                 .iter()
-                .map(|side| (side.name.clone(), requested_placement(side, &found)))
+                .map(|side| (side.name.clone(), requested_placement(&side.placement, &found)))
                 .collect(),
             active: None,
             has_children: has_children(&found),
@@ -202,10 +202,9 @@ pub fn restore_note(restored: anyhow::Result<()>) -> Option<String> {
     Some(format!("the original placement could not be restored: {error:#}"))
 }
 
-/// Returns the placement to request for a side. Replicas and edges that the side does not set are those of the original
-/// placement.
-pub fn requested_placement(side: &Side, found: &Placement) -> Placement {
-    let mut placement = side.placement.clone();
+/// Returns the placement to request. Replicas and edges that `wanted` does not set are those of the original placement.
+pub fn requested_placement(wanted: &Placement, found: &Placement) -> Placement {
+    let mut placement = wanted.clone();
     if placement.replicas.is_empty() {
         placement.replicas = found.replicas.clone();
     }

@@ -80,10 +80,7 @@ pub(super) struct NodeRegistry {
     child_states: Mutex<BTreeMap<NodeName, ChildState>>,
     instance_totals: Mutex<InstanceTotals>,
     pending_replies: PendingReplies,
-    /// Routes by which nodes call each other.
-    current_routes: EncodedRoutes,
-    /// Routes for which nodes only load their handlers.
-    next_routes: EncodedRoutes,
+    encoded_routes: EncodedRoutes,
     events: mpsc::Sender<NodeEvent>,
     changes: watch::Sender<u64>,
     /// The last routes that all running nodes were asked to apply, after their replies.
@@ -122,8 +119,7 @@ impl NodeRegistry {
             child_states: Mutex::default(),
             instance_totals: Mutex::default(),
             pending_replies: PendingReplies::default(),
-            current_routes: EncodedRoutes::default(),
-            next_routes: EncodedRoutes::default(),
+            encoded_routes: EncodedRoutes::default(),
             events,
             changes: watch::Sender::new(0),
             published: watch::Sender::default(),
@@ -390,14 +386,14 @@ impl NodeRegistry {
         // routes, for handlers that only those routes assign to the calling node.
         let current = self.local_node.routes();
         if current.generation > 0 {
-            let current = self.current_routes.encode(&current, Control::Routes)?;
+            let current = self.encoded_routes.current(&current)?;
             self.quic()
                 .send_message(&node.name, node.address, &current)
                 .await?;
         }
         self.send_faults(&node).await?;
         let step = ExpectedReply::Prepared(node.name.clone(), routes.generation);
-        let next = self.next_routes.encode(&routes, Control::Prepare)?;
+        let next = self.encoded_routes.next(&routes)?;
         let failed = self.request(&node, step, &next).await?;
         let is_new = self.update_children(|children| {
             let entry = children.get_mut(&node.name)?;
@@ -485,7 +481,7 @@ impl NodeManager for NodeRegistry {
         self.count_instances();
         self.local_node.apply(&routes);
         self.count_instances();
-        let message = match self.current_routes.encode(&routes, Control::Routes) {
+        let message = match self.encoded_routes.current(&routes) {
             Ok(message) => message,
             Err(error) => {
                 tracing::error!("the routes cannot be sent to other nodes: {error}");

@@ -13,7 +13,7 @@ use clap::Args;
 use cleave_core::clock::Clock;
 use cleave_node::config;
 use load::experiments::run::{Options, USERS};
-use load::node::placement::{Side, requested_placement};
+use load::node::placement::requested_placement;
 use load::reports::document::Document;
 use load_generator::progress::Sink;
 use load_generator::stop;
@@ -344,11 +344,8 @@ fn places(args: &PredictArgs, deployment: &Deployment) -> Result<(Places, Places
     let mut requested = match &args.placement {
         None => current.clone(),
         Some(text) => {
-            let side = Side {
-                name: text.clone(),
-                placement: config::placement_argument(text).map_err(Error::usage)?,
-            };
-            requested_placement(&side, &current)
+            let wanted = config::placement_argument(text).map_err(Error::usage)?;
+            requested_placement(&wanted, &current)
         }
     };
     for group in &args.merge {

@@ -29,10 +29,11 @@ pub(super) async fn set_draining(
     let machines = cluster(&app)?;
     require_remote(&name, "cannot be drained; stop it with Ctrl-C in its terminal")?;
     let change = |data: &mut ClusterData| {
-        let machine = data.machines.get_mut(&name);
-        Ok(machine
-            .map(|machine| machine.draining = request.draining)
-            .is_some())
+        let Some(machine) = data.machines.get_mut(&name) else {
+            return Ok(false);
+        };
+        machine.draining = request.draining;
+        Ok(true)
     };
     if machines.store().update(change).await? {
         Ok(Json(request))

@@ -40,10 +40,8 @@ impl<F: NodeManager> Reconciler<F> {
         }
         if let Some(pending) = self.pending.get_mut(name) {
             match &pending.phase {
-                phase
-                    if phase
-                        .route()
-                        .is_some_and(|route| route.incarnation == incarnation) =>
+                StartPhase::Started(route) | StartPhase::Preparing(route) | StartPhase::Ready(route)
+                    if route.incarnation == incarnation =>
                 {
                     pending.cancel.cancel();
                     pending.phase = StartPhase::Failed {

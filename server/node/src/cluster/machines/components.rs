@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_runtime::Runtime;
-use protocol::machine::{COMPONENT_PART_BYTES_MAX, ComponentPart, Function, MachineReply, MachineRequest};
+use protocol::machine::{COMPONENT_PART_BYTES_MAX, ComponentPart, MachineReply, MachineRequest};
 use tokio::sync::{Mutex, watch};
 
-use super::link::{MachineLink, describe_error};
+use super::link::MachineLink;
 
 /// Timeout for the list of missing components.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -123,9 +123,7 @@ impl MachineLink {
             };
             let is_last = end == wasm.len();
             let timeout = if is_last { COMPILE_TIMEOUT } else { PART_TIMEOUT };
-            self.call(Function::Component, part.encode(), timeout)
-                .await
-                .map_err(|error| describe_error(error, timeout))?;
+            self.send_part(&part, timeout).await?;
             if is_last {
                 return Ok(());
             }

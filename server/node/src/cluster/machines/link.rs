@@ -15,7 +15,7 @@ use cleave_core::telemetry::unsampled_context;
 use parking_lot::Mutex;
 use protocol::api::event_log::EventKind;
 use protocol::api::machines::{Machine, MachineState};
-use protocol::machine::{Function, MachineReply, MachineRequest, MachineStatus, handler};
+use protocol::machine::{ComponentPart, Function, MachineReply, MachineRequest, MachineStatus, handler};
 use protocol::{CallError, ErrorCode, HandlerName, MachineName, NodeName};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -130,6 +130,16 @@ impl MachineLink {
         reply.map_err(|error| describe_error(error, within))
     }
 
+    /// Sends a part of a component to the agent.
+    pub(super) async fn send_part(
+        &self,
+        part: &ComponentPart,
+        within: Duration,
+    ) -> Result<MachineReply, String> {
+        let reply = self.call(Function::Component, part.encode(), within).await;
+        reply.map_err(|error| describe_error(error, within))
+    }
+
     async fn try_request(
         &self,
         request: &MachineRequest,
@@ -140,8 +150,7 @@ impl MachineLink {
         self.call(Function::Request, json.into(), within).await
     }
 
-    /// Calls a function of the agent.
-    pub(super) async fn call(
+    async fn call(
         &self,
         function: Function,
         args: Bytes,
@@ -355,7 +364,7 @@ impl MachineLink {
 }
 
 /// Returns the reason for which a request to an agent failed.
-pub(super) fn describe_error(error: CallError, within: Duration) -> String {
+fn describe_error(error: CallError, within: Duration) -> String {
     match error.code {
         ErrorCode::Deadline => format!("no answer within {}", humantime::format_duration(within)),
         _ => error.message,

@@ -1,4 +1,5 @@
-//! Test that both engines define every function of the interfaces, with their exact types.
+//! Test that both engines define every function of the interfaces, with their exact types, and a decoder of
+//! replies for the tests of the store.
 
 use protocol::value::{Value as _, ValueError};
 
@@ -86,7 +87,7 @@ fn both_engines_define_every_function() {
     assert_both_engines_define(COMPONENT);
 }
 
-/// Decodes a reply with the type that the host expects of this function.
+/// Decodes a reply by the result type of its function.
 pub(super) fn decode_reply(function: Function, value: &[u8]) -> Result<Result<Response, String>, ValueError> {
     Ok(match function {
         Function::GetContainer => Result::from_bytes(value)?.map(Response::Container),
