@@ -93,6 +93,7 @@ pub struct KeepFields {
 pub struct PlacementController {
     desired: watch::Sender<DesiredState>,
     status: watch::Receiver<PlacementStatus>,
+    routed: watch::Receiver<Arc<Inventory>>,
 }
 
 /// The reconciler's end of the channels of a [`PlacementController`].
@@ -100,6 +101,7 @@ pub struct PlacementController {
 pub struct ReconcilerInput {
     desired: watch::Receiver<DesiredState>,
     status: watch::Sender<PlacementStatus>,
+    routed: watch::Sender<Arc<Inventory>>,
 }
 
 impl PlacementController {
@@ -126,13 +128,16 @@ impl PlacementController {
             restarts: BTreeMap::new(),
         });
         let (status, status_receiver) = watch::channel(status);
+        let (routed, routed_receiver) = watch::channel(Arc::default());
         let controller = Self {
             desired,
             status: status_receiver,
+            routed: routed_receiver,
         };
         let input = ReconcilerInput {
             desired: desired_receiver,
             status,
+            routed,
         };
         (controller, input)
     }
@@ -282,6 +287,11 @@ impl PlacementController {
             place.is_some_and(|place| place.state != "starting")
         };
         status.actual_generation > 0 && desired.inventory.handlers.iter().all(is_placed)
+    }
+
+    /// Returns a receiver of the handlers in the published routes. Only then do calls reach a new version.
+    pub fn routed(&self) -> watch::Receiver<Arc<Inventory>> {
+        self.routed.clone()
     }
 
     /// Returns a receiver that wakes on every status change. Read the status with [`PlacementController::status`].

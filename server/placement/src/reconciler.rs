@@ -55,6 +55,7 @@ pub struct Reconciler<F> {
     home: NodeRoute,
     desired: watch::Receiver<DesiredState>,
     status: watch::Sender<PlacementStatus>,
+    routed: watch::Sender<Arc<Inventory>>,
     events: mpsc::Receiver<NodeEvent>,
     /// Child nodes in the current routes.
     serving: BTreeMap<NodeName, ServingNode>,
@@ -174,6 +175,7 @@ impl<F: NodeManager> Reconciler<F> {
             home,
             desired: input.desired,
             status: input.status,
+            routed: input.routed,
             events,
             serving: BTreeMap::new(),
             pending: BTreeMap::new(),

@@ -109,6 +109,22 @@ fn handlers_serve_while_a_large_one_compiles() {
 }
 
 #[test]
+fn first_call_after_an_upload_reaches_the_new_version() {
+    let hello = read_component("examples/hello");
+    let greetings = regex::bytes::Regex::new("Hello, ").expect("a pattern");
+    for placement in ["together", "apart"] {
+        let home = Home::with(&[]).placement(placement).start();
+        for word in ["Hello", "Howdy", "Salut", "Aloha"].repeat(3) {
+            let changed = greetings.replace_all(&hello, format!("{word}, ").as_bytes());
+            let upload = Req::new(Method::PUT, "/api/v1/handlers/hello");
+            let upload = upload.body("application/wasm", changed.into_owned());
+            home.api.send(upload).expect::<Handler>();
+            assert_eq!(greeting(&home), json!(format!("{word}, Ada!")), "{placement}");
+        }
+    }
+}
+
+#[test]
 fn handlers_are_put_and_deleted() {
     let home = Home::with(&[]).start();
     let put = |name: &str, body: Vec<u8>| {

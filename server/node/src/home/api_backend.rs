@@ -13,6 +13,7 @@ use cleave_api::{CanaryCommand, FaultFilter, HomeApi};
 use cleave_core::rejection::Rejection;
 use cleave_grpc::public::PublicApi;
 use cleave_ingress::{CallableFunction, HomeState};
+use cleave_placement::Inventory;
 use cleave_runtime::load_component::check_size;
 use common::error_chain;
 use futures_util::FutureExt as _;
@@ -127,6 +128,7 @@ impl Home {
         }
         check_size(bytes.len() as u64)?;
         let mut changes = self.handlers.changes();
+        let mut routed = self.placement.routed();
         let version = self
             .handlers
             .upload(&self.handlers_folder(), &name, &bytes)
@@ -134,6 +136,7 @@ impl Home {
         let outcome = tokio::time::timeout(DEPLOY_TIMEOUT, async {
             loop {
                 changes.borrow_and_update();
+                let is_routed = has_version(&routed.borrow_and_update(), &name, &version);
                 let mut listed = self.handlers().into_iter();
                 let found = listed.find(|handler| handler.name == name && handler.file.is_none());
                 // A rejection with another version belongs to an earlier file. This file was validated already, but it
@@ -148,13 +151,18 @@ impl Home {
                     Some(handler)
                         if handler.version == version
                             && handler.refused.is_none()
-                            && (handler.stopped || is_serving(&handler)) =>
+                            && (handler.stopped || is_routed && is_serving(&handler)) =>
                     {
                         return Ok(handler);
                     }
                     _ => {}
                 }
-                if changes.changed().await.is_err() {
+                let changed = tokio::select! {
+                    biased;
+                    changed = changes.changed() => changed,
+                    changed = routed.changed() => changed,
+                };
+                if changed.is_err() {
                     return Err(Rejection::new(
                         "the node is shutting down",
                         "try again after its restart",
@@ -177,6 +185,11 @@ impl Home {
         }
         Ok(deployed)
     }
+}
+
+fn has_version(inventory: &Inventory, name: &HandlerName, version: &str) -> bool {
+    let mut handlers = inventory.handlers.iter();
+    handlers.any(|handler| handler.name == *name && handler.artifact.starts_with(version))
 }
 
 fn is_serving(handler: &Handler) -> bool {

@@ -224,5 +224,6 @@ impl<F: NodeManager> Reconciler<F> {
                 self.routes_generation
             );
         }
+        self.routed.send_replace(Arc::clone(&applied.inventory));
     }
 }

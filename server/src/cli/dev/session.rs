@@ -214,11 +214,13 @@ impl<'p> Session<'p> {
             return Ok(());
         }
         let folder = self.target.data(self.project).join("handlers");
-        for Handler { name, version, .. } in
-            batch::deploy(&self.client, &self.project.config, &folder, &builds).await?
-        {
-            print(&format!("{name} serves version {version}\n"))?;
-            deployments.accept(&name);
+        let began = Instant::now();
+        let accepted = batch::deploy(&self.client, &self.project.config, &folder, &builds).await?;
+        for build in builds {
+            // Only the answer to an upload shows that calls reach the new version.
+            if accepted.iter().any(|handler| handler.name == build.handler) {
+                self.deploy(build, began, deployments).await?;
+            }
         }
         Ok(())
     }
