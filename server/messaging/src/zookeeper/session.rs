@@ -10,9 +10,11 @@ use crate::address::Credentials;
 use crate::health::Obstacle;
 use crate::records::server::{Failure, Tried};
 
-/// Time after which the servers end the session of a silent machine. It must be shorter than the time for which finished
-/// records are kept, so that a paused machine cannot change a znode that was deleted and created again.
+/// Time after which the servers should end the session of a silent machine. They can grant another one.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+/// A session must end sooner than finished records are deleted, so that a paused machine cannot change a znode that was
+/// deleted and created again.
+const SESSION_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 /// Time without an answer after which a server counts as lost.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 
@@ -40,7 +42,16 @@ impl ZooKeeper {
             self.prepare(&client).await?;
             Ok(client)
         };
-        connected.await.map_err(|error| self.explain(&error))
+        let client = connected.await.map_err(|error| self.explain(&error))?;
+        if client.session_timeout() > SESSION_TIMEOUT_MAX {
+            return Err(Obstacle::Permanent(failed(format!(
+                "cannot use `{}`: the servers keep a silent session for {} ms; set their `minSessionTimeout` to at most {}",
+                self.directory,
+                client.session_timeout().as_millis(),
+                SESSION_TIMEOUT_MAX.as_millis(),
+            ))));
+        }
+        Ok(client)
     }
 
     fn tls(&self, ca: &Path) -> Result<TlsOptions, Error> {

@@ -119,3 +119,14 @@ async fn lost_answers_neither_double_a_message_nor_call_a_settlement_stale() {
         2
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs zookeeper"]
+async fn server_that_keeps_silent_sessions_for_long_is_refused() {
+    let server = servers::zookeeper::single(&[("minSessionTimeout", "40000")]);
+    let error = open(&server.url()).await.unwrap_err().to_string();
+    assert!(
+        error.contains("40000 ms; set their `minSessionTimeout`"),
+        "{error}"
+    );
+}
