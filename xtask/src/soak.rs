@@ -145,12 +145,20 @@ const STORMS: SoakTest = SoakTest {
 const LABS: SoakTest = SoakTest {
     name: "labs",
     binary: INTEGRATION,
-    test: "browser::labs::from_demo::",
+    test: "lab_is_",
     variable: "CLEAVE_LAB_ROUNDS",
     count: 1,
 };
 
-const TESTS: [&SoakTest; 14] = [
+const TUTORIAL: SoakTest = SoakTest {
+    name: "tutorial",
+    binary: &["--test", "tutorial"],
+    test: "tutorial_ends",
+    variable: "CLEAVE_TUTORIALS",
+    count: 1,
+};
+
+const TESTS: [&SoakTest; 15] = [
     &POWER_CUTS,
     &KILLS,
     &SERVERS,
@@ -165,6 +173,7 @@ const TESTS: [&SoakTest; 14] = [
     &WEBSOCKETS,
     &STORMS,
     &LABS,
+    &TUTORIAL,
 ];
 
 /// Options of `cargo xtask soak`.
@@ -195,7 +204,8 @@ Names (default: all):
   websockets  4,000 idle WebSocket connections in 20 placement changes, 5 restarts and 5 new
               versions, beside busy ones. Prints their memory
   storms      1 round of examples/retry-storm, without and with policies (about a minute)
-  labs        1 round of all labs in a browser, started from their page, with 50 gossip participants
+  labs        1 round of all labs in a browser, also started from their page, with 50 gossip participants
+  tutorial    1 round of docs/tutorial.md (needs node, npm, python3 and curl)
 
 Examples:
   cargo xtask soak

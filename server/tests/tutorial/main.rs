@@ -246,15 +246,21 @@ fn check_example(reader: &mut Reader) {
 }
 
 #[test]
-#[ignore = "needs node, npm, python3, curl, quiet"]
+#[ignore = "soak: builds components with tools from npm and PyPI, on an idle machine"]
 fn tutorial_ends_with_a_correct_verdict_and_its_trace() {
-    let tutorial = fs::read_to_string(TUTORIAL).unwrap();
+    for _ in 0..std::env::var("CLEAVE_TUTORIALS").map_or(1, |count| count.parse().expect("a number")) {
+        follow_tutorial();
+    }
+}
+
+fn follow_tutorial() {
+    let tutorial = fs::read_to_string(TUTORIAL).expect("the manual has the tutorial");
     let mut reader = Reader::new();
     for step in steps(&tutorial) {
         reader.follow(&step);
     }
     check_verdict(&reader);
-    let trace = reader.output.last().unwrap();
+    let trace = reader.output.last().expect("the last command prints a trace");
     for part in [
         "POST /notes",
         "identify",
