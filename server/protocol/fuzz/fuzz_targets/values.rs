@@ -6,4 +6,4 @@
 #[expect(dead_code, reason = "the other targets are programs of their own")]
 mod targets;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| targets::values(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| targets::decode_values(bytes));
