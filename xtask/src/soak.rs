@@ -204,7 +204,7 @@ Names (default: all):
   websockets  4,000 idle WebSocket connections in 20 placement changes, 5 restarts and 5 new
               versions, beside busy ones. Prints their memory
   storms      1 round of examples/retry-storm, without and with policies (about a minute)
-  labs        1 round of all labs in a browser, also started from their page, with 50 gossip participants
+  labs        1 round of all labs in a browser: small ones, and from their page in full size
   tutorial    1 round of docs/tutorial.md (needs node, npm, python3 and curl)
 
 Examples:
