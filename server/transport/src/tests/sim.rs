@@ -5,8 +5,8 @@
 //! Each run checks these invariants: a call ends exactly once, by its deadline, with its own reply. No call runs twice.
 //! After the faults end, every node can reach every other, and no call is left running.
 //!
-//! A failed run prints the command that repeats its seed: `CLEAVE_SEED=N cargo test --workspace --lib
-//! transport::tests::sim`.
+//! A failed run prints the command that repeats its seed: `CLEAVE_SEED=N cargo xtask test -p cleave-transport --
+//! tests::sim`.
 
 mod liveness;
 mod network;
@@ -64,7 +64,7 @@ fn calls_end_once_and_in_time_on_faulty_network() {
             AssertUnwindSafe(|| runtime.block_on(run_simulation(&identities, seed, pings_on_demand)));
         if let Err(panic) = std::panic::catch_unwind(played) {
             let mode = if pings_on_demand { "pings on demand" } else { "keep-alives" };
-            let command = "cargo test --release --workspace --lib transport::tests::sim";
+            let command = "cargo xtask test -p cleave-transport -- tests::sim";
             eprintln!("seed {seed} fails with {mode}; to repeat it: CLEAVE_SEED={seed} {command}");
             std::panic::resume_unwind(panic);
         }
