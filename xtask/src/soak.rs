@@ -1,5 +1,5 @@
-//! `cargo xtask soak`: runs the fault tests of queues and clusters much longer than `cargo xtask test` does, and
-//! upgrades a cluster from the previous release.
+//! `cargo xtask soak`: runs the fault tests of queues and clusters much longer than `cargo xtask test` does. It also runs
+//! the tests that are too slow for each change: upgrades from previous releases, all labs and the tutorial.
 //!
 //! Not here: the tests. They read the number of their faults from an environment variable.
 
@@ -145,6 +145,7 @@ const STORMS: SoakTest = SoakTest {
 const LABS: SoakTest = SoakTest {
     name: "labs",
     binary: INTEGRATION,
+    // Also selects a short test that needs the browser. So the browser is provided for the long ones.
     test: "lab_is_",
     variable: "CLEAVE_LAB_ROUNDS",
     count: 1,
@@ -204,7 +205,7 @@ Names (default: all):
   websockets  4,000 idle WebSocket connections in 20 placement changes, 5 restarts and 5 new
               versions, beside busy ones. Prints their memory
   storms      1 round of examples/retry-storm, without and with policies (about a minute)
-  labs        1 round of all labs in a browser: small ones, and from their page in full size
+  labs        1 round of all labs in a browser, with few participants and in full size
   tutorial    1 round of docs/tutorial.md (needs node, npm, python3 and curl)
 
 Examples:

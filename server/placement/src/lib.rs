@@ -289,7 +289,7 @@ impl PlacementController {
         status.actual_generation > 0 && desired.inventory.handlers.iter().all(is_placed)
     }
 
-    /// Returns a receiver of the handlers in the published routes. Only then do calls reach a new version.
+    /// Returns a receiver of the handlers in the published routes. Calls reach a new version once it is among them.
     pub fn routed(&self) -> watch::Receiver<Arc<Inventory>> {
         self.routed.clone()
     }

@@ -471,7 +471,7 @@ impl StartPhase {
 }
 
 impl AppliedState {
-    /// Returns true if a handler is placed on a node, and that has loaded it.
+    /// Returns true if the node has the handler in its placement, and has loaded it.
     fn is_loaded(&self, handler: &HandlerName, node: &NodeName) -> bool {
         self.places.get(handler).is_some_and(|nodes| nodes.contains(node))
             && !self.load_failures.contains_key(&(handler.clone(), node.clone()))

@@ -112,7 +112,7 @@ pub(super) fn or_dash(value: Option<impl Display>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// Formats an optional end of a line: the value behind `prefix`, or nothing.
+/// Returns `prefix` and the value, or an empty text if there is no value.
 pub(super) fn prefixed(prefix: &str, value: Option<impl Display>) -> String {
     value.map_or_else(String::new, |value| format!("{prefix}{value}"))
 }

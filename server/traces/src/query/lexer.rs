@@ -78,7 +78,7 @@ pub(super) fn tokenize(text: &str) -> Result<Vec<(usize, Token)>, ParseError> {
     }
 }
 
-/// Splits a text before the first character that is no part of its beginning.
+/// Splits a text before the first character for which `is_part` is false.
 fn split_while(text: &str, is_part: impl Fn(char) -> bool) -> (&str, &str) {
     text.split_at(text.find(|char| !is_part(char)).unwrap_or(text.len()))
 }
