@@ -196,13 +196,14 @@ impl Knee {
             .get(holding)
             .map_or(*highest, |(failed, _)| *failed)
             .min(ceiling);
-        let solved = knee(None).filter(|rate| holding > 0 && (0.0..ceiling).contains(rate));
         let estimate = Estimate::jackknife(rounds.len(), |omitted| knee(omitted).unwrap_or(f64::INFINITY));
+        let interval = estimate.map(|rate| rate.interval(Test::new(1).risk()));
+        // The interval contains no rate if the latency grows only because of a single round.
+        let fits = |rate: f64| holding > 0 && interval.is_none_or(|(low, high)| (low..high).contains(&rate));
+        let solved = knee(None).filter(|rate| fits(*rate) && (0.0..ceiling).contains(rate));
         let rate_per_s = solved.unwrap_or_else(|| held.min(ceiling));
         // A rate that held only by chance is no lower limit.
-        let interval = estimate
-            .map(|rate| rate.interval(Test::new(1).risk()))
-            .filter(|(low, high)| holding > 0 && (*low..*high).contains(&rate_per_s));
+        let interval = interval.filter(|_| fits(rate_per_s));
         let capacity = last.capacity.map_or(f64::INFINITY, |capacity| capacity.per_s);
         Some(Self {
             placement: last.name.clone(),

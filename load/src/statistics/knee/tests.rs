@@ -144,6 +144,21 @@ fn knee_is_no_rate_that_was_not_measured() {
     assert_eq!((none.rate_per_s, none.interval), (0.0, None));
 }
 
+/// Short rounds at close rates, so that a single round can decide whether the latency grows with the rate.
+#[test]
+fn knee_has_an_interval_or_is_a_lower_limit() {
+    let slo: Slo = "p90<25ms".parse().unwrap();
+    let server = Server { is_constant: false };
+    for seed in 0..200 {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let totals = [100.0, 110.0].map(|rate| (rate, server.measure(&mut rng, rate, (6, 0.5))));
+        let loads = Vec::from_iter(totals.iter().map(|(rate, totals)| (*rate, totals)));
+        let knee = Knee::solve(&slo, &loads, Server::CAPACITY_PER_S).unwrap();
+        assert!(knee.interval.is_some() != knee.at_least, "seed {seed}: {knee:?}");
+        assert!(!knee.at_least || [0.0, 100.0, 110.0].contains(&knee.rate_per_s));
+    }
+}
+
 /// The response time grows by a tenth of the time that passes, and stays far below the limit.
 #[test]
 fn rate_with_a_growing_backlog_does_not_hold() {
