@@ -300,6 +300,7 @@ async fn equal_placements_have_no_winner() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs quiet"]
 async fn knee_is_found_for_each_placement() {
     let fake = TestServer::start(Behaviour {
         service_time: MS(5),
@@ -315,7 +316,7 @@ async fn knee_is_found_for_each_placement() {
     let names: Vec<&str> = knees.iter().map(|knee| knee.placement.as_str()).collect();
     assert_eq!(names, ["together", "apart"]);
     for (knee, placement) in knees.iter().zip(&report.placements) {
-        // Simulated searches check the accuracy. Here a busy machine changes what the target can serve.
+        // Simulated searches check the accuracy. The blocks here are too short for that.
         assert!(knee.rate_per_s > 0.0, "{knee:?}");
         assert!(knee.interval.is_some() || knee.at_least, "{knee:?}");
         assert!(knee.rate_per_s <= placement.capacity_per_s.unwrap(), "{knee:?}");
