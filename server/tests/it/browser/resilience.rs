@@ -216,6 +216,8 @@ pub(super) async fn slow_network(home: &Home) {
         json!({ "offline": false, "latency": latency, "downloadThroughput": down, "uploadThroughput": up }),
     )
     .await;
+    // The map refreshes its figures every few seconds, which on a slow machine would count as fetching twice.
+    page.add_init_script("window.setInterval = () => 0").await;
     page.goto(&home.url()).await;
     page.wait_for(".map-handler").await;
     let seen = page
