@@ -145,8 +145,7 @@ const STORMS: SoakTest = SoakTest {
 const LABS: SoakTest = SoakTest {
     name: "labs",
     binary: INTEGRATION,
-    // Also selects a short test that needs the browser. So the browser is provided for the long ones.
-    test: "lab_is_",
+    test: "every_lab_is_completed",
     variable: "CLEAVE_LAB_ROUNDS",
     count: 1,
 };

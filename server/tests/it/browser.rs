@@ -255,7 +255,7 @@ fn the_tour_is_walked_by_keyboard_alone() {
 
 /// Scenario: a user completes the labs, whose participants are real handlers.
 #[test]
-#[ignore = "soak: the browser needs a core for minutes"]
+#[ignore = "needs browser; soak: the browser needs a core for minutes"]
 fn every_lab_is_completed() {
     let home = labs::start();
     run_scenario(async {

@@ -184,9 +184,13 @@ fn test_and_result(line: &str) -> Option<(&str, &str)> {
 
 /// Returns the needs in the result of an ignored test.
 fn parse_needs(result: &str) -> Option<Vec<String>> {
-    let soak = result.starts_with("ignored, soak: ").then_some(SOAK);
-    let needs = soak.or_else(|| result.strip_prefix("ignored, needs "))?;
-    Some(needs.split(", ").map(str::to_owned).collect())
+    let mut needs = Vec::new();
+    for part in result.strip_prefix("ignored, ")?.split("; ") {
+        let soak = part.starts_with("soak: ").then_some(SOAK);
+        let names = soak.or_else(|| part.strip_prefix("needs "))?;
+        needs.extend(names.split(", ").map(str::to_owned));
+    }
+    Some(needs)
 }
 
 #[cfg(test)]
@@ -203,6 +207,8 @@ mod tests {
         assert_eq!(name, "a::b");
         assert_eq!(parse_needs(result).unwrap(), ["redis", "dpkg"]);
         assert_eq!(parse_needs("ignored, soak: takes hours").unwrap(), [SOAK]);
+        let both = "ignored, needs nats; soak: waits, then ends";
+        assert_eq!(parse_needs(both).unwrap(), ["nats", SOAK]);
         assert_eq!(parse_needs("ignored"), None);
         assert_eq!(parse_needs("ignored, flaky"), None);
     }

@@ -51,7 +51,7 @@ async fn use_engine(engine: &dyn Engine, body: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak: waits for elections"]
+#[ignore = "needs nats; soak: waits for elections"]
 async fn node_starts_with_a_majority_and_reports_a_minority() {
     let (mut servers, url) = start();
     let first = open_strictly(&servers, &url).await;
@@ -67,7 +67,7 @@ async fn node_starts_with_a_majority_and_reports_a_minority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak: waits for elections"]
+#[ignore = "needs nats; soak: waits for elections"]
 async fn node_goes_on_whichever_server_is_silent() {
     let (servers, url) = start();
     let engine = open_strictly(&servers, &url).await;
@@ -81,14 +81,14 @@ async fn node_goes_on_whichever_server_is_silent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak: waits for elections"]
+#[ignore = "needs nats; soak: waits for elections"]
 async fn full_cluster_drains() {
     let (servers, url) = start();
     limits::fill_and_drain(&*open_strictly(&servers, &url).await, 20_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak: waits for elections"]
+#[ignore = "needs nats; soak: waits for elections"]
 async fn stream_that_loses_replicas_stops_sending() {
     let (servers, url) = start();
     let engine = open_strictly(&servers, &url).await;
@@ -104,7 +104,7 @@ async fn stream_that_loses_replicas_stops_sending() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak: waits until the server counts as silent"]
+#[ignore = "needs nats; soak: waits until the server counts as silent"]
 async fn silent_server_is_reported_and_ends_operations() {
     let server = servers::nats(&[]);
     let engine = open(&server.url(), Durability::Process).await.unwrap();

@@ -44,7 +44,7 @@ async fn inject_faults(mut servers: Vec<Server>, engines: Engines) -> (Vec<Serve
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak: waits for elections"]
+#[ignore = "needs zookeeper; soak: waits for elections"]
 async fn failing_servers_lose_nothing_that_was_confirmed() {
     let mut servers = ensemble();
     find_leader(&servers).await;

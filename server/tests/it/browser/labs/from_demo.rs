@@ -64,7 +64,7 @@ fn lab_is_started_and_removed_without_warnings() {
 }
 
 #[test]
-#[ignore = "soak: fifty participants need most of a core for minutes"]
+#[ignore = "needs browser; soak: fifty participants need most of a core for minutes"]
 fn every_lab_is_completed_in_full_size() {
     for _ in 0..std::env::var("CLEAVE_LAB_ROUNDS").map_or(1, |count| count.parse().expect("a number")) {
         with_demo(async |page: &mut Page, _: &str| complete_all(page).await, |_| ());
