@@ -71,34 +71,31 @@ pub fn wasm_std(project: &Project, steps: &mut Progress) -> Result<WasmStd> {
     steps.run("Find the WASM standard library", || WasmStd::set_up(project))
 }
 
-/// Step of every command that needs all components. Compiles examples and test guests, and the shop's handlers only if
-/// they are stale.
-pub fn handlers(
-    project: &Project,
-    wasm_std: &WasmStd,
-    stale: &[Part],
-    steps: &mut Progress,
-) -> Result<Vec<Guest>> {
+/// Step of every command that needs all components. Compiles examples and test guests, and the shop and the labs only
+/// if they are stale.
+pub fn handlers(project: &Project, wasm_std: &WasmStd, stale: &[Part], steps: &mut Progress) -> Result<()> {
     steps.run("Build the handlers", || {
-        let kinds = [GuestKind::Example, GuestKind::Lab, GuestKind::Test];
-        let mut guests = guests::build(project, wasm_std, &kinds)?;
-        if stale.contains(&Part::Labs) {
-            embedded::store(project, Part::Labs, GuestKind::Lab, &guests)?;
-            remind(Part::Labs);
-        }
-        guests.extend(shop(project, wasm_std, stale)?);
-        Ok(guests)
+        guests::build(project, wasm_std, &[GuestKind::Example, GuestKind::Test])?;
+        components(project, wasm_std, Part::Labs, GuestKind::Lab, stale)?;
+        components(project, wasm_std, Part::Shop, GuestKind::Handler, stale)?;
+        Ok(())
     })
 }
 
-/// Returns the shop's handlers. Compiles and embeds them if they are stale, otherwise unpacks the embedded ones.
-pub fn shop(project: &Project, wasm_std: &WasmStd, stale: &[Part]) -> Result<Vec<Guest>> {
-    if !stale.contains(&Part::Shop) {
-        return embedded::unpack_shop(project);
+/// Returns the components of a part. Compiles and embeds them if they are stale, otherwise unpacks the embedded ones.
+pub fn components(
+    project: &Project,
+    wasm_std: &WasmStd,
+    part: Part,
+    kind: GuestKind,
+    stale: &[Part],
+) -> Result<Vec<Guest>> {
+    if !stale.contains(&part) {
+        return embedded::unpack(project, part, kind);
     }
-    let guests = guests::build(project, wasm_std, &[GuestKind::Handler])?;
-    embedded::store(project, Part::Shop, GuestKind::Handler, &guests)?;
-    remind(Part::Shop);
+    let guests = guests::build(project, wasm_std, &[kind])?;
+    embedded::store(project, part, &guests)?;
+    remind(part);
     Ok(guests)
 }
 

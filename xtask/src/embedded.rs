@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use crate::format::size;
 use anyhow::{Context, Result};
 
-use crate::guests::{Guest, GuestKind};
+use crate::guests::{self, Guest, GuestKind};
 use crate::progress::print_detail;
 use crate::project::{Project, write_if_changed};
 
@@ -80,13 +80,12 @@ fn folder(project: &Project, part: Part) -> PathBuf {
     project.root.join(FOLDER).join(part.name())
 }
 
-/// Replaces the embedded components of a part by those of `kind` in `guests`.
-pub fn store(project: &Project, part: Part, kind: GuestKind, guests: &[Guest]) -> Result<()> {
+/// Replaces the embedded components of a part.
+pub fn store(project: &Project, part: Part, guests: &[Guest]) -> Result<()> {
     let folder = folder(project, part);
     fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
-    let embedded = || guests.iter().filter(|guest| guest.kind == kind);
     let mut bytes = 0;
-    for guest in embedded() {
+    for guest in guests {
         let component =
             fs::read(&guest.component).with_context(|| format!("read {}", guest.component.display()))?;
         let compressed = compress(&component)?;
@@ -94,7 +93,7 @@ pub fn store(project: &Project, part: Part, kind: GuestKind, guests: &[Guest]) -
         write_if_changed(&folder.join(file_name(&guest.name)), &compressed)?;
     }
     for path in files(&folder)? {
-        if !embedded().any(|guest| path.ends_with(file_name(&guest.name))) {
+        if !guests.iter().any(|guest| path.ends_with(file_name(&guest.name))) {
             fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))?;
         }
     }
@@ -102,10 +101,11 @@ pub fn store(project: &Project, part: Part, kind: GuestKind, guests: &[Guest]) -
     record(project, part)
 }
 
-/// Copies the embedded components of the shop to the folder of built components.
-pub fn unpack_shop(project: &Project) -> Result<Vec<Guest>> {
+/// Copies the embedded components of a part to the folder of built components of their kind.
+pub fn unpack(project: &Project, part: Part, kind: GuestKind) -> Result<Vec<Guest>> {
+    let to = guests::folder(project, kind);
     let mut guests = Vec::new();
-    for path in files(&folder(project, Part::Shop))? {
+    for path in files(&folder(project, part))? {
         let compressed = fs::read(&path).with_context(|| format!("read {}", path.display()))?;
         let mut bytes = Vec::new();
         brotli::BrotliDecompress(&mut compressed.as_slice(), &mut bytes)
@@ -115,18 +115,18 @@ pub fn unpack_shop(project: &Project) -> Result<Vec<Guest>> {
             .context("read a component's name")?
             .to_string_lossy();
         let name = file.trim_end_matches(BROTLI).trim_end_matches(".wasm").to_owned();
-        let component = project.components_dir().join(format!("{name}.wasm"));
+        let component = to.join(format!("{name}.wasm"));
         write_if_changed(&component, &bytes)?;
         guests.push(Guest {
             name,
-            kind: GuestKind::Handler,
+            kind,
             component,
         });
     }
     print_detail(&format!(
         "{} components in {}",
         guests.len(),
-        project.relative(&project.components_dir())
+        project.relative(&to)
     ));
     Ok(guests)
 }

@@ -78,7 +78,8 @@ fn kind(package: &Package) -> Option<GuestKind> {
     }
 }
 
-fn folder(project: &Project, kind: GuestKind) -> PathBuf {
+/// Returns the folder of the built components of a kind.
+pub fn folder(project: &Project, kind: GuestKind) -> PathBuf {
     match kind {
         GuestKind::Handler => project.components_dir(),
         GuestKind::Example => project.components_dir().join("examples"),

@@ -58,10 +58,14 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     // Handlers, server, copies, and the stale parts.
     let mut steps = Progress::new(3 + usize::from(!stale.is_empty()) + usize::from(ui));
     let guests = if stale.is_empty() {
-        steps.run("Unpack the handlers", || embedded::unpack_shop(project))?
+        steps.run("Unpack the handlers", || {
+            embedded::unpack(project, Part::Shop, GuestKind::Handler)
+        })?
     } else {
         let wasm_std = build::wasm_std(project, &mut steps)?;
-        let guests = steps.run("Build the handlers", || build::shop(project, &wasm_std, &stale))?;
+        let guests = steps.run("Build the handlers", || {
+            build::components(project, &wasm_std, Part::Shop, GuestKind::Handler, &stale)
+        })?;
         if ui {
             build::web_ui(project, &wasm_std, &mut steps)?;
         }
