@@ -16,7 +16,7 @@ use crate::progress::print_detail;
 const SERVICE_POLICY: &str = "/usr/sbin/policy-rc.d";
 
 /// Packages with a service of the same name. Tests start these servers themselves.
-const SERVICES: [&str; 3] = ["redis-server", "postgresql", "nats-server"];
+const SERVICES: [&str; 4] = ["redis-server", "postgresql", "pgbouncer", "nats-server"];
 
 /// Whether this process may install packages and update their lists.
 pub static MAY_CHANGE: OnceLock<bool> = OnceLock::new();

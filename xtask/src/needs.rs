@@ -20,18 +20,28 @@ pub const BROWSER: &str = "browser";
 /// A machine on which nothing else of the test run is at work. The schedule provides it.
 pub const QUIET: &str = "quiet";
 
-/// Needs that can take long, and do not depend on the server. So they can be provided while it is compiled.
-pub const EARLY: [&str; 9] = [
+/// The programs and rights that a full run needs. They are checked before anything is built.
+const OF_THE_SYSTEM: [&str; 16] = [
     "redis",
     "postgres",
+    "pgbouncer",
     "nats",
     "zookeeper",
-    "namespaces",
-    "delay",
-    COMPONENTS,
     BROWSER,
-    "standalone",
+    "namespaces",
+    "user-namespaces",
+    "mounts",
+    "delay",
+    "dpkg",
+    "git",
+    "openssl",
+    "python3",
+    "node",
+    "npm",
 ];
+
+/// Needs that are built, and do not depend on the server. So they can be provided while it is compiled.
+pub const EARLY: [&str; 3] = [COMPONENTS, BROWSER, "standalone"];
 
 /// The needs that were asked for so far.
 #[derive(Default)]
@@ -45,6 +55,20 @@ pub struct Needs {
 }
 
 impl Needs {
+    /// Finds or installs what a full run needs of the system. Returns the needs that are not met, with their reasons.
+    pub fn check_system(&mut self, project: &Project) -> Vec<String> {
+        let mut missing = Vec::new();
+        for need in OF_THE_SYSTEM {
+            if !self.unmet.contains_key(need)
+                && let Err(reason) = find(project, need)
+            {
+                missing.push(format!("{need}: {reason:#}"));
+                self.unmet.insert(need.to_owned(), Some(format!("{reason:#}")));
+            }
+        }
+        missing
+    }
+
     /// Provides all of these needs. Returns the reason if one cannot be met here.
     pub fn provide(
         &mut self,
@@ -138,6 +162,24 @@ pub fn find(project: &Project, need: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[ignore = "needs git"]
+    fn each_declared_need_is_built_or_checked_before_the_build() {
+        let project = Project::find().unwrap();
+        let mut git = command::program("git");
+        git.current_dir(&project.root);
+        git.args(["grep", "--no-index", "--exclude-standard", "-hoE"]);
+        let found =
+            command::capture_stdout(git.args([r#"^ *#\[ignore = "needs [^;"]+""#, "--", "*.rs"])).unwrap();
+        let lists = found.lines().map(|line| line.split_once("needs ").unwrap().1);
+        let declared = Vec::from_iter(lists.flat_map(|list| list.trim_end_matches('"').split(", ")));
+        assert!(declared.contains(&"postgres"));
+        let known = [&OF_THE_SYSTEM[..], &EARLY, &[QUIET, "packages", "image"]].concat();
+        for need in declared {
+            assert!(known.contains(&need), "add `{need}` to OF_THE_SYSTEM");
+        }
+    }
 
     #[test]
     fn unknown_needs_are_programs() {

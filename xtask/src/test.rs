@@ -18,7 +18,7 @@ use self::binary::{Binary, SOAK, Test};
 use self::summary::Summary;
 use crate::lint::{self, BackgroundLints};
 use crate::needs::{BROWSER, EARLY, Needs};
-use crate::progress::{Progress, format_duration};
+use crate::progress::{Progress, format_duration, print_detail};
 use crate::project::{Package, Project};
 use crate::{command, dist, embedded, server};
 
@@ -88,6 +88,11 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         let reason = "--no-browser is set".to_owned();
         needs.unmet.insert(BROWSER.to_owned(), Some(reason));
     }
+    if is_full {
+        steps.run("Check the needs of the tests", || {
+            check_system(project, &mut needs)
+        })?;
+    }
     if (is_full || options.fast) && !options.no_lint {
         lint::format(project, &mut steps)?;
     }
@@ -141,6 +146,20 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     let tested = summary.report(&format_duration(steps.elapsed()));
     linted.and(tested)?;
     ensure!(is_complete || may_skip, "with CI=true, nothing may be skipped");
+    Ok(())
+}
+
+/// Names what this machine lacks, so that nobody waits for a build to learn it.
+fn check_system(project: &Project, needs: &mut Needs) -> Result<()> {
+    let missing = needs.check_system(project);
+    ensure!(
+        missing.is_empty() || !command::is_ci(),
+        "with CI=true, nothing may be skipped, but these needs are not met:\n  {}",
+        missing.join("\n  ")
+    );
+    for need in missing {
+        print_detail(&format!("skipping what needs {need}"));
+    }
     Ok(())
 }
 
