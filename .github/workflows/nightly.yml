@@ -42,6 +42,11 @@ jobs:
           apt-get update
           apt-get install --yes python3-venv redis-server
           rustup toolchain install
+      - name: Install the tools for C and Go
+        if: matrix.command == 'languages'
+        run: |
+          apt-get install --yes clang lld wasi-libc libclang-rt-dev-wasm32
+          cargo install --locked wit-bindgen-cli@0.61.1
       - run: cargo xtask ${{ matrix.command }}
 
   fuzz:
@@ -59,6 +64,8 @@ jobs:
       - name: Run each target for ten minutes
         working-directory: ${{ matrix.folder }}
         run: |
-          for target in $(cargo +nightly fuzz list); do
+          # In the head of the loop, a failure of this command would go unnoticed.
+          targets=$(cargo +nightly fuzz list)
+          for target in $targets; do
             cargo +nightly fuzz run "$target" -- -max_total_time=600
           done

@@ -221,7 +221,7 @@ pub struct Options {
     #[arg(long, visible_alias = "rounds", value_name = "N", requires = "name", value_parser = clap::value_parser!(u32).range(1..))]
     count: Option<u32>,
 
-    /// With `kills`, `machines`, `failovers`, `backups` and `upgrade`: a finished, optimized `cleave` to test, instead of building one
+    /// With tests that start nodes, except `tutorial`: a finished, optimized `cleave` to test, instead of building one
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 
@@ -269,6 +269,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         cargo.args(["test", profile.argument()]).args(test.binary);
         cargo.args(WITH_ALL_FEATURES.map(|name| format!("--package={name}")));
         let arguments = [test.test, "--nocapture"].map(str::to_owned);
+        let outcomes_before = summary.outcomes.len();
         for binary in steps.run("Build the test", || binary::build(cargo))? {
             let mut selected = Vec::new();
             for listed in binary.list(&arguments)? {
@@ -283,6 +284,8 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
                 summary.outcomes.push(outcome);
             }
         }
+        let has_run = summary.outcomes.len() > outcomes_before;
+        ensure!(has_run, "`{}` selects no test with `{}`", test.name, test.test);
     }
     summary.report(&format_duration(steps.elapsed()))
 }
