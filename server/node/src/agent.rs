@@ -299,7 +299,10 @@ impl Agent {
             MachineRequest::Probe { targets } => {
                 let quic = &self.quic()?;
                 let probes = targets.into_iter().map(|(node, address)| async move {
-                    let round_trip = quic.probe(&node, address).await;
+                    let round_trip = quic
+                        .probe(&node, address)
+                        .await
+                        .map_err(|error| error.to_string());
                     (node, round_trip.map(|time| time.as_micros() as u64))
                 });
                 let results = join_all(probes).await;

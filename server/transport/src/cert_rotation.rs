@@ -13,6 +13,7 @@ use std::time::Duration;
 use super::peer_connection::{CloseReason, PeerConnection};
 use super::tls::Tls;
 use super::{Error, Identity, PeerTransport};
+use crate::ConnectError;
 
 /// Pause before another attempt to replace a connection. The old one stays in use meanwhile.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -74,7 +75,7 @@ impl PeerTransport {
                     Ok(()) => break,
                     Err(error) => error.message,
                 },
-                Err(reason) => reason,
+                Err(error) => error.to_string(),
             };
             let node = &peer_connection.peer.node;
             tracing::warn!(peer.name = %node, "the connection to node `{node}` still uses the old certificate: {reason}");
@@ -94,7 +95,7 @@ impl PeerTransport {
     async fn replacement_for(
         self: &Arc<Self>,
         outdated: &PeerConnection,
-    ) -> Result<Arc<PeerConnection>, String> {
+    ) -> Result<Arc<PeerConnection>, ConnectError> {
         let peer = &outdated.peer;
         let target = (outdated.address, outdated.incarnation);
         let _one_at_a_time = peer.replacing.lock().await;

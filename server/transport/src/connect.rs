@@ -13,12 +13,10 @@ use super::PeerTransport;
 use super::peer::{DialAttempt, DialTarget, Peer};
 use super::peer_connection::PeerConnection;
 use super::tls::SERVER_NAME;
+use crate::ConnectError;
 
 /// Total time for attempts to reach a peer. A process that just started on a busy machine can miss the first one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Reason for which a peer cannot be reached any more.
-const PROCESS_ENDED: &str = "its process has ended";
 
 impl PeerTransport {
     /// Returns the connection to a peer, or opens one. Concurrent callers share the same attempt. Fails when the peer's
@@ -30,7 +28,7 @@ impl PeerTransport {
     ) -> Result<Arc<PeerConnection>, CallError> {
         tokio::select! {
             biased;
-            () = peer.gone(target.1) => Err(unreachable(peer, PROCESS_ENDED)),
+            () = peer.gone(target.1) => Err(unreachable(peer, &ConnectError::ProcessEnded)),
             connected = self.find_or_dial(peer, target) => connected,
         }
     }
@@ -67,12 +65,12 @@ impl PeerTransport {
     fn start_attempt(self: &Arc<Self>, peer: &Arc<Peer>, target: DialTarget) -> DialAttempt {
         let quic = Arc::clone(self);
         let peer = Arc::clone(peer);
-        let stopped = unreachable(&peer, "this node is shutting down");
+        let stopped = unreachable(&peer, &ConnectError::ShuttingDown);
         let task = self.tasks.spawn("quic connect", async move {
             let connected = tokio::select! {
                 biased;
-                () = quic.tasks.cancelled() => Err("this node is shutting down".to_owned()),
-                () = peer.gone(target.1) => Err(PROCESS_ENDED.to_owned()),
+                () = quic.tasks.cancelled() => Err(ConnectError::ShuttingDown),
+                () = peer.gone(target.1) => Err(ConnectError::ProcessEnded),
                 connected = quic.dial(&peer, target) => connected,
             };
             // Removed after the connection is listed, so that other callers always find one of the two.
@@ -89,17 +87,14 @@ impl PeerTransport {
         self: &Arc<Self>,
         peer: &Arc<Peer>,
         (address, incarnation): DialTarget,
-    ) -> Result<Arc<PeerConnection>, String> {
+    ) -> Result<Arc<PeerConnection>, ConnectError> {
         let until = Instant::now() + CONNECT_TIMEOUT;
         loop {
             // Read before the certificate itself. At worst the connection counts as outdated and is replaced.
             let cert_generation = self.cert_generation();
             let mut config = quinn::ClientConfig::new(self.tls.load().quic_client(&peer.node));
             config.transport_config(self.quic_config.transport(address.ip()));
-            let connecting = self
-                .endpoint
-                .connect_with(config, address, SERVER_NAME)
-                .map_err(|error| error.to_string())?;
+            let connecting = self.endpoint.connect_with(config, address, SERVER_NAME)?;
             match timeout_at(until, connecting).await {
                 Ok(Ok(connection)) => {
                     return self
@@ -107,24 +102,23 @@ impl PeerTransport {
                         .await;
                 }
                 Ok(Err(ConnectionError::TimedOut)) => {}
-                Ok(Err(error)) => return Err(error.to_string()),
+                Ok(Err(error)) => return Err(error.into()),
                 Err(_) => return Err(self.no_answer(peer, address)),
             }
         }
     }
 
     /// Returns the reason for a peer that does not answer. Between machines, that is often a firewall.
-    fn no_answer(&self, peer: &Peer, address: SocketAddr) -> String {
-        let reason = format!("no answer from {address}");
+    fn no_answer(&self, peer: &Peer, address: SocketAddr) -> ConnectError {
         // Home reports agents that do not answer as lost machines.
         if self.quic_config.is_local(address.ip()) || peer.node.is_agent() {
-            return reason;
+            return ConnectError::NoAnswer(address);
         }
-        format!("{reason}; `cleave doctor` tests the connections between all machines")
+        ConnectError::NoAnswerFromMachine(address)
     }
 }
 
-fn unreachable(peer: &Peer, reason: &str) -> CallError {
+fn unreachable(peer: &Peer, reason: &ConnectError) -> CallError {
     let node = &peer.node;
     CallError::new(
         ErrorCode::Unreachable,

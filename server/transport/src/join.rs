@@ -26,6 +26,7 @@ use super::tls::identity::node_from_certificate;
 use super::tls::signing_request::{hash_of_certificate, hash_of_request};
 use super::tls::{SERVER_NAME, join};
 use super::{Error, Identity, PeerTransport};
+use crate::ConnectError;
 
 /// Timeout of a machine for the connection, and for home's reply.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,14 +61,18 @@ impl PeerTransport {
         &self,
         stream: &mut server::TlsStream<impl AsyncRead + AsyncWrite + Unpin>,
         address: SocketAddr,
-    ) -> Result<(), String> {
-        let service = self.join_service.get().ok_or("machines join at the home node")?;
+    ) -> Result<(), ConnectError> {
+        let service = self
+            .join_service
+            .get()
+            .ok_or(ConnectError::Unsupported("machines join at the home node"))?;
         let request: JoinRequest = read_message(stream).await?;
         let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let name = request.name.clone();
         let reply = match verify(request, certificates.first()) {
             Ok(attempt) => service.join(attempt).await,
-            Err(reason) => JoinReply::Refused {
-                reason,
+            Err(error) => JoinReply::Refused {
+                reason: format!("the signing request of `{name}` is invalid: {error}"),
                 is_temporary: false,
             },
         };
@@ -78,14 +83,16 @@ impl PeerTransport {
             );
         }
         write_message(stream, &reply).await?;
-        stream.shutdown().await.map_err(|error| error.to_string())
+        Ok(stream.shutdown().await?)
     }
 }
 
 /// Verifies that the machine has the key of its signing request and of its certificate, if it has one.
-fn verify(request: JoinRequest, certificate: Option<&CertificateDer<'_>>) -> Result<JoinAttempt, String> {
-    let key_hash = hash_of_request(&request.csr_pem)
-        .map_err(|reason| format!("the signing request of `{}` is invalid: {reason}", request.name))?;
+fn verify(
+    request: JoinRequest,
+    certificate: Option<&CertificateDer<'_>>,
+) -> Result<JoinAttempt, rcgen::Error> {
+    let key_hash = hash_of_request(&request.csr_pem)?;
     let is_same_key = |certificate: &&CertificateDer<'_>| {
         hash_of_certificate(certificate).is_some_and(|presented| presented == key_hash)
     };
@@ -150,12 +157,12 @@ impl JoinConnection {
             write_message(&mut self.stream, request).await?;
             read_message(&mut self.stream).await
         };
-        let outcome = timeout(TIMEOUT, exchange).await;
-        outcome
-            .unwrap_or_else(|_| Err("no reply".to_owned()))
-            .map_err(|reason| Error::Home {
+        timeout(TIMEOUT, exchange)
+            .await
+            .unwrap_or(Err(ConnectError::Timeout("reply")))
+            .map_err(|error| Error::Home {
                 address: self.home,
-                reason,
+                reason: error.to_string(),
             })
     }
 }
@@ -178,25 +185,22 @@ fn connect_error(address: SocketAddr, error: &io::Error) -> Error {
     Error::Home { address, reason }
 }
 
-async fn read_message<T: DeserializeOwned>(io: &mut (impl AsyncRead + Unpin)) -> Result<T, String> {
+async fn read_message<T: DeserializeOwned>(io: &mut (impl AsyncRead + Unpin)) -> Result<T, ConnectError> {
     let mut bytes = BytesMut::new();
     loop {
-        if let Some(message) = decode_join(&bytes).map_err(|error| error.to_string())? {
+        if let Some(message) = decode_join(&bytes)? {
             return Ok(message);
         }
-        match io.read_buf(&mut bytes).await {
-            Ok(0) => return Err("the connection was closed".to_owned()),
-            Ok(_) => {}
-            Err(error) => return Err(error.to_string()),
+        if io.read_buf(&mut bytes).await? == 0 {
+            return Err(ConnectError::Closed);
         }
     }
 }
 
-async fn write_message(io: &mut (impl AsyncWrite + Unpin), message: &impl Serialize) -> Result<(), String> {
-    let frame = encode_join(message).map_err(|error| error.to_string())?;
-    let written = async {
-        io.write_all(&frame).await?;
-        io.flush().await
-    };
-    written.await.map_err(|error| error.to_string())
+async fn write_message(
+    io: &mut (impl AsyncWrite + Unpin),
+    message: &impl Serialize,
+) -> Result<(), ConnectError> {
+    io.write_all(&encode_join(message)?).await?;
+    Ok(io.flush().await?)
 }

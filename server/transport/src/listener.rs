@@ -18,14 +18,12 @@ use super::handshake_limits::{HandshakeGuard, TOO_MANY_HANDSHAKES};
 use super::peer::Peer;
 use super::peer_connection::{CloseReason, PeerConnection};
 use super::{CONTROL_QUEUE_MAX, PeerTransport, control};
+use crate::ConnectError;
 use crate::tls::identity::node_from_certificate;
 
 /// Timeout for the TLS handshake and the hello. They take milliseconds, or longer while a busy machine starts many
 /// processes.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// What an agent tells a home node whose epoch is lower than one that it has followed.
-pub const FOLLOWS_LATER_HOME: &str = "it follows a later home node, such as a restored backup; to use this home node \
-     instead, stop both, delete `identity/origin.json` in its data directory, check its clock, and start it";
 
 impl PeerTransport {
     /// Accepts connections until the tasks are cancelled.
@@ -84,12 +82,11 @@ impl PeerTransport {
                 let config = self.quic_config.server_for(&self.tls.load(), address.ip());
                 incoming.accept_with(Arc::new(config))
             };
-            let connecting = connecting.map_err(|error| error.to_string())?;
-            let connection = connecting.await.map_err(|error| error.to_string())?;
+            let connection = connecting?.await?;
             let peer = self.authenticate_peer(&connection).inspect_err(|reason| {
                 connection.close(
                     VarInt::from_u32(CloseReason::Unauthenticated as u32),
-                    reason.as_bytes(),
+                    reason.to_string().as_bytes(),
                 );
             })?;
             match alpn_protocol(&connection).as_deref() {
@@ -109,16 +106,16 @@ impl PeerTransport {
         });
         match accepted.await {
             Ok(Ok(())) => {}
-            Ok(Err(reason)) => self.reject_unauthenticated(Some(address), &reason),
-            Err(_) => self.reject_unauthenticated(Some(address), "timeout while waiting for the hello"),
+            Ok(Err(reason)) => self.reject_unauthenticated(Some(address), reason),
+            Err(_) => self.reject_unauthenticated(Some(address), ConnectError::Timeout("hello")),
         }
     }
 
-    fn authenticate_peer(&self, connection: &Connection) -> Result<Arc<Peer>, String> {
+    fn authenticate_peer(&self, connection: &Connection) -> Result<Arc<Peer>, ConnectError> {
         let certificates = connection
             .peer_identity()
             .and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok())
-            .ok_or("no certificate")?;
+            .ok_or(ConnectError::Unauthenticated("no certificate"))?;
         self.peer_from_certificate(&certificates)
     }
 
@@ -126,13 +123,15 @@ impl PeerTransport {
     pub(super) fn peer_from_certificate(
         &self,
         certificates: &[CertificateDer<'_>],
-    ) -> Result<Arc<Peer>, String> {
+    ) -> Result<Arc<Peer>, ConnectError> {
         let node = certificates
             .first()
             .and_then(node_from_certificate)
-            .ok_or("the certificate names no node")?;
+            .ok_or(ConnectError::Unauthenticated("the certificate names no node"))?;
         if node == self.node {
-            return Err("the certificate is for this node itself".to_owned());
+            return Err(ConnectError::Unauthenticated(
+                "the certificate is for this node itself",
+            ));
         }
         self.check_machine(&node)?;
         Ok(self.peer(&node))
@@ -149,14 +148,14 @@ impl PeerTransport {
         peer: Arc<Peer>,
         expected: u64,
         cert_generation: u64,
-    ) -> Result<Arc<PeerConnection>, String> {
+    ) -> Result<Arc<PeerConnection>, ConnectError> {
         let quic = Arc::clone(self);
         let established = self.tasks.spawn("quic hello", async move {
             quic.exchange_hellos(connection, peer, expected, cert_generation)
                 .await
         });
         let established = established.await.ok().flatten();
-        established.unwrap_or_else(|| Err("this node is shutting down".to_owned()))
+        established.unwrap_or(Err(ConnectError::ShuttingDown))
     }
 
     async fn exchange_hellos(
@@ -165,7 +164,7 @@ impl PeerTransport {
         peer: Arc<Peer>,
         expected: u64,
         cert_generation: u64,
-    ) -> Result<Arc<PeerConnection>, String> {
+    ) -> Result<Arc<PeerConnection>, ConnectError> {
         self.quic_byte_counters.add_connection(&connection);
         let version = alpn_protocol(&connection).and_then(|protocol| Version::from_alpn(&protocol));
         // The handshake has selected one of the offered versions.
@@ -175,26 +174,24 @@ impl PeerTransport {
             ..self.hello.clone()
         };
         let hellos = async {
-            let mut send = connection.open_uni().await.map_err(|error| error.to_string())?;
-            send.write_chunk(control::encode_hello(&own_hello))
-                .await
-                .map_err(|error| error.to_string())?;
-            let recv = connection.accept_uni().await.map_err(|error| error.to_string())?;
+            let mut send = connection.open_uni().await?;
+            send.write_chunk(control::encode_hello(&own_hello)).await?;
+            let recv = connection.accept_uni().await?;
             let mut recv = Receiver::quic(recv);
             let (hello, rest) = control::read_hello(&mut recv)
                 .await
-                .map_err(|fault| format!("no hello: {fault:?}"))?;
+                .map_err(|fault| ConnectError::InvalidHello(format!("{fault:?}")))?;
             self.check_hello(&peer, &hello, version, expected)?;
             Ok((send, recv, rest, hello))
         };
         let hellos = match timeout(HANDSHAKE_TIMEOUT, hellos).await {
             Ok(hellos) => hellos,
-            Err(_) => Err("timeout while waiting for the hello".to_owned()),
+            Err(_) => Err(ConnectError::Timeout("hello")),
         };
         let (send, recv, rest, hello) = hellos.inspect_err(|reason| {
             connection.close(
                 VarInt::from_u32(CloseReason::Unauthenticated as u32),
-                reason.as_bytes(),
+                reason.to_string().as_bytes(),
             );
             self.quic_byte_counters.remove_connection(&connection);
         })?;
@@ -231,24 +228,30 @@ impl PeerTransport {
     }
 
     /// Checks the peer's hello against the version of the connection and the expected incarnation.
-    fn check_hello(&self, peer: &Peer, hello: &Hello, version: u32, expected: u64) -> Result<(), String> {
+    fn check_hello(
+        &self,
+        peer: &Peer,
+        hello: &Hello,
+        version: u32,
+        expected: u64,
+    ) -> Result<(), ConnectError> {
         let incarnation = hello.incarnation;
         if hello.version != version {
-            return Err(format!(
-                "it uses version {} of the wire protocol, this connection uses {version}",
-                hello.version
-            ));
+            return Err(ConnectError::OtherVersion {
+                found: hello.version,
+                expected: version,
+            });
         }
         if peer.is_gone(incarnation) && self.node.is_agent() && peer.node == NodeName::home() {
-            return Err(FOLLOWS_LATER_HOME.to_owned());
+            return Err(ConnectError::FollowsLaterHome);
         }
         if peer.is_gone(incarnation) || (expected != 0 && incarnation != expected) {
-            return Err(format!("it is incarnation {incarnation}, not the current one"));
+            return Err(ConnectError::OtherIncarnation(incarnation));
         }
         // Agents outlive the home node, and follow the next one when it calls them.
         let is_bound_to_epoch = !peer.node.is_agent() && !self.node.is_agent();
         if is_bound_to_epoch && epoch_of(incarnation) != epoch_of(self.incarnation) {
-            return Err("it was started by an earlier or later home node".to_owned());
+            return Err(ConnectError::OtherEpoch);
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use protocol::{MachineName, NodeName, TransportChoice};
 
 use super::PeerTransport;
 use super::peer_connection::CloseReason;
+use crate::ConnectError;
 
 impl PeerTransport {
     /// Sets the machines whose nodes may connect, and closes the connections of others. Initially all machines are
@@ -25,11 +26,11 @@ impl PeerTransport {
     }
 
     /// Fails if a node runs on a machine that does not belong to the cluster.
-    pub(super) fn check_machine(&self, node: &NodeName) -> Result<(), String> {
+    pub(super) fn check_machine(&self, node: &NodeName) -> Result<(), ConnectError> {
         let machines = self.machines.load();
         match (node.machine(), machines.as_deref()) {
             (Some(machine), Some(known)) if !known.contains(&machine) => {
-                Err(format!("machine `{machine}` does not belong to the cluster"))
+                Err(ConnectError::ForeignMachine(machine))
             }
             _ => Ok(()),
         }

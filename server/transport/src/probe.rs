@@ -14,28 +14,32 @@ use tokio::time::timeout;
 use super::PeerTransport;
 use super::peer_connection::CloseReason;
 use super::tls::SERVER_NAME;
+use crate::ConnectError;
 
 /// Timeout of a probe. The first packet may have to be sent again.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl PeerTransport {
-    /// Returns the round trip to a node. The error is the reason why it cannot be reached, and names the port to open.
-    pub async fn probe(&self, node: &NodeName, address: SocketAddr) -> Result<Duration, String> {
+    /// Returns the round trip to a node. The error names the port to open.
+    pub async fn probe(&self, node: &NodeName, address: SocketAddr) -> Result<Duration, ConnectError> {
         let round_trip = self.probe_quic(node, address).await?;
         match timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(_)) => Ok(round_trip),
-            Ok(Err(error)) => Err(format!("{address} answers over UDP, but not over TCP: {error}")),
-            Err(_) => Err(no_answer(address, "TCP")),
+            Ok(Err(error)) => Err(ConnectError::step(
+                format!("{address} answers over UDP, but not over TCP"),
+                error,
+            )),
+            Err(_) => Err(ConnectError::Blocked {
+                address,
+                protocol: "TCP",
+            }),
         }
     }
 
-    async fn probe_quic(&self, node: &NodeName, address: SocketAddr) -> Result<Duration, String> {
+    async fn probe_quic(&self, node: &NodeName, address: SocketAddr) -> Result<Duration, ConnectError> {
         let mut config = quinn::ClientConfig::new(self.tls.load().probe_client(node));
         config.transport_config(self.quic_config.transport(address.ip()));
-        let connecting = self
-            .endpoint
-            .connect_with(config, address, SERVER_NAME)
-            .map_err(|error| error.to_string())?;
+        let connecting = self.endpoint.connect_with(config, address, SERVER_NAME)?;
         let answered = timeout(PROBE_TIMEOUT, async {
             let connection = connecting.await?;
             let reason = connection.closed().await;
@@ -45,8 +49,11 @@ impl PeerTransport {
         });
         match answered.await {
             Ok(Ok(round_trip)) => Ok(round_trip),
-            Ok(Err(ConnectionError::TimedOut)) | Err(_) => Err(no_answer(address, "UDP")),
-            Ok(Err(error)) => Err(error.to_string()),
+            Ok(Err(ConnectionError::TimedOut)) | Err(_) => Err(ConnectError::Blocked {
+                address,
+                protocol: "UDP",
+            }),
+            Ok(Err(error)) => Err(error.into()),
         }
     }
 
@@ -54,11 +61,4 @@ impl PeerTransport {
     pub(super) fn answer_probe(connection: &Connection) {
         connection.close(VarInt::from_u32(CloseReason::Done as u32), b"probed");
     }
-}
-
-fn no_answer(address: SocketAddr, protocol: &str) -> String {
-    format!(
-        "no answer from {address}; open port {} for {protocol} in its firewall",
-        address.port()
-    )
 }

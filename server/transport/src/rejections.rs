@@ -4,6 +4,7 @@
 //! A malformed frame closes the connection on which it arrived, and no other one.
 
 use std::collections::HashSet;
+use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -49,7 +50,7 @@ impl RejectionLog {
 
 impl PeerTransport {
     /// Counts and logs a rejected connection. `address` is `None` for the Unix socket.
-    pub(super) fn reject_unauthenticated(&self, address: Option<SocketAddr>, reason: &str) {
+    pub(super) fn reject_unauthenticated(&self, address: Option<SocketAddr>, reason: impl Display) {
         self.unauthenticated.fetch_add(1, Ordering::Relaxed);
         let peer = address.map_or_else(|| "a Unix socket".to_owned(), |address| address.to_string());
         self.log_rejection(address, &format!("rejected a connection from {peer}: {reason}"));

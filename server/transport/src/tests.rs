@@ -250,7 +250,8 @@ impl Harness {
 
     /// Starts a caller and a callee that accepts its calls.
     fn pair(&self) -> (Node, Node) {
-        let (web, cart) = (self.node("web"), self.node("cart"));
+        let web = self.node("web");
+        let cart = self.node("cart");
         cart.allow_callers(&web, &["web"]);
         (web, cart)
     }

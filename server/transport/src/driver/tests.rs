@@ -89,7 +89,8 @@ fn driver_runs_the_one_that_it_wakes() {
 fn driver_that_wakes_itself_needs_its_task_only_if_it_goes_on() {
     for (own_wakes, expected_task_wakes) in [(1, 0), (usize::MAX, 1)] {
         let connection = Counter::start(None);
-        let (packets, mut left) = (connection.messages.clone(), own_wakes);
+        let packets = connection.messages.clone();
+        let mut left = own_wakes;
         let reading = poll_fn(move |context| {
             packets.try_send(()).unwrap();
             if left > 0 {

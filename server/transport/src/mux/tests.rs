@@ -13,7 +13,8 @@ async fn with_watchdog<F: Future>(future: F) -> F::Output {
 
 fn pair(tasks: &Tasks) -> (Arc<Mux>, Arc<Mux>) {
     let (near, far) = duplex(1 << 10);
-    let (dialer, acceptor) = (Mux::new(true, 8), Mux::new(false, 8));
+    let dialer = Mux::new(true, 8);
+    let acceptor = Mux::new(false, 8);
     for (mux, io) in [(&dialer, near), (&acceptor, far)] {
         let mux = Arc::clone(mux);
         tasks.spawn("mux", async move { mux.run(io).await });

@@ -22,6 +22,7 @@ use super::super::udp;
 use super::super::{PeerTransport, quic_config};
 use super::socket::SideSocket;
 use super::{SideConnection, SideConnectionKey, handshake};
+use crate::ConnectError;
 use crate::mux::Mux;
 
 /// Timeout of an attempt. It takes milliseconds and a few emulated delays, or longer on a busy machine.
@@ -34,7 +35,7 @@ impl PeerTransport {
         peer_connection: &Arc<PeerConnection>,
         key: &SideConnectionKey,
     ) -> Result<Arc<SideConnection>, CallError> {
-        let unreachable = |reason: String| {
+        let unreachable = |reason: ConnectError| {
             let node = &peer_connection.peer.node;
             let transport = key.transport.as_str();
             CallError::new(
@@ -45,7 +46,7 @@ impl PeerTransport {
         let cell = peer_connection
             .side_connections
             .entry(key)
-            .ok_or_else(|| unreachable("too many edges have their own connection".to_owned()))?;
+            .ok_or_else(|| unreachable(ConnectError::TooManySideConnections))?;
         let dialed = cell.get_or_try_init(|| async {
             // Once the peer has answered, it knows the connection from which the token is derived.
             peer_connection.sync().await?;
@@ -54,7 +55,7 @@ impl PeerTransport {
                 error = peer_connection.connection.closed() => Err(peer_connection.connection_lost_error(&error)),
                 dialed = timeout(DIAL_TIMEOUT, self.dial_side_connection(peer_connection, key)) => match dialed {
                     Ok(dialed) => dialed.map_err(unreachable),
-                    Err(_) => Err(unreachable("it did not answer in time".to_owned())),
+                    Err(_) => Err(unreachable(ConnectError::Timeout("answer"))),
                 },
             }
         });
@@ -65,18 +66,18 @@ impl PeerTransport {
         self: &Arc<Self>,
         peer_connection: &Arc<PeerConnection>,
         key: &SideConnectionKey,
-    ) -> Result<Arc<SideConnection>, String> {
+    ) -> Result<Arc<SideConnection>, ConnectError> {
         let emulation = key.emulation;
         match key.transport {
             TransportChoice::Uds => {
                 let path = &peer_connection.peer_addresses.uds_path;
                 if path.is_empty() {
-                    return Err("it has no Unix socket".to_owned());
+                    return Err(ConnectError::Unsupported("it has no Unix socket"));
                 }
                 let stream = UnixStream::connect(path).await;
                 let socket = stream
                     .and_then(|stream| SideSocket::unix(stream, &self.side_connection_bytes))
-                    .map_err(|error| format!("connect to `{path}`: {error}"))?
+                    .map_err(|error| ConnectError::step(format!("connect to `{path}`"), error))?
                     .with_emulation(emulation, self.emulation_seed());
                 self.connect_stream(peer_connection, key.transport, socket).await
             }
@@ -86,25 +87,25 @@ impl PeerTransport {
                     peer_connection.peer_addresses.tcp_port,
                 );
                 if address.port() == 0 {
-                    return Err("it does not accept TCP connections".to_owned());
+                    return Err(ConnectError::Unsupported("it does not accept TCP connections"));
                 }
                 let stream = TcpStream::connect(address)
                     .await
-                    .map_err(|error| format!("connect to {address}: {error}"))?;
+                    .map_err(|error| ConnectError::step(format!("connect to {address}"), error))?;
                 let socket = SideSocket::tcp(stream, &self.side_connection_bytes)
                     .with_emulation(emulation, self.emulation_seed());
                 let connector = TlsConnector::from(self.tls.load().tcp_client(&peer_connection.peer.node));
-                let name = ServerName::try_from(SERVER_NAME).map_err(|error| error.to_string())?;
+                let name = ServerName::try_from(SERVER_NAME).expect("the constant is a DNS name");
                 let stream = connector
                     .connect(name, socket)
                     .await
-                    .map_err(|error| format!("TLS with {address}: {error}"))?;
+                    .map_err(|error| ConnectError::step(format!("TLS with {address}"), error))?;
                 self.connect_stream(peer_connection, key.transport, stream).await
             }
             TransportChoice::Quic => self.dial_quic(peer_connection, key).await,
-            TransportChoice::Direct | TransportChoice::Codec => {
-                Err("this transport is for calls within a node".to_owned())
-            }
+            TransportChoice::Direct | TransportChoice::Codec => Err(ConnectError::Unsupported(
+                "this transport is for calls within a node",
+            )),
         }
     }
 
@@ -114,7 +115,7 @@ impl PeerTransport {
         peer_connection: &Arc<PeerConnection>,
         transport: TransportChoice,
         mut io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    ) -> Result<Arc<SideConnection>, String> {
+    ) -> Result<Arc<SideConnection>, ConnectError> {
         handshake::handshake_client(&mut io, peer_connection, transport).await?;
         let mux = Mux::new(true, self.streams_max);
         let side_connection = SideConnection::new(transport, CallConnection::Mux(Arc::clone(&mux)));
@@ -129,23 +130,20 @@ impl PeerTransport {
         self: &Arc<Self>,
         peer_connection: &Arc<PeerConnection>,
         key: &SideConnectionKey,
-    ) -> Result<Arc<SideConnection>, String> {
+    ) -> Result<Arc<SideConnection>, ConnectError> {
         let any_port = SocketAddr::new(self.local_addr().ip(), 0);
         let socket = UdpSocket::bind(any_port)
             .and_then(udp::UdpSocket::register)
-            .map_err(|error| format!("cannot open a socket for the network emulation: {error}"))?;
+            .map_err(|error| ConnectError::step("cannot open a socket for the network emulation", error))?;
         let socket = EmulatedUdpSocket::new(socket, key.emulation, self.emulation_seed());
         let endpoint = EndpointConfig::default();
-        let endpoint = Endpoint::new_with_abstract_socket(endpoint, None, socket, DriverRuntime::current())
-            .map_err(|error| error.to_string())?;
+        let endpoint = Endpoint::new_with_abstract_socket(endpoint, None, socket, DriverRuntime::current())?;
         let mut config =
             quinn::ClientConfig::new(self.tls.load().side_quic_client(&peer_connection.peer.node));
         config.transport_config(Arc::new(quic_config::emulated_transport_config()));
-        let connecting = endpoint
-            .connect_with(config, peer_connection.address, SERVER_NAME)
-            .map_err(|error| error.to_string())?;
-        let connection = connecting.await.map_err(|error| error.to_string())?;
-        let (send, recv) = connection.open_bi().await.map_err(|error| error.to_string())?;
+        let connecting = endpoint.connect_with(config, peer_connection.address, SERVER_NAME)?;
+        let connection = connecting.await?;
+        let (send, recv) = connection.open_bi().await?;
         handshake::handshake_client(&mut join(recv, send), peer_connection, key.transport).await?;
         self.quic_byte_counters.add_connection(&connection);
         let side_connection = SideConnection::new(key.transport, CallConnection::Quic(connection));

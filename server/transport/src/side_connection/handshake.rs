@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use super::super::PeerTransport;
 use super::super::peer::Peer;
 use super::super::peer_connection::PeerConnection;
+use crate::ConnectError;
 
 /// Proof that the sender is one end of a peer connection.
 #[derive(Clone, Copy)]
@@ -58,9 +59,10 @@ pub(super) async fn handshake_client(
     io: &mut (impl AsyncRead + AsyncWrite + Unpin),
     peer_connection: &PeerConnection,
     transport: TransportChoice,
-) -> Result<(), String> {
+) -> Result<(), ConnectError> {
     let token = |side| {
-        HandshakeToken::derive(&peer_connection.connection, side, transport).ok_or("cannot derive a token")
+        HandshakeToken::derive(&peer_connection.connection, side, transport)
+            .ok_or(ConnectError::Unauthenticated("cannot derive a token"))
     };
     let mut hello = BytesMut::with_capacity(MUX_HELLO_BYTES_MAX);
     encode_mux_hello(
@@ -75,11 +77,15 @@ pub(super) async fn handshake_client(
         io.read_exact(&mut answer).await?;
         Ok::<_, std::io::Error>(answer)
     };
-    let answer = answered.await.map_err(|error| format!("not accepted: {error}"))?;
+    let answer = answered
+        .await
+        .map_err(|error| ConnectError::step("not accepted", error))?;
     if HandshakeToken(answer.into()).matches(token(Side::Acceptor)?) {
         Ok(())
     } else {
-        Err("the process that answered is not the expected node".to_owned())
+        Err(ConnectError::Unauthenticated(
+            "the process that answered is not the expected node",
+        ))
     }
 }
 
@@ -89,37 +95,33 @@ pub(super) async fn handshake_server(
     quic: &PeerTransport,
     transport: TransportChoice,
     peer: Option<&Arc<Peer>>,
-) -> Result<Arc<PeerConnection>, String> {
+) -> Result<Arc<PeerConnection>, ConnectError> {
     let mut bytes = BytesMut::with_capacity(MUX_HELLO_BYTES_MAX);
     let (version, token) = loop {
-        match decode_mux_hello(&bytes) {
-            Ok(Some((version, token, taken))) if taken == bytes.len() => break (version, token),
-            Ok(Some(_)) => return Err("unexpected data after the hello".to_owned()),
-            Ok(None) => {}
-            Err(error) => return Err(format!("no valid hello: {error}")),
+        match decode_mux_hello(&bytes).map_err(|error| ConnectError::InvalidHello(error.to_string()))? {
+            Some((version, token, taken)) if taken == bytes.len() => break (version, token),
+            Some(_) => return Err(ConnectError::InvalidHello("other data follows it".to_owned())),
+            None => {}
         }
-        match io.read_buf(&mut bytes).await {
-            Ok(0) => return Err("no valid hello".to_owned()),
-            Ok(_) => {}
-            Err(error) => return Err(format!("no valid hello: {error}")),
+        if io.read_buf(&mut bytes).await? == 0 {
+            return Err(ConnectError::Closed);
         }
     };
     let peer_connection = quic
         .connection_by_token(HandshakeToken(token.into()), transport, peer)
-        .ok_or("its token belongs to no connection of this node")?;
+        .ok_or(ConnectError::Unauthenticated(
+            "its token belongs to no connection of this node",
+        ))?;
     if version != peer_connection.version {
-        return Err(format!(
-            "it uses version {version} of the wire protocol, its peer connection uses {}",
-            peer_connection.version
-        ));
+        return Err(ConnectError::OtherVersion {
+            found: version,
+            expected: peer_connection.version,
+        });
     }
     let answer = HandshakeToken::derive(&peer_connection.connection, Side::Acceptor, transport)
-        .ok_or("cannot derive a token")?;
-    let answered = async {
-        io.write_all(answer.0.as_bytes()).await?;
-        io.flush().await
-    };
-    answered.await.map_err(|error| error.to_string())?;
+        .ok_or(ConnectError::Unauthenticated("cannot derive a token"))?;
+    io.write_all(answer.0.as_bytes()).await?;
+    io.flush().await?;
     Ok(peer_connection)
 }
 

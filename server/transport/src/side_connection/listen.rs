@@ -36,6 +36,7 @@ use super::super::peer_connection::{CloseReason, PeerConnection};
 use super::super::{Error, PeerTransport};
 use super::handshake;
 use super::socket::SideSocket;
+use crate::ConnectError;
 use crate::mux::{Mux, MuxClosed};
 
 /// Timeout for the handshake and the token, which take milliseconds.
@@ -203,14 +204,14 @@ impl PeerTransport {
             self.tasks.spawn("side connection", async move {
                 let accepted = timeout(HANDSHAKE_TIMEOUT, quic.accept_tcp(stream, address)).await;
                 drop(handshake);
-                match accepted.unwrap_or_else(|_| Err("timeout while waiting for the token".to_owned())) {
+                match accepted.unwrap_or(Err(ConnectError::Timeout("token"))) {
                     Ok(Some((peer_connection, stream))) => match permits.try_acquire_owned() {
                         Ok(_permit) => quic.serve_side_connection(peer_connection, stream).await,
                         Err(_) => quic.reject_unauthenticated(Some(address), TOO_MANY_CONNECTIONS),
                     },
                     // It was a machine that joins, or a probe.
                     Ok(None) => {}
-                    Err(reason) => quic.reject_unauthenticated(Some(address), &reason),
+                    Err(reason) => quic.reject_unauthenticated(Some(address), reason),
                 }
             });
         }
@@ -222,14 +223,12 @@ impl PeerTransport {
         &self,
         stream: TcpStream,
         address: SocketAddr,
-    ) -> Result<Option<(Arc<PeerConnection>, TlsStream<SideSocket>)>, String> {
+    ) -> Result<Option<(Arc<PeerConnection>, TlsStream<SideSocket>)>, ConnectError> {
         if matches!(stream.peek(&mut [0]).await, Ok(0)) {
             return Ok(None);
         }
         let socket = SideSocket::tcp(stream, &self.side_connection_bytes);
-        let start = LazyConfigAcceptor::new(Acceptor::default(), socket)
-            .await
-            .map_err(|error| error.to_string())?;
+        let start = LazyConfigAcceptor::new(Acceptor::default(), socket).await?;
         let is_join = start
             .client_hello()
             .alpn()
@@ -239,10 +238,7 @@ impl PeerTransport {
         } else {
             self.tls.load().tcp_server()
         };
-        let mut stream = start
-            .into_stream(config)
-            .await
-            .map_err(|error| error.to_string())?;
+        let mut stream = start.into_stream(config).await?;
         if is_join {
             self.answer_join(&mut stream, address).await?;
             return Ok(None);
@@ -277,7 +273,7 @@ impl PeerTransport {
             let mut socket = match SideSocket::unix(stream, &self.side_connection_bytes) {
                 Ok(socket) => socket,
                 Err(error) => {
-                    self.reject_unauthenticated(None, &error.to_string());
+                    self.reject_unauthenticated(None, error);
                     continue;
                 }
             };
@@ -288,12 +284,9 @@ impl PeerTransport {
                     HANDSHAKE_TIMEOUT,
                     handshake::handshake_server(&mut socket, &quic, TransportChoice::Uds, None),
                 );
-                match accepted
-                    .await
-                    .unwrap_or_else(|_| Err("timeout while waiting for the token".to_owned()))
-                {
+                match accepted.await.unwrap_or(Err(ConnectError::Timeout("token"))) {
                     Ok(peer_connection) => quic.serve_side_connection(peer_connection, socket).await,
-                    Err(reason) => quic.reject_unauthenticated(None, &reason),
+                    Err(reason) => quic.reject_unauthenticated(None, reason),
                 }
             });
         }
@@ -304,16 +297,14 @@ impl PeerTransport {
         self: &Arc<Self>,
         connection: Connection,
         peer: Arc<Peer>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ConnectError> {
         let accepted = timeout(HANDSHAKE_TIMEOUT, async {
-            let (send, recv) = connection.accept_bi().await.map_err(|error| error.to_string())?;
+            let (send, recv) = connection.accept_bi().await?;
             handshake::handshake_server(&mut join(recv, send), self, TransportChoice::Quic, Some(&peer)).await
         });
-        let accepted = accepted
-            .await
-            .unwrap_or_else(|_| Err("timeout while waiting for the token".to_owned()));
+        let accepted = accepted.await.unwrap_or(Err(ConnectError::Timeout("token")));
         let peer_connection = accepted.inspect_err(|reason| {
-            CallConnection::Quic(connection.clone()).close(CloseReason::Unauthenticated, reason)
+            CallConnection::Quic(connection.clone()).close(CloseReason::Unauthenticated, &reason.to_string())
         })?;
         self.quic_byte_counters.add_connection(&connection);
         let quic = Arc::clone(self);

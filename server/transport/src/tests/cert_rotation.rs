@@ -51,7 +51,8 @@ async fn cert_rotation_fails_no_call() {
     let harness = Harness::new();
     let (web, cart) = harness.pair();
     web.allow_callers(&cart, &["cart"]);
-    let (there, back) = (web.client(&cart), cart.client(&web));
+    let there = web.client(&cart);
+    let back = cart.client(&web);
     let long = there.dispatch(call("wait", "old"));
     tokio::pin!(long);
     tokio::select! {
@@ -123,7 +124,8 @@ async fn simultaneous_rotations_do_not_multiply_connections() {
 #[tokio::test]
 async fn rotation_preserves_message_order() {
     let harness = Harness::new();
-    let (mut home, cart) = (harness.node("home"), harness.node("cart"));
+    let mut home = harness.node("home");
+    let cart = harness.node("cart");
     let ready = |generation| Control::Ready {
         generation,
         failed: Vec::new(),
@@ -154,8 +156,10 @@ async fn simultaneous_dials_preserve_message_order() {
         failed: Vec::new(),
     };
     for _ in 0..60 {
-        let (home, mut cart) = (harness.node("home"), harness.node("cart"));
-        let (to_cart, to_home) = (cart.quic.local_addr(), home.quic.local_addr());
+        let home = harness.node("home");
+        let mut cart = harness.node("cart");
+        let to_cart = cart.quic.local_addr();
+        let to_home = home.quic.local_addr();
         let sending = async {
             for n in 0..20 {
                 home.quic.send(&cart.name, to_cart, ready(n)).await.unwrap();

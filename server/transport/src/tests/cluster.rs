@@ -55,7 +55,8 @@ async fn neighbouring_versions_exchange_calls_and_messages() {
                 ..config_at(&harness, node, last_octet)
             })
         };
-        let (home, mut cart) = (start("home", 1, versions[0]), start("cart", 2, versions[1]));
+        let home = start("home", 1, versions[0]);
+        let mut cart = start("cart", 2, versions[1]);
         let address = cart.quic.local_addr();
         // The Unix socket does not reach another machine.
         for choice in [TransportChoice::Quic, TransportChoice::Tcp, TransportChoice::Uds] {
@@ -79,7 +80,9 @@ async fn neighbouring_versions_exchange_calls_and_messages() {
 async fn fastest_is_a_unix_socket_within_the_machine_and_quic_to_others() {
     let harness = Harness::new();
     let start = |node, last_octet| Node::start(config_at(&harness, node, last_octet));
-    let (home, near, far) = (start("home", 1), start("cart", 1), start("cart@b", 2));
+    let home = start("home", 1);
+    let near = start("cart", 1);
+    let far = start("cart@b", 2);
     let fastest = TransportOptions::default().with_suffix_part("fastest");
     let config = fastest.unwrap().resolve();
     for (callee, expected) in [(&near, TransportChoice::Uds), (&far, TransportChoice::Quic)] {
@@ -110,7 +113,9 @@ async fn only_agents_outlive_their_epoch() {
             ..harness.config(node)
         })
     };
-    let (home, cart, agent) = (start("home", 7), start("cart", 6), start("@b", 0));
+    let home = start("home", 7);
+    let cart = start("cart", 6);
+    let agent = start("@b", 0);
     let call_to = async |node: &Node, handler: &str| {
         let client = home.quic.client(&node.name, node.quic.local_addr(), 0);
         let call = Call {
@@ -131,7 +136,8 @@ async fn only_agents_outlive_their_epoch() {
 #[tokio::test]
 async fn removed_machine_loses_its_connections() {
     let harness = Harness::new();
-    let (home, cart) = (harness.node("home"), harness.node("cart@b"));
+    let home = harness.node("home");
+    let cart = harness.node("cart@b");
     let machine = MachineName::parse("b").unwrap();
     home.quic.set_machines(HashSet::from([machine]));
     let address = home.quic.local_addr();
@@ -174,7 +180,8 @@ async fn nodes_prove_their_address_when_there_are_many_connections() {
 #[tokio::test]
 async fn probe_verifies_the_node_and_leaves_no_connection() {
     let harness = Harness::new();
-    let (home, cart) = (harness.node("home"), harness.node("cart"));
+    let home = harness.node("home");
+    let cart = harness.node("cart");
     let address = cart.quic.local_addr();
     assert!(with_watchdog(home.quic.probe(&cart.name, address)).await.is_ok());
     let other = with_watchdog(home.quic.probe(&node_name("email"), address)).await;
@@ -278,7 +285,8 @@ async fn machine_joins_and_becomes_a_node() {
 #[tokio::test]
 async fn machine_and_home_reject_strangers() {
     let harness = Harness::new();
-    let (home, cart) = (harness.node("home"), harness.node("cart"));
+    let home = harness.node("home");
+    let cart = harness.node("cart");
     let address = |node: &Node| SocketAddr::from(([127, 0, 0, 1], node.quic.hello.tcp_port));
     let foreign = with_watchdog(JoinConnection::open(address(&home), [7; 32], None)).await;
     assert!(

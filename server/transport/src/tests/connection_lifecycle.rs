@@ -38,7 +38,8 @@ impl KillableNode {
 #[tokio::test]
 async fn control_messages_keep_their_order() {
     let harness = Harness::new();
-    let (mut home, mut cart) = (harness.node("home"), harness.node("cart"));
+    let mut home = harness.node("home");
+    let mut cart = harness.node("cart");
     let ready = |generation| Control::Ready {
         generation,
         failed: Vec::new(),
@@ -71,7 +72,8 @@ async fn control_messages_keep_their_order() {
 #[tokio::test]
 async fn message_waits_until_a_closing_connection_has_ended() {
     let harness = Harness::new();
-    let (home, mut cart) = (harness.node("home"), harness.node("cart"));
+    let home = harness.node("home");
+    let mut cart = harness.node("cart");
     let address = cart.quic.local_addr();
     let ready = |generation| Control::Ready {
         generation,
@@ -141,7 +143,7 @@ async fn dial_ends_before_the_connection_counts_as_idle() {
     let target = (silent.local_addr().unwrap(), 1);
     let dialed = with_watchdog(web.quic.dial(&peer, target)).await;
     let error = dialed.err().expect("nobody answers");
-    assert!(error.contains("no answer"), "{error}");
+    assert!(error.to_string().contains("no answer"), "{error}");
 }
 
 #[tokio::test]
@@ -188,7 +190,8 @@ async fn peer_down_ends_calls_that_wait_for_the_attempt_of_a_message() {
     let web = harness.node("web");
     // Nobody answers at this address.
     let silent = std::net::UdpSocket::bind(loopback()).unwrap();
-    let (cart, address) = (node_name("cart"), silent.local_addr().unwrap());
+    let cart = node_name("cart");
+    let address = silent.local_addr().unwrap();
     // Messages do not depend on the incarnation, so this attempt continues.
     let mut message = pin!(web.quic.send(&cart, address, Control::Drain));
     assert!(poll!(&mut message).is_pending());
@@ -312,7 +315,8 @@ async fn drain_timeout_reports_remaining_calls() {
 #[tokio::test]
 async fn close_delivers_pending_messages() {
     let harness = Harness::new();
-    let (mut home, cart) = (harness.node("home"), harness.node("cart"));
+    let mut home = harness.node("home");
+    let cart = harness.node("cart");
     with_watchdog(cart.quic.finish_calls(WATCHDOG)).await.unwrap();
     for generation in 0..50 {
         let ready = Control::Ready {

@@ -150,7 +150,8 @@ async fn read_error_code(mut recv: quinn::RecvStream) -> ErrorCode {
 
 /// Starts `cart` and a witness: a client that is already connected and must not be affected by the test.
 async fn start_with_witness(harness: &Harness) -> (Node, Node, Arc<PeerClient>) {
-    let (cart, home) = (harness.node("cart"), harness.node("home"));
+    let cart = harness.node("cart");
+    let home = harness.node("home");
     let witness = home.client(&cart);
     with_watchdog(witness.dispatch(call("echo", ""))).await.unwrap();
     (cart, home, witness)
@@ -499,7 +500,8 @@ impl UdpProxy {
         let socket = tokio::net::UdpSocket::bind(loopback()).await.unwrap();
         let address = socket.local_addr().unwrap();
         let recorded = Arc::<Mutex<Vec<Vec<u8>>>>::default();
-        let (to, recording) = (node.quic.local_addr(), Arc::clone(&recorded));
+        let to = node.quic.local_addr();
+        let recording = Arc::clone(&recorded);
         node.tasks.spawn("tap", async move {
             let mut from = None;
             let mut datagram = vec![0; 1 << 16];

@@ -57,7 +57,8 @@ async fn panic_and_cancellation_end_only_their_own_call() {
     for transport in TRANSPORTS {
         let harness = Harness::new();
         let (web, server) = pair(&harness, 1_024);
-        let (client, service) = (dial(&web, &server, transport), &server.handler);
+        let client = dial(&web, &server, transport);
+        let service = &server.handler;
         let waiting = (0..CALLS).map(|n| client.dispatch(service_call("wait", n.to_string())));
         let others = async {
             take(&service.started_waits, CALLS).await;

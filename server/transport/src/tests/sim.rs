@@ -376,10 +376,8 @@ async fn inject_faults(cluster: &Cluster<'_>, rng: &mut StdRng) {
             1 => cluster.replace(node).await,
             _ => {
                 let other = NODES[rng.random_range(0..NODES.len())];
-                let (a, b) = (
-                    cluster.quic(node).0.local_addr(),
-                    cluster.quic(other).0.local_addr(),
-                );
+                let a = cluster.quic(node).0.local_addr();
+                let b = cluster.quic(other).0.local_addr();
                 cluster.network.partition(a, b);
                 sleep(Duration::from_millis(rng.random_range(0..2_500))).await;
                 cluster.network.heal_partitions();

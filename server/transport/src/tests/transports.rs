@@ -45,7 +45,8 @@ pub(super) fn with_socket(harness: &Harness, node: &str) -> Node {
 
 /// Starts a caller and a callee that accepts its calls. Both have a Unix socket.
 pub(super) fn pair(harness: &Harness) -> (Node, Node) {
-    let (web, cart) = (with_socket(harness, "web"), with_socket(harness, "cart"));
+    let web = with_socket(harness, "web");
+    let cart = with_socket(harness, "cart");
     cart.allow_callers(&web, &["web"]);
     (web, cart)
 }

@@ -33,8 +33,8 @@ pub fn signing_request(node: &NodeName, key_pem: &str) -> Result<String, Error> 
 }
 
 /// Verifies a signing request and returns the BLAKE3 hash of its public key.
-pub(crate) fn hash_of_request(csr_pem: &str) -> Result<String, String> {
-    let request = CertificateSigningRequestParams::from_pem(csr_pem).map_err(|error| error.to_string())?;
+pub(crate) fn hash_of_request(csr_pem: &str) -> Result<String, rcgen::Error> {
+    let request = CertificateSigningRequestParams::from_pem(csr_pem)?;
     Ok(hash(request.public_key.der_bytes()))
 }
 

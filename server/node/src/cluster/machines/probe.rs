@@ -86,7 +86,9 @@ impl MachineRegistry {
     async fn probe_from_home(&self, targets: &[Target]) -> Vec<Result<u64, String>> {
         let probes = targets.iter().map(|(node, address)| async move {
             let round_trip = self.local_node.quic.probe(node, *address).await;
-            round_trip.map(|time| time.as_micros() as u64)
+            round_trip
+                .map(|time| time.as_micros() as u64)
+                .map_err(|error| error.to_string())
         });
         join_all(probes).await
     }

@@ -184,7 +184,8 @@ fn sends_at_most_one_window_to_slow_reader() {
     let other = ends.open();
     ends.dialer.send(other, &[], body(10, other)).unwrap();
     while ends.exchange() {}
-    let (mut first, mut second) = (Vec::new(), Vec::new());
+    let mut first = Vec::new();
+    let mut second = Vec::new();
     assert!(drain_stream(&mut ends.acceptor, other, &mut second));
     assert_eq!(second, body(10, other));
     // Reading opens the window again.
@@ -323,7 +324,8 @@ fn slow_reader_keeps_one_part_queued() {
 #[test]
 fn reports_whether_lost_stream_was_unsent() {
     let mut ends = Harness::new(4);
-    let (begun, waiting) = (ends.open(), ends.open());
+    let begun = ends.open();
+    let waiting = ends.open();
     ends.dialer.send(begun, &[], body(9, begun)).unwrap();
     ends.exchange();
     ends.dialer.send(waiting, &[], body(9, waiting)).unwrap();
@@ -353,7 +355,8 @@ fn last_bytes_never_overtake_earlier_parts() {
     ends.dialer.send_part(id, [body(9, 1), Bytes::new()]).unwrap();
     ends.dialer.send(id, &[], body(9, 2)).unwrap();
     while ends.exchange() {}
-    let (accepted, mut received) = (ends.acceptor.accept().unwrap(), Vec::new());
+    let accepted = ends.acceptor.accept().unwrap();
+    let mut received = Vec::new();
     assert!(drain_stream(&mut ends.acceptor, accepted, &mut received));
     assert_eq!(received, [body(9, 1), body(9, 2)].concat());
 }
@@ -367,7 +370,8 @@ fn small_call_can_be_reset_before_its_batch() {
     let next = ends.open();
     ends.dialer.send(next, &[], body(9, 2)).unwrap();
     while ends.exchange() {}
-    let (accepted, mut received) = (ends.acceptor.accept().unwrap(), Vec::new());
+    let accepted = ends.acceptor.accept().unwrap();
+    let mut received = Vec::new();
     assert!(drain_stream(&mut ends.acceptor, accepted, &mut received));
     assert_eq!(received, body(9, 2));
     assert!(ends.acceptor.accept().is_none());
