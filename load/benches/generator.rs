@@ -94,7 +94,9 @@ fn compare(rate: u64, rounds: usize) -> anyhow::Result<()> {
         .status()
         .is_ok();
     println!("{rate} requests/s for {SECONDS} s, {USERS} connections; µs of CPU time per request");
-    let (mut plain, mut json, mut others) = (Vec::new(), Vec::new(), Vec::new());
+    let mut plain = Vec::new();
+    let mut json = Vec::new();
+    let mut others = Vec::new();
     for _ in 0..rounds {
         for (name, all) in [("plain", &mut plain), ("json", &mut json)] {
             let (us, result) = cpu_us_per_request(&mut own_command(name, &server.url, rate)?)?;
@@ -279,10 +281,8 @@ fn answer(mut stream: TcpStream) -> std::io::Result<()> {
             body.len()
         )
     };
-    let (page, json) = (
-        response("text/plain", "hello"),
-        response("application/json", JSON_BODY),
-    );
+    let page = response("text/plain", "hello");
+    let json = response("application/json", JSON_BODY);
     let mut buffer = [0; 4096];
     let mut filled = 0;
     loop {

@@ -118,7 +118,8 @@ pub fn main_contributor(diff: &Diff) -> Option<String> {
         path.label,
         signed(own.by_ns)
     );
-    let (a, b) = (a.between_median_ns, b.between_median_ns);
+    let a = a.between_median_ns;
+    let b = b.between_median_ns;
     if a.abs_diff(b) * 2 > own.by_ns.unsigned_abs() {
         text.push_str(&format!(
             "; encoding and transport take {} instead of {}",

@@ -23,11 +23,12 @@ impl<W: Connections> Chat<W> {
 impl<W: Connections> Events for Chat<W> {
     fn on_open(&self, connection: &str, request: &Request, _: &[String]) -> Result<Acceptance, Refusal> {
         let query = request.query_fields();
-        let name = Some(query.get("name")).filter(|name| (1..=40).contains(&name.len()));
-        let name = name.ok_or_else(|| Refusal {
-            status: 400,
-            reason: "add `?name=NAME`, with at most 40 bytes".to_owned(),
-        })?;
+        let name = Some(query.get("name"))
+            .filter(|name| (1..=40).contains(&name.len()))
+            .ok_or_else(|| Refusal {
+                status: 400,
+                reason: "add `?name=NAME`, with at most 40 bytes".to_owned(),
+            })?;
         let data = format!("{} {name}", request.path);
         self.0.join(connection, &request.path)?;
         self.say(&data, " joined")?;

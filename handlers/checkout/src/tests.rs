@@ -78,7 +78,9 @@ impl Catalog for Fake {
     fn get_product(&self, id: String) -> Result<Product, CatalogFault> {
         self.record_call("catalog", "get")?;
         let price = Money::from_cents(SHOP_CURRENCY, 1_000);
-        let (summary, description, categories) = (String::new(), vec![], vec![]);
+        let summary = String::new();
+        let description = vec![];
+        let categories = vec![];
         Ok(Product {
             name: id.to_uppercase(),
             id,

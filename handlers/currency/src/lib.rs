@@ -70,7 +70,8 @@ impl Currency for CurrencyHandler {
     }
 
     fn convert(&self, amount: Money, to: String) -> Result<Money, CurrencyFault> {
-        let (from, to) = (rate(&amount.currency)?, rate(&to)?);
+        let from = rate(&amount.currency)?;
+        let to = rate(&to)?;
         let nanos = amount.total_nanos().ok_or_else(|| {
             CurrencyFault::InvalidAmount(
                 "units and nanos have different signs, or nanos are 1,000,000,000 or more".to_owned(),

@@ -17,7 +17,8 @@ impl<W: Log> Email for EmailHandler<W> {
     fn send_confirmation(&self, recipient: String, order: Order) -> Result<(), EmailFault> {
         validate_recipient(&recipient)?;
         let message = message::confirmation(&order);
-        let (subject, size) = (message.subject, message.text.len());
+        let subject = message.subject;
+        let size = message.text.len();
         self.0.info(&format!(
             "would send \"{subject}\" ({size} bytes) to the customer of {}",
             order.order_id

@@ -39,8 +39,8 @@ impl<W: Backends> Handler for FrontendHandler<W> {
             .path
             .split('/')
             .filter(|part| !part.is_empty())
-            .map(percent_decode);
-        let segments = segments.collect::<Vec<_>>();
+            .map(percent_decode)
+            .collect::<Vec<_>>();
         let segments = segments.iter().map(String::as_str).collect::<Vec<_>>();
         let read = matches!(request.method.as_str(), "GET" | "HEAD");
         match segments.as_slice() {

@@ -79,11 +79,9 @@ fn currencies(world: &impl Backends, session: &Session) -> String {
 
 /// Renders one product of a grid.
 pub(crate) fn product_card<W: Backends>(product: &Product, prices: &Prices<'_, W>) -> String {
-    let (id, name, summary) = (
-        escape(&product.id),
-        escape(&product.name),
-        escape(&product.summary),
-    );
+    let id = escape(&product.id);
+    let name = escape(&product.name);
+    let summary = escape(&product.summary);
     let price = escape(&prices.format_converted(&product.price));
     format!(
         "<li class=\"card\" data-product=\"{id}\"><a href=\"/product/{id}\">\
@@ -118,7 +116,8 @@ pub(crate) fn ad_list(notices: &[Notice]) -> String {
         return String::new();
     }
     let lines = notices.iter().map(|notice| {
-        let (id, text) = (escape(&notice.product_id), escape(&notice.text));
+        let id = escape(&notice.product_id);
+        let text = escape(&notice.text);
         format!("<p data-ad=\"{id}\"><a href=\"/product/{id}\">{text}</a></p>")
     });
     format!(

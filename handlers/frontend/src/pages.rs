@@ -21,7 +21,8 @@ use crate::markup::escape;
 use crate::session::{Session, cookie, is_currency};
 
 pub(crate) fn switch_currency(form: &Form) -> Response {
-    let (currency, back) = (form.get("currency"), form.get("back"));
+    let currency = form.get("currency");
+    let back = form.get("back");
     let elsewhere = !back.starts_with('/') || back.starts_with("//") || back.contains(['\\', '\r', '\n']);
     let response = Response::see_other(if elsewhere { "/" } else { back });
     if is_currency(currency) {

@@ -120,7 +120,8 @@ impl Checkout for Fake {
             return Err(refusal.clone());
         }
         let cost = Money::from_cents(&request.currency, 2_000);
-        let (id, name) = ("mug".to_owned(), "Mug".to_owned());
+        let id = "mug".to_owned();
+        let name = "Mug".to_owned();
         let order = Order {
             order_id: "ORD-77".into(),
             tracking_id: "TT-1".into(),
@@ -219,7 +220,9 @@ fn frontend_with_cart(mut world: Fake, ids: &[&str]) -> FrontendHandler<Fake> {
 fn request(method: &str, target: &str, body: &str) -> Request {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let headers = vec![("cookie".to_owned(), "session=s-1; currency=USD".to_owned())];
-    let (method, path, query) = (method.to_owned(), path.to_owned(), query.to_owned());
+    let method = method.to_owned();
+    let path = path.to_owned();
+    let query = query.to_owned();
     Request {
         method,
         path,

@@ -66,7 +66,9 @@ fn native() -> Shop<FakePlatform> {
 
 fn send(native: &Shop<FakePlatform>, method: &str, path: &str, body: &str) -> (Response, String) {
     let headers = vec![("cookie".to_owned(), "session=ada; currency=USD".to_owned())];
-    let (method, path, body) = (method.to_owned(), path.to_owned(), body.as_bytes().to_vec());
+    let method = method.to_owned();
+    let path = path.to_owned();
+    let body = body.as_bytes().to_vec();
     let response = native.handle(Request {
         method,
         path,

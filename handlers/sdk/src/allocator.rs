@@ -196,7 +196,8 @@ mod tests {
     #[test]
     fn keeps_a_limited_number_of_blocks_for_similar_sizes() {
         let allocator = Allocator::new();
-        let (layout, similar) = (Layout::new::<[u8; 17]>(), Layout::new::<[u64; 4]>());
+        let layout = Layout::new::<[u8; 17]>();
+        let similar = Layout::new::<[u64; 4]>();
         // SAFETY: the sizes are not zero, and each block is freed at most once.
         unsafe {
             let blocks: Vec<*mut u8> = (0..2 * KEPT_MAX).map(|_| allocator.alloc(layout)).collect();

@@ -215,8 +215,11 @@ impl Messages {
     /// Delivers every message of a queue or topic once to a consumer, in the order in which they were sent. Returns its
     /// results.
     pub fn deliver(&self, destination: &str, consumer: &impl Consumer) -> Vec<Result<(), String>> {
-        let messages = self.all().into_iter().enumerate();
-        let messages = messages.filter(|(_, sent)| sent.destination == destination);
+        let messages = self
+            .all()
+            .into_iter()
+            .enumerate()
+            .filter(|(_, sent)| sent.destination == destination);
         let received = messages.map(|(index, sent)| Message {
             id: (index + 1).to_string(),
             queue: destination.to_owned(),
@@ -359,7 +362,8 @@ mod tests {
 
     #[test]
     fn messages_reach_a_consumer_once() {
-        let (messages, greeter) = (Messages::default(), Greeter(Lines::default()));
+        let messages = Messages::default();
+        let greeter = Greeter(Lines::default());
         let once = MessageOptions {
             dedupe_key: Some("ada".into()),
             ..MessageOptions::default()

@@ -21,7 +21,8 @@ fn year_and_month(seconds: u64) -> (u16, u8) {
     const DAYS_TO_1970: u64 = 719_468;
     const DAYS_PER_ERA: u64 = 146_097;
     let days = seconds / 86_400 + DAYS_TO_1970;
-    let (era, day) = (days / DAYS_PER_ERA, days % DAYS_PER_ERA);
+    let era = days / DAYS_PER_ERA;
+    let day = days % DAYS_PER_ERA;
     let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
     let day_of_year = day - (365 * year + year / 4 - year / 100);
     let from_march = (5 * day_of_year + 2) / 153;

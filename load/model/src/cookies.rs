@@ -89,8 +89,12 @@ impl Cookies {
         let by_date = cookie
             .expires_datetime()
             .map(|end| end.unix_timestamp() - visit.unix_s);
-        let lifetime_s = cookie.max_age().map(|age| age.whole_seconds()).or(by_date);
-        let lifetime_s = lifetime_s.unwrap_or(LIFETIME_S_MAX).clamp(0, LIFETIME_S_MAX);
+        let lifetime_s = cookie
+            .max_age()
+            .map(|age| age.whole_seconds())
+            .or(by_date)
+            .unwrap_or(LIFETIME_S_MAX)
+            .clamp(0, LIFETIME_S_MAX);
         let now = Instant::now();
         let new = Stored {
             name: cookie.name().to_owned(),

@@ -134,8 +134,9 @@ fn summary(prediction: &Prediction) -> Vec<String> {
     });
     // Rounded down, so that 100 % means all.
     let usable = (prediction.usable_spans * 1_000 / prediction.spans.max(1)) as f64 / 1e3;
-    let lacks = Some(lacks(prediction)).filter(|lacks| !lacks.is_empty() && usable < 0.95);
-    let lacks = lacks.map(|lacks| format!("Not usable: {} of the spans ({lacks}).", percent(1.0 - usable)));
+    let lacks = Some(lacks(prediction))
+        .filter(|lacks| !lacks.is_empty() && usable < 0.95)
+        .map(|lacks| format!("Not usable: {} of the spans ({lacks}).", percent(1.0 - usable)));
     let cost = prediction
         .call_cost
         .as_ref()

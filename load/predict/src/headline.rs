@@ -70,14 +70,14 @@ pub(crate) fn of_ranking(prediction: &Prediction) -> Option<String> {
         let most = prediction.splits[0]
             .operation
             .as_ref()
-            .filter(|_| prediction.operations.len() > 1);
-        let most = most.and_then(|row| {
-            Some(format!(
-                ", and {} to {}",
-                row.change_ns.filter(|change| change.low >= 0)?.size(),
-                row.name
-            ))
-        });
+            .filter(|_| prediction.operations.len() > 1)
+            .and_then(|row| {
+                Some(format!(
+                    ", and {} to {}",
+                    row.change_ns.filter(|change| change.low >= 0)?.size(),
+                    row.name
+                ))
+            });
         format!(
             "Splitting off {names} is cheapest{among}: it {effect}{}.",
             most.unwrap_or_default()

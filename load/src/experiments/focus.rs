@@ -197,11 +197,9 @@ mod tests {
 
     #[test]
     fn operations_that_use_a_moved_handler_get_most_of_the_mix() {
-        let (web, cart, order) = (
-            &["web"][..],
-            &["web", "cart"][..],
-            &["web", "cart", "checkout"][..],
-        );
+        let web = &["web"][..];
+        let cart = &["web", "cart"][..];
+        let order = &["web", "cart", "checkout"][..];
         let trials = trials([web, web, web, cart, cart, order], 1);
         let focus = |handler| Focus::new(&Scenario::shop(), names(&[handler]), &trials);
         assert_eq!(focus("checkout").operations, ["check out"]);

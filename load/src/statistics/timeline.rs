@@ -137,7 +137,8 @@ mod tests {
 
     #[test]
     fn parts_have_their_own_percentiles() {
-        let (first, second) = (block().part(0.0, 0.5), block().part(0.5, 1.0));
+        let first = block().part(0.0, 0.5);
+        let second = block().part(0.5, 1.0);
         assert_eq!((first.requests, second.requests), (600, 600));
         assert_eq!((first.start_seconds, second.start_seconds), (0.0, 6.0));
         assert!(first.p99_ns < second.p50_ns, "{first:?} {second:?}");

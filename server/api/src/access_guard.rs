@@ -136,8 +136,11 @@ impl AccessGuard {
         let method = request.method();
         let uri = request.uri();
         let headers = request.headers();
-        let peer = request.extensions().get::<Peer>().copied();
-        let peer = peer.ok_or_else(https_required)?;
+        let peer = request
+            .extensions()
+            .get::<Peer>()
+            .copied()
+            .ok_or_else(https_required)?;
         if peer.is_local {
             if self.access.is_some() && forwarded::is_forwarded(headers) {
                 let detail = "this port is for programs on this machine; let the reverse proxy use that of `proxy_listen` in [ui]";

@@ -275,7 +275,8 @@ async fn imports_traces_of_other_tools() {
         let response = other.json("POST", "/api/v1/traces/import", saved.text()).await;
         assert_eq!(response.json()["spans"], 2, "{path}: {}", response.text());
         let [before, after] = [&harness, &other].map(|harness| harness.context.traces.full_trace(id));
-        let (before, after) = (before.await.unwrap().unwrap(), after.await.unwrap().unwrap());
+        let before = before.await.unwrap().unwrap();
+        let after = after.await.unwrap().unwrap();
         assert_eq!(after.summary.name, before.summary.name, "{path}");
         for span in &before.spans {
             let same = after

@@ -75,7 +75,8 @@ async fn request_becomes_call_and_trace() {
     check_trace_views_agree(&harness, id).await;
     assert_eq!(detail.summary.name, "POST /cart");
     assert_eq!((detail.spans.len(), detail.orphans), (2, 0));
-    let (root, call) = (&detail.spans[0].span, &detail.spans[1].span);
+    let root = &detail.spans[0].span;
+    let call = &detail.spans[1].span;
     assert_eq!(call.parent_id, Some(root.span_id));
     assert!(call.duration_ns <= root.duration_ns);
     let status = root

@@ -219,7 +219,8 @@ impl Metric {
         let correct = intervals
             .iter()
             .filter(|(low, high)| (*low..=*high).contains(&mean));
-        let (correct, count) = (correct.count(), intervals.len());
+        let correct = correct.count();
+        let count = intervals.len();
         let widths: Vec<f64> = intervals.iter().map(|(low, high)| high - low).collect();
         let (width, _) = mean_and_deviation(&widths);
         Row {
@@ -266,7 +267,8 @@ fn false_winners(reports: &[Report]) -> Row {
         let mut metrics = comparison.differences.iter().chain(operations);
         metrics.any(|metric| metric.verdict.has_winner())
     };
-    let (wrong, count) = (reports.iter().filter(has_winner).count(), reports.len());
+    let wrong = reports.iter().filter(has_winner).count();
+    let count = reports.len();
     Row::at_most(
         "false_winners",
         wrong as f64 / count as f64,
@@ -278,7 +280,8 @@ fn false_winners(reports: &[Report]) -> Row {
 /// Counts the comparisons in which the load generator was the bottleneck. They have no verdicts.
 fn limited(reports: &[Report]) -> Row {
     let limited = reports.iter().filter(|report| report.generator.limited);
-    let (limited, count) = (limited.count(), reports.len());
+    let limited = limited.count();
+    let count = reports.len();
     Row::at_most(
         "generator_limited",
         limited as f64 / count as f64,

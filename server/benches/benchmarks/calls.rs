@@ -323,7 +323,8 @@ fn many_handlers(executor: &tokio::runtime::Runtime) -> Row {
         harness.publish();
         harness
     };
-    let (many, few) = (harness(1_000), harness(CALLED));
+    let many = harness(1_000);
+    let few = harness(CALLED);
     let names: Vec<String> = (0..CALLED).map(|number| format!("math-{number}")).collect();
     let calls_per_s = |harness: &Harness| {
         let began = Instant::now();

@@ -52,7 +52,8 @@ pub fn rows(executor: &tokio::runtime::Runtime) -> Vec<Row> {
         let connected = Instant::now();
         cluster.connect().await;
         let connect_s = connected.elapsed().as_secs_f64();
-        let (mut seconds, mut sent) = (Vec::new(), 0);
+        let mut seconds = Vec::new();
+let mut sent = 0;
         for generation in 2..2 + CHANGES {
             let routes = cluster.routes(generation);
             let began = Instant::now();

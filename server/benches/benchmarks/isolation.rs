@@ -90,7 +90,8 @@ fn steps() -> Call {
 impl IsolationHarness<'_> {
     /// Measures the neighbour with and without the others, in alternating blocks.
     fn neighbour(&self) -> Vec<Row> {
-        let (alone, beside) = (Arc::new(BlockStats::default()), Arc::new(BlockStats::default()));
+        let alone = Arc::new(BlockStats::default());
+        let beside = Arc::new(BlockStats::default());
         for block in 0..=BLOCKS {
             let warm = Arc::new(BlockStats::default());
             let counted = |seen: &Arc<BlockStats>| Arc::clone(if block == 0 { &warm } else { seen });
@@ -155,7 +156,8 @@ impl IsolationHarness<'_> {
                 {
                     std::thread::sleep(left);
                 }
-                let (router, seen) = (Arc::clone(&self.router), Arc::clone(seen));
+                let router = Arc::clone(&self.router);
+                let seen = Arc::clone(seen);
                 self.executor.spawn({
                     let since = Instant::now();
                     async move {
@@ -179,7 +181,8 @@ impl IsolationHarness<'_> {
         let callers: Vec<_> = (0..CALLERS * guests::HOSTILE_BODIES.len())
             .map(|number| {
                 let kind = number % guests::HOSTILE_BODIES.len();
-                let (router, over) = (Arc::clone(&self.router), Arc::clone(&over));
+                let router = Arc::clone(&self.router);
+                let over = Arc::clone(&over);
                 self.executor.spawn(async move {
                     let handler = format!("hostile-{kind}");
                     while !over.load(Ordering::Relaxed) {

@@ -87,7 +87,8 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let (machine, commit) = (machine(), commit());
+    let machine = machine();
+    let commit = commit();
     println!("{}\n{machine}, commit {commit}", table::text(&rows));
     let directory = directory();
     match table::write(&directory, name, &rows, &runs, (&machine, &commit)) {

@@ -153,7 +153,8 @@ impl Call {
 
     async fn count_per_cpu_second(&self, server: &Process) -> f64 {
         let client = self.client();
-        let (before, end) = (server.cpu_ns(), Instant::now() + PERIOD);
+        let before = server.cpu_ns();
+        let end = Instant::now() + PERIOD;
         let callers = (0..CONCURRENT).map(|_| async {
             let mut calls = 0_u32;
             while Instant::now() < end {

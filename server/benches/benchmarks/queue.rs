@@ -94,7 +94,9 @@ pub fn rows(executor: &Runtime, arguments: &[String]) -> Vec<Row> {
 /// Sends messages through all interfaces, and to the other servers.
 fn enqueue(context: &Context<'_>) -> Vec<Row> {
     let executor = context.executor;
-    let (tasks, server, nats) = (Tasks::new(), HttpServer::start(), NatsStream::start(executor));
+    let tasks = Tasks::new();
+    let server = HttpServer::start();
+    let nats = NatsStream::start(executor);
     let (local, remote) = executor.block_on(join(LocalQueue::create(), LocalQueue::create()));
     let node = executor.block_on(NodeProducer::connect(&remote));
     let http = executor.block_on(server.producers(PRODUCERS, &tasks));

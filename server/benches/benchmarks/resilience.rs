@@ -101,7 +101,9 @@ fn overload(shop: &Shop<'_>, name: &'static str, load: &Load) -> Row {
         let in_time = bars.filter(|(ns, _)| Duration::from_nanos(*ns) <= PATIENCE);
         let in_time: u64 = in_time.map(|(_, count)| count).sum();
         let percent = 100.0 * in_time as f64 / load.duration_s as f64 / capacity;
-        let (requests, shed, created) = (result.requests, result.shed, instances() - before);
+        let requests = result.requests;
+let shed = result.shed;
+let created = instances() - before;
         let late = result.lag_ns.map_or(0, |lag| lag.p50 / 1_000_000);
         let text = format!(
             "{percent:.1} % ({in_time} of {requests} in time, {shed} shed, {created} instances, sent {late} ms late at p50)"

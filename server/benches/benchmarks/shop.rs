@@ -100,7 +100,8 @@ pub fn rows() -> Vec<Row> {
 /// Compares a second shop, which has one process per handler.
 fn apart_rows(together: &[Process]) -> Vec<Row> {
     let directory = tempfile::tempdir().expect("a directory for home");
-    let (apart, services) = ([Process::shop(directory.path())], services::start());
+    let apart = [Process::shop(directory.path())];
+    let services = services::start();
     apart[0].place("apart");
     let traced = send(&apart[0], apart[0].url("Cleave"), LOW).calls;
     let calls = traced.expect("the traces of the run").remote_per_request();
@@ -175,7 +176,8 @@ fn floor(calls: f64) -> Cost {
 /// Returns the same for plain quinn. Its connections are new, because nothing serves them between two measurements.
 fn quic_floor(calls: f64) -> Cost {
     let period = LOW.period();
-    let (floor, calls) = (QuicFloor::start(), calls.round() as usize);
+    let floor = QuicFloor::start();
+    let calls = calls.round() as usize;
     floor.cpu_us(calls, period, 20);
     Cost {
         cpu_us: floor.cpu_us(calls, period, (LOW.requests_per_s * LOW.seconds) as usize),

@@ -143,7 +143,8 @@ async fn ingest(harness: &Harness) -> Vec<Row> {
 /// Measures OTLP from the body of a request to spans for the store.
 fn received() -> Row {
     let intake = SpanConverter::new(Clock::system());
-    let (mut cpu, mut taken) = (0.0, 0);
+    let mut cpu = 0.0;
+    let mut taken = 0;
     for from in (0..RECEIVED).step_by(usize::try_from(TRACE_SPANS * 40).expect("it is small")) {
         let ids = from / TRACE_SPANS..from / TRACE_SPANS + 40;
         let spans: Vec<Span> = ids.flat_map(|id| spans::request(id.into())).collect();

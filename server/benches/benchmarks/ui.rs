@@ -238,7 +238,8 @@ async fn interact(page: &mut Page) -> Vec<Row> {
             )
         })
         .collect();
-    let (p95, most) = (frames.quantile(0.95), frames.quantile(1.0));
+    let p95 = frames.quantile(0.95);
+    let most = frames.quantile(1.0);
     let (bytes, windows) = frames::largest_window(page).await;
     let (scripts, module) = frames::memory(page).await;
     vec![

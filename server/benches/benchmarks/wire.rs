@@ -102,9 +102,11 @@ pub fn concurrent_call_cost<W: EchoTransport>(
     calls: usize,
 ) -> CallCost {
     let body = Bytes::from(vec![7; body_bytes]);
-    let (began, cpu_before) = (Instant::now(), cpu_seconds());
+    let began = Instant::now();
+    let cpu_before = cpu_seconds();
     let callers = (0..IN_FLIGHT).map(|_| {
-        let (wire, body) = (Arc::clone(wire), body.clone());
+        let wire = Arc::clone(wire);
+        let body = body.clone();
         executor.spawn(async move {
             for _ in 0..calls / IN_FLIGHT {
                 assert_eq!(

@@ -474,8 +474,8 @@ impl Page {
         self.capture(&file, json!({ "format": "png" })).await;
         let seen = self
             .try_evaluate("`${location.href}\n${document.title}\n${document.body.innerText.slice(0, 3000)}`")
-            .await;
-        let seen = seen.unwrap_or_else(|reason| reason.into());
+            .await
+            .unwrap_or_else(|reason| reason.into());
         panic!(
             "timed out after {WATCHDOG:?} while waiting for {what} ({last})\nscreenshot: {}\nproblems: {:#?}\npage: {}",
             file.display(),

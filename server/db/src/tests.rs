@@ -260,7 +260,8 @@ fn cache_misses(writer: &Writer) -> i32 {
     use libsqlite3_sys::{SQLITE_DBSTATUS_CACHE_MISS, SQLITE_OK, sqlite3_db_status};
     // SAFETY: the handle is only used to read a counter.
     let database = unsafe { writer.connection().inner.handle() };
-    let (mut misses, mut highest) = (0, 0);
+    let mut misses = 0;
+    let mut highest = 0;
     let counter = SQLITE_DBSTATUS_CACHE_MISS;
     // SAFETY: the database is open while the writer is borrowed.
     let result = unsafe { sqlite3_db_status(database, counter, &raw mut misses, &raw mut highest, 0) };

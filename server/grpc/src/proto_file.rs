@@ -123,8 +123,8 @@ impl FileResolver for Resolver {
         let path = self
             .folders
             .iter()
-            .find_map(|folder| folder.join(name).canonicalize().ok());
-        let path = path.ok_or_else(|| Error::file_not_found(name))?;
+            .find_map(|folder| folder.join(name).canonicalize().ok())
+            .ok_or_else(|| Error::file_not_found(name))?;
         match self.given.iter().find(|file| file.path == path) {
             // Its types must not be declared a second time.
             Some(file) => parse(name, &format!("import public {:?};", file.name)),

@@ -320,8 +320,10 @@ impl Writer {
     }
 
     fn comment(&self, Place(_, file, path): &Place<'_>, indent: usize) -> String {
-        let comment = self.comments.get(&(file.name().to_owned(), path.to_vec()));
-        let comment = comment.map_or("", |comment| comment.trim_end());
+        let comment = self
+            .comments
+            .get(&(file.name().to_owned(), path.to_vec()))
+            .map_or("", |comment| comment.trim_end());
         let comment = comment
             .replace('\t', " ")
             .replace(|c| DEPRECATED.contains(c), "?");

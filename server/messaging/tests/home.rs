@@ -178,7 +178,8 @@ async fn concurrent_writes_see_each_other() {
     }
     write("a", WriteKind::Delete).await.unwrap();
     let keys = async |after: &str| {
-        let (bucket, after) = ("b".to_owned(), after.to_owned());
+        let bucket = "b".to_owned();
+        let after = after.to_owned();
         database.keys(handler(), bucket, after, 2).await.unwrap()
     };
     assert_eq!(keys("").await, ["\0", "n"]);
@@ -194,7 +195,8 @@ async fn home_node_decides_how_long_others_wait() {
         // Higher than the clock, as after a start with a wrong one.
         opened.unwrap().after_epoch(4_000_000_000)
     };
-    let (patient, hasty) = (open(MINUTE).await, open(TAKEOVER_AFTER / 8).await);
+    let patient = open(MINUTE).await;
+    let hasty = open(TAKEOVER_AFTER / 8).await;
     let lease = patient.stand_by("a").await;
     assert_eq!(lease.epoch(), 4_000_000_001);
     assert!(timeout(TAKEOVER_AFTER / 2, hasty.stand_by("b")).await.is_err());
@@ -359,7 +361,8 @@ async fn two_home_nodes_never_write_at_the_same_time() {
         Network::new(server.port()).await,
         Network::new(server.port()).await,
     ];
-    let (progress, stop) = (watch::Sender::new((0, 0)), watch::Sender::new(false));
+    let progress = watch::Sender::new((0, 0));
+    let stop = watch::Sender::new(false);
     let mut nodes = Vec::new();
     for (node, network) in networks.iter().enumerate() {
         let store = open(&network.url(&server)).await;

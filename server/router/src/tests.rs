@@ -342,9 +342,11 @@ async fn retries_withdrawn_callee_without_trace() {
     let mut harness = harness();
     let newer = fake_dispatch(async |call: Call| Ok(Reply::new(call.args)));
     let swapping = {
-        let (router, newer) = (Arc::downgrade(&harness.router), Arc::clone(&newer));
+        let router = Arc::downgrade(&harness.router);
+        let newer = Arc::clone(&newer);
         fake_dispatch(move |_| {
-            let (router, newer) = (router.upgrade().unwrap(), Arc::clone(&newer));
+            let router = router.upgrade().unwrap();
+            let newer = Arc::clone(&newer);
             async move {
                 router.swap(table(2, newer, None));
                 Err(call_error(ErrorCode::NotFound))
@@ -367,9 +369,11 @@ async fn retries_only_unsent_calls() {
         let harness = harness();
         let newer = fake_dispatch(async |call: Call| Ok(Reply::new(call.args)));
         let dead = {
-            let (router, newer) = (Arc::downgrade(&harness.router), Arc::clone(&newer));
+            let router = Arc::downgrade(&harness.router);
+            let newer = Arc::clone(&newer);
             fake_dispatch(move |_| {
-                let (router, newer) = (router.upgrade().unwrap(), Arc::clone(&newer));
+                let router = router.upgrade().unwrap();
+                let newer = Arc::clone(&newer);
                 async move {
                     router.swap(table(2, newer, None));
                     let error = call_error(ErrorCode::Unreachable);
@@ -390,9 +394,11 @@ async fn retry_respects_deadline() {
     let harness = harness();
     let newer = fake_dispatch(async |call: Call| Ok(Reply::new(call.args)));
     let dead = {
-        let (router, newer) = (Arc::downgrade(&harness.router), Arc::clone(&newer));
+        let router = Arc::downgrade(&harness.router);
+        let newer = Arc::clone(&newer);
         fake_dispatch(move |call: Call| {
-            let (router, newer) = (router.upgrade().unwrap(), Arc::clone(&newer));
+            let router = router.upgrade().unwrap();
+            let newer = Arc::clone(&newer);
             async move {
                 tokio::time::sleep_until(call.deadline.into()).await;
                 router.swap(table(2, newer, None));
@@ -425,9 +431,11 @@ async fn retries_missing_callee_only_with_new_table() {
     assert_eq!(harness.counts(), Some((1, 1, 0)));
 
     let always = {
-        let (router, gone) = (Arc::downgrade(&harness.router), Arc::clone(&gone));
+        let router = Arc::downgrade(&harness.router);
+        let gone = Arc::clone(&gone);
         fake_dispatch(move |_| {
-            let (router, gone) = (router.upgrade().unwrap(), Arc::clone(&gone));
+            let router = router.upgrade().unwrap();
+            let gone = Arc::clone(&gone);
             async move {
                 router.swap(table(3, gone, None));
                 Err(call_error(ErrorCode::NotFound))
@@ -450,13 +458,11 @@ async fn edge_timeout_only_shortens_deadline() {
     harness
         .router
         .swap(table(1, Arc::clone(&callee) as Dispatcher, Some(1_000)));
-    let (long, short) = (
-        call(false),
-        Call {
-            deadline: Instant::now() + Duration::from_millis(900),
-            ..call(false)
-        },
-    );
+    let long = call(false);
+    let short = Call {
+        deadline: Instant::now() + Duration::from_millis(900),
+        ..call(false)
+    };
     harness.call(long.clone()).await.unwrap();
     // On a busy machine the deadline can pass before this call starts. That is a valid result too.
     let outcome = harness.call(short.clone()).await;

@@ -93,8 +93,9 @@ fn quickjs(panic: &str) -> Option<GuestException> {
     let (message, rest) = debug_string(fields)?;
     let stack = rest
         .split_once("stack: Some(\"")
-        .and_then(|(_, stack)| debug_string(stack));
-    let stack = stack.map(|(stack, _)| stack).unwrap_or_default();
+        .and_then(|(_, stack)| debug_string(stack))
+        .map(|(stack, _)| stack)
+        .unwrap_or_default();
     Some(GuestException::new(&message, &[&message, stack.trim_end()]))
 }
 

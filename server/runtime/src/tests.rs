@@ -549,7 +549,8 @@ async fn callee_stages_sum_to_total() {
         })
     });
     harness.serve("front", &guests::front());
-    let (mut fitting, calls) = (0, 40);
+    let mut fitting = 0;
+    let calls = 40;
     for x in 0..calls {
         let stages = harness.call(sampled(ask(x))).await.unwrap().stages.unwrap();
         let sum = stages.wait + stages.decode + stages.run + stages.outgoing + stages.encode;

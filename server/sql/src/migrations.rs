@@ -141,11 +141,15 @@ fn explain_sqlite(settings: &DatabaseSettings, error: &sqlx::Error) -> Error {
 
 fn read_file(path: &Path, name: &str) -> Result<Migration, String> {
     let (number, description) = name.split_once(['_', '-', '.']).unwrap_or_default();
-    let number = number.strip_prefix('V').unwrap_or(number).parse::<u64>().ok();
-    let number = number.and_then(|number| i64::try_from(number).ok());
+    let number = number
+        .strip_prefix('V')
+        .unwrap_or(number)
+        .parse::<u64>()
+        .ok()
+        .and_then(|number| i64::try_from(number).ok());
     let number = number.ok_or("has no number; name it like `0001_create_orders.sql`")?;
-    let text = File::open(path).map_err(cleave_core::text::Error::Read);
-    let text = text
+    let text = File::open(path)
+        .map_err(cleave_core::text::Error::Read)
         .and_then(|file| cleave_core::text::read(file, FILE_BYTES_MAX))
         .map_err(|error| format!("cannot be read: {error}"))?;
     if let Some(marker) = DOWN_MARKERS.iter().find(|marker| text.contains(**marker)) {

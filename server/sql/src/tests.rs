@@ -273,7 +273,8 @@ async fn sqlite_notices_changed_columns_and_a_lost_file() {
             (expected, names.len())
         );
     }
-    let (present, away) = (folder.path().join("databases"), folder.path().join("away"));
+    let present = folder.path().join("databases");
+    let away = folder.path().join("away");
     std::fs::rename(&present, &away).unwrap();
     for _ in 0..2 {
         let lost = Client::new(&database).error("DELETE FROM t").await;
@@ -293,7 +294,8 @@ async fn dropped_statements_of_sqlite_end_and_change_nothing() {
     let mut writer = Client::new(&database);
     let endless = format!("INSERT INTO t {ENDLESS} SELECT max(i), 'a' FROM n");
     writer.ok("BEGIN IMMEDIATE").await;
-    let (mut waiting, pause) = (Client::new(&other_handler), Duration::from_millis(200));
+    let mut waiting = Client::new(&other_handler);
+    let pause = Duration::from_millis(200);
     waiting.ok("SELECT 1").await;
     timeout(pause, waiting.ok("INSERT INTO t VALUES (1, 'a')"))
         .await
@@ -309,7 +311,8 @@ async fn dropped_statements_of_sqlite_end_and_change_nothing() {
 async fn each_handler_has_its_own_connections() {
     let (_folder, database) = sqlite().await;
     let pools = Pools::default();
-    let (caller, callee) = (pools.open(database.settings()), pools.open(database.settings()));
+    let caller = pools.open(database.settings());
+    let callee = pools.open(database.settings());
     let mut first = Client::new(&caller);
     first.ok("SELECT 1").await;
     Client::new(&callee).ok("SELECT 1").await;
@@ -475,7 +478,8 @@ async fn postgres_session_leaves_nothing_on_its_connection() {
     let clean = client.value(state).await;
     client.ok("SELECT * FROM t").await;
     client.ok("ALTER TABLE t ADD w int").await;
-    let (query, large) = ("SELECT id FROM t WHERE w = $1", [Value::Integer(1 << 40)]);
+    let query = "SELECT id FROM t WHERE w = $1";
+    let large = [Value::Integer(1 << 40)];
     client.run(query, &large).await.unwrap_err();
     client.ok("ALTER TABLE t ALTER w TYPE bigint").await;
     client.run(query, &large).await.unwrap();

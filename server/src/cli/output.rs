@@ -96,8 +96,8 @@ pub(super) fn to_safe(text: &str) -> String {
         // The URL of `--server=URL` is repeated without its option.
         let value = argument
             .split_once('=')
-            .filter(|(option, _)| option.starts_with('-'));
-        let value = value.map_or(&*argument, |(_, value)| value);
+            .filter(|(option, _)| option.starts_with('-'))
+            .map_or(&*argument, |(_, value)| value);
         if value.contains("://") {
             Address::new(value).hide_secrets(&text)
         } else {

@@ -34,7 +34,9 @@ fn assert_hidden(text: &str, about: &str) {
 
 /// Returns section and line of each key whose example or description has a URL. `{}` stands for the address.
 fn keys() -> BTreeSet<(String, String)> {
-    let (mut keys, mut section, mut has_url) = (BTreeSet::new(), "", false);
+    let mut keys = BTreeSet::new();
+    let mut section = "";
+    let mut has_url = false;
     for line in include_str!("../../../examples/cleave.toml").lines() {
         has_url |= line.contains("://");
         let setting = line.strip_prefix('#').unwrap_or(line);
@@ -52,7 +54,8 @@ fn keys() -> BTreeSet<(String, String)> {
 
 #[test]
 fn keys_refuse_an_address_or_hide_its_password() {
-    let (port, keys) = (ClosedPort::reserve(), keys());
+    let port = ClosedPort::reserve();
+    let keys = keys();
     assert!(keys.len() >= 7, "{keys:?}");
     let folder = tempfile::tempdir().unwrap();
     let mut accepted = Vec::new();
@@ -115,8 +118,10 @@ fn assert_nothing_shows_it(home: &mut Home, names: &[String], about: &str) {
 
 #[test]
 fn options_refuse_an_address_or_hide_its_password() {
-    let (port, mut home) = (ClosedPort::reserve(), Home::with(&["ad"]).start());
-    let (mut usage, mut tried) = (Vec::new(), BTreeSet::new());
+    let port = ClosedPort::reserve();
+    let mut home = Home::with(&["ad"]).start();
+    let mut usage = Vec::new();
+    let mut tried = BTreeSet::new();
     for line in include_str!("../../../docs/reference/cli.md").lines() {
         if let Some(words) = line
             .strip_prefix("cleave ")
@@ -138,7 +143,8 @@ fn options_refuse_an_address_or_hide_its_password() {
         let check = |queue: String, address: String| {
             home.api
                 .send(Req::to(&endpoints::SEND_MESSAGE.at(&queue)).json(&json!({"text": "a"})));
-            let (given, server) = (format!("{option}={address}"), format!("--server={}", home.url()));
+            let given = format!("{option}={address}");
+            let server = format!("--server={}", home.url());
             let words = usage
                 .iter()
                 .map(|word| if word.starts_with('<') { &*queue } else { word });

@@ -130,7 +130,8 @@ fn failed_migration_and_damaged_file_need_attention() {
 #[test]
 #[ignore = "needs postgres"]
 fn server_of_a_database_and_of_queues_needs_attention_while_it_is_down() {
-    let (mut database, mut engine) = (servers::postgres(&[]), servers::postgres(&[]));
+    let mut database = servers::postgres(&[]);
+    let mut engine = servers::postgres(&[]);
     let rules = format!(
         "[database.app]\nurl = '{}'\nprivileged = true\n[handler.ad]\ndatabases = ['app']\n\
          [queue]\nengine = '{}'\ndurability = 'memory'",

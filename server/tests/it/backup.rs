@@ -102,8 +102,11 @@ fn backups_under_load_have_everything_that_was_acknowledged() {
         .send(upload.body("application/wasm", blob_user()))
         .expect::<Value>();
     let folder = tempfile::tempdir().unwrap();
-    let (rounds, longest_ns) = (AtomicU64::new(0), AtomicU64::new(0));
-    let (mut made, mut without_ns, mut with_ns) = (Vec::new(), 0, 0);
+    let rounds = AtomicU64::new(0);
+    let longest_ns = AtomicU64::new(0);
+    let mut made = Vec::new();
+    let mut without_ns = 0;
+    let mut with_ns = 0;
     std::thread::scope(|scope| {
         let backing_up = scope.spawn(|| {
             for number in 0..backups {
@@ -112,10 +115,8 @@ fn backups_under_load_have_everything_that_was_acknowledged() {
                     let is_reached = rounds.load(Ordering::SeqCst) >= later;
                     is_reached.then_some(()).ok_or_else(String::new)
                 });
-                let (file, acknowledged) = (
-                    folder.path().join(number.to_string()),
-                    rounds.load(Ordering::SeqCst),
-                );
+                let file = folder.path().join(number.to_string());
+                let acknowledged = rounds.load(Ordering::SeqCst);
                 let before_ns = longest_ns.swap(0, Ordering::SeqCst);
                 // The first writes also start the handlers.
                 without_ns = without_ns.max(if number == 0 { 0 } else { before_ns });
@@ -156,8 +157,10 @@ fn backups_under_load_have_everything_that_was_acknowledged() {
 fn commands_replace_nothing_unless_they_are_told() {
     let mut home = Home::with(&["currency"]).start();
     let folder = tempfile::tempdir().unwrap();
-    let (file, data) = (folder.path().join("shop.tar.gz"), home.data());
-    let (name, data) = (file.to_str().unwrap(), data.to_str().unwrap());
+    let file = folder.path().join("shop.tar.gz");
+    let data = home.data();
+    let name = file.to_str().unwrap();
+    let data = data.to_str().unwrap();
     send(&home, "before");
     let made = back_up(&home, &file, &["--traces"]).ok();
     assert!(

@@ -74,7 +74,8 @@ fn peak_bytes(home: &Home) -> usize {
 fn memory_grows_by_at_most_ten_times_the_body() {
     let home = Home::with(&["currency"]).start();
     let document = home.api.fetch(&endpoints::OPENAPI);
-    let (mut sent, mut excessive) = (0, Vec::new());
+    let mut sent = 0;
+    let mut excessive = Vec::new();
     for route in endpoints::ROUTES {
         let operation = &document["paths"][route.path][route.method.to_lowercase()];
         let schema = &operation["requestBody"]["content"]["application/json"]["schema"];

@@ -439,7 +439,8 @@ impl Tour {
     }
 
     async fn buy_together(&mut self) {
-        let (shop, cleave) = (&mut self.shop, &mut self.cleave);
+        let shop = &mut self.shop;
+        let cleave = &mut self.cleave;
         cleave::visit(cleave, "traces").await;
         cleave.wait_for("[data-face='empty']").await;
         self.gallery.take(cleave, "traces-empty").await;
@@ -459,7 +460,8 @@ impl Tour {
     }
 
     async fn press_apart(&mut self) {
-        let (shop, cleave) = (&mut self.shop, &mut self.cleave);
+        let shop = &mut self.shop;
+        let cleave = &mut self.cleave;
         shop::take_screenshots(shop, &self.shop_url, &self.gallery).await;
         cleave::visit(cleave, "map").await;
         cleave.wait_for(".map-handler").await;
@@ -473,7 +475,8 @@ impl Tour {
     }
 
     async fn buy_apart(&mut self) {
-        let (shop, cleave) = (&mut self.shop, &mut self.cleave);
+        let shop = &mut self.shop;
+        let cleave = &mut self.cleave;
         shop::buy(shop, &self.shop_url, "Martin Bobbin").await;
         shop::generate_traffic(shop, &self.shop_url).await;
         cleave.wait_for(".map-line.crossing").await;
@@ -493,7 +496,8 @@ impl Tour {
     }
 
     async fn search(&mut self) {
-        let (shop, cleave) = (&mut self.shop, &mut self.cleave);
+        let shop = &mut self.shop;
+        let cleave = &mut self.cleave;
         shop::buy(shop, &self.shop_url, "Wren Thimble").await;
         shop::generate_traffic(shop, &self.shop_url).await;
         cleave::visit(cleave, "traces").await;
@@ -510,7 +514,8 @@ impl Tour {
     }
 
     async fn read_on(&mut self) {
-        let (shop, cleave) = (&mut self.shop, &mut self.cleave);
+        let shop = &mut self.shop;
+        let cleave = &mut self.cleave;
         let before = traces::scroll_away(cleave).await;
         shop::change_currency(shop, &self.shop_url).await;
         traces::resume_list(cleave, &before).await;
@@ -531,7 +536,8 @@ impl Tour {
     }
 
     async fn drag_and_undo(&mut self) {
-        let (shop, cleave) = (&mut self.shop, &mut self.cleave);
+        let shop = &mut self.shop;
+        let cleave = &mut self.cleave;
         shop::generate_traffic(shop, &self.shop_url).await;
         map::drag_out(cleave, "currency").await;
         shop::generate_traffic(shop, &self.shop_url).await;
@@ -568,7 +574,8 @@ impl Tour {
     }
 
     async fn read_edge_costs(&mut self) {
-        let (shop, cleave) = (&mut self.shop, &mut self.cleave);
+        let shop = &mut self.shop;
+        let cleave = &mut self.cleave;
         shop::generate_traffic(shop, &self.shop_url).await;
         cleave::visit(cleave, "edges").await;
         map::open_edge(cleave, "frontend-currency").await;

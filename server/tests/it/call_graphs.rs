@@ -155,7 +155,8 @@ fn api_and_map_have_exactly_the_calls_of_each_edge() {
             );
         }
 
-        let (mut expected, mut requests) = (Calls::new(), 0);
+        let mut expected = Calls::new();
+        let mut requests = 0;
         for times in [1, 2, 4] {
             let operation = Operation::random(&mut random);
             for _ in 0..times {
@@ -408,7 +409,8 @@ fn report_and_prediction_have_exactly_the_calls_and_the_delay() {
     );
     std::fs::write(folder.path().join("plan.toml"), scenario).expect("the folder is writable");
     let run = |line: &str| {
-        let (server, target) = (home.url(), home.ingress.address());
+        let server = home.url();
+        let target = home.ingress.address();
         let line = format!("{line} --scenario plan.toml --server {server} --target http://{target}");
         cleave_in(folder.path(), &line.split(' ').collect::<Vec<_>>()).json()
     };

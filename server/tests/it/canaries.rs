@@ -121,7 +121,8 @@ fn no_call_fails_during_start_rollback_and_promotion() {
     let files = Files::new();
     for placement in ["together", "apart"] {
         let mut home = files.home().placement(placement).start();
-        let (is_done, answers) = (AtomicBool::new(false), [0; 3].map(AtomicU64::new));
+        let is_done = AtomicBool::new(false);
+        let answers = [0; 3].map(AtomicU64::new);
         std::thread::scope(|scope| {
             let _stop = Stop(&is_done);
             for _ in 0..2 {
@@ -257,7 +258,8 @@ fn rule_and_new_file_end_a_canary_and_unfit_ones_are_refused() {
     assert!(last_event(&home, EventKind::CanaryRolledBack).contains(&numbers));
     assert!(refusal(&["promote", "price"]).contains(&numbers));
 
-    let (old, signed) = (files.path("first/price"), files.path("signed"));
+    let old = files.path("first/price");
+    let signed = files.path("signed");
     let changed = "is func(user: u32) -> result<s32, u32> instead of func(user: u32) -> result<u32, u32>";
     for (arguments, reason) in [
         (&["start", "price", &signed][..], changed),

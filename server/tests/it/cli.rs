@@ -221,7 +221,8 @@ fn check_lists_in_a_terminal(home: &Home) {
 fn check_queue_commands(home: &Home) {
     wait_for("the e-mail to be delivered", || {
         let ran = run_against(home, &["queue", "ls", "--json"]).ok();
-        let (listed, is_done) = (ran.json(), |queue: &Value| queue["done"] == json!(1));
+        let listed = ran.json();
+        let is_done = |queue: &Value| queue["done"] == json!(1);
         let items = listed
             .as_array()
             .or_else(|| listed["items"].as_array())

@@ -85,10 +85,8 @@ fn copy_of_a_machine_is_refused_while_the_original_runs() {
     .ok();
     // The first home node does not exist, as if it stood by.
     let homes = format!("{},{address}", cluster_address(3, 9_242));
-    let (data, listen) = (
-        folder.path().to_str().unwrap(),
-        cluster_address(3, 9_243).to_string(),
-    );
+    let data = folder.path().to_str().unwrap();
+    let listen = cluster_address(3, 9_243).to_string();
     let refused = cleave(&["join", &homes, "--data", data, "--listen", &listen]).failed(1);
     assert!(refused.stderr.contains("is a copy of `b`"), "{refused:?}");
     wait_for_diagnosis(&home, "is a copy of `b`");

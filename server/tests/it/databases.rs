@@ -241,7 +241,8 @@ fn deployment_runs_new_migrations_and_data_outlasts_a_restart() {
 #[test]
 #[ignore = "needs postgres"]
 fn postgres_serves_all_versions_and_is_used_when_it_returns() {
-    let (folder, mut server) = (migrations(), servers::postgres(&[]));
+    let folder = migrations();
+    let mut server = servers::postgres(&[]);
     server.kill();
     let home = start(
         folder.path(),

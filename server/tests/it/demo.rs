@@ -399,7 +399,8 @@ fn opens_a_browser_and_discards_its_output() {
     let workspace = Workspace::new();
     let tools = workspace.directory.path().join("bin");
     std::fs::create_dir(&tools).unwrap();
-    let (opener, opened) = (tools.join("xdg-open"), workspace.directory.path().join("opened"));
+    let opener = tools.join("xdg-open");
+    let opened = workspace.directory.path().join("opened");
     let script = format!(
         "#!/bin/sh\necho noise\necho noise >&2\necho \"$1\" >> '{}'\n",
         opened.display()

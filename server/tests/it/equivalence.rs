@@ -167,7 +167,8 @@ fn every_placement_gives_the_same_answers() {
 fn placement_changes_fail_no_visit() {
     let home = Home::shop().start();
     let visits = workload(&products(&home));
-    let (is_over, paid) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let is_over = AtomicBool::new(false);
+    let paid = AtomicUsize::new(0);
     let customer = || {
         let mut visitor = home.visitor();
         let mut failures = Vec::new();

@@ -193,7 +193,8 @@ fn chat_readme_is_correct() {
     let (before, after) = commands.split_at(3);
     before.iter().for_each(|command| check_command(&home, command));
     let open = |name| crate::websocket::Client::open(&home, &format!("/~chat/lobby?name={name}"));
-    let (mut ada, _grace) = (open("Ada"), open("Grace"));
+    let mut ada = open("Ada");
+    let _grace = open("Grace");
     after.iter().for_each(|command| check_command(&home, command));
     let lines = [(); 3].map(|()| ada.text());
     assert_eq!(lines, ["Ada joined", "Grace joined", "We close at six."]);

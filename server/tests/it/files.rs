@@ -95,7 +95,8 @@ fn no_path_or_link_leads_out_of_a_folder() {
     let site = site();
     let keys = files_key(site.path()) + "temp_folder = \"1MiB\"\ndata_folder = \"1MiB\"";
     let home = with_keys(&keys).start();
-    let (outside, deep) = (site.path().join("outside"), "d".repeat(250));
+    let outside = site.path().join("outside");
+    let deep = "d".repeat(250);
     for guest in GUESTS {
         check(
             &home,
@@ -398,7 +399,8 @@ fn one_instance_has_the_data_folder_through_deployments_moves_and_backups() {
     let site = site();
     let home = with_keys(&(files_key(site.path()) + "data_folder = \"1MiB\"")).start();
     let backup = home.data().with_file_name("backup.tar.gz");
-    let (is_done, rounds) = (AtomicBool::new(false), GUESTS.map(|_| AtomicU64::new(0)));
+    let is_done = AtomicBool::new(false);
+    let rounds = GUESTS.map(|_| AtomicU64::new(0));
     let advance = || {
         for rounds in &rounds {
             let before = rounds.load(Ordering::Relaxed);
@@ -411,7 +413,8 @@ fn one_instance_has_the_data_folder_through_deployments_moves_and_backups() {
     };
     std::thread::scope(|scope| {
         for (guest, rounds) in GUESTS.iter().zip(&rounds) {
-            let (home, is_done) = (&home, &is_done);
+            let home = &home;
+            let is_done = &is_done;
             // Calls of one shared instance run at the same time, so that guest has one caller.
             for _ in 0..if *guest == "files" { 3 } else { 1 } {
                 scope.spawn(move || {

@@ -87,7 +87,8 @@ impl Server {
     }
 
     fn section(&self, name: &str, interface: &str, keys: &str) -> String {
-        let (address, proto) = (self.address, self.proto());
+        let address = self.address;
+        let proto = self.proto();
         format!(
             "[service.{name}]\naddress = 'http://{address}'\ninterface = '{interface}'\nproto = {proto:?}\n{keys}\n"
         )
@@ -103,7 +104,8 @@ impl Server {
         let socket = self.socket.take().expect("the server does not listen yet");
         let listener = socket.listen(128).expect("the socket is bound");
         let pool = proto_file::compile("bank.proto", PROTO).expect("the file is valid");
-        let (seen, tasks) = (Arc::clone(&self.seen), self.connections.clone());
+        let seen = Arc::clone(&self.seen);
+        let tasks = self.connections.clone();
         let tls = self.tls.clone();
         self.connections.spawn("accept", async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -115,11 +117,9 @@ impl Server {
                     },
                 };
                 seen.connections.fetch_add(1, Ordering::Relaxed);
-                let (seen, pool, closing) = (
-                    Arc::clone(&seen),
-                    pool.clone(),
-                    Arc::new(tokio::sync::Notify::new()),
-                );
+                let seen = Arc::clone(&seen);
+                let pool = pool.clone();
+                let closing = Arc::new(tokio::sync::Notify::new());
                 let close = Arc::clone(&closing);
                 let service = hyper::service::service_fn(move |request| {
                     answer(request, pool.clone(), Arc::clone(&seen), Arc::clone(&close))
@@ -453,7 +453,8 @@ fn service_without_a_file_is_found_by_reflection() {
 #[test]
 fn check_says_which_functions_cannot_be_bound() {
     let server = Server::new();
-    let (config, checkout) = (server.folder.path().join("cleave.toml"), component("checkout"));
+    let config = server.folder.path().join("cleave.toml");
+    let checkout = component("checkout");
     let rules =
         server.section("rates", CURRENCY, "service = 'Rates'") + &server.section("email", "a:b/email", "");
     std::fs::write(&config, rules).unwrap();

@@ -85,7 +85,8 @@ fn isolates_twenty_hostile_guests() {
     home.wait_serving("zoo");
     for placement in ["together", "apart"] {
         home.place(&json!({ "mode": placement }));
-        let (ended, calls) = (AtomicBool::new(false), AtomicU64::new(0));
+        let ended = AtomicBool::new(false);
+        let calls = AtomicU64::new(0);
         std::thread::scope(|scope| {
             let neighbour = scope.spawn(|| call_neighbour_until(&home, &ended, &calls));
             for case in hostile_cases() {

@@ -26,7 +26,8 @@ fn image_has_everything_that_the_demo_needs() {
     let image = std::env::var_os("CLEAVE_IMAGE").expect("CLEAVE_IMAGE names the file of `cargo xtask image`");
     let _slot = Slot::take();
     let directory = tempfile::tempdir().unwrap();
-    let (archive, root) = (directory.path().join("archive"), directory.path().join("root"));
+    let archive = directory.path().join("archive");
+    let root = directory.path().join("root");
     unpack(Path::new(&image), &archive);
     let read =
         |path: &str| -> Value { serde_json::from_slice(&fs::read(archive.join(path)).unwrap()).unwrap() };

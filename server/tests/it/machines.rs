@@ -107,7 +107,8 @@ fn list_products(home: &Home) {
 /// So machines can be updated one after the other, home's first or last.
 #[test]
 fn machines_with_neighbouring_wire_protocols_work_together() {
-    let (current, previous) = (VERSION as u32, VERSION as u32 - 1);
+    let current = VERSION as u32;
+    let previous = VERSION as u32 - 1;
     for (of_home, of_machine, port) in [(current, previous, 7_743), (previous, current, 7_843)] {
         let home = Home::with(&["catalog"])
             .more_rules("[handler.catalog]\nmachines = [\"b\"]\n")

@@ -22,10 +22,8 @@ struct Application {
 
 impl Application {
     fn start(url: Option<String>) -> Self {
-        let (files, migrations) = (
-            Files::new(),
-            tempfile::tempdir().expect("there is a temporary folder"),
-        );
+        let files = Files::new();
+        let migrations = tempfile::tempdir().expect("there is a temporary folder");
         std::fs::write(migrations.path().join("1.sql"), FIRST).expect("the folder is writable");
         let server =
             (url.as_ref()).map_or_else(String::new, |url| format!("url = {url:?}\nprivileged = true"));
@@ -82,10 +80,13 @@ impl Application {
 /// Runs good and bad deployments and canaries, restarts and kills in a random order.
 fn check_sequence(mut app: Application) {
     let versions = [("first/price", 1), ("two", 2), ("three", 3)];
-    let (mut serving, mut applied, mut kinds) = (0, vec![1], std::collections::BTreeSet::new());
+    let mut serving = 0;
+    let mut applied = vec![1];
+    let mut kinds = std::collections::BTreeSet::new();
     for number in 2..26 {
         let random = mix(number);
-        let (is_canary, fault) = (random.is_multiple_of(2), random / 2 % 3);
+        let is_canary = random.is_multiple_of(2);
+        let fault = random / 2 % 3;
         kinds.insert((is_canary, fault));
         let next = (serving + 1) % versions.len();
         let migration = app.write_migration(number, if fault == 1 { "DROP TABLE missing;" } else { "" });

@@ -98,10 +98,8 @@ impl Checker<'_> {
             assert_eq!(response.text(), "", "{route:?}");
             return Value::Null;
         }
-        let (schema, value) = (
-            &success["content"][response.header("content-type")]["schema"],
-            response.expect(),
-        );
+        let schema = &success["content"][response.header("content-type")]["schema"];
+        let value = response.expect();
         assert_eq!(self.fits(schema, &value), Ok(()), "{route:?}");
         value
     }

@@ -348,7 +348,8 @@ fn unpack(package: &Path, folder: &Path) -> PathBuf {
     let mut rest = bytes.strip_prefix(b"!<arch>\n").expect("a package is an `ar`");
     while let Some((header, behind)) = rest.split_at_checked(60) {
         let header = std::str::from_utf8(header).expect("headers are text");
-        let (name, size) = (header[..16].trim_end(), header[48..58].trim_end());
+        let name = header[..16].trim_end();
+        let size = header[48..58].trim_end();
         let size: usize = size.parse().expect("a size is a number");
         fs::write(folder.join(name), &behind[..size]).expect("a file");
         rest = behind.get(size + size % 2..).unwrap_or_default();

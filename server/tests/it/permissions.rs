@@ -269,7 +269,8 @@ fn new_versions_may_call_their_new_imports() {
     // With more replicas of both and with fewer again, the permission applies on each of them.
     for replicas in [3, 1] {
         let count = replicas.to_string();
-        let (caller, callee) = (format!("caller={count}"), format!("callee={count}"));
+        let caller = format!("caller={count}");
+        let callee = format!("callee={count}");
         cleave(&["scale", &caller, &callee, "--server", &home.url()]).ok();
         for _ in 0..20 {
             let response = go();

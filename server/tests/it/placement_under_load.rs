@@ -188,7 +188,8 @@ fn placement_changes_fail_no_call() {
     let began = Instant::now();
     std::thread::scope(|scope| {
         for caller in 0..CALLERS {
-            let (home, tally) = (&home, &tally);
+            let home = &home;
+            let tally = &tally;
             scope.spawn(move || run_caller(home, tally, caller));
         }
         // The callers must stop even if this code panics.
@@ -209,7 +210,8 @@ fn placement_changes_fail_no_call() {
         tally.is_over.store(true, Ordering::Relaxed);
         moved.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     });
-    let (calls, failed) = (tally.calls.into_inner(), tally.failed.into_inner());
+    let calls = tally.calls.into_inner();
+    let failed = tally.failed.into_inner();
     let seconds = began.elapsed().as_secs_f64();
     eprintln!(
         "{}",

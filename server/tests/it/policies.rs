@@ -298,10 +298,8 @@ fn requests_have_limits_breakers_and_fallbacks() {
 #[test]
 fn policies_that_do_not_fit_are_refused_with_their_line() {
     let folder = tempfile::tempdir().unwrap();
-    let (file, handlers) = (
-        folder.path().join("cleave.toml"),
-        folder.path().join("data/handlers"),
-    );
+    let file = folder.path().join("cleave.toml");
+    let handlers = folder.path().join("data/handlers");
     let rules = "[ingress]\nroot = 'recommendation'\n\
         [edge.'recommendation -> shop:catalog/catalog']\nfallback = { list-products = { ok = 1 } }\n\
         [edge.'recommendation -> cleave:http/exchange']\nidempotent = ['get']\n";
@@ -309,7 +307,8 @@ fn policies_that_do_not_fit_are_refused_with_their_line() {
     std::fs::create_dir_all(&handlers).unwrap();
     let handler = handlers.join("recommendation.wasm");
     std::fs::copy(component("recommendation"), &handler).unwrap();
-    let (file, data) = (file.to_str().unwrap(), folder.path().join("data"));
+    let file = file.to_str().unwrap();
+    let data = folder.path().join("data");
     let ports = ["--ui", "127.0.0.1:0", "--ingress", "127.0.0.1:0"];
     let up = [
         &["up", "--config", file, "--data", data.to_str().unwrap()],

@@ -28,7 +28,8 @@ fn programs_run_by_command_and_by_queue() {
         home.wait_serving("reader");
         let letter = home.data().join("letter.txt");
         std::fs::write(&letter, "dear\n").expect("the file can be written");
-        let (url, letter) = (home.url(), letter.display().to_string());
+        let url = home.url();
+        let letter = letter.display().to_string();
         let run = |more: &[&str]| {
             let arguments = ["run", "reader", "--server", &url, "--stdin", &letter];
             cleave(&[&arguments[..], more].concat())

@@ -186,7 +186,8 @@ fn openapi_has_the_names_and_comments_of_the_wit() {
     );
     assert!(!document["paths"].to_string().contains("shop:currency"));
     let wide = regex::Regex::new(schemas["S64"]["pattern"].as_str().unwrap()).unwrap();
-    let (min, max) = (i128::from(i64::MIN), i128::from(i64::MAX));
+    let min = i128::from(i64::MIN);
+    let max = i128::from(i64::MAX);
     for step in (0..20).map(|digits| 10_i128.pow(digits)).chain([0]) {
         for number in [min - step, min + step, max - step, max + step, step] {
             assert_eq!(

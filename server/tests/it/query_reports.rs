@@ -53,10 +53,8 @@ fn start(placement: &str) -> Home {
 }
 
 fn run(home: &Home, line: &str) -> CommandOutput {
-    let (server, scenario) = (
-        home.url(),
-        home.data().join("scenario.toml").display().to_string(),
-    );
+    let server = home.url();
+    let scenario = home.data().join("scenario.toml").display().to_string();
     let target = format!("http://{}", home.ingress.address());
     let common = ["--server", &server, "--target", &target, "--scenario", &scenario];
     cleave(&line.split(' ').chain(common).collect::<Vec<_>>())

@@ -113,7 +113,8 @@ fn lists_schedule(url: &str) {
 fn reports_duplicate(url: &str) {
     let publish = ["queue", "publish", "letters", "Hello", "--dedupe-key", "one"];
     let run = || cleave(&[&publish[..], &["--server", url]].concat()).ok().stdout;
-    let (first, second) = (run(), run());
+    let first = run();
+    let second = run();
     assert!(
         first.contains("sent to letters") && second.contains("nothing sent"),
         "{first}{second}"

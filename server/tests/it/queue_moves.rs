@@ -39,7 +39,8 @@ fn check_move(server: &Server, engine: &str) -> Home {
     }
     send(&home, &json!({"text": "later", "delay_ms": HOUR_MS}));
     let last = messages(&home).remove(MESSAGES);
-    let (due_ms, last_id) = (last.due_unix_ms, last.id);
+    let due_ms = last.due_unix_ms;
+    let last_id = last.id;
     let request = Req::new(Method::POST, "/api/v1/queues/orders/move");
     let request = request.json(&json!({"to": server.url()}));
     let started: QueueMove = home.api.send(request).expect();

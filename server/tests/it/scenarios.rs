@@ -113,10 +113,8 @@ fn modes_use_the_setup_over_https_and_store_no_secret() {
 
 #[test]
 fn grpc_steps_of_the_manual_use_reflection_and_have_traces() {
-    let (home, directory) = (
-        Home::shop().more_rules(PUBLIC_CATALOG).start(),
-        tempfile::tempdir().unwrap(),
-    );
+    let home = Home::shop().more_rules(PUBLIC_CATALOG).start();
+    let directory = tempfile::tempdir().unwrap();
     let manual = include_str!("../../../docs/measure/scenarios.md");
     let scenario = manual
         .split("```")
@@ -168,7 +166,8 @@ fn grpc_steps_of_the_manual_use_reflection_and_have_traces() {
 
 #[test]
 fn converted_commands_run_against_the_shop() {
-    let (home, directory) = (Home::shop().start(), tempfile::tempdir().unwrap());
+    let home = Home::shop().start();
+    let directory = tempfile::tempdir().unwrap();
     let (folder, shop) = (directory.path(), format!("http://{}", home.ingress.address()));
     let commands = format!(
         "curl {shop}/\r\ncurl {shop}/shop.css\r\ncurl {shop}/currency \\\r\n -d currency=JPY -H \"X-Key: $SHOP_KEY\""
@@ -244,10 +243,8 @@ fn scenario_from_the_api_reads_nothing_and_is_not_stored() {
 
 #[test]
 fn thresholds_name_operations_whose_pauses_are_not_measured() {
-    let (home, directory) = (
-        Home::with(&["guests/http-echo"]).start(),
-        tempfile::tempdir().unwrap(),
-    );
+    let home = Home::with(&["guests/http-echo"]).start();
+    let directory = tempfile::tempdir().unwrap();
     let folder = directory.path();
     let scenario = r#"
         variables = { row = { csv = "rows.csv", in_order = true } }

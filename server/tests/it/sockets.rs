@@ -118,7 +118,8 @@ fn listen() -> (TcpListener, u16) {
 #[ignore = "needs redis"]
 fn connections_outlive_calls_and_work_again_after_a_lost_server() {
     let mut server = redis(&[]);
-    let (port, value) = (server.port(), "x".repeat(50_000));
+    let port = server.port();
+    let value = "x".repeat(50_000);
     let address = format!("localhost:{port}");
     let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$50000\r\n{value}\r\n");
     let answer = format!("$50000\r\n{value}\r\n");
@@ -134,7 +135,8 @@ fn connections_outlive_calls_and_work_again_after_a_lost_server() {
             client.call("ask", &json!([["GET k\r\n", "GET k\r\n"], answer.len()])),
             answer
         );
-        let (sent, received) = (set.len() as u64 + 14, 5 + 2 * answer.len() as u64);
+        let sent = set.len() as u64 + 14;
+        let received = 5 + 2 * answer.len() as u64;
         client.wait_edge(
             &address,
             if variant == WASI_3 { [1, 0, 0, 0] } else { [4, 0, sent, received] },

@@ -158,7 +158,8 @@ fn answers_conditions_and_ranges() {
 
     let whole = get(&home, PATH, &[]);
     assert!(whole.body == content);
-    let (etag, date) = (whole.header("etag"), whole.header("last-modified"));
+    let etag = whole.header("etag");
+    let date = whole.header("last-modified");
     let head = home.ingress.send(Req::new(Method::HEAD, PATH));
     assert_eq!(
         (head.header("content-length"), head.header("etag")),
@@ -166,7 +167,8 @@ fn answers_conditions_and_ranges() {
     );
     assert_eq!(get(&home, "/assets/empty", &[]).header("content-length"), "0");
 
-    let (list, range) = (format!("\"x\", W/{etag}"), ("range", "bytes=0-0"));
+    let list = format!("\"x\", W/{etag}");
+    let range = ("range", "bytes=0-0");
     for (headers, status) in [
         (vec![("if-none-match", etag)], 304),
         (vec![("if-none-match", &list), range], 304),

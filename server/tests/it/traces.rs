@@ -260,7 +260,9 @@ fn traces_are_searchable_and_persistent() {
     let spans = wait_for("every span to be recorded or counted as dropped", || {
         let status: Value = home.api.get("/api/v1/status");
         let count = |name: &str| status["spans"][name].as_u64().expect("a number");
-        let (finished, recorded, dropped) = (count("finished"), count("recorded"), count("dropped"));
+        let finished = count("finished");
+        let recorded = count("recorded");
+        let dropped = count("dropped");
         if finished > 0 && finished == recorded + dropped {
             Ok((recorded, dropped))
         } else {
@@ -306,7 +308,8 @@ fn traces_are_searchable_and_persistent() {
     assert!(list("status=error").items.iter().all(|trace| trace.errors > 0));
 
     // The pages contain every trace once, newest first.
-    let (mut paged, mut cursor) = (Vec::new(), None::<String>);
+    let mut paged = Vec::new();
+    let mut cursor = None::<String>;
     loop {
         let page = list(&cursor.map_or_else(
             || "limit=3".to_owned(),

@@ -143,7 +143,8 @@ fn changing_transport_under_load_fails_no_call() {
     let tally = Tally::default();
     std::thread::scope(|scope| {
         for caller in 0..CALLERS {
-            let (home, tally) = (&home, &tally);
+            let home = &home;
+            let tally = &tally;
             scope.spawn(move || run_caller(home, tally, caller));
         }
         // The callers must stop even if this code panics.

@@ -266,7 +266,8 @@ fn each_end_has_its_code_for_client_and_handler() {
         assert_eq!(client.next(), message);
     }
     assert!(client.ask("fill a 65537").contains("raise `max_message`"));
-    let (code, reason) = (4002.into(), "done".into());
+    let code = 4002.into();
+    let reason = "done".into();
     client.0.close(Some(CloseFrame { code, reason })).unwrap();
     assert_eq!(client.end().0, 4002);
     assert_eq!(watcher.text(), "echo 4002 done");

@@ -86,7 +86,8 @@ impl Reader {
             terminal.run("HERE=$PWD; export PATH=\"$HERE/bin:$PATH\" XDG_STATE_HOME=\"$HERE/state\"");
             terminal
         };
-        let (mut terminal, dev) = (open(), open());
+        let mut terminal = open();
+        let dev = open();
         // Until `cleave dev` runs, no node answers.
         let unused = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
         terminal.run(&format!(
@@ -229,7 +230,8 @@ fn check_example(reader: &mut Reader) {
             .collect()
     };
     for path in sources(example) {
-        let (original, created) = (example.join(&path), reader.project().join(&path));
+        let original = example.join(&path);
+        let created = reader.project().join(&path);
         if path.to_string_lossy().contains("/test") {
             fs::copy(&original, &created).expect("the folder exists");
         }

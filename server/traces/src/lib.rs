@@ -386,8 +386,9 @@ impl Traces {
         let inner = &self.0;
         let fault = |error| inner.db.error(error);
         let mut connection = inner.reader().await?;
-        let spans = store::column_cache::spans_at(&mut connection, &inner.strings, columns, indices);
-        let spans = spans.await.map_err(fault)?;
+        let spans = store::column_cache::spans_at(&mut connection, &inner.strings, columns, indices)
+            .await
+            .map_err(fault)?;
         spans.ok_or(Error::Deleted(columns.trace_id))
     }
 

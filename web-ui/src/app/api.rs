@@ -94,9 +94,11 @@ pub async fn upload<B, T: DeserializeOwned>(
     file: &web_sys::File,
     progress: impl Fn(f64) + 'static,
 ) -> Result<T, Problem> {
-    let (method, url) = (endpoint.route.method, endpoint.url());
-    let bytes = JsFuture::from(file.array_buffer()).await;
-    let bytes = bytes.map_err(|_| unreadable_file(&file.name()))?;
+    let method = endpoint.route.method;
+    let url = endpoint.url();
+    let bytes = JsFuture::from(file.array_buffer())
+        .await
+        .map_err(|_| unreadable_file(&file.name()))?;
     let sender = XmlHttpRequest::new().map_err(network_error)?;
     sender.open(method, url).map_err(network_error)?;
     sender

@@ -170,7 +170,8 @@ impl Live {
     }
 
     fn fetch_status(self) {
-        let (status, before) = (self.status, next_version("status"));
+        let status = self.status;
+        let before = next_version("status");
         spawn_local(async move {
             if let Ok(now) = api::fetch(&endpoints::STATUS).await
                 && (is_newest("status", before) || status.with_untracked(Option::is_none))

@@ -49,8 +49,7 @@ pub async fn submit_placement(wanted: &impl Serialize) -> Result<(), String> {
         .await
         .map_err(problem_text)?;
     let in_force = async || {
-        let status = api::fetch(&endpoints::PLACEMENT).await;
-        let status = status.map_err(problem_text)?;
+        let status = api::fetch(&endpoints::PLACEMENT).await.map_err(problem_text)?;
         Ok((status.settled && status.actual_generation >= accepted.generation).then_some(()))
     };
     poll_until("the placement", in_force).await

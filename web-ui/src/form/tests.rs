@@ -120,16 +120,14 @@ fn opaque_types_are_reported() {
 
 #[test]
 fn parses_numbers_once_valid() {
-    let (u8, u64) = (
-        WitType::Integer {
-            signed: false,
-            bits: 8,
-        },
-        WitType::Integer {
-            signed: false,
-            bits: 64,
-        },
-    );
+    let u8 = WitType::Integer {
+        signed: false,
+        bits: 8,
+    };
+    let u64 = WitType::Integer {
+        signed: false,
+        bits: 64,
+    };
     let s64 = WitType::Integer {
         signed: true,
         bits: 64,

@@ -88,7 +88,8 @@ fn drag_selects_whole_cells() {
 
 #[test]
 fn filters_match_selected_cells() {
-    let (heatmap, all) = (heatmap(), TraceQuery::default());
+    let heatmap = heatmap();
+    let all = TraceQuery::default();
     let inner = with_selection(
         &all,
         &heatmap,

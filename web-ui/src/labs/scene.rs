@@ -90,10 +90,8 @@ pub fn clear_part(
     let is_clear = |share: &f64| {
         let (x, y) = way(*share);
         figures.iter().all(|Figure { place, .. }| {
-            let (beside, below) = (
-                (x - place.0).abs() * width / 100.0,
-                (y - place.1) * height / 100.0,
-            );
+            let beside = (x - place.0).abs() * width / 100.0;
+            let below = (y - place.1) * height / 100.0;
             beside > (width * 0.275).min(115.0) || !(-54.0..74.0).contains(&below)
         })
     };

@@ -60,8 +60,9 @@ impl<M: Checked> Check<M> {
     /// Finds and prints the shortest way to break a promise without a rule. Panics if there is none.
     #[expect(clippy::print_stdout, reason = "the shortest way is a result")]
     pub fn verify_violation(self, rule: impl Debug) {
-        let violation = self.find_violation();
-        let violation = violation.unwrap_or_else(|| panic!("without {rule:?}, nothing breaks"));
+        let violation = self
+            .find_violation()
+            .unwrap_or_else(|| panic!("without {rule:?}, nothing breaks"));
         println!(
             "without {rule:?}: {} steps: {}",
             violation.actions.len(),

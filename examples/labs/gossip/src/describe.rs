@@ -66,10 +66,16 @@ impl Pictured for GossipMachine {
     }
 
     fn sketch(&self, _names: &[String]) -> Vec<Fact> {
-        let newest = self.rumours.keys().next_back();
-        let newest = newest.map(|rumour| fact("newest rumour", rumour.number));
-        let failed = self.heartbeats.as_ref().map(Heartbeats::failed_count);
-        let failed = failed.map(|count| fact("failed others", count));
+        let newest = self
+            .rumours
+            .keys()
+            .next_back()
+            .map(|rumour| fact("newest rumour", rumour.number));
+        let failed = self
+            .heartbeats
+            .as_ref()
+            .map(Heartbeats::failed_count)
+            .map(|count| fact("failed others", count));
         newest.into_iter().chain(failed).collect()
     }
 }
@@ -77,7 +83,8 @@ impl Pictured for GossipMachine {
 /// Returns a fact such as `rumour 3: after 4.2 rounds, 2 peers, 50 % lost`.
 fn rumour_fact((rumour, heard): (&Rumour, &Heard)) -> Fact {
     let rounds = heard.after_ms as f64 / f64::from(ROUND_MS);
-    let (peers, loss) = (rumour.spread.peers, rumour.spread.loss);
+    let peers = rumour.spread.peers;
+    let loss = rumour.spread.loss;
     let noun = if peers == 1 { "peer" } else { "peers" };
     fact(
         &format!("rumour {}", rumour.number),
@@ -87,7 +94,8 @@ fn rumour_fact((rumour, heard): (&Rumour, &Heard)) -> Fact {
 
 fn heartbeat_changes(own: Id, now: &Heartbeats, before: &Heartbeats, names: &[String]) -> Vec<String> {
     let mut changes = Vec::new();
-    let (counter, former) = (now.counter(own), before.counter(own));
+    let counter = now.counter(own);
+    let former = before.counter(own);
     if counter < former {
         changes.push(format!("forgets its heartbeat {former}"));
     }

@@ -117,7 +117,8 @@ impl<H: Host, P: Gossip + Names> Gossip for GossipHandler<'_, H, P> {
 
 impl<H: Host, P: Gossip + Names> Peers<Message> for GossipHandler<'_, H, P> {
     fn send(&self, to: &str, message: &Message) -> Result<Option<Message>, CallError> {
-        let (own, peer) = (self.0.own_name(), self.1.to(to));
+        let own = self.0.own_name();
+        let peer = self.1.to(to);
         match message {
             Message::Tell { rumour, .. } => {
                 let Spread {

@@ -128,7 +128,8 @@ impl GossipMachine {
 
     /// Chooses different peers at random. If everybody is needed, there is no choice, and the generator stays as it is.
     fn choose_peers(&mut self, count: u32) -> BTreeSet<Id> {
-        let (own, others) = (self.id, self.size - 1);
+        let own = self.id;
+        let others = self.size - 1;
         if count as usize >= others {
             return (0..self.size).filter(|id| *id != own).collect();
         }

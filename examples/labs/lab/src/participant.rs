@@ -266,8 +266,10 @@ impl<'w, W: Host, M: Pictured + Serialize + DeserializeOwned> Participant<'w, W,
         received: Option<(&str, &M::Message)>,
         mut change: impl FnMut(&mut Stored<M>, &mut Outbox<M::Message>) -> Result<(), Fault>,
     ) -> Result<StepResult<M, M::Message>, Fault> {
-        let (mut step, mut line) = (None, None);
-        let (random, mut sent) = (self.random(), Timer::default());
+        let mut step = None;
+        let mut line = None;
+        let random = self.random();
+        let mut sent = Timer::default();
         let updated = self.host.update(BUCKET, KEY, |bytes| -> Result<Vec<u8>, Fault> {
             let mut stored: Stored<M> = decode(&bytes.ok_or(Fault::Stopped)?)?;
             let before = stored.machine.clone();
@@ -330,7 +332,8 @@ impl<'w, W: Host, M: Pictured + Serialize + DeserializeOwned> Participant<'w, W,
                 delay_ms: Some(ends_ms.saturating_sub(self.host.now_ms())),
                 ..MessageOptions::default()
             };
-            let (queue, body) = (self.host.own_name(), timer.number.to_string());
+            let queue = self.host.own_name();
+            let body = timer.number.to_string();
             let enqueued = self.host.enqueue(&queue, body.as_bytes(), &options);
             enqueued.required("the timer")?;
             (sent.number, sent.arrives_ms) = (timer.number, Some(ends_ms));

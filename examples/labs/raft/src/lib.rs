@@ -57,7 +57,8 @@ impl<H: Host, P: Raft + Names> Raft for RaftHandler<'_, H, P> {
             }));
         }
         // A new leader can have replaced the entry meanwhile.
-        let (index, log) = (accepted.log.len(), &stored.machine.log);
+        let index = accepted.log.len();
+        let log = &stored.machine.log;
         let is_kept = log.get(index - 1) == accepted.log.last();
         if is_kept && index <= stored.machine.committed as usize {
             Ok(index as u32)
@@ -130,7 +131,8 @@ impl<H: Host, P: Raft + Names> Raft for RaftHandler<'_, H, P> {
 
 impl<H: Host, P: Raft + Names> Peers<Message> for RaftHandler<'_, H, P> {
     fn send(&self, to: &str, message: &Message) -> Result<Option<Message>, CallError> {
-        let (own, peer) = (self.0.own_name(), self.1.to(to));
+        let own = self.0.own_name();
+        let peer = self.1.to(to);
         match message {
             Message::RequestVote {
                 term,
@@ -148,8 +150,10 @@ impl<H: Host, P: Raft + Names> Peers<Message> for RaftHandler<'_, H, P> {
                 entries,
                 committed,
             } => {
-                let entries = entries.iter().cloned();
-                let entries = entries.map(|LogEntry { term, value }| Entry { term, value });
+                let entries = entries
+                    .iter()
+                    .cloned()
+                    .map(|LogEntry { term, value }| Entry { term, value });
                 let appended = peer.append_entries(
                     own,
                     *term,

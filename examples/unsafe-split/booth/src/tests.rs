@@ -75,7 +75,8 @@ fn get(booth: &Booth<TimedOffice>, path: &str) -> (u16, String) {
 
 #[test]
 fn pages_depend_on_the_speed_of_the_office() {
-    let (fast, slow) = (booth(0), booth(20));
+    let fast = booth(0);
+    let slow = booth(20);
     for (path, fast_page, slow_page) in [
         ("/price", (200, "costs 29 euros"), (200, "costs about 20 euros")),
         ("/shows", (200, "Ballet from 27"), (200, "Circus from 26")),
@@ -100,7 +101,8 @@ fn slow_office_prints_a_ticket_twice() {
 #[test]
 fn numbers_and_hours_do_not_need_the_office_to_be_fast() {
     let booth = booth(20);
-    let (first, second) = (get(&booth, "/number").1, get(&booth, "/number").1);
+    let first = get(&booth, "/number").1;
+    let second = get(&booth, "/number").1;
     assert_ne!(first, second);
     assert_eq!(get(&booth, "/hours"), (200, "The office is open.".to_owned()));
     assert_eq!(get(&booth, "/nothing").0, 404);

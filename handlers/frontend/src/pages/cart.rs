@@ -180,11 +180,9 @@ fn render<W: Backends>(
 }
 
 fn row(product: &Product, quantity: u32, cost: &Money) -> String {
-    let (id, name, cost) = (
-        escape(&product.id),
-        escape(&product.name),
-        escape(&format_money(cost)),
-    );
+    let id = escape(&product.id);
+    let name = escape(&product.name);
+    let cost = escape(&format_money(cost));
     format!(
         "<tr data-product=\"{id}\"><th scope=\"row\"><a href=\"/product/{id}\">\
          <img src=\"/pictures/{id}.svg\" alt=\"\" width=\"64\" height=\"48\">{name}</a></th>\

@@ -68,7 +68,8 @@ pub(crate) fn failure(world: &impl Backends, session: &Session, failure: &Failur
         }
         _ => String::new(),
     };
-    let (text, here) = (escape(&text), escape(&session.return_path));
+    let text = escape(&text);
+    let here = escape(&session.return_path);
     // A visitor's own mistake needs no trace.
     let trace = trace_link(handler.and(session.trace_id.as_deref()), "request");
     let main = format!(

@@ -14,7 +14,8 @@ use crate::session::Session;
 
 pub(crate) fn home<W: Backends>(world: &W, session: &Session, query: &Form) -> Result<Response, Failure> {
     let silent = |error| Failure::HandlerUnavailable("catalog", error);
-    let (words, category) = (query.get("q"), query.get("category"));
+    let words = query.get("q");
+    let category = query.get("category");
     let found = match words {
         "" => world.list_products().required("catalog").map_err(silent)?,
         words => world

@@ -67,7 +67,8 @@ pub(crate) fn last_order(world: &impl Backends, session: &Session) -> Result<Res
 }
 
 fn row(item: &OrderItem) -> String {
-    let (id, name) = (escape(&item.product_id), escape(&item.name));
+    let id = escape(&item.product_id);
+    let name = escape(&item.name);
     format!(
         "<tr data-product=\"{id}\"><th scope=\"row\"><a href=\"/product/{id}\">{name}</a></th><td>{}</td><td>{}</td></tr>",
         item.quantity,

@@ -46,11 +46,9 @@ pub(super) fn find_product(world: &impl Catalog, id: &str) -> Result<Product, Fa
 }
 
 fn product_details(product: &Product, price: &str) -> String {
-    let (id, name, summary) = (
-        escape(&product.id),
-        escape(&product.name),
-        escape(&product.summary),
-    );
+    let id = escape(&product.id);
+    let name = escape(&product.name);
+    let summary = escape(&product.summary);
     let texts = product
         .description
         .iter()

@@ -30,7 +30,8 @@ const WEBSOCKET: &str = "cleave:websocket/events@";
 
 pub(crate) fn contract(input: &Input) -> syn::Result<TokenStream> {
     let world = World::load(input)?;
-    let (bindings, traits) = (bindings(&world, &quote!()), traits(&world)?);
+    let bindings = bindings(&world, &quote!());
+    let traits = traits(&world)?;
     Ok(quote!(#bindings #traits))
 }
 
@@ -42,7 +43,8 @@ pub(crate) fn handler(input: &Input) -> syn::Result<TokenStream> {
             "`handler: EXPRESSION` is missing; it must return the handler of a call",
         ));
     };
-    let (imported, exported) = (import_impls(&world)?, export_impls(&world, serve)?);
+    let imported = import_impls(&world)?;
+    let exported = export_impls(&world, serve)?;
     let lenient = allow_lints();
     let inside = quote! {
         #[cfg(target_arch = "wasm32")]
@@ -71,12 +73,14 @@ pub(crate) fn handler(input: &Input) -> syn::Result<TokenStream> {
         let bindings = bindings(&world, &quote!(#[cfg(target_arch = "wasm32")]));
         return Ok(quote!(#bindings #inside));
     }
-    let (bindings, traits) = (bindings(&world, &quote!()), traits(&world)?);
+    let bindings = bindings(&world, &quote!());
+    let traits = traits(&world)?;
     Ok(quote!(#bindings #traits #inside))
 }
 
 fn bindings(world: &World, cfg: &TokenStream) -> TokenStream {
-    let (paths, name) = (&world.paths, &world.world);
+    let paths = &world.paths;
+    let name = &world.world;
     let mut all = world.imports();
     all.extend(world.exports());
     let elsewhere = all.into_iter().filter(|id| {
@@ -84,7 +88,8 @@ fn bindings(world: &World, cfg: &TokenStream) -> TokenStream {
         !http && world.binding_module(*id) != BindingModule::Local && world.imports().contains(id)
     });
     let with = elsewhere.map(|id| {
-        let (name, module) = (world.name(id), world.module(id));
+        let name = world.name(id);
+        let module = world.module(id);
         quote!(#name: #module)
     });
     let lenient = allow_lints();
@@ -143,7 +148,8 @@ fn traits(world: &World) -> syn::Result<TokenStream> {
         if functions.is_empty() {
             continue;
         }
-        let (name, docs) = (world.trait_path(id), docs(&world.resolve.interfaces[id].docs));
+        let name = world.trait_path(id);
+        let docs = docs(&world.resolve.interfaces[id].docs);
         let signatures = functions
             .iter()
             .map(|function| signature(world, function))
@@ -186,7 +192,8 @@ fn import_impls(world: &World) -> syn::Result<TokenStream> {
             continue;
         }
         let methods = functions.iter().map(|function| {
-            let (signature, module) = (signature(world, function)?, world.module(id));
+            let signature = signature(world, function)?;
+            let module = world.module(id);
             let name = rust_name(&function.name);
             let arguments = function.params.iter().map(|param| {
                 let name = rust_name(&param.name);
@@ -195,7 +202,8 @@ fn import_impls(world: &World) -> syn::Result<TokenStream> {
             let arguments = arguments.collect::<syn::Result<Vec<_>>>()?;
             Ok(quote!(#signature { #module::#name(#(#arguments),*) }))
         });
-        let (methods, path) = (methods.collect::<syn::Result<Vec<_>>>()?, world.trait_path(id));
+        let methods = methods.collect::<syn::Result<Vec<_>>>()?;
+        let path = world.trait_path(id);
         out.extend(quote!(impl #path for World { #(#methods)* }));
     }
     Ok(out)
@@ -249,8 +257,8 @@ fn export_impls(world: &World, serve: &syn::Expr) -> syn::Result<TokenStream> {
         let methods = world
             .functions(id)?
             .into_iter()
-            .map(|function| method(world, id, function, serve));
-        let methods = methods.collect::<syn::Result<Vec<_>>>()?;
+            .map(|function| method(world, id, function, serve))
+            .collect::<syn::Result<Vec<_>>>()?;
         out.extend(quote!(impl bindings::exports::#module::Guest for Component { #(#methods)* }));
     }
     Ok(out)
@@ -288,7 +296,8 @@ fn method(
     function: &Function,
     serve: &syn::Expr,
 ) -> syn::Result<TokenStream> {
-    let (name, path) = (rust_name(&function.name), world.trait_path(id));
+    let name = rust_name(&function.name);
+    let path = world.trait_path(id);
     let names = function
         .params
         .iter()
@@ -311,7 +320,8 @@ fn signature(world: &World, function: &Function) -> syn::Result<TokenStream> {
 
 fn parameters(world: &World, function: &Function) -> syn::Result<(Vec<TokenStream>, TokenStream)> {
     let parameters = function.params.iter().map(|param| {
-        let (name, ty) = (rust_name(&param.name), world.owned_type(&param.ty)?);
+        let name = rust_name(&param.name);
+        let ty = world.owned_type(&param.ty)?;
         Ok(quote!(#name: #ty))
     });
     let result = match &function.result {

@@ -16,7 +16,10 @@ pub(crate) struct Input {
 impl Parse for Input {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
         let start = input.span();
-        let (mut path, mut world, mut contract, mut handler) = (None, None, None, None);
+        let mut path = None;
+        let mut world = None;
+        let mut contract = None;
+        let mut handler = None;
         while !input.is_empty() {
             let key: Ident = input.parse()?;
             input.parse::<Token![:]>()?;

@@ -157,10 +157,8 @@ impl World {
                     let call_failed =
                         |case: &&wit_parser::Case| case.name == "call-failed" && case.ty.is_some();
                     variant.cases.iter().find(call_failed)?;
-                    let (module, ident) = (
-                        self.module(interface),
-                        format_ident!("{}", name.to_upper_camel_case()),
-                    );
+                    let module = self.module(interface);
+                    let ident = format_ident!("{}", name.to_upper_camel_case());
                     Some((quote!(#module::#ident), variant.cases.len()))
                 }
                 _ => None,
@@ -205,7 +203,8 @@ impl World {
                 Ok(quote!((#(#types,)*)))
             }
             TypeDefKind::Result(result) => {
-                let (ok, err) = (optional(&result.ok)?, optional(&result.err)?);
+                let ok = optional(&result.ok)?;
+                let err = optional(&result.err)?;
                 Ok(quote!(Result<#ok, #err>))
             }
             TypeDefKind::Record(_)
@@ -216,10 +215,8 @@ impl World {
                 let TypeOwner::Interface(interface) = definition.owner else {
                     return Err(self.unsupported_type(name));
                 };
-                let (module, ident) = (
-                    self.module(interface),
-                    format_ident!("{}", name.to_upper_camel_case()),
-                );
+                let module = self.module(interface);
+                let ident = format_ident!("{}", name.to_upper_camel_case());
                 Ok(quote!(#module::#ident))
             }
             _ => Err(self.unsupported_type(definition.name.as_deref().unwrap_or("a type without a name"))),

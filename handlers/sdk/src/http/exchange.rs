@@ -91,8 +91,10 @@ fn method(method: Method) -> String {
 
 fn write(response: Response, head: bool, out: ResponseOutparam) -> Result<(), String> {
     let length = ("content-length".to_owned(), response.body.len().to_string());
-    let headers = response.headers.into_iter().chain((!head).then_some(length));
-    let headers = headers
+    let headers = response
+        .headers
+        .into_iter()
+        .chain((!head).then_some(length))
         .map(|(name, value)| (name, value.into_bytes()))
         .collect::<Vec<_>>();
     let headers =

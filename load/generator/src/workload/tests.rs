@@ -79,7 +79,8 @@ impl Api {
         let target = Target::resolve(&format!("http://{}", listener.local_addr().unwrap()))
             .await
             .unwrap();
-        let (requests, mut tasks) = (Arc::<Mutex<Vec<_>>>::default(), JoinSet::new());
+        let requests = Arc::<Mutex<Vec<_>>>::default();
+        let mut tasks = JoinSet::new();
         let log = Arc::clone(&requests);
         tasks.spawn(async move {
             let mut connections = JoinSet::new();
@@ -185,7 +186,8 @@ async fn pause_is_no_part_of_a_time() {
         operation: 0,
         draw: 1,
     };
-    let (start, mut samples) = (Instant::now(), Vec::new());
+    let start = Instant::now();
+    let mut samples = Vec::new();
     api.work
         .perform(&mut Session::new(0), &arrival, start, &mut samples)
         .await;
@@ -207,7 +209,9 @@ async fn json_has_the_types_of_its_variables() {
         { method = "PURGE", path = "/", json = { n = "{n}", s = "{n:string}", t = "{{#{n}}}", r = "{r}", id = "{id}", key = "{key}", v = ["{v}", true], row = ["{row.password}", "{row.age:number}"] } },
         { path = "/", json = '{"n": "{n}", "none": null, "env": "{env:X}"}' }"#;
     let api = Api::start(&format!("{variables}{}", operation(steps))).await;
-    let (mut ids, mut randoms, mut rows) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut ids = BTreeSet::new();
+    let mut randoms = BTreeSet::new();
+    let mut rows = BTreeSet::new();
     let uuid =
         regex::Regex::new("^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$").unwrap();
     for n in 5..45 {
@@ -330,7 +334,8 @@ async fn files_are_sent_unchanged() {
         { method = "POST", path = "/", multipart = { a = { file = "dir/c\"at.PNG" }, z = "user {session}" } }"#;
     let api = Api::start(&operation(steps)).await;
     api.perform(0).await.unwrap();
-    let (requests, file) = (api.take(), Files.bytes("").unwrap());
+    let requests = api.take();
+    let file = Files.bytes("").unwrap();
     assert!(*requests[0].body() == file && requests[0].headers()["content-type"] == "application/pdf");
     let media_type = requests[1].headers()["content-type"].to_str().unwrap();
     let boundary = media_type.strip_prefix("multipart/form-data; boundary=").unwrap();
@@ -399,7 +404,8 @@ async fn each_user_logs_in_once_before_all_blocks() {
     assert_eq!((others.len() as u64, recorded), (156, 156));
     let mut ids = BTreeSet::new();
     for request in others {
-        let (user, headers) = (&request.uri().path()[1..], request.headers());
+        let user = &request.uri().path()[1..];
+        let headers = request.headers();
         if user == "public" {
             assert!(!headers.contains_key("authorization"));
         } else {

@@ -81,8 +81,7 @@ pub(super) fn location(span: &Span) -> Option<String> {
     let function = first_text(span, &["code.function.name", "code.function"]);
     let line = span
         .int_attribute("code.line.number")
-        .or_else(|| span.int_attribute("code.lineno"));
-    let line = line
+        .or_else(|| span.int_attribute("code.lineno"))
         .filter(|line| *line > 0)
         .map(|line| format!(":{line}"))
         .unwrap_or_default();

@@ -215,7 +215,8 @@ fn ranking_names_the_best_boundaries_and_what_ties_them() {
         ["mail 0", "billing+orders 100", "billing 300", "orders 400"]
     );
     assert_eq!(shop.cycles, [["billing", "orders"]]);
-    let (found, table) = (&shop.loops[0], &shop.shared_tables[0]);
+    let found = &shop.loops[0];
+    let table = &shop.shared_tables[0];
     assert_eq!(
         (
             found.caller.as_str(),

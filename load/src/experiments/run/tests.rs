@@ -21,7 +21,8 @@ fn options(fake: &TestServer, server: &str) -> Options {
 async fn run_short(options: &Options) -> anyhow::Result<Report> {
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
-    let (warmup, duration) = (Duration::from_millis(100), Duration::from_millis(500));
+    let warmup = Duration::from_millis(100);
+    let duration = Duration::from_millis(500);
     let run = run(options, 100.0, warmup, duration, &stop, &sink);
     tokio::time::timeout(Duration::from_secs(60), run)
         .await
@@ -153,7 +154,8 @@ async fn overload_reports_capacity_not_schedule() {
     let mut options = options_of_one_page(&fake.url);
     options.thresholds = vec!["rate>350".parse().unwrap(), "rate>150".parse().unwrap()];
     let (_handle, stop) = stop::channel();
-    let (warmup, duration) = (Duration::from_millis(500), Duration::from_secs(2));
+    let warmup = Duration::from_millis(500);
+    let duration = Duration::from_secs(2);
     let sink: Sink = Arc::new(|_| {});
     let report = run(&options, 400.0, warmup, duration, &stop, &sink)
         .await

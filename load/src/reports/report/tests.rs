@@ -367,7 +367,8 @@ fn comparison_at_two_loads() -> Report {
 fn reports_show_each_load() {
     let mut report = comparison_at_two_loads();
     report.levels[1].placements[1].overloaded = true;
-    let (text, html) = (report.to_document().to_text(), report.to_document().to_html());
+    let text = report.to_document().to_text();
+    let html = report.to_document().to_html();
     for output in [&text, &html] {
         assert_eq!(output.matches("2.50 × (1.75 to 3.25)").count(), 4, "{output}");
         assert_eq!(output.matches(", overloaded").count(), 4, "{output}");
@@ -391,7 +392,8 @@ fn reports_show_knees() {
         slo: "p99<50ms".to_owned(),
         knees: vec![knee("together", 600.0, None), knee("apart", 200.0, Some(150.0))],
     });
-    let (text, html) = (report.to_document().to_text(), report.to_document().to_html());
+    let text = report.to_document().to_text();
+    let html = report.to_document().to_html();
     assert!(
         text.contains("Together holds p99<50ms up to at least 600 requests/s"),
         "{text}"

@@ -35,7 +35,9 @@ impl Server {
         let mut totals = PlacementTotals::new("server", 0);
         for round in 0..rounds {
             let recorded = WARMUP..WARMUP + seconds;
-            let (mut now, mut free, mut latencies) = (0.0, 0.0f64, Vec::new());
+            let mut now = 0.0;
+            let mut free = 0.0f64;
+            let mut latencies = Vec::new();
             while now < recorded.end {
                 now += exponential(rng, rate_per_s);
                 free = free.max(now)

@@ -142,7 +142,8 @@ async fn routes_need_their_role_with_each_credential() {
 #[tokio::test]
 async fn spans_need_a_token_that_can_do_nothing_else() {
     let guarded = GuardedRouter::open().await;
-    let (tls, protobuf) = (remote(true, false), ("content-type", "application/x-protobuf"));
+    let tls = remote(true, false);
+    let protobuf = ("content-type", "application/x-protobuf");
     let export = "POST /opentelemetry.proto.collector.trace.v1.TraceService/Export";
     assert_eq!(guarded.status(tls, "POST /v1/traces", &[JSON]).await, 401);
     for (role, expected) in [
@@ -357,7 +358,8 @@ async fn changes_and_failed_logins_are_recorded() {
         (page["items"].as_array().unwrap().len() == 2).then_some(page)
     })
     .await;
-    let (last, first) = (&page["items"][0], &page["items"][1]);
+    let last = &page["items"][0];
+    let first = &page["items"][1];
     assert_eq!(last["action"], "login");
     assert_eq!(last["status"], 401);
     assert_eq!(first["action"], "DELETE /api/v1/handlers/nobody");
@@ -389,7 +391,8 @@ async fn forbidden_requests_are_recorded_once() {
 #[tokio::test]
 async fn everything_that_a_token_has_open_ends_with_it() {
     let guarded = GuardedRouter::open().await;
-    let (client, context) = (remote(true, false), &guarded.harness.context);
+    let client = remote(true, false);
+    let context = &guarded.harness.context;
     let authorization = format!("Bearer {}", guarded.token(UserRole::Admin).await);
     let headers = [JSON, ("authorization", authorization.as_str())];
     let events = guarded.send(client, "GET /api/v1/events", &headers, "").await;

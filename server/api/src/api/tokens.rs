@@ -58,8 +58,9 @@ pub(super) async fn audit(
 ) -> JsonResult<Page<AuditEntry>> {
     let access = Arc::clone(access(&app)?);
     let limit = query.limit.unwrap_or(ENTRIES_DEFAULT).min(ENTRIES_MAX);
-    let entries = run_blocking(move || access.audit_entries(limit)).await?;
-    let entries = entries.map_err(|error| Failure::internal(&error))?;
+    let entries = run_blocking(move || access.audit_entries(limit))
+        .await?
+        .map_err(|error| Failure::internal(&error))?;
     Ok(single_page(entries))
 }
 

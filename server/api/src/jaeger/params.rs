@@ -187,8 +187,11 @@ fn tag_condition(key: &str, value: &str) -> Result<Condition, Failure> {
             Condition::Compare(scope, Op::Equal, Literal::Nil)
         }
         ("span.kind", _) => {
-            let kind = KINDS.iter().copied().find(|kind| *kind == value);
-            let kind = kind.ok_or_else(|| invalid_param("span.kind", value, "a span kind, e.g. server"))?;
+            let kind = KINDS
+                .iter()
+                .copied()
+                .find(|kind| *kind == value)
+                .ok_or_else(|| invalid_param("span.kind", value, "a span kind, e.g. server"))?;
             Condition::Compare(Field::Builtin(Column::Kind), Op::Equal, Literal::Keyword(kind))
         }
         _ => attribute_equals(key, value),

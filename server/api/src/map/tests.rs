@@ -74,10 +74,12 @@ fn trace(path: &str) -> Vec<Point> {
         let steps = (legs.fold(0.0, f64::max) * (controls.len() - 1) as f64 / 10.0) as usize + 1;
         for step in 1..=steps {
             // De Casteljau's algorithm.
-            let (t, mut rest) = (step as f64 / steps as f64, controls.clone());
+            let t = step as f64 / steps as f64;
+            let mut rest = controls.clone();
             for end in (1..rest.len()).rev() {
                 for at in 0..end {
-                    let (a, b) = (rest[at], rest[at + 1]);
+                    let a = rest[at];
+                    let b = rest[at + 1];
                     rest[at] = (a.0 + (b.0 - a.0) * t, a.1 + (b.1 - a.1) * t);
                 }
             }
@@ -111,7 +113,10 @@ fn ends<'a>(map: &'a MapLayout, line: &MapLine) -> [&'a HandlerBox; 2] {
 
 /// Checks what holds for every map.
 fn check(map: &MapLayout, case: &str) {
-    let (x, y, w, h) = (0.0, 0.0, map.width, map.height);
+    let x = 0.0;
+    let y = 0.0;
+    let w = map.width;
+    let h = map.height;
     let frame = Rect { x, y, w, h };
     let machines: Vec<Rect> = map.machines.iter().map(|machine| machine.rect).collect();
     let nodes: Vec<Rect> = map.nodes.iter().map(|node| node.rect).collect();
@@ -158,7 +163,10 @@ fn check(map: &MapLayout, case: &str) {
         if let Some((x, y)) = line.label {
             let is_on_line = points.iter().any(|point| (point.0 - x).hypot(point.1 - y) < 6.0);
             assert!(is_on_line, "{case}: {line:?}");
-            let (x, y, w, h) = (x - 48.0, y - 9.0, 96.0, 18.0);
+            let x = x - 48.0;
+            let y = y - 9.0;
+            let w = 96.0;
+            let h = 18.0;
             boxes.push(Rect { x, y, w, h });
         }
     }
@@ -291,7 +299,9 @@ fn node_on_machine(at: usize, machine_count: usize) -> String {
 fn random_applications_on_random_nodes_are_readable() {
     let mut below = seeded_numbers();
     for seed in 0..90 {
-        let (count, node_count, machine_count) = (1 + below(16), 1 + below(6), 1 + below(3));
+        let count = 1 + below(16);
+        let node_count = 1 + below(6);
+        let machine_count = 1 + below(3);
         let node = |at| node_on_machine(at, machine_count);
         let nodes: Vec<String> = (0..count).map(|_| node(below(node_count))).collect();
         let has_cycles = seed % 3 == 0;
@@ -317,7 +327,9 @@ fn random_applications_on_random_nodes_are_readable() {
 fn external_callees_are_outside_of_all_nodes_and_machines() {
     let mut below = seeded_numbers();
     for _ in 0..40 {
-        let (count, externals, machine_count) = (1 + below(8), 1 + below(4), 1 + below(3));
+        let count = 1 + below(8);
+        let externals = 1 + below(4);
+        let machine_count = 1 + below(3);
         let node = |at| node_on_machine(at, machine_count);
         let mut nodes = vec![String::new(); externals];
         nodes.extend((0..count).map(|_| node(below(4))));

@@ -17,17 +17,17 @@ struct ParsedMetrics {
 /// Parses OpenMetrics 1.0 and panics on every violation.
 fn parse_openmetrics(text: &str) -> ParsedMetrics {
     let mut metrics = ParsedMetrics::default();
-    let (mut family, mut seen, mut has_samples) = (String::new(), BTreeSet::new(), false);
+    let mut family = String::new();
+    let mut seen = BTreeSet::new();
+    let mut has_samples = false;
     let body = text.strip_suffix("# EOF\n").expect("it ends with `# EOF`");
     for line in body.lines() {
         assert!(!line.is_empty() && line.trim() == line, "{line:?}");
         if let Some(meta) = line.strip_prefix("# ") {
             let mut words = meta.splitn(3, ' ');
-            let (kind, name, rest) = (
-                words.next().unwrap(),
-                words.next().unwrap(),
-                words.next().unwrap(),
-            );
+            let kind = words.next().unwrap();
+            let name = words.next().unwrap();
+            let rest = words.next().unwrap();
             if name != family {
                 assert!(!metrics.kinds.contains_key(name), "{name} is duplicated");
                 (family, has_samples) = (name.to_owned(), false);

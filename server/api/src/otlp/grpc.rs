@@ -58,8 +58,8 @@ async fn handle(
         frame::HEADER_BYTES + BODY_BYTES_MAX,
         Instant::now() + BODY_TIMEOUT,
     )
-    .await;
-    let body = body.map_err(to_grpc_status)?;
+    .await
+    .map_err(to_grpc_status)?;
     let receiver = Arc::clone(&receiver);
     let answered = run_blocking(move || {
         let message = frame::decode_limited(body, parts.headers.get(frame::ENCODING), BODY_BYTES_MAX)?;

@@ -34,7 +34,9 @@ struct Harness {
 
 impl Harness {
     async fn new() -> Self {
-        let (tasks, clock, folder) = (Tasks::new(), Clock::system(), tempfile::tempdir().unwrap());
+        let tasks = Tasks::new();
+        let clock = Clock::system();
+        let folder = tempfile::tempdir().unwrap();
         let (recorder, spans) = Recorder::channel(NodeName::home(), clock.clone());
         let file = folder.path().join("traces.db");
         let traces = Traces::open(&file, Retention::default(), recorder, spans, &Tasks::new())
@@ -302,18 +304,17 @@ async fn rejects_requests_beyond_decode_permits() {
 
 #[tokio::test]
 async fn export_round_trips_without_loops() {
-    let (here, there) = (Harness::new().await, Harness::new().await);
+    let here = Harness::new().await;
+    let there = Harness::new().await;
     let (subscription, spans) = here.traces.subscribe_export().unwrap();
     assert!(
         here.traces.subscribe_export().is_none(),
         "there can be only one subscription"
     );
     let exporter = Exporter::new(parse_endpoint(&there.http).unwrap(), Default::default());
-    let (stats, to, ended) = (
-        exporter.stats(),
-        parse_endpoint(&there.http).unwrap(),
-        Tasks::new(),
-    );
+    let stats = exporter.stats();
+    let to = parse_endpoint(&there.http).unwrap();
+    let ended = Tasks::new();
     let counter = Arc::clone(&subscription);
     let run = exporter.run(spans, move |count| counter.mark_received(count), ended.token());
     ended.spawn("export", run);
@@ -334,10 +335,8 @@ async fn export_round_trips_without_loops() {
     arrived.await.unwrap();
     for id in 1..=20 {
         assert!(there.contains_trace(id).await, "{id}");
-        let (one, other) = (
-            here.traces.full_trace(TraceId(id)),
-            there.traces.full_trace(TraceId(id)),
-        );
+        let one = here.traces.full_trace(TraceId(id));
+        let other = there.traces.full_trace(TraceId(id));
         assert_eq!(one.await.unwrap(), other.await.unwrap());
     }
     here.traces.flush().await.unwrap();
@@ -356,7 +355,8 @@ async fn reports_and_counts_refused_exports() {
     let (subscription, spans) = here.traces.subscribe_export().unwrap();
     let to: http::Uri = format!("{}/v1/metrics", here.http).parse().unwrap();
     let exporter = Exporter::new(to.clone(), Default::default());
-    let (stats, ended) = (exporter.stats(), Tasks::new());
+    let stats = exporter.stats();
+    let ended = Tasks::new();
     let counter = Arc::clone(&subscription);
     ended.spawn(
         "export",

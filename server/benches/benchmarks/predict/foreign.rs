@@ -35,7 +35,8 @@ pub fn error_rows() -> Vec<Row> {
     let (split, _) = predict(&together, &["--split", HANDLERS, "--call-cost", &cost]);
     let row = |name, from: &Value, other: &Value| {
         let ms = |report: &Value, key: &str| report["total"][key]["p50"].as_f64().expect("a latency") / 1e6;
-        let (predicted, measured) = (ms(from, "predicted_ns"), ms(other, "current_ns"));
+        let predicted = ms(from, "predicted_ns");
+        let measured = ms(other, "current_ns");
         Row {
             name,
             value: (predicted / measured - 1.0).abs(),

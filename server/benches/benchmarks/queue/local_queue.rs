@@ -97,7 +97,8 @@ impl LocalQueue {
 
     /// Returns producers that together use each of `order_keys` keys in turn.
     pub fn producers_with_keys(&self, count: usize, order_keys: usize) -> Vec<LocalProducer> {
-        let (queue, sender) = (name(), HandlerName::cli());
+        let queue = name();
+        let sender = HandlerName::cli();
         let options = self.queues.options(&queue);
         let message = NewMessage::plain(queue.clone(), sender, Bytes::from_static(&BODY), options);
         let producer = |number| LocalProducer {

@@ -21,7 +21,8 @@ pub trait Producer: Send + 'static {
 /// Lets all producers send at the same time, each at most `messages` and for at most `period`. Returns the number of
 /// sent messages.
 pub async fn send<P: Producer>(producers: &mut Vec<P>, messages: usize, period: Duration) -> usize {
-    let (tasks, until) = (Tasks::new(), Instant::now() + period);
+    let tasks = Tasks::new();
+    let until = Instant::now() + period;
     let start = |mut producer: P| {
         tasks.spawn("producer", async move {
             let mut sent = 0;

@@ -71,7 +71,8 @@ impl RedisServer {
     /// Starts a consumer that waits for messages. The channel gets the time at which each message arrives.
     pub async fn start_consumer(&self, stream: &RedisStream, tasks: &Tasks) -> mpsc::Receiver<Instant> {
         // The waiting command occupies its connection.
-        let (name, mut connection) = (stream.name, self.connect().await);
+        let name = stream.name;
+        let mut connection = self.connect().await;
         let (reporter, arrivals) = mpsc::channel(1);
         tasks.spawn("redis consumer", async move {
             loop {

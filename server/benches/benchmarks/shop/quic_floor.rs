@@ -35,7 +35,8 @@ impl QuicFloor {
     pub fn cpu_us(&self, calls: usize, period: Duration, requests: usize) -> f64 {
         let before = cpu_seconds();
         self.caller.block_on(async {
-            let (mut starts, mut callees) = (tokio::time::interval(period), self.callees.iter().cycle());
+            let mut starts = tokio::time::interval(period);
+            let mut callees = self.callees.iter().cycle();
             for _ in 0..requests {
                 starts.tick().await;
                 for (callee, _) in callees.by_ref().take(calls) {

@@ -109,7 +109,9 @@ impl<'a> Sender<'a> {
     /// Sends at a fixed rate. Returns the number of spans that were sent, and of those that were rejected.
     async fn send(mut self, clock: &Clock) -> (u64, u64) {
         let began = Instant::now();
-        let (mut sent, mut rejected, mut counter) = (0, 0, 0);
+        let mut sent = 0;
+        let mut rejected = 0;
+        let mut counter = 0;
         let mut beat = tokio::time::interval(SEND_INTERVAL);
         while began.elapsed() < DURATION {
             beat.tick().await;

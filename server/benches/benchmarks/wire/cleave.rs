@@ -71,7 +71,8 @@ impl CleaveNodes {
             let (control, _messages) = mpsc::channel(1);
             PeerTransport::bind(config, dispatcher, control, Tasks::new()).expect("a port")
         };
-        let (web, cart) = (node("web", Arc::new(Echo)), node("cart", Arc::clone(&served)));
+        let web = node("web", Arc::new(Echo));
+        let cart = node("cart", Arc::clone(&served));
         let caller = HandlerName::parse("web").expect("a handler's name");
         cart.set_exports(vec![ExportEntry {
             handler: callee.clone(),
@@ -123,7 +124,8 @@ impl CleaveNodes {
 
     /// Calls the function and returns its result.
     pub async fn call(&self, args: Bytes) -> Bytes {
-        let (caller, callee) = (self.caller.clone(), self.callee.clone());
+        let caller = self.caller.clone();
+        let callee = self.callee.clone();
         let call = unsampled_call(caller, Some(callee), Arc::clone(&self.function), args);
         let call = Call {
             type_hash: Some(HASH),

@@ -88,7 +88,8 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let (answer, uri) = (self.0.clone(), request.uri().clone());
+        let answer = self.0.clone();
+        let uri = request.uri().clone();
         let unary = service_fn(move |request: Request<Bytes>| {
             answer(uri.path(), request.into_inner()).map_ok(Response::new)
         });

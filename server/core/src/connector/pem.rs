@@ -22,8 +22,9 @@ pub enum PemError {
 
 /// Parses a certificate, followed by those of intermediate authorities, and its key.
 pub fn parse(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, PemError> {
-    let chain = CertificateDer::pem_slice_iter(&to_utf_8(chain)).collect::<Result<Vec<_>, _>>();
-    let chain = chain.map_err(|error| PemError::Certificate(error.to_string()))?;
+    let chain = CertificateDer::pem_slice_iter(&to_utf_8(chain))
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|error| PemError::Certificate(error.to_string()))?;
     if chain.is_empty() {
         return Err(PemError::Certificate(
             "it has no certificate in PEM format".to_owned(),

@@ -45,7 +45,8 @@ async fn commit_without_a_sync_is_complete_in_the_file() {
         let (db, mut writer) = Db::open(&path, &[FIRST], Synchronous::Normal).await.unwrap();
         writer.connection().execute_batch(cache).unwrap();
         write(&mut writer, 0..NOTES, 'a').unwrap();
-        let (mut expected, mut random) = (['a'; NOTES as usize], StdRng::seed_from_u64(7));
+        let mut expected = ['a'; NOTES as usize];
+        let mut random = StdRng::seed_from_u64(7);
         for letter in ('b'..='z').chain('A'..='Z') {
             let count = 1 << random.random_range(0..9);
             let ids: Vec<i64> = (0..count).map(|_| random.random_range(0..NOTES)).collect();

@@ -96,7 +96,8 @@ fn own_file_binds_by_name_in_any_order_and_encoding() {
 
 #[test]
 fn fields_without_partner_have_a_note_unless_nothing_is_lost() {
-    let (text, optional) = (WitType::String, WitType::Option(WitType::String.into()));
+    let text = WitType::String;
+    let optional = WitType::Option(WitType::String.into());
     let is_exact = |request: &str, params: &[(&str, WitType)], side| {
         bind(
             &format!("message In {{ {request} }} message Out {{}}"),
@@ -133,7 +134,8 @@ fn fields_without_partner_have_a_note_unless_nothing_is_lost() {
         )
         .is_ok_and(|binding| binding.notes.is_empty())
     };
-    let (fewer, more) = ("string a = 1;", "string a = 1; string b = 2; string c = 3;");
+    let fewer = "string a = 1;";
+    let more = "string a = 1; string b = 2; string c = 3;";
     assert!(is_exact(fewer, Side::Server) && !is_exact(fewer, Side::Client));
     assert!(!is_exact(more, Side::Server) && is_exact(more, Side::Client));
 }

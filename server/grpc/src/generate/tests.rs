@@ -165,12 +165,12 @@ fn contract(api: &PublicApi, service: &str) -> String {
 #[test]
 fn contract_depends_neither_on_other_interfaces_nor_on_their_order() {
     use WitType::{String, U32};
-    let (users, orders) = (
-        with_get("users", &[("id", U32)]),
-        with_get("orders", &[("code", String), ("id", U32)]),
-    );
-    let (none, both) = (PublicApi::default(), ["users", "orders"]);
-    let (users_alone, orders_alone) = (serve(&[&users], &both, &none), serve(&[&orders], &both, &none));
+    let users = with_get("users", &[("id", U32)]);
+    let orders = with_get("orders", &[("code", String), ("id", U32)]);
+    let none = PublicApi::default();
+    let both = ["users", "orders"];
+    let users_alone = serve(&[&users], &both, &none);
+    let orders_alone = serve(&[&orders], &both, &none);
     for before in [&none, &users_alone, &orders_alone] {
         for order in [[&users, &orders], [&orders, &users]] {
             let api = serve(&order, &both, before);

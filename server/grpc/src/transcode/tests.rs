@@ -19,7 +19,8 @@ const MUTATIONS: usize = 30;
 
 #[test]
 fn random_types_convert_like_prost_reflect() {
-    let (mut accepted, mut refused) = (0, 0);
+    let mut accepted = 0;
+    let mut refused = 0;
     for seed in 0..SEEDS {
         let random = &mut ChaCha8Rng::seed_from_u64(seed);
         let params = members(random, 3, |random| any_type(random, 3));
@@ -33,13 +34,15 @@ fn random_types_convert_like_prost_reflect() {
             .services()
             .next()
             .unwrap();
-        let (function, method) = (&wit.functions[0], service.methods().next().unwrap());
+        let function = &wit.functions[0];
+        let method = service.methods().next().unwrap();
         let side = [Side::Server, Side::Client][seed as usize % 2];
         let binding = Binding::new(&service, "run", &function.structure(), &Rules::default(), side);
         let binding = binding.unwrap_or_else(|reason| panic!("seed {seed}: {reason}\n{text}"));
         let mut earlier = Vec::new();
         for _ in 0..VALUES {
-            let (mut result, mut written) = (vec![0], Vec::new());
+            let mut result = vec![0];
+            let mut written = Vec::new();
             let value = json!({ "value": any_field(random, function.outcomes().0.unwrap(), &mut result) });
             let response = DynamicMessage::deserialize(method.output(), value)
                 .unwrap()
@@ -48,7 +51,8 @@ fn random_types_convert_like_prost_reflect() {
             assert_eq!(written, response, "seed {seed}");
             assert_eq!(binding.decode_response(&response), Ok(result), "seed {seed}");
 
-            let (mut args, mut written) = (Vec::new(), Vec::new());
+            let mut args = Vec::new();
+            let mut written = Vec::new();
             let fields = any_fields(random, &function.params, &mut args);
             let request = DynamicMessage::deserialize(method.input(), fields)
                 .unwrap()

@@ -61,7 +61,8 @@ async fn open_with_protocol(
 ) -> (SocketAddr, Arc<Harness>, Tasks) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let (harness, tasks) = (Arc::new(Harness::default()), Tasks::new());
+    let harness = Arc::new(Harness::default());
+    let tasks = Tasks::new();
     let service_harness = Arc::clone(&harness);
     let service = service_fn(move |request| {
         let harness = Arc::clone(&service_harness);

@@ -52,7 +52,8 @@ async fn token_identifies_home_without_a_certificate_file() {
         let authority = CertificateAuthority::open(&folder.path().join(name), &Clock::system());
         Arc::new(authority.unwrap())
     };
-    let (own, other) = (open("own"), open("other"));
+    let own = open("own");
+    let other = open("other");
     let trusted = Some(own.fingerprint());
     assert_eq!(connect(&own, HOME, trusted).await, Ok(()));
     for (authority, names, trusted) in [

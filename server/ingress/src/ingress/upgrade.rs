@@ -38,8 +38,10 @@ impl Upgrade {
     /// Returns `None` for all other requests.
     pub(super) fn find(context: &Context, request: &Request<()>) -> Option<Self> {
         let wanted = request.headers().get(UPGRADE)?;
-        let connection = request.extensions().get::<OnUpgrade>();
-        let connection = connection.filter(|_| wanted.as_bytes().eq_ignore_ascii_case(b"websocket"))?;
+        let connection = request
+            .extensions()
+            .get::<OnUpgrade>()
+            .filter(|_| wanted.as_bytes().eq_ignore_ascii_case(b"websocket"))?;
         let authority = request_authority(request).ok()??;
         let routes = &context.ingress_routes;
         let outer_prefix = outer_prefix(request.headers());
@@ -174,8 +176,7 @@ async fn identify(exchange: &Exchange<'_>, name: &GuardName, open: &OpenRequest)
         .outcomes()
         .0
         .map(|ty| json::decode(ty, &identity, Style::Strict))
-        .transpose();
-    let identity = identity
+        .transpose()
         .map_err(|error| Failure::internal(&error))?
         .unwrap_or_default();
     Ok(identity

@@ -154,8 +154,11 @@ async fn dropped_operations_take_effect(context: &Context) -> CaseResult {
             .now_or_never(),
     );
     eventually(|| async {
-        let state = context.engine.message(&context.queue, lease.id).await?;
-        let state = state.map(|stored| stored.message.state);
+        let state = context
+            .engine
+            .message(&context.queue, lease.id)
+            .await?
+            .map(|stored| stored.message.state);
         ensure!(
             matches!(state, None | Some(MessageState::Done)),
             "dropping the future of a settlement does not cancel it: {state:?}"

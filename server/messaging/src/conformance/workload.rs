@@ -313,8 +313,10 @@ impl Clients<'_> {
     async fn drain(&self, engine: &dyn Engine) -> Result<(), String> {
         let deadline = Instant::now() + DRAIN_TIMEOUT;
         let outcome = loop {
-            let status = engine.status().await;
-            let status = status.map(|status| status.get(&self.workload.queue).copied().unwrap_or_default());
+            let status = engine
+                .status()
+                .await
+                .map(|status| status.get(&self.workload.queue).copied().unwrap_or_default());
             match status {
                 Ok(status) if status.ready + status.waiting + status.leased == 0 => break Ok(()),
                 status if Instant::now() >= deadline => {

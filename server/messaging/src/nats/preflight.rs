@@ -79,8 +79,9 @@ pub(super) struct Preflight<'a> {
 
 /// Reads the settings of a server from its monitoring endpoint.
 pub(super) async fn read_settings(monitor: &str) -> Result<ServerSettings> {
-    let answer = timeout(MONITOR_TIMEOUT, read_monitor(monitor)).await;
-    let answer = answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let answer = timeout(MONITOR_TIMEOUT, read_monitor(monitor))
+        .await
+        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     answer.map_err(|error| {
         failed(format!(
             "cannot read the settings of the server from http://{monitor}/varz: {error}; start the server, or correct \

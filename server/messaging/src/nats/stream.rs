@@ -101,8 +101,11 @@ impl Stream {
     /// Returns settings and state, as the leader knows them.
     pub(super) async fn info(&self) -> Result<Info> {
         let name = &self.wanted.name;
-        let info = self.handle.get_info().await;
-        let info = info.map_err(|error| failed(format!("cannot read the stream `{name}`: {error}")))?;
+        let info = self
+            .handle
+            .get_info()
+            .await
+            .map_err(|error| failed(format!("cannot read the stream `{name}`: {error}")))?;
         if is_in_cluster(&info)
             && info
                 .cluster

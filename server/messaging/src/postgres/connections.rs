@@ -192,8 +192,10 @@ impl Connections {
 
     /// Waits for a free connection, or makes a new one.
     pub async fn acquire(self: &Arc<Self>) -> Result<Session, Failure> {
-        let permit = Arc::clone(&self.permits).acquire_owned().await;
-        let permit = permit.map_err(|_| Failure::closed())?;
+        let permit = Arc::clone(&self.permits)
+            .acquire_owned()
+            .await
+            .map_err(|_| Failure::closed())?;
         let connection = match self.reuse().await {
             Some(connection) => connection,
             None => {

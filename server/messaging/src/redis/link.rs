@@ -153,8 +153,9 @@ impl ServerLink {
         let answer = async {
             let answer = self.send(&connection, &call).await?;
             if needs_replicas && let Some(replicas) = &connection.replicas {
-                let confirmed = timeout(CONFIRM_TIMEOUT, replicas.confirm(&connection.calls)).await;
-                let confirmed = confirmed.map_err(|_| failed(replicas::MISSING))?;
+                let confirmed = timeout(CONFIRM_TIMEOUT, replicas.confirm(&connection.calls))
+                    .await
+                    .map_err(|_| failed(replicas::MISSING))?;
                 confirmed.map_err(|error| self.fail(connection.number, &error))?;
             }
             Ok(answer)

@@ -63,8 +63,9 @@ impl Sentinels {
         let mut questions = Vec::new();
         for (host, connection) in &mut known {
             questions.push(async move {
-                let answer = timeout(ANSWER_TIMEOUT, self.ask_one(address, host, connection)).await;
-                let answer = answer.unwrap_or_else(|_| Err(temporary(SILENT)));
+                let answer = timeout(ANSWER_TIMEOUT, self.ask_one(address, host, connection))
+                    .await
+                    .unwrap_or_else(|_| Err(temporary(SILENT)));
                 answer.map_err(|obstacle| about(&format!("the Sentinel at {host}"), obstacle))
             });
         }

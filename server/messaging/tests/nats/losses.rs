@@ -31,7 +31,8 @@ async fn publish_and_receive(engine: &dyn Engine, bodies: &[&'static str]) {
 #[ignore = "needs nats"]
 async fn server_that_returns_empty_or_older_repeats_no_id() {
     let folder = tempfile::tempdir().unwrap();
-    let (data, backup) = (folder.path().join("data"), folder.path().join("backup"));
+    let data = folder.path().join("data");
+    let backup = folder.path().join("backup");
     let mut server = start_in(&data);
     let engine = open_subscribed(&server.url()).await;
     publish_and_receive(&*engine, &["1", "2"]).await;

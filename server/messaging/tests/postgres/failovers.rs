@@ -37,7 +37,8 @@ async fn silent_server_is_reported_and_left() {
     let url = network.url(&server);
     let (hosts, database) = url.rsplit_once('/').unwrap();
     let two_hosts = format!("{hosts},127.0.0.1:{}/{database}", server.port());
-    let (idle, moving) = (open_url(&url).await.unwrap(), open_url(&two_hosts).await.unwrap());
+    let idle = open_url(&url).await.unwrap();
+    let moving = open_url(&two_hosts).await.unwrap();
     let sender = open_url(&server.url()).await.unwrap();
     assert!(moving.lease(&queue(), 1, MINUTE).await.unwrap().is_empty());
     network.cut();
@@ -54,7 +55,8 @@ async fn silent_server_is_reported_and_left() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs postgres"]
 async fn promoted_standby_without_the_data_continues_the_ids() {
-    let (mut primary, mut standby) = (servers::postgres(&[]), servers::postgres(&[]));
+    let mut primary = servers::postgres(&[]);
+    let mut standby = servers::postgres(&[]);
     standby.write_private("data/standby.signal", "");
     standby.restart();
     let url = format!(

@@ -9,7 +9,8 @@ use super::*;
 
 /// Holds `count` connections of a pooler to the server at the same time. Returns what was set or prepared on them.
 async fn leftovers(pooler: &Pooler, count: usize) -> i64 {
-    let (mut clients, mut found) = (Vec::new(), 0);
+    let mut clients = Vec::new();
+    let mut found = 0;
     for _ in 0..count {
         let options: sqlx::postgres::PgConnectOptions = pooler.url().parse().expect("a valid URL");
         let client = PgConnection::connect_with(&options.extra_float_digits(None)).await;
@@ -59,7 +60,8 @@ async fn only_a_pooler_of_sessions_is_used() {
 
     // Fewer connections than the engine would use.
     let pooler = Pooler::start(&server, "pool_mode = session\ndefault_pool_size = 4");
-    let (engine, queue) = (open_url(&pooler.url()).await.unwrap(), queue());
+    let engine = open_url(&pooler.url()).await.unwrap();
+    let queue = queue();
     let round_trips = (0..8).map(|_| async {
         engine.enqueue(message()).await.unwrap();
         engine.lease(&queue, 1, MINUTE).await.unwrap();

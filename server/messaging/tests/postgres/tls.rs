@@ -83,7 +83,8 @@ async fn expect(server: &Server, folder: &Path, cases: &[(&str, &str)]) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs postgres, openssl"]
 async fn server_is_checked_as_libpq_checks_it() {
-    let (mut server, folder) = (servers::postgres(&[]), tempfile::tempdir().unwrap());
+    let mut server = servers::postgres(&[]);
+    let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     create_certificates(folder);
     let without_tls = [

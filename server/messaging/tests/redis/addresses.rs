@@ -56,7 +56,10 @@ async fn tls_uses_the_authority_and_the_certificate_of_the_url() {
             .output();
         assert!(output.as_ref().unwrap().status.success(), "{output:?}");
     }
-    let (port, ca, certificate, key) = (free_port(), file("ca.pem"), file("own.pem"), file("own.key"));
+    let port = free_port();
+    let ca = file("ca.pem");
+    let certificate = file("own.pem");
+    let key = file("own.key");
     let _server = servers::redis(&[
         ("tls-port", &port),
         ("tls-ca-cert-file", &ca),

@@ -17,7 +17,8 @@ impl Group {
     /// Starts the servers, and waits until each Sentinel knows all of them.
     async fn start(count: usize, settings: &[(&str, &str)]) -> Self {
         let at_once = [("repl-diskless-sync-delay", "0")];
-        let (master, replica) = (servers::redis(&at_once), servers::redis(&at_once));
+        let master = servers::redis(&at_once);
+        let replica = servers::redis(&at_once);
         run(&replica, &format!("REPLICAOF 127.0.0.1 {}", master.port())).await;
         eventually(|| has(&replica, "INFO replication", "master_link_status:up")).await;
         eventually(|| has(&master, "INFO replication", "state=online")).await;
@@ -142,7 +143,8 @@ async fn sentinel_can_have_its_own_user() {
     let master = servers::redis(&[]);
     let monitor = format!("main 127.0.0.1 {} 1", master.port());
     let sentinel = servers::redis_sentinel(&[("sentinel monitor", &monitor)]);
-    let (url, mut connection) = (sentinel.url(), connect(&sentinel).await);
+    let url = sentinel.url();
+    let mut connection = connect(&sentinel).await;
     assert_refused(&url, "`?sentinel=NAME`").await;
     assert_refused(&format!("{url}?sentinel=other"), "no master `other`").await;
     assert_refused(&format!("{}?sentinel=main", master.url()), "no Sentinel").await;

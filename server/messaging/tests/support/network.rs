@@ -39,7 +39,8 @@ impl Network {
 
     /// Returns the address of the server for the machine.
     pub fn url(&self, server: &Server) -> String {
-        let (server_port, port) = (format!(":{}", server.port()), format!(":{}", self.port));
+        let server_port = format!(":{}", server.port());
+        let port = format!(":{}", self.port);
         server.url().replace(&server_port, &port)
     }
 

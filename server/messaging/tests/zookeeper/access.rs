@@ -19,7 +19,8 @@ async fn znodes_of_a_user_are_closed_to_all_others() {
     owner.auth("digest", b"ada:hunter@2").await.unwrap();
     let znode = message_znodes(&owner, "/private").await.remove(0);
     owner.get_data(&znode).await.unwrap();
-    let (anonymous, other) = (operator(&server).await, operator(&server).await);
+    let anonymous = operator(&server).await;
+    let other = operator(&server).await;
     other.auth("digest", b"grace:hunter@2").await.unwrap();
     for stranger in [anonymous, other] {
         let errors = [

@@ -120,8 +120,9 @@ impl ComponentReceiver {
     /// Compiles a component, unless that was done before.
     pub(crate) async fn compile(&self, wasm: Vec<u8>) -> Result<(), CallError> {
         let runtime = Arc::clone(&self.runtime);
-        let compiled = tokio::task::spawn_blocking(move || runtime.compile(&wasm)).await;
-        let compiled = compiled.map_err(|_| internal("the compiler crashed"))?;
+        let compiled = tokio::task::spawn_blocking(move || runtime.compile(&wasm))
+            .await
+            .map_err(|_| internal("the compiler crashed"))?;
         let (artifact, _) = compiled.map_err(internal)?;
         if self.runtime.code_write_error().is_some() {
             self.in_memory.lock().push(artifact);

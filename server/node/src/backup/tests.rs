@@ -48,7 +48,8 @@ struct Harness {
 
 impl Harness {
     fn new() -> Self {
-        let (root, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
+        let root = tempfile::tempdir().unwrap();
+        let runtime = Runtime::new().unwrap();
         let data = root.path().join("data");
         let long = format!("blobs/cart/pictures/{}", "ä".repeat(120));
         let unused = [
@@ -142,7 +143,8 @@ fn files_and_databases_of_handlers_are_restored() {
 
 #[test]
 fn restored_directory_has_the_files_that_the_manifest_counts() {
-    let (harness, mut progress) = (Harness::new(), Counter::default());
+    let harness = Harness::new();
+    let mut progress = Counter::default();
     let manifest = harness.create(&mut progress).unwrap();
     let database = fs::metadata(harness.path("data/queue.db")).unwrap().len();
     let texts: usize = FILES.iter().map(|(_, text)| text.len()).sum();
@@ -283,7 +285,8 @@ fn damaged_archive_is_refused_and_changes_nothing() {
 fn archive_with_other_entries_is_refused() {
     let harness = Harness::new();
     let manifest = br#"{"format": 1, "files": 1, "bytes": 1}"#;
-    let (file, link) = (tar::EntryType::Regular, tar::EntryType::Symlink);
+    let file = tar::EntryType::Regular;
+    let link = tar::EntryType::Symlink;
     for (name, kind, bytes) in [
         ("../outside", file, 1),
         ("handlers/../../outside", file, 1),

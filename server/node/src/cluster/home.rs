@@ -46,8 +46,9 @@ impl ClusterHome {
             .engine
             .postgres_url()
             .map_err(|reason| invalid("engine", reason))?;
-        let database = HomeStore::open(url.as_str(), config.queue.durability, store.takeover_after).await;
-        let database = database.map_err(|error| invalid("engine", url.hide_secrets(&error.to_string())))?;
+        let database = HomeStore::open(url.as_str(), config.queue.durability, store.takeover_after)
+            .await
+            .map_err(|error| invalid("engine", url.hide_secrets(&error.to_string())))?;
         // Machines of a cluster that had no database before follow only a later epoch.
         let former = ClusterStore::open(cluster_document(data)).await?.data();
         let database = database.after_epoch(former.epoch);

@@ -390,7 +390,8 @@ handler = "warehouse"
 #[test]
 fn suggests_no_name_for_deleted_handlers() {
     let config = Config::parse("[handler.card]\nwarm = 1\n\n[handler.carts]\nwarm = 1\n").unwrap();
-    let (known, former) = ([handler("cart")].into(), [handler("card")].into());
+    let known = [handler("cart")].into();
+    let former = [handler("card")].into();
     let folder = Path::new("data/handlers");
     let problems = config.unknown_handlers(&config.placement, &known, &former, folder);
     let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();

@@ -347,8 +347,9 @@ impl HomeApi for Home {
     fn set_lab(&self, name: String, is_deployed: bool) -> BoxFuture<'_, Result<(), Rejection>> {
         let data = self.data.clone();
         async move {
-            let written = tokio::task::spawn_blocking(move || labs::set(&data, &name, is_deployed)).await;
-            let written = written.unwrap_or_else(|error| Err(error.into()));
+            let written = tokio::task::spawn_blocking(move || labs::set(&data, &name, is_deployed))
+                .await
+                .unwrap_or_else(|error| Err(error.into()));
             written.map_err(|error| Rejection::new(error_chain::describe(&*error), "then try again"))
         }
         .boxed()

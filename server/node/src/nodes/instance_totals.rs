@@ -81,10 +81,8 @@ mod tests {
 
     #[test]
     fn totals_outlast_nodes_and_their_counts() {
-        let (cart, child) = (
-            HandlerName::parse("cart").unwrap(),
-            NodeName::parse("cart").unwrap(),
-        );
+        let cart = HandlerName::parse("cart").unwrap();
+        let child = NodeName::parse("cart").unwrap();
         let mut totals = InstanceTotals::default();
         for (node, created, expected) in [
             (NodeName::home(), Some(2), 2),

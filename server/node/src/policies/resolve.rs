@@ -137,11 +137,13 @@ fn called<'a>(config: &Config, edge: &EdgeName, artifacts: &'a Artifacts) -> Res
         .imports
         .iter()
         .partition(|import| import.kind == ImportKind::Handler);
-    let covered = imports.iter().filter(|import| interface.covers(&import.name));
-    let covered = covered.map(|import| Called {
-        interface: &import.name,
-        functions: Some((import.functions.iter().map(|it| (&*it.path, &it.ty, it.hash))).collect()),
-    });
+    let covered = imports
+        .iter()
+        .filter(|import| interface.covers(&import.name))
+        .map(|import| Called {
+            interface: &import.name,
+            functions: Some((import.functions.iter().map(|it| (&*it.path, &it.ty, it.hash))).collect()),
+        });
     let covered: Vec<_> = covered.collect();
     if !covered.is_empty() {
         Ok(covered)

@@ -117,7 +117,8 @@ async fn begin_epoch(store: &ClusterStore, now_ms: Option<u64>) -> u32 {
 
 #[tokio::test]
 async fn restored_backup_has_a_higher_epoch_than_its_original() {
-    let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let first = tempfile::tempdir().unwrap();
+    let second = tempfile::tempdir().unwrap();
     let original = ClusterStore::open(storage(&first)).await.unwrap();
     assert_eq!(begin_epoch(&original, Some(NOW_MS)).await, 1_000);
     assert_eq!(begin_epoch(&original, Some(NOW_MS)).await, 1_001);

@@ -122,7 +122,8 @@ impl Row {
 }
 
 fn openapi() -> String {
-    let (rows, mut schemas) = (rows(), Schemas::read());
+    let rows = rows();
+    let mut schemas = Schemas::read();
     // Requests come first, because a type that is also a response must get their less strict schema.
     let requests: Vec<_> = rows
         .iter()
@@ -130,7 +131,8 @@ fn openapi() -> String {
         .collect();
     let mut paths = json!({});
     for (row, (parameters, body)) in rows.iter().zip(requests) {
-        let (id, method) = (row.name.to_lowercase(), row.route.method.to_lowercase());
+        let id = row.name.to_lowercase();
+        let method = row.route.method.to_lowercase();
         let mut operation = json!({
             "operationId": id,
             "summary": row.summary,
@@ -186,10 +188,13 @@ fn reference_page() -> String {
         let head = "| Method | Path | Role | Summary |\n|---|---|---|---|";
         writeln!(page, "\n## {}\n\n{head}", rows[0].resource).unwrap();
         for row in rows {
-            let (method, path) = (row.route.method, &row.route.path[PREFIX.len()..]);
+            let method = row.route.method;
+            let path = &row.route.path[PREFIX.len()..];
             let old = row.route.old_path.map(|old| &old[PREFIX.len()..]);
             let old = old.map(|old| format!(" Deprecated path: `{old}`."));
-            let (role, summary, old) = (row.role(), row.summary, old.unwrap_or_default());
+            let role = row.role();
+            let summary = row.summary;
+            let old = old.unwrap_or_default();
             writeln!(page, "| {method} | `{path}` | {role} | {summary}{old} |").unwrap();
         }
     }

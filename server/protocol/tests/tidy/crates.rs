@@ -57,10 +57,8 @@ pub fn check(tree: &Tree, report: &mut Report) {
             .map(short)
             .collect();
         edges.sort_unstable();
-        let (start, end) = (
-            format!("| `{}` |", short(one.name)),
-            format!("| {} |", edges.join(", ")),
-        );
+        let start = format!("| `{}` |", short(one.name));
+        let end = format!("| {} |", edges.join(", "));
         if !page
             .lines
             .iter()

@@ -72,7 +72,8 @@ fn concurrent_recording_loses_nothing() {
     let cart = key("frontend", "cart");
     std::thread::scope(|scope| {
         for thread in 0..THREADS {
-            let (edges, cart) = (&edges, &cart);
+            let edges = &edges;
+            let cart = &cart;
             scope.spawn(move || {
                 let counters = edges.counters(cart);
                 for call in 0..CALLS {
@@ -193,7 +194,8 @@ fn duplicate_counters_are_merged_once() {
 #[test]
 fn removed_handler_takes_its_edges_but_not_the_calls_of_its_callees() {
     let home = edges();
-    let (cart, ad) = (key("frontend", "cart"), key("checkout", "ad"));
+    let cart = key("frontend", "cart");
+    let ad = key("checkout", "ad");
     let install = |names: &[&str]| {
         home.set_installed(
             names

@@ -146,7 +146,8 @@ fn skips_unreachable_replica() {
 
 #[test]
 fn affinity_is_stable_when_replicas_change() {
-    let (mut three, mut four) = (replicas(3), replicas(4));
+    let mut three = replicas(3);
+    let mut four = replicas(4);
     three.set_affinity(&affinity_by_user());
     four.set_affinity(&affinity_by_user());
     let mut shares: BTreeMap<&str, usize> = BTreeMap::new();

@@ -276,7 +276,8 @@ async fn only_idempotent_functions_run_twice() {
     let flaky = |seed: u64| -> Dispatcher {
         let runs = Arc::clone(&runs);
         fake_dispatch(move |call| {
-            let (number, mut runs) = (usize::from(call.args[0]), runs.lock());
+            let number = usize::from(call.args[0]);
+            let mut runs = runs.lock();
             let drawn = mix(seed << 32 | (number as u64) << 8 | u64::from(runs[number])) % 10;
             let codes = [
                 ErrorCode::Overloaded,
@@ -332,7 +333,8 @@ async fn all_shed_calls_are_counted_but_only_some_get_a_span() {
 
 #[test]
 fn decisions_of_ended_processes_stay_without_their_state() {
-    let (harness, node) = (harness(), NodeName::parse("checkout").unwrap());
+    let harness = harness();
+    let node = NodeName::parse("checkout").unwrap();
     let report = |incarnation, shed, breaker| {
         let decisions = Decisions {
             shed,

@@ -89,7 +89,8 @@ async fn invalid_sections_leave_no_files() {
     let files = names.map(|name| folder_with("/app", &["twice", name]));
     let folders = ["app", "/app/", "/a/../b", "/a\nb"].map(|path| folder_with(path, &[]));
     for content in files.into_iter().chain(folders) {
-        let (mut component, mut section) = (wat::parse_str("(component)").unwrap(), Vec::new());
+        let mut component = wat::parse_str("(component)").unwrap();
+        let mut section = Vec::new();
         put_str(&mut section, SECTION);
         section.extend(&content);
         component.push(0);
@@ -119,7 +120,8 @@ fn damaged_sections_never_leave_their_folder() {
 
 #[tokio::test]
 async fn changed_files_share_the_code_and_stay_while_a_process_uses_them() {
-    let (harness, folder) = (Harness::without_router(), tempfile::tempdir().unwrap());
+    let harness = Harness::without_router();
+    let folder = tempfile::tempdir().unwrap();
     let runtime = &harness.runtime;
     let version = |text: &str| {
         fs::write(folder.path().join("page"), text).unwrap();

@@ -74,7 +74,8 @@ async fn rescans_folder_after_event_overflow() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("handlers");
     fs::create_dir_all(&path).unwrap();
-    let (removed, changed) = (path.join("gone.wasm"), path.join("stays.wasm"));
+    let removed = path.join("gone.wasm");
+    let changed = path.join("stays.wasm");
     fs::write(&removed, b"one").unwrap();
     fs::write(&changed, b"one").unwrap();
     let mut folder = Folder::watch(&path, WAITING_MAX).unwrap();
@@ -184,7 +185,8 @@ async fn follows_changed_symlinks() {
     until(&mut folder, &file).await;
 
     // A link to a file outside the folder, which is modified, removed and created again.
-    let (built, linked) = (at("built.wasm"), path.join("built.wasm"));
+    let built = at("built.wasm");
+    let linked = path.join("built.wasm");
     fs::write(&built, "first").unwrap();
     link("built.wasm", &linked);
     until(&mut folder, &linked).await;

@@ -260,8 +260,10 @@ impl Drop for NotifyOnDrop {
 
 #[tokio::test]
 async fn cancelling_a_call_cancels_its_outgoing_call() {
-    let (dropped, permits) = (Arc::new(AtomicUsize::new(0)), Arc::new(Semaphore::new(0)));
-    let (counter, respond) = (Arc::clone(&dropped), doubling_router(&permits));
+    let dropped = Arc::new(AtomicUsize::new(0));
+    let permits = Arc::new(Semaphore::new(0));
+    let counter = Arc::clone(&dropped);
+    let respond = doubling_router(&permits);
     let harness = Harness::new(move |call| {
         if call.args != encode_u64(1) {
             return respond(call);

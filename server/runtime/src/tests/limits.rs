@@ -205,7 +205,9 @@ async fn short_calls_run_beside_busy_guests() {
     let tasks = Tasks::new();
     let over = Arc::new(Semaphore::new(0));
     for _ in 0..8 {
-        let (runtime, over, token) = (Arc::clone(&harness.runtime), Arc::clone(&over), tasks.token());
+        let runtime = Arc::clone(&harness.runtime);
+        let over = Arc::clone(&over);
+        let token = tasks.token();
         let spin = with_timeout(math("spin", 0), 3 * WATCHDOG);
         tasks.spawn("a guest that spins", async move {
             token.run_until_cancelled(runtime.dispatch(spin)).await;

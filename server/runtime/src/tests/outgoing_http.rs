@@ -159,7 +159,8 @@ async fn start_test_server(answer: Option<&'static str>, tasks: &Tasks) -> (Stri
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let asked = Arc::<Mutex<Vec<String>>>::default();
-    let (received, connections) = (Arc::clone(&asked), tasks.clone());
+    let received = Arc::clone(&asked);
+    let connections = tasks.clone();
     tasks.spawn("test-server", async move {
         for number in 1_u32.. {
             let (mut stream, _) = listener.accept().await.unwrap();

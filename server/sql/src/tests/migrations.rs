@@ -69,7 +69,8 @@ async fn migrations_run_once_and_name_their_problems() {
 
 /// Runs a statement as an operator would.
 async fn run_by_hand(database: &Database, text: &str) {
-    let (address, text) = (&database.settings().address, AssertSqlSafe(text.to_owned()));
+    let address = &database.settings().address;
+    let text = AssertSqlSafe(text.to_owned());
     if database.system() == System::Sqlite {
         let connection = sqlx::SqliteConnection::connect(address).await;
         connection.unwrap().execute(text).await.unwrap();
@@ -139,7 +140,8 @@ async fn postgres_never_repeats_a_part_of_a_failed_file() {
 async fn file_with_windows_line_ends_that_sqlx_has_applied_is_unchanged() {
     let (_folder, database) = sqlite().await;
     let files = tempfile::tempdir().unwrap();
-    let (name, text) = ("2_a.sql", b"INSERT INTO t\r\nVALUES (1, 'a');\r\n");
+    let name = "2_a.sql";
+    let text = b"INSERT INTO t\r\nVALUES (1, 'a');\r\n";
     std::fs::write(files.path().join(name), text).unwrap();
     let mut migrator = sqlx::migrate::Migrator::new(files.path()).await.unwrap();
     let mut connection = sqlx::SqliteConnection::connect(&database.settings().address)
@@ -158,7 +160,8 @@ async fn file_with_windows_line_ends_that_sqlx_has_applied_is_unchanged() {
 async fn postgres_serves_reads_while_a_migration_waits_and_then_uses_the_new_types() {
     let (server, database) = postgres().await;
     let id = [text("a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11")];
-    let (mut client, query) = (Client::new(&database), "SELECT id FROM t WHERE v = $1");
+    let mut client = Client::new(&database);
+    let query = "SELECT id FROM t WHERE v = $1";
     client.run(query, &id).await.unwrap();
     let mut dump = Client(administrator(&server), System::Postgres);
     dump.ok("BEGIN").await;

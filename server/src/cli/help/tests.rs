@@ -6,7 +6,8 @@ use super::*;
 fn visible_commands() -> Vec<Command> {
     let mut program = command().disable_help_subcommand(true).term_width(COLUMNS);
     program.build();
-    let (mut all, mut open) = (Vec::new(), vec![program]);
+    let mut all = Vec::new();
+    let mut open = vec![program];
     while let Some(command) = open.pop() {
         open.extend(
             command

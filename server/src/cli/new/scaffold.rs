@@ -165,8 +165,9 @@ impl Scaffold {
             .map_or("", |(_, text)| text.as_str());
         let commands = readme
             .split_once("```sh\n")
-            .and_then(|(_, rest)| rest.split_once("```"));
-        let commands = commands.map_or("", |(commands, _)| commands).lines();
+            .and_then(|(_, rest)| rest.split_once("```"))
+            .map_or("", |(commands, _)| commands)
+            .lines();
         commands.map(|command| format!("  {command}\n")).collect()
     }
 

@@ -85,7 +85,8 @@ fn websocket_templates_export_the_events() {
             );
             continue;
         }
-        let (files, directory) = (scaffold.unwrap().files(), tempfile::tempdir().unwrap());
+        let files = scaffold.unwrap().files();
+        let directory = tempfile::tempdir().unwrap();
         write(directory.path(), &files).unwrap();
         Resolve::new().push_dir(directory.path().join("wit")).unwrap();
         assert!(text(&files, "wit/world.wit").contains("export cleave:websocket/events"));

@@ -108,8 +108,11 @@ impl HomeEngine {
             Self::Sqlite(engine) => return engine.outbox_destinations().await,
             Self::Postgres(database) => database,
         };
-        let destinations = database.outbox_destinations().await?.into_iter();
-        let destinations = destinations.map(|(is_topic, name)| Destination::new(is_topic, name));
+        let destinations = database
+            .outbox_destinations()
+            .await?
+            .into_iter()
+            .map(|(is_topic, name)| Destination::new(is_topic, name));
         Ok(destinations.collect())
     }
 

@@ -85,8 +85,10 @@ async fn copy_state(reader: &StateReader, lease: &HomeLease) -> std::result::Res
     let mut count = 0;
     let mut last = None;
     loop {
-        let page = reader.entries_after(last.as_ref(), PAGE_LENGTH).await;
-        let page = page.map_err(|error| OpenError::FormerState(error.to_string()))?;
+        let page = reader
+            .entries_after(last.as_ref(), PAGE_LENGTH)
+            .await
+            .map_err(|error| OpenError::FormerState(error.to_string()))?;
         let writes = page.iter().map(|(handler, entry, value)| {
             let entry = entry_name(handler, entry);
             let kind = WriteKind::Set(value.clone());
@@ -154,8 +156,9 @@ mod tests {
         assert!(refused.to_string().contains("has 1 message"), "{refused}");
         let tasks = Tasks::new();
         let options = EngineOptions::default();
-        let former = SqliteEngine::open(&file, options, harness.clock.clone(), &tasks).await;
-        let former = former.unwrap();
+        let former = SqliteEngine::open(&file, options, harness.clock.clone(), &tasks)
+            .await
+            .unwrap();
         let all = messaging::Selection::all(plain_message("mail").queue);
         assert_eq!(former.delete(&all).await.unwrap(), 1);
         former.close().await;
@@ -166,8 +169,9 @@ mod tests {
         let settings = harness.queues.settings().clone();
         let clock = harness.clock.clone();
         let tasks = Tasks::new();
-        let queues = Queues::open_in_cluster(&lease, &file, settings, clock, &tasks);
-        let queues = queues.await.unwrap();
+        let queues = Queues::open_in_cluster(&lease, &file, settings, clock, &tasks)
+            .await
+            .unwrap();
         let state = queues.state(Synchronous::Normal);
         for key in ["0", "66"] {
             assert_eq!(read(&state, key.to_owned()).await.unwrap(), key);

@@ -162,8 +162,7 @@ impl Queues {
         if let Some(old) = &old {
             self.pause_in(target, queue, old).await?;
         }
-        let last = self.shared.moves.get(queue).await;
-        let last = last.filter(|last| last.is_complete);
+        let last = self.shared.moves.get(queue).await.filter(|last| last.is_complete);
         let record = MoveRecord {
             id: rand::random(),
             from: last.map_or_else(|| self.settings().engine(queue).clone(), |last| last.to),

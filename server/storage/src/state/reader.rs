@@ -41,8 +41,9 @@ impl StateReader {
             Lookup::Unknown(changes) => changes,
         };
         // Boxed, so that it does not enlarge the future of a cached entry.
-        let stored = Box::pin(self.read(handler, entry)).await;
-        let stored = stored.map_err(|error| self.db.error(error))?;
+        let stored = Box::pin(self.read(handler, entry))
+            .await
+            .map_err(|error| self.db.error(error))?;
         self.cache.add_read(key, stored.clone(), changes);
         Ok(stored)
     }

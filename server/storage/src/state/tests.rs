@@ -523,7 +523,8 @@ async fn state_of_earlier_versions_is_imported_once() {
 
     // As if the process had been killed before it renamed the file.
     let dir = harness.close().await;
-    let (former, imported) = (dir.path().join("state.db"), dir.path().join("state.db.old"));
+    let former = dir.path().join("state.db");
+    let imported = dir.path().join("state.db.old");
     std::fs::copy(&imported, &former).unwrap();
     let harness = Harness::in_dir(dir).await;
     assert!(!former.exists());
@@ -534,7 +535,8 @@ async fn state_of_earlier_versions_is_imported_once() {
 
     let dir = harness.close().await;
     std::fs::copy(&imported, &former).unwrap();
-    let (path, tasks) = (dir.path().join("queue.db"), Tasks::new());
+    let path = dir.path().join("queue.db");
+    let tasks = Tasks::new();
     let opened = Queues::open(&path, QueueSettings::default(), Clock::test(1_000), &tasks).await;
     let refused = opened.unwrap_err().to_string();
     assert!(refused.contains("has state of its own"), "{refused}");

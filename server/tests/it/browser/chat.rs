@@ -11,7 +11,8 @@ fn pages_of_the_chat_talk_over_websockets() {
     let home = Home::with(&["examples/chat"]).start();
     run_scenario(async {
         let mut chromium = Chromium::start(screenshots_dir()).await;
-        let (mut ada, mut grace) = (chromium.open().await, chromium.open().await);
+        let mut ada = chromium.open().await;
+        let mut grace = chromium.open().await;
         let has_line = |line: &str| format!("document.querySelector('#lines').innerText.includes({line:?})");
         for (page, name) in [(&mut ada, "Ada"), (&mut grace, "Grace")] {
             page.goto(&format!(

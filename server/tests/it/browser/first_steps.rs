@@ -28,7 +28,8 @@ fn three_clicks_lead_to_a_trace_across_processes_and_to_the_cost() {
     assert_eq!(home.ingress.send(Req::get(PATH)).text(), "ok");
     run_scenario(async {
         let mut chromium = Chromium::start(screenshots_dir()).await;
-        let (mut page, gallery) = (chromium.open().await, Gallery::new());
+        let mut page = chromium.open().await;
+        let gallery = Gallery::new();
         page.add_init_script(COUNT_CLICKS).await;
         page.goto(&home.url()).await;
         follow_a_request(&mut page).await;

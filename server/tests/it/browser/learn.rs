@@ -38,7 +38,8 @@ pub(super) async fn complete_tutorial(page: &mut Page) {
 
 /// Returns the value that the result shows with this label.
 async fn shown(page: &mut Page, label: &str) -> String {
-    let (labels, values) = (page.texts(".proof dt").await, page.texts(".proof dd").await);
+    let labels = page.texts(".proof dt").await;
+    let values = page.texts(".proof dd").await;
     let found = labels.iter().zip(values).find(|(own, _)| *own == label);
     found.unwrap_or_else(|| panic!("no `{label}` in {labels:?}")).1
 }

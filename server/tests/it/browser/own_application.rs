@@ -44,7 +44,8 @@ fn figures_are_measurements_of_the_current_placement_or_unknown() {
     std::fs::write(home.rules_file().with_file_name("scenario.toml"), scenario).unwrap();
     run_scenario(async {
         let mut chromium = Chromium::start(screenshots_dir()).await;
-        let (mut page, gallery) = (chromium.open().await, Gallery::new());
+        let mut page = chromium.open().await;
+        let gallery = Gallery::new();
         read_first_call_apart(&mut page, &home, &gallery).await;
         read_edges_without_calls_together(&mut page, &home).await;
         split_users(&mut page, &home, &gallery).await;

@@ -349,10 +349,8 @@ fn send_odd_spans(home: &Home) -> &'static str {
         .expect("now is after 1970")
         .as_nanos();
     let services = NAMES.iter().enumerate().map(|(index, name)| {
-        let (start, end) = (
-            now - 9_000_000 + index as u128 * 1_000_000,
-            now - index as u128 * 1_000_000,
-        );
+        let start = now - 9_000_000 + index as u128 * 1_000_000;
+let end = now - index as u128 * 1_000_000;
         let parent = match index {
             0 => String::new(),
             3 => "00000000000000ff".to_owned(),

@@ -21,10 +21,8 @@ fn user_on_another_host_needs_a_token_with_the_right_role() {
         "token", "create", "ada", "--role", "view", "--json", "--server", &local,
     ];
     let created = cleave(&create).ok().json();
-    let (id, token) = (
-        created["id"].as_str().unwrap(),
-        created["token"].as_str().unwrap(),
-    );
+    let id = created["id"].as_str().unwrap();
+    let token = created["token"].as_str().unwrap();
     let list = |token: &str, server: &str| {
         let arguments = ["ls", "handlers", "--json", "--server", server];
         hosts.cleave(Host::B, token, &arguments)

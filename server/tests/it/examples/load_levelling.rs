@@ -64,7 +64,8 @@ fn queued_requests_are_answered_before_their_work_is_done() {
         }
     }
     let sides = &report["peak"]["sides"];
-    let (direct, queued) = (&sides[0], &sides[1]);
+    let direct = &sides[0];
+    let queued = &sides[1];
     assert_eq!(
         (&direct["name"], &queued["name"]),
         (&json!("direct"), &json!("queued"))

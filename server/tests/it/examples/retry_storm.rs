@@ -44,7 +44,8 @@ fn late_successes(home: &Home, outage: &str, options: &str) -> f64 {
 fn storm_outlasts_its_cause_unless_requests_are_shed() {
     for _ in 0..std::env::var("CLEAVE_STORMS").map_or(1, |count| count.parse().expect("a number")) {
         let home = Home::with(&[]).rules(&read("retry-storm/cleave.toml")).start();
-        let (mut outage, mut shares) = (String::new(), Vec::new());
+        let mut outage = String::new();
+        let mut shares = Vec::new();
         for documented in documented_commands("retry-storm") {
             let command = documented.command;
             if let Some(delayed) = command.strip_prefix("sleep 4 && ") {

@@ -32,7 +32,8 @@ fn two_workers_share_the_attempts_of_a_queue() {
     assert!(rules.contains(&server.url()), "{rules}");
     let mut one = Home::with(&[]).rules(&rules).start();
     let mut two = Home::with(&[]).rules(&rules).beside(&one).start();
-    let (mut workers, mut shown) = (Vec::new(), Vec::new());
+    let mut workers = Vec::new();
+    let mut shown = Vec::new();
     for documented in documented_commands("zookeeper-queue") {
         let words = split(&documented.command);
         match Vec::from_iter(words.iter().map(String::as_str)).as_slice() {

@@ -12,7 +12,8 @@ const TOKEN: &str = "Bearer hunter22";
 /// Makes the server require TLS with its own certificate on both sides. Returns the keys that a client needs.
 fn require_certificate(server: &mut Server) -> String {
     let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
-    let (chain, key) = (identity.cert.pem(), identity.signing_key.serialize_pem());
+    let chain = identity.cert.pem();
+    let key = identity.signing_key.serialize_pem();
     let [chain_file, key_file] = [("own.pem", &chain), ("own.key", &key)].map(|(name, text)| {
         let path = server.folder.path().join(name);
         std::fs::write(&path, text).expect("the folder is writable");

@@ -59,7 +59,8 @@ fn differences(before: &Value, after: &Value, path: &str, found: &mut BTreeSet<S
     match (before, after) {
         (Value::Object(before), Value::Object(after)) => {
             for key in before.keys().chain(after.keys()) {
-                let (old, new) = (before.get(key), after.get(key));
+                let old = before.get(key);
+                let new = after.get(key);
                 differences(
                     old.unwrap_or_default(),
                     new.unwrap_or_default(),
@@ -153,7 +154,8 @@ fn answers_outlast_a_restart() {
     home.restart();
     let ids = fill(&home);
     let before = wait_for("two equal answers about the traces", || {
-        let (first, second) = (answers(&home, &ids), answers(&home, &ids));
+        let first = answers(&home, &ids);
+        let second = answers(&home, &ids);
         if first["/traces"] == second["/traces"] {
             Ok(second)
         } else {

@@ -173,10 +173,8 @@ fn malformed_requests_get_the_status_of_the_protocol() {
 fn calls_have_the_trace_and_the_timeout_of_the_client() {
     let home = start("");
     let client = Client::new(&home);
-    let (path, id) = (
-        format!("/{CATALOG}/ListProducts"),
-        "4bf92f3577b34da6a3ce929d0e0e4736",
-    );
+    let path = format!("/{CATALOG}/ListProducts");
+    let id = "4bf92f3577b34da6a3ce929d0e0e4736";
     client
         .send(
             &path,
@@ -257,10 +255,8 @@ fn own_proto_file_is_bound_by_name() {
         "[public.\"shop:currency/currency\"]\nproto = {file:?}\nerrors = {{ unknown-currency = \"NOT_FOUND\" }}\n\
          rename = {{ Exchange = \"convert\", \"Cash.code\" = \"currency\", Ticker = \"supported-currencies\" }}"
     ));
-    let (client, amount) = (
-        Client::new(&home),
-        json!({"code": "EUR", "units": 3, "nanos": "500000000"}),
-    );
+    let client = Client::new(&home);
+    let amount = json!({"code": "EUR", "units": 3, "nanos": "500000000"});
     let rates = client.reflect("bank.Rates");
     let exchange = |to: &str| {
         client.call(
@@ -274,7 +270,8 @@ fn own_proto_file_is_bound_by_name() {
     let reason =
         "`shop:currency/currency.supported-currencies` has no gRPC method: `bank.Rates.Ticker` streams";
     assert!(home.wait_serving("currency").warnings.concat().contains(reason));
-    let (config, component) = (home.rules_file(), home.folder().join("currency.wasm"));
+    let config = home.rules_file();
+    let component = home.folder().join("currency.wasm");
     let checked = cleave(&[
         "check",
         "--config",

@@ -63,10 +63,8 @@ fn old_client_gets_the_fields_that_still_exist() {
 #[test]
 fn command_updates_the_file_from_components() {
     let folder = tempfile::tempdir().unwrap();
-    let (component, file) = (
-        folder.path().join("ruler.wasm"),
-        folder.path().join("test_kit_v1.proto"),
-    );
+    let component = folder.path().join("ruler.wasm");
+    let file = folder.path().join("test_kit_v1.proto");
     let run = |fields: &str| {
         std::fs::write(&component, ruler(fields)).unwrap();
         cleave_in(folder.path(), &["proto", "ruler.wasm"])

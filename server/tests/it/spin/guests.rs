@@ -71,7 +71,8 @@ const VARIABLES: &str = "interface variables {
 
 /// Builds the component of `guest.wit`.
 pub(super) fn guest(generation: &Generation) -> Vec<u8> {
-    let (key_value, variables) = (generation.key_value_package, generation.variables_package);
+    let key_value = generation.key_value_package;
+    let variables = generation.variables_package;
     let packages = if key_value == variables {
         format!("package {key_value} {{ {KEY_VALUE} {VARIABLES} }}")
     } else {

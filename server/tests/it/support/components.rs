@@ -128,7 +128,8 @@ pub(crate) fn large_component() -> Vec<u8> {
     let mut types = TypeSection::new();
     types.ty().function([], [ValType::I32]);
     types.ty().function([ValType::I32], [ValType::I32]);
-    let (mut functions, mut code) = (FunctionSection::new(), CodeSection::new());
+    let mut functions = FunctionSection::new();
+    let mut code = CodeSection::new();
     functions.function(0);
     let mut seven = Function::new([]);
     seven.instructions().i32_const(7).end();

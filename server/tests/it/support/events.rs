@@ -53,7 +53,8 @@ fn parse(block: &str) -> Option<(String, serde_json::Value)> {
             .filter_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         lines.map(str::trim_start).collect::<Vec<_>>().join("\n")
     };
-    let (name, data) = (field("event"), field("data"));
+    let name = field("event");
+    let data = field("data");
     if name.is_empty() && data.is_empty() {
         return None;
     }

@@ -91,7 +91,8 @@ impl Hosts {
         self.ip(SWITCH, "link add bridge type bridge")?;
         self.ip(SWITCH, "link set bridge up")?;
         for host in Host::ALL {
-            let (name, namespace) = (host.name(), self.namespace(host.name()));
+            let name = host.name();
+            let namespace = self.namespace(host.name());
             ip(&["netns", "add", &namespace])?;
             self.ip(name, "link set lo up")?;
             let wire = format!("link add port-{name} type veth peer name eth0 netns {namespace}");
@@ -163,7 +164,8 @@ impl Hosts {
     /// kernel nor vde can do that. Connections of the host break.
     pub(crate) fn slow_down(&mut self, host: Host) {
         let delay = |interface: &str| format!("qdisc add dev {interface} root netem delay 20ms 5ms loss 1%");
-        let (name, port) = (host.name(), format!("port-{}", host.name()));
+        let name = host.name();
+        let port = format!("port-{}", host.name());
         if self.tc(SWITCH, &delay(&port)).is_ok() {
             self.tc(name, &delay("eth0"))
                 .expect("both directions can be delayed");

@@ -68,7 +68,8 @@ backoff_growth = "fixed"
 
     /// Sends messages, and causes a fault as soon as some are accepted. Returns its result when all clients have ended.
     pub(crate) fn send_during<T>(&mut self, api: &Client, fault: impl FnOnce() -> T) -> T {
-        let (recorder, accepted) = (&self.recorder, &AtomicU32::new(0));
+        let recorder = &self.recorder;
+        let accepted = &AtomicU32::new(0);
         std::thread::scope(|scope| {
             for sender in &mut self.senders {
                 scope.spawn(move || sender.send(api, recorder, accepted));
@@ -159,7 +160,8 @@ fn record_processing(recorder: &Recorder, message: Label) {
         let begin = recorder.record(SENDERS, HistoryStep::Begin(operation));
         recorder.record(SENDERS, HistoryStep::End(begin, answer));
     };
-    let (lease_number, attempt) = (1, 1);
+    let lease_number = 1;
+    let attempt = 1;
     let delivery = Delivery {
         message,
         lease_number,

@@ -63,7 +63,8 @@ impl Drop for PortForwarder {
 fn connect(a: &TcpStream, b: &TcpStream) -> io::Result<()> {
     for (from, to) in [(a, b), (b, a)] {
         from.set_nodelay(true)?;
-        let (mut from, mut to) = (from.try_clone()?, to.try_clone()?);
+        let mut from = from.try_clone()?;
+        let mut to = to.try_clone()?;
         thread::spawn(move || {
             let _ = io::copy(&mut from, &mut to);
             let _ = to.shutdown(Shutdown::Write);

@@ -235,8 +235,8 @@ impl Exporter {
             .map_err(|error| ExportError::Permanent(error.to_string()))?;
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let timed_out = |_| transient(format!("no response within {} s", REQUEST_TIMEOUT.as_secs()));
-        let response = tokio::time::timeout_at(deadline, self.client.request(request)).await;
-        let response = response
+        let response = tokio::time::timeout_at(deadline, self.client.request(request))
+            .await
             .map_err(timed_out)?
             .map_err(|error| transient(describe_failure(error)))?;
         let (parts, body) = response.into_parts();

@@ -551,7 +551,8 @@ fn nesting_depth_is_limited() {
 
 #[test]
 fn stored_names_are_bounded() {
-    let (converter, mut handlers) = (converter(), std::collections::BTreeSet::new());
+    let converter = converter();
+    let mut handlers = std::collections::BTreeSet::new();
     let mut data = foreign();
     for number in 0..6_000 {
         data.resource_spans[0].resource = Some(Resource {

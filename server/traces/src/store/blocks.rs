@@ -228,7 +228,8 @@ pub(super) fn merge_blocks(
     trace: i64,
     (first, last): (u32, u32),
 ) -> Result<(), SqlError> {
-    let (first, last) = (block_id(trace, first), block_id(trace, last));
+    let first = block_id(trace, first);
+    let last = block_id(trace, last);
     let resolve = |number| strings.get(number);
     // The trace id is not stored in blocks, so any value works.
     let mut resolver = NameResolver::new(TraceId(0), &resolve);

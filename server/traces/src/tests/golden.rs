@@ -142,7 +142,9 @@ fn render_diff(pair: &str) -> String {
                     0 => String::new(),
                     failed => format!(" {failed} failed"),
                 };
-                let (median, own, between) = (side.median_ns, side.own_median_ns, side.between_median_ns);
+                let median = side.median_ns;
+                let own = side.own_median_ns;
+                let between = side.between_median_ns;
                 format!("{} x {median} own {own} between {between}{failed}", side.calls)
             }
         };
@@ -150,7 +152,8 @@ fn render_diff(pair: &str) -> String {
         let by = path
             .length
             .map_or_else(String::new, |length| format!(" | {:+}", length.by_ns));
-        let (a, b) = (side(&path.a), side(&path.b));
+        let a = side(&path.a);
+        let b = side(&path.b);
         let _ = writeln!(out, "{indent}{} {}: {a} | {b}{by}", path.handler, path.label);
     }
     let _ = writeln!(out, "whole: {:+}", comparison.whole.by_ns);

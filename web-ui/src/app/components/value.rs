@@ -32,8 +32,10 @@ pub fn value(ty: &WitType, value: &Value) -> AnyView {
             } else {
                 ("ok", "state ok", ok)
             };
-            let inner = object.get(name).zip(of.as_deref());
-            let inner = inner.map(|(inner, ty)| self::value(ty, inner));
+            let inner = object
+                .get(name)
+                .zip(of.as_deref())
+                .map(|(inner, ty)| self::value(ty, inner));
             view! { <div class="value-case"><span class=class>{name}</span>{inner}</div> }.into_any()
         }
         (WitType::Option(_), Value::Null) => view! { <span class="faint">"none"</span> }.into_any(),

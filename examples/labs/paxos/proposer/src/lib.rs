@@ -61,7 +61,8 @@ impl<H: Host, P: Acceptor + Names> Proposer for ProposerHandler<'_, H, P> {
 
 impl<H: Host, P: Acceptor + Names> Peers<Message> for ProposerHandler<'_, H, P> {
     fn send(&self, to: &str, message: &Message) -> Result<Option<Message>, CallError> {
-        let (own, acceptor) = (self.0.own_name(), self.1.to(to));
+        let own = self.0.own_name();
+        let acceptor = self.1.to(to);
         Ok(Some(match message {
             Message::Prepare { number } => {
                 let promise = acceptor.prepare(own, *number).required(to)?;

@@ -111,7 +111,8 @@ impl<H: Host, P: ResourceManager + Names> Coordinator for CoordinatorHandler<'_,
 
 impl<H: Host, P: ResourceManager + Names> Peers<Message> for CoordinatorHandler<'_, H, P> {
     fn send(&self, to: &str, message: &Message) -> Result<Option<Message>, CallError> {
-        let (own, service) = (self.0.own_name(), self.1.to(to));
+        let own = self.0.own_name();
+        let service = self.1.to(to);
         let answer = |number, accepted| Some(Message::Answer { number, accepted });
         Ok(match *message {
             Message::Prepare { number } => answer(number, service.prepare(own, number).required(to)?),

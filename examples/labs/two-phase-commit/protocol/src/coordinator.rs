@@ -248,7 +248,8 @@ impl Describe for Coordinator {
     fn changes(&self, before: &Self, _names: &[String]) -> Vec<String> {
         let mut changes = Vec::new();
         for (index, order) in self.orders.iter().enumerate() {
-            let (number, former) = (index + 1, before.orders.get(index));
+            let number = index + 1;
+            let former = before.orders.get(index);
             if former.is_none() {
                 changes.push(format!("begins order {number}"));
             }

@@ -38,8 +38,9 @@ pub fn format_message(message: &Message) -> String {
 
 /// Returns the message with this text, or an error for the queue.
 pub fn parse_message(text: &str) -> Result<Message, String> {
-    let parts = text.split_once(' ');
-    let parts = parts.and_then(|(word, number)| Some((word, number.parse::<u32>().ok()?)));
+    let parts = text
+        .split_once(' ')
+        .and_then(|(word, number)| Some((word, number.parse::<u32>().ok()?)));
     Ok(match parts {
         Some(("prepare", number)) => Message::Prepare { number },
         Some(("execute", number)) => Message::Execute { number },

@@ -211,8 +211,11 @@ impl Pictured for ResourceManager {
     fn sketch(&self, names: &[String]) -> Vec<Fact> {
         let mut facts = self.facts(names);
         for (order, share) in &self.orders {
-            let later = self.orders.range(order..).skip(1);
-            let later = later.take_while(|(other, _)| other.coordinator == order.coordinator);
+            let later = self
+                .orders
+                .range(order..)
+                .skip(1)
+                .take_while(|(other, _)| other.coordinator == order.coordinator);
             if later.take(PICTURED_ORDERS).count() < PICTURED_ORDERS {
                 let outcome = match share {
                     Share::Prepared => "locked",

@@ -179,7 +179,9 @@ impl Random {
 /// Parses a response that arrives in parts of at most `part_max` bytes, until the server closes the connection. Returns
 /// `None` if it is incomplete.
 fn receive(text: &[u8], part_max: usize, random: &mut Random) -> Result<Option<Received>, Malformed> {
-    let (mut head, mut body, mut input) = (None::<Head>, Vec::new(), Vec::new());
+    let mut head = None::<Head>;
+    let mut body = Vec::new();
+    let mut input = Vec::new();
     let mut left = text;
     while !left.is_empty() {
         let (part, rest) = left.split_at((1 + random.below(part_max)).min(left.len()));
@@ -221,7 +223,8 @@ fn random_responses_are_read_however_they_arrive() {
 /// A damaged response may be valid, incomplete or malformed, but the way it arrives must not matter.
 #[test]
 fn damaged_responses_have_one_meaning() {
-    let (mut valid, mut malformed) = (0, 0);
+    let mut valid = 0;
+    let mut malformed = 0;
     for seed in 0..20_000 {
         let mut random = Random::new(seed);
         let (mut text, _) = random.response();

@@ -73,7 +73,8 @@ fn changes(diff: &RunDiff) -> Vec<Change> {
 
 #[test]
 fn run_that_sheds_requests_is_no_improvement() {
-    let (before, mut fast) = (baseline(vec![run(10.0)]), run(1.0));
+    let before = baseline(vec![run(10.0)]);
+    let mut fast = run(1.0);
     assert!(changes(&compare(&before, &fast)).contains(&Change::Improvement));
     (fast.placements[0].errors, fast.placements[0].shed) = (6_000, 6_000);
     let diff = compare(&before, &fast);

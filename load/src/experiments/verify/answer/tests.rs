@@ -70,7 +70,8 @@ fn changes_have_kinds() {
 
 #[test]
 fn failures_are_errors() {
-    let (fine, broken) = (page("fine"), answer(503, &[], b"\n The office took too long.\n"));
+    let fine = page("fine");
+    let broken = answer(503, &[], b"\n The office took too long.\n");
     let found = compare_all(&vec![fine.clone(); 3], &vec![broken.clone(); 3])
         .change
         .unwrap();

@@ -21,7 +21,8 @@ impl Noise {
 
     /// Returns a number with mean 0 and variance 1.
     fn normal(&mut self) -> f64 {
-        let (u, v) = (1.0 - self.uniform(), self.uniform());
+        let u = 1.0 - self.uniform();
+        let v = self.uniform();
         (-2.0 * u.ln()).sqrt() * (std::f64::consts::TAU * v).cos()
     }
 }
@@ -75,7 +76,8 @@ impl World {
         totals.iter_mut().for_each(|side| side.blocks.clear());
         let mut drift = noise.normal();
         for block in rounds::order(plan.rounds, 2, noise.0).chunks(2) {
-            let (round, requests) = (block[0].round, 5 + (40.0 * noise.uniform()) as usize);
+            let round = block[0].round;
+            let requests = 5 + (40.0 * noise.uniform()) as usize;
             for side in [block[0].side, block[1].side] {
                 drift = 0.7 * drift + 0.714 * noise.normal();
                 let times = self.block(side, (self.drift * drift).exp(), requests, noise);

@@ -16,7 +16,8 @@ const ROUNDS: usize = 8;
 /// Returns rounds of 1,000 requests that use 1 s of CPU time. `shed` of them get `status` at once. The others take from 1
 /// to 10 times `unit_ms`, each equally often.
 fn totals(name: &str, unit_ms: u64, shed: u64, status: u16) -> PlacementTotals {
-    let (mut totals, start) = (PlacementTotals::new(name, 1), Instant::now());
+    let mut totals = PlacementTotals::new(name, 1);
+    let start = Instant::now();
     for round in 0..ROUNDS {
         let mut recorder = PlacementTotals::new(name, 1).recorder;
         for request in 0..1_000 {
@@ -65,7 +66,8 @@ fn shed_requests_make_no_request_cheaper() {
 #[test]
 fn side_that_sheds_wins_no_comparison() {
     let verdicts = |shed| {
-        let (base, other) = (totals("together", 10, 0, 503), totals("apart", 1, shed, 503));
+        let base = totals("together", 10, 0, 503);
+        let other = totals("apart", 1, shed, 503);
         let mut comparison = Comparison::compare(&base, &other, Test::new(1));
         comparison.compare_operations(&base, &other, &["page".to_owned()], Test::new(1));
         [&comparison.differences[0], &comparison.operations[0].metric].map(|metric| metric.answer.clone())
@@ -97,7 +99,8 @@ fn shed_requests_are_slower_than_every_limit() {
 
 #[test]
 fn knee_is_below_a_rate_at_which_requests_are_shed() {
-    let (low, high) = (totals("apart", 1, 0, 503), totals("apart", 1, 250, 503));
+    let low = totals("apart", 1, 0, 503);
+    let high = totals("apart", 1, 250, 503);
     let knee = Knee::solve(
         &"p99<50ms".parse().unwrap(),
         &[(100.0, &low), (200.0, &high)],

@@ -190,7 +190,8 @@ fn any_simple(random: &mut ChaCha8Rng, ty: &WitType, out: &mut Vec<u8>) -> Value
                 .collect::<String>()
         ),
     };
-    let (signed, float) = (value.as_i64().unwrap_or(bits), value.as_f64().unwrap_or_default());
+    let signed = value.as_i64().unwrap_or(bits);
+    let float = value.as_f64().unwrap_or_default();
     let text = value.as_str().unwrap_or_default();
     match ty {
         WitType::Bool => out.push(bits as u8 & 1),

@@ -109,7 +109,8 @@ fn every_compatible_change_keeps_the_values_in_both_directions() {
         let [server, client] = [Side::Server, Side::Client].map(|side| bind(&service(after), &ty, side));
         assert_eq!(server.decode_request(&sent).as_ref(), Ok(&args), "{after}");
         assert_eq!(client.decode_response(&sent).as_ref(), Ok(&result), "{after}");
-        let (mut request, mut response) = (Vec::new(), Vec::new());
+        let mut request = Vec::new();
+        let mut response = Vec::new();
         client.encode_request(&args, &mut request).unwrap();
         server.encode_response(&result, &mut response).unwrap();
         assert_eq!([&request, &response], [&sent; 2], "{after}");

@@ -138,13 +138,13 @@ async fn call(
             fill(admitted, args)?,
             deadline,
         )
-        .await;
-    let reply = reply.map_err(|error| {
-        Refused(
-            Failure::from_request_error(&context.client_error(&error)),
-            Some(error),
-        )
-    })?;
+        .await
+        .map_err(|error| {
+            Refused(
+                Failure::from_request_error(&context.client_error(&error)),
+                Some(error),
+            )
+        })?;
     let invalid =
         |error| Failure::bad_gateway(format!("`{}` returned an invalid value: {error}", function.path));
     if reply.is_err {

@@ -107,8 +107,8 @@ impl MachineLink {
     async fn send_component(&self, runtime: &Arc<Runtime>, hash: &str) -> Result<(), String> {
         let reader = Arc::clone(runtime);
         let name = hash.to_owned();
-        let wasm = tokio::task::spawn_blocking(move || reader.component(&name)).await;
-        let wasm = wasm
+        let wasm = tokio::task::spawn_blocking(move || reader.component(&name))
+            .await
             .map_err(|error| error.to_string())?
             .map_err(|error| format!("home cannot read the component: {error}"))?;
         let digest = blake3::Hash::from_hex(hash).map_err(|error| error.to_string())?;

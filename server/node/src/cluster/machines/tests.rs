@@ -131,7 +131,8 @@ struct Harness {
 impl Harness {
     /// Returns home with the machine `b`, on which each node runs the script.
     fn new(script: &str) -> Self {
-        let (tasks, clock) = (Tasks::new(), Clock::test(1_000));
+        let tasks = Tasks::new();
+        let clock = Clock::test(1_000);
         let directory = tempfile::tempdir().unwrap();
         let command = NodeCommand {
             hidden_variables: Vec::new(),
@@ -284,7 +285,8 @@ async fn process_that_home_ends_during_its_start_does_not_run() {
     let reached = contact.wait_for(|contact| contact.is_up);
     tokio::time::timeout(WATCHDOG, reached).await.unwrap().unwrap();
     let bootstrap = bootstrap("cart@b");
-    let (node, incarnation) = (bootstrap.node.clone(), bootstrap.incarnation);
+    let node = bootstrap.node.clone();
+    let incarnation = bootstrap.incarnation;
     let processes = &harness.agent.processes;
     let killed = processes.answer(MachineRequest::Kill { node, incarnation }).await;
     assert_eq!(killed, Ok(MachineReply::Done));

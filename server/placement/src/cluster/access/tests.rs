@@ -17,7 +17,8 @@ impl Harness {
         let folder = tempfile::tempdir().unwrap();
         let storage = FileStorage::new(&folder.path().join("cluster.json"));
         let store = ClusterStore::open(Arc::new(storage)).await.unwrap();
-        let (clock, tasks) = (Clock::test(1_800_000_000_000), Tasks::new());
+        let clock = Clock::test(1_800_000_000_000);
+        let tasks = Tasks::new();
         let audit = folder.path().join("audit.log");
         Self {
             access: Access::start(store, [7; 32], &audit, clock.clone(), &tasks),
@@ -80,10 +81,8 @@ async fn logout_ends_streams_of_the_session() {
     let user = access
         .authenticate(Credential::Session(&session), client())
         .unwrap();
-    let (of_browser, of_program) = (
-        access.access_ended(&user, Some(&session)),
-        access.access_ended(&user, None),
-    );
+    let of_browser = access.access_ended(&user, Some(&session));
+    let of_program = access.access_ended(&user, None);
     tokio::pin!(of_browser, of_program);
     assert!(futures_util::poll!(of_browser.as_mut()).is_pending());
     access.log_out(&session);

@@ -255,7 +255,8 @@ impl Schemas {
                 push(&mut schema["allOf"], self.of_type(module, &field.ty));
                 continue;
             }
-            let (inner, is_omitted) = (option_content(&field.ty), own.contains_key("skip_serializing_if"));
+            let inner = option_content(&field.ty);
+            let is_omitted = own.contains_key("skip_serializing_if");
             let has_default =
                 inner.is_some() || own.contains_key("default") || container.contains_key("default");
             if !(is_omitted || self.direction == Direction::Request && has_default) {

@@ -38,8 +38,10 @@ pub(super) async fn open(guest: &mut StoreState, request: &Request) -> Fallible<
     let router = Arc::clone(&guest.router);
     let outcome = wait(guest, router.dispatch(call)).await;
     let value = read_reply(&outcome).and_then(|size| {
-        let content = outcome.ok().and_then(|reply| reply.body);
-        let content = content.ok_or("the reply of the object store has no content")?;
+        let content = outcome
+            .ok()
+            .and_then(|reply| reply.body)
+            .ok_or("the reply of the object store has no content")?;
         Ok(IncomingValue { size, content })
     });
     to_resource(guest, value)

@@ -205,8 +205,8 @@ async fn write(folder: Arc<Folder>, content: Option<BoxedBody>) -> Result<Respon
         let object = trailers
             .get(OBJECT_TRAILER)
             .and_then(|value| value.to_str().ok())
-            .and_then(ObjectId::from_trailer);
-        let object = object.ok_or_else(|| refused("the name of the object is missing"))?;
+            .and_then(ObjectId::from_trailer)
+            .ok_or_else(|| refused("the name of the object is missing"))?;
         file.flush().await?;
         let file = file.into_inner().into_std().await;
         return blocking(move || temporary.store(&file, &object)).await;

@@ -97,7 +97,8 @@ impl Attempt {
     }
 
     async fn add(&self, key: &str) -> i64 {
-        let (key, delta) = (key.to_owned(), 1);
+        let key = key.to_owned();
+        let delta = 1;
         match self.state(Operation::Increment { key, delta }).await {
             Response::Sum(sum) => sum,
             other => panic!("{other:?}"),
@@ -307,7 +308,8 @@ async fn released_messages_can_still_be_repeated_after_a_conflict() {
     });
     let office = office.await;
     office.order(1).await;
-    let (queues, orders) = (&office.harness.queues, name("orders"));
+    let queues = &office.harness.queues;
+    let orders = name("orders");
     // As while the handler is missing, more often than conflicts are repeated.
     for _ in 0..120 {
         let lease = queues.lease(&orders, 1, WATCHDOG).await.unwrap().remove(0);
@@ -396,7 +398,8 @@ async fn killed_node_leaves_whole_attempts() {
         for file in ["queue.db", "queue.db-wal"] {
             std::fs::copy(office.harness.folder.path().join(file), copy.path().join(file)).unwrap();
         }
-        let (path, tasks) = (copy.path().join("queue.db"), Tasks::new());
+        let path = copy.path().join("queue.db");
+        let tasks = Tasks::new();
         let queues = Queues::open(&path, QueueSettings::default(), Clock::system(), &tasks).await;
         let queues = queues.unwrap();
         let done = Selection {
@@ -419,7 +422,8 @@ async fn killed_node_leaves_whole_attempts() {
 #[tokio::test]
 async fn failed_write_stores_nothing_and_can_be_repeated() {
     let harness = Harness::new().await;
-    let (queues, orders) = (&harness.queues, name("orders"));
+    let queues = &harness.queues;
+    let orders = name("orders");
     queues.enqueue(plain_message("orders")).await.unwrap();
     let lease = queues.lease(&orders, 1, WATCHDOG).await.unwrap().remove(0);
     let attempt = queues.transactions().begin(TraceId(3), Some(handler("clerk")));
@@ -482,7 +486,8 @@ async fn failed_write_stores_nothing_and_can_be_repeated() {
 #[tokio::test]
 async fn messages_for_a_moved_queue_wait_for_earlier_ones_in_the_outbox() {
     let harness = Harness::new().await;
-    let (queues, orders) = (&harness.queues, name("orders"));
+    let queues = &harness.queues;
+    let orders = name("orders");
     let record = MoveRecord {
         id: 1,
         from: EngineAddress::parse("redis://host").unwrap(),

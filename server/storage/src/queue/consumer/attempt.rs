@@ -261,8 +261,9 @@ async fn call_in_transaction(
     let transactions = context.queues.transactions();
     let transaction = transactions.begin(call.trace.trace_id, call.handler.clone());
     let outcome = call_handler(context, lease, call).await;
-    let effects = matches!(outcome, AttemptOutcome::Done).then(|| transaction.finish());
-    let effects = effects.filter(|effects| !effects.is_empty());
+    let effects = matches!(outcome, AttemptOutcome::Done)
+        .then(|| transaction.finish())
+        .filter(|effects| !effects.is_empty());
     (outcome, effects.map(Arc::new))
 }
 

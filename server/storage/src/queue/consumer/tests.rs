@@ -327,7 +327,8 @@ async fn slow_attempt_extends_its_lease() {
     let mut harness = harness_with_lease(&[FakeBehavior::Slow], Duration::from_millis(1_500)).await;
     harness.queues().enqueue(call_message()).await.unwrap();
     harness.next_call().await;
-    let (queue, leased) = (queue(), MessageState::Leased);
+    let queue = queue();
+    let leased = MessageState::Leased;
     // Each extension must move the end of the lease beyond the previous one.
     for _ in 0..4 {
         let until_ms = harness.single_message(&queue, leased).await.message.due_unix_ms;

@@ -94,7 +94,8 @@ async fn server_of_a_single_queue_can_come_later() {
     let url = server.url();
     let mut settings = with_engines(&[("a", url.as_str())]);
     settings.options.queues.entry(name("a")).or_default().tries = 9;
-    let (folder, tasks) = (tempfile::tempdir().unwrap(), Tasks::new());
+    let folder = tempfile::tempdir().unwrap();
+    let tasks = Tasks::new();
     let file = folder.path().join("queue.db");
     let queues = Queues::open(&file, settings, Clock::system(), &tasks)
         .await

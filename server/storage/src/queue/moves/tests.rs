@@ -29,16 +29,19 @@ struct MoveHarness {
 
 impl MoveHarness {
     async fn new() -> Self {
-        let (folder, tasks) = (tempfile::tempdir().unwrap(), Tasks::new());
+        let folder = tempfile::tempdir().unwrap();
+        let tasks = Tasks::new();
         let open = async |name: &str| {
-            let (file, options) = (folder.path().join(name), EngineOptions::default());
+            let file = folder.path().join(name);
+            let options = EngineOptions::default();
             let engine = SqliteEngine::open(&file, options, Clock::system(), &tasks)
                 .await
                 .unwrap();
             engine.spawn_sweeper(&tasks);
             Arc::new(ConnectedEngine::new(Arc::new(engine), None))
         };
-        let (source, target) = (open("source.db").await, open("target.db").await);
+        let source = open("source.db").await;
+        let target = open("target.db").await;
         let records = MoveFile::read(&folder.path().join("queue.db")).unwrap();
         let record = MoveRecord {
             id: 7,

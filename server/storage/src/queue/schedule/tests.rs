@@ -32,7 +32,8 @@ fn at(time: &str) -> i64 {
 
 /// Returns the times of a schedule in a period, found forwards. Checks that the search backwards finds the same.
 fn times(schedule: &Schedule, start: &str, end: &str) -> Vec<String> {
-    let (mut now_ms, end_ms) = (at(start), at(end));
+    let mut now_ms = at(start);
+    let end_ms = at(end);
     let mut times = Vec::new();
     while let Some(next_ms) = schedule.next_time(now_ms).filter(|next_ms| *next_ms <= end_ms) {
         assert_eq!(schedule.last_time(next_ms), Some(next_ms));
@@ -57,7 +58,8 @@ fn daylight_saving_time_neither_skips_nor_repeats_a_message() {
     );
     let hourly = schedule("0 * * * *", "Europe/Berlin");
     for day in ["2026-03-29", "2026-10-25"] {
-        let (start, end) = (format!("{day}T00:00:00Z"), format!("{day}T06:00:00Z"));
+        let start = format!("{day}T00:00:00Z");
+        let end = format!("{day}T06:00:00Z");
         assert_eq!(times(&hourly, &start, &end).len(), 6, "{day}");
     }
 }

@@ -147,7 +147,8 @@ async fn wrong_counts(engine: &SqliteEngine) -> Vec<String> {
     let describe = |row: &SqliteRow| {
         let numbers =
             |first: usize| -> Vec<i64> { (first..first + 6).map(|column| row.get(column)).collect() };
-        let (stored, counted) = (numbers(1), numbers(7));
+        let stored = numbers(1);
+        let counted = numbers(7);
         let name: String = row.get(0);
         (stored != counted).then(|| format!("{name}: {stored:?} instead of {counted:?}"))
     };
@@ -320,7 +321,8 @@ async fn waiting_consumer_gets_message_without_sweeper() {
 #[tokio::test]
 async fn closed_engine_wakes_waiting_consumers() {
     let harness = Harness::new().await;
-    let (engine, queue) = (harness.engine.clone(), queue());
+    let engine = harness.engine.clone();
+    let queue = queue();
     let mut waiting = engine.lease_when_ready(&queue, 1, MINUTE);
     let mut competitor = engine.ready(&queue);
     assert!((&mut waiting).now_or_never().is_none());

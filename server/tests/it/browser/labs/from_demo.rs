@@ -13,7 +13,8 @@ use crate::support::{Client, Req, Slot, wait_for};
 
 /// Runs a scenario on the first page of a new demo. Returns the output of the demo.
 fn with_demo(scenario: impl AsyncFnOnce(&mut Page, &str), then: impl FnOnce(&Client)) -> String {
-    let (_slot, directory) = (Slot::take(), tempfile::tempdir().expect("a directory"));
+    let _slot = Slot::take();
+    let directory = tempfile::tempdir().expect("a directory");
     let mut command = Command::new(env!("CARGO_BIN_EXE_cleave"));
     command.args([
         "demo",

@@ -66,7 +66,8 @@ pub(super) async fn check(page: &mut Page, lab: &str, step: usize) {
         "raft" => &RAFT,
         _ => &GOSSIP,
     };
-    let (pattern, lesson) = (patterns[step - 1], page.text(".proof-finding").await);
+    let pattern = patterns[step - 1];
+    let lesson = page.text(".proof-finding").await;
     let test = format!(
         "new RegExp({}).test({})",
         json!(format!(r"^{pattern}\.$")),

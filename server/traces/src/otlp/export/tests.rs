@@ -77,7 +77,8 @@ fn fake_collector_with<S: Read + Write>(
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = BufReader::new(layer(stream.unwrap()));
-            let (mut head, mut length) = (String::new(), 0);
+            let mut head = String::new();
+            let mut length = 0;
             while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).is_ok_and(|read| read > 0) {}
             if head.is_empty() {
                 continue;

@@ -244,8 +244,8 @@ impl LongList {
     /// Returns the list of a document, if it has one. The document is valid JSON, and a part of `buffer`.
     fn find(json: &[u8], buffer: &[u8], line: usize) -> Result<Option<Self>, Error> {
         let is_zipkin = json.starts_with(b"[");
-        let lists = (!is_zipkin).then(|| serde_json::from_slice::<Lists<'_>>(json).ok());
-        let lists = lists
+        let lists = (!is_zipkin)
+            .then(|| serde_json::from_slice::<Lists<'_>>(json).ok())
             .flatten()
             .map(|mut lists| lists.result.take().map_or(lists, |inner| *inner));
         let (before, list, after) = match lists {

@@ -15,7 +15,9 @@ use super::*;
 /// Returns the spans of a file, and its damage.
 fn read(file: &[u8], bytes_max: u64) -> (Vec<Span>, Option<Damage>) {
     let mut documents = Documents::open(Box::new(Cursor::new(file.to_vec())), bytes_max).unwrap();
-    let (converter, mut spans, mut damage) = (SpanConverter::new(Clock::system()), Vec::new(), None);
+    let converter = SpanConverter::new(Clock::system());
+    let mut spans = Vec::new();
+    let mut damage = None;
     while let Some(part) = read_part(&mut documents) {
         spans.extend(converter.convert(&part.data).spans);
         damage = part.damage;
@@ -37,10 +39,8 @@ fn zipkin_trace(trace: u64) -> [Value; 3] {
             "timestamp": 1_600_000_000_000_000_u64, "duration": 70, "localEndpoint": { "serviceName": service },
         })
     };
-    let (mut server, mut sent) = (
-        span("2", "1", "SERVER", "stock"),
-        span("3", "2", "PRODUCER", "stock"),
-    );
+    let mut server = span("2", "1", "SERVER", "stock");
+    let mut sent = span("3", "2", "PRODUCER", "stock");
     server["shared"] = true.into();
     server["tags"] = json!({ "error": "", "http.path": "/" });
     server["annotations"] = json!([{ "timestamp": 1_600_000_000_000_001_u64, "value": "retry" }]);

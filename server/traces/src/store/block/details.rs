@@ -148,11 +148,14 @@ impl<'a> Details<'a> {
         at: usize,
         into: &mut Record,
     ) -> Result<(), CorruptBlock> {
-        let record = self.records.get(at).filter(|_| at < head.len());
-        let record = record.ok_or(CorruptBlock {
-            part: PART,
-            fault: "lacks the record of a span",
-        })?;
+        let record = self
+            .records
+            .get(at)
+            .filter(|_| at < head.len())
+            .ok_or(CorruptBlock {
+                part: PART,
+                fault: "lacks the record of a span",
+            })?;
         let mut from = Reader::new(record, PART);
         let flags = head.flags[at];
         into.failure = None;

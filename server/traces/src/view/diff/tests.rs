@@ -85,7 +85,8 @@ fn same_request_aligns_together_and_apart() {
         ]
     );
     for path in &diff.paths {
-        let (a, b) = (path.a.as_ref().unwrap(), path.b.as_ref().unwrap());
+        let a = path.a.as_ref().unwrap();
+        let b = path.b.as_ref().unwrap();
         assert_eq!((a.calls, b.calls), (1, 1));
         assert_eq!((a.between_median_ns, b.between_median_ns), (0, 40));
         assert_eq!(b.ways, [Transport::Quic]);

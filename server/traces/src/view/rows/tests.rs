@@ -153,7 +153,8 @@ fn client_with_two_servers_has_its_own_row() {
 fn layout_with_repeated_calls(calls: u64) -> TraceLayout {
     let mut spans = vec![call_span(1, 0, SpanKind::Internal, (0, 10_000_000))];
     for call in 0..calls {
-        let (id, start) = (2 + call * 2, 10 + call * 10);
+        let id = 2 + call * 2;
+        let start = 10 + call * 10;
         spans.push(call_span(id, 1, SpanKind::Client, (start, start + 8)));
         let below = call_span(id + 1, id, SpanKind::Internal, (start + 1, start + 2));
         spans.push(if call == 3 { failed(below) } else { below });

@@ -161,7 +161,7 @@ fn test_result(test: &FetchState<Vec<TestedConnection>>) -> AnyView {
     let slowest = tested
         .iter()
         .filter_map(|connection| connection.round_trip_us)
-        .max();
-    let slowest = slowest.map(|us| format!("; the slowest takes {}", format::duration(us * 1_000)));
+        .max()
+        .map(|us| format!("; the slowest takes {}", format::duration(us * 1_000)));
     view! { <p>{format!("{count}{}", slowest.unwrap_or_default())}</p> }.into_any()
 }

@@ -92,8 +92,9 @@ fn parse(start: &str, value: &str) -> Result<ReplayRequest, String> {
             Err(_) => Err("Enter an offset, such as 120.".to_owned()),
         },
         _ => {
-            let time = period_fields::parse_local(value).and_then(|ms| i64::try_from(ms).ok());
-            let time = time.ok_or_else(|| "Enter a time.".to_owned())?;
+            let time = period_fields::parse_local(value)
+                .and_then(|ms| i64::try_from(ms).ok())
+                .ok_or_else(|| "Enter a time.".to_owned())?;
             Ok(ReplayRequest::TimeUnixMs(time))
         }
     }

@@ -119,7 +119,8 @@ async fn objects_are_written_read_and_renamed() {
     assert_eq!(store.read("2026/a", 7, 9).await.unwrap(), "");
     assert!(store.read("b", 0, 9).await.unwrap_err().contains("no object `b`"));
 
-    let (from, to) = (photo("2026/a"), photo("b"));
+    let from = photo("2026/a");
+    let to = photo("b");
     let copied = store.run(Request::CopyObject { from, to: to.clone() }).await;
     assert_eq!(copied, Ok(Response::Nothing));
     let moved = store
@@ -176,10 +177,8 @@ async fn size_is_limited_also_after_a_restart() {
 #[tokio::test]
 async fn only_the_first_page_of_a_list_reads_the_folder() {
     let directory = tempfile::tempdir().unwrap();
-    let (store, photos) = (
-        open(directory.path()),
-        directory.path().join("blobs/gallery/photos"),
-    );
+    let store = open(directory.path());
+    let photos = directory.path().join("blobs/gallery/photos");
     std::fs::create_dir_all(&photos).unwrap();
     let add = |name: &str| std::fs::write(photos.join(name), "").unwrap();
     (0..1_002).for_each(|number| add(&format!("{number:04}")));

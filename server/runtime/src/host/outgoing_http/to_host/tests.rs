@@ -72,7 +72,8 @@ struct Server {
 }
 
 async fn describe(request: Request<Incoming>, is_reused: bool) -> Result<Response<WasiBody>, Error> {
-    let (version, path) = (request.version(), request.uri().path().to_owned());
+    let version = request.version();
+    let path = request.uri().path().to_owned();
     let body = request.into_body().collect().await?.to_bytes();
     match path.as_str() {
         "/silent" => std::future::pending().await,
@@ -116,7 +117,8 @@ impl Server {
         Tasks::new().spawn("test-server", async move {
             while let Ok((stream, _)) = listener.accept().await {
                 counter.send_modify(|(accepted, _)| *accepted += 1);
-                let (acceptor, counter) = (acceptor.clone(), counter.clone());
+                let acceptor = acceptor.clone();
+                let counter = counter.clone();
                 Tasks::new().spawn("test-connection", async move {
                     if let Some(acceptor) = acceptor {
                         let Ok(stream) = acceptor.accept(stream).await else {
@@ -343,10 +345,8 @@ async fn request_that_was_not_sent_moves_to_a_new_connection() {
 
 #[tokio::test]
 async fn idle_connections_have_a_limit_and_a_timeout_and_leave_no_task() {
-    let (server, handler) = (
-        Server::start(None, HTTP_1_1).await,
-        Handler::new(&authority("trusted")),
-    );
+    let server = Server::start(None, HTTP_1_1).await;
+    let handler = Handler::new(&authority("trusted"));
     let mut unread = Vec::new();
     for _ in 0..IDLE_MAX + 3 {
         unread.push(handler.send(server.get("/")).await.unwrap());
@@ -367,7 +367,8 @@ async fn idle_connections_have_a_limit_and_a_timeout_and_leave_no_task() {
 
 #[tokio::test]
 async fn invalid_certificates_are_refused_with_a_reason() {
-    let (trusted, other) = (authority("trusted"), authority("other"));
+    let trusted = authority("trusted");
+    let other = authority("other");
     for (issuer, names, reason) in [
         (&trusted, ("example.org", 4_000), "not valid for name"),
         (&trusted, ("127.0.0.1", 2_000), "expired"),

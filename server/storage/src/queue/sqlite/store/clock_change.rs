@@ -83,8 +83,9 @@ pub(crate) fn shift_delays(connection: &Connection, by_ms: i64, messages: &Delay
 pub(crate) fn clamp_times(connection: &Connection, now_ms: i64, window_ms: i64) -> Result<i64> {
     let last_ms = connection
         .values("SELECT enqueued_at FROM messages ORDER BY id DESC LIMIT 1", ())?
-        .pop();
-    let last_ms = last_ms.unwrap_or(now_ms).max(now_ms);
+        .pop()
+        .unwrap_or(now_ms)
+        .max(now_ms);
     if last_ms > now_ms {
         for state in WAITING {
             connection.execute(

@@ -16,7 +16,8 @@ async fn engine_keeps_the_contract() {
     let file = folder.path().join("queue.db");
     let running = Mutex::new(Tasks::new());
     conformance::run(|options| {
-        let (file, tasks) = (file.clone(), Tasks::new());
+        let file = file.clone();
+        let tasks = Tasks::new();
         let previous = std::mem::replace(&mut *running.lock(), tasks.clone());
         Box::pin(async move {
             // The tasks of the engine before have the file open until they end.

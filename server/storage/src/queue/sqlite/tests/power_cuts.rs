@@ -99,7 +99,8 @@ impl Machine {
             topics: [(topic(), TopicOptions::default())].into(),
             ..options_of(settings)
         };
-        let (tasks, clock) = (Tasks::new(), self.log.clock.clone());
+        let tasks = Tasks::new();
+        let clock = self.log.clock.clone();
         match SqliteEngine::open(&self.disk.path("queue.db"), options, clock, &tasks).await {
             Ok(engine) => Ok((engine, tasks)),
             Err(error) => {

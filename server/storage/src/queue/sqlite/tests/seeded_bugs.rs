@@ -58,7 +58,8 @@ const BUGS: [(Bug, Problem); 12] = [
 
 #[tokio::test]
 async fn checker_finds_the_bugs_of_a_store() {
-    let (folder, tasks) = (tempfile::tempdir().unwrap(), Tasks::new());
+    let folder = tempfile::tempdir().unwrap();
+    let tasks = Tasks::new();
     let file = folder.path().join("queue.db");
     let engine = SqliteEngine::open(&file, EngineOptions::default(), Clock::system(), &tasks)
         .await

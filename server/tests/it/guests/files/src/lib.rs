@@ -44,7 +44,8 @@ mod component {
     }
 
     async fn read(file: &Descriptor) -> Result<Vec<u8>, ErrorCode> {
-        let (stream, mut bytes) = (file.read_via_stream(0)?, Vec::new());
+        let stream = file.read_via_stream(0)?;
+        let mut bytes = Vec::new();
         while let Ok(part) = stream.blocking_read(1 << 16) {
             bytes.extend(part);
         }
@@ -67,7 +68,8 @@ mod component {
     }
 
     async fn list(folder: &Descriptor) -> Result<Vec<String>, ErrorCode> {
-        let (entries, mut names) = (folder.read_directory()?, Vec::new());
+        let entries = folder.read_directory()?;
+        let mut names = Vec::new();
         while let Some(entry) = entries.read_directory_entry()? {
             names.push(entry.name);
         }

@@ -21,10 +21,8 @@ mod component {
                     let (columns, rows, end) = connection.execute_async(statement, Vec::new()).await?;
                     let rows: Vec<_> = rows.collect().await.into_iter().map(|row| row.values).collect();
                     end.await?;
-                    let (id, changes) = (
-                        connection.last_insert_rowid_async().await,
-                        connection.changes_async().await,
-                    );
+                    let id = connection.last_insert_rowid_async().await;
+                    let changes = connection.changes_async().await;
                     last = format!("{columns:?} {rows:?} id {id} changes {changes}");
                 }
                 Ok::<_, sqlite::Error>(last)
@@ -37,7 +35,8 @@ mod component {
                 let builder = postgres::ConnectionBuilder::new(&database);
                 builder.set_ca_root("unused")?;
                 let connection = builder.build_async().await?;
-                let (last, mut changes) = (statements.pop().unwrap_or_default(), 0);
+                let last = statements.pop().unwrap_or_default();
+                let mut changes = 0;
                 for statement in statements {
                     changes += connection.execute_async(statement, Vec::new()).await?;
                 }

@@ -111,7 +111,8 @@ mod component {
                         .match_indices(' ')
                         .nth(1)
                         .expect("a database and a statement");
-                    let (open, line) = (&rest[..end], &rest[end + 1..]);
+                    let open = &rest[..end];
+                    let line = &rest[end + 1..];
                     for _ in 0..count.parse().expect("a count") {
                         self.run(open)?;
                         self.execute(line, false)?;
@@ -200,7 +201,8 @@ mod component {
             let text = read(&request.consume().expect("the request is read once"));
             let mut script = Script::default();
             script.connections.extend(KEPT.take());
-            let (mut lines, mut answer) = (text.lines(), Vec::new());
+            let mut lines = text.lines();
+            let mut answer = Vec::new();
             while let Some(line) = lines.next() {
                 match line.strip_prefix("call ") {
                     Some(handler) => {

@@ -21,7 +21,8 @@ mod component {
             let mut protocol = request.protocols.last().cloned();
             match request.query.split_once('=') {
                 Some(("refuse", status)) => {
-                    let (status, reason) = (status.parse().unwrap_or(0), "<members> only".to_owned());
+                    let status = status.parse().unwrap_or(0);
+                    let reason = "<members> only".to_owned();
                     return Err(Refusal { status, reason });
                 }
                 Some(("protocol", name)) => protocol = Some(name.to_owned()),

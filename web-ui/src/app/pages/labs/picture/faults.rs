@@ -134,7 +134,8 @@ fn selected(player: Player, scene: Memo<Scene>, name: String) -> AnyView {
 
 /// Returns a form that gives a value to a participant, and its answer.
 fn proposal(player: Player, index: usize, part: Part) -> AnyView {
-    let (value, answer) = (RwSignal::new("water".to_owned()), RwSignal::new(String::new()));
+    let value = RwSignal::new("water".to_owned());
+    let answer = RwSignal::new(String::new());
     let submit = move |event: leptos::ev::SubmitEvent| {
         event.prevent_default();
         player.go_live();

@@ -42,7 +42,8 @@ pub fn with<T>(lab: &Lab, read: impl FnOnce(&Film) -> T) -> T {
 
 /// Extends the film until the page is closed.
 pub fn record(player: Player) {
-    let (participants, faults) = (player.participants, live().faults);
+    let participants = player.participants;
+    let faults = live().faults;
     spawn_local(async move {
         let mut query = LogQuery {
             q: Some(format!("{} step | ", player.lab.id)),
