@@ -15,6 +15,16 @@ use rusqlite::{Connection, ffi};
 type Unary = fn(f64) -> f64;
 type Binary = fn(f64, f64) -> f64;
 
+// Rust has formulas of its own for these, which overflow and lose digits. An index needs exactly the results of SQLite,
+// which calls the C library.
+// SAFETY: these are the signatures of C99, and the functions accept every number.
+#[expect(unsafe_code, reason = "functions of the C library")]
+unsafe extern "C" {
+    safe fn acosh(x: f64) -> f64;
+    safe fn asinh(x: f64) -> f64;
+    safe fn atanh(x: f64) -> f64;
+}
+
 /// They return an integer as it is.
 const ROUNDING: [(&str, Unary); 4] = [
     ("ceil", f64::ceil),
@@ -25,11 +35,11 @@ const ROUNDING: [(&str, Unary); 4] = [
 
 const UNARY: [(&str, Unary); 20] = [
     ("acos", f64::acos),
-    ("acosh", f64::acosh),
+    ("acosh", |x| acosh(x)),
     ("asin", f64::asin),
-    ("asinh", f64::asinh),
+    ("asinh", |x| asinh(x)),
     ("atan", f64::atan),
-    ("atanh", f64::atanh),
+    ("atanh", |x| atanh(x)),
     ("cos", f64::cos),
     ("cosh", f64::cosh),
     ("degrees", f64::to_degrees),
@@ -147,12 +157,20 @@ mod tests {
                 "0.5",
                 "power(2, -1); pow(0.25, 0.5); mod(2.5, 1); asin(1) / pi(); acos(0) / radians(180)",
             ),
+            (
+                "709.0",
+                "floor(asinh(1e308)); floor(acosh(1e308)); floor(-asinh(-1e308))",
+            ),
+            ("-18714.0", "trunc(1000 * atanh(-0.9999999999999999))"),
             ("180.0", "degrees(atan2(0, -1)); 4 * degrees(atan(1))"),
             (
                 "NULL",
                 "sqrt(-1); sqrt('9x'); sqrt(x'39'); sqrt('inf'); ceil(NULL); pow(1, NULL); mod(1, 0); acos(2)",
             ),
-            ("NULL", "ln(0); log(1, 8); log(0.5, 8); log(2, 0)"),
+            (
+                "NULL",
+                "ln(0); log(1, 8); log(0.5, 8); log(2, 0); acosh(0.5); atanh(2)",
+            ),
         ] {
             for expression in expressions.split("; ") {
                 assert_eq!(value(expression), expected, "{expression}");
