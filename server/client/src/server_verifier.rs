@@ -90,6 +90,11 @@ impl ServerCertVerifier for ServerVerifier {
             Err(error) if error.to_string().contains("CaUsedAsEndEntity") => {
                 is_trusted.then_some(()).ok_or(CertificateError::UnknownIssuer)?;
             }
+            // A trusted certificate has the issuer's name, but another key. Debian creates one for the machine's name.
+            Err(Error::InvalidCertificate(
+                CertificateError::BadSignature
+                | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+            )) => return Err(CertificateError::UnknownIssuer.into()),
             verified => verified?,
         }
         if !(is_trusted && has_only_common_name(end_entity, &server_name.to_str())) {
@@ -176,6 +181,20 @@ mod tests {
         let verified =
             verifier.verify_server_cert(sent, &[], &host.try_into().unwrap(), &[], UnixTime::now());
         verified.map(drop).map_err(|error| format!("{error:?}"))
+    }
+
+    #[test]
+    fn issuer_with_the_name_of_a_trusted_one_is_unknown() {
+        let trusted = self_signed(&[], 3000);
+        for algorithm in [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ED25519] {
+            let mut params = CertificateParams::default();
+            params.distinguished_name.push(DnType::CommonName, "localhost");
+            let sent = params
+                .self_signed(&KeyPair::generate_for(algorithm).unwrap())
+                .unwrap();
+            let error = verify(sent.der(), &trusted, "localhost").unwrap_err();
+            assert!(error.contains("UnknownIssuer"), "{error}");
+        }
     }
 
     #[test]
