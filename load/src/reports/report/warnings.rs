@@ -2,6 +2,7 @@
 //!
 //! They follow from the numbers of a report, so stored runs of earlier versions have them too.
 
+use load_generator::client::Failure;
 use protocol::api::load_tests::{LoadWarning, LoadWarningKind as Kind};
 
 use super::{PlacementResult, Report, cores};
@@ -130,8 +131,17 @@ pub(crate) fn errors(placement: &PlacementResult) -> Option<String> {
     (share > ERRORS_MAX).then(|| {
         let name = &placement.name;
         let percent = format::percent(share);
+        let is_always =
+            |failure: Failure| placement.errors_by_kind.get(failure.kind()) == Some(&placement.requests);
+        let remedy = if is_always(Failure::Connect) {
+            " Check that the target runs, and its port."
+        } else if is_always(Failure::Broken) {
+            " No answer was complete HTTP; a port with TLS needs `https://`."
+        } else {
+            ""
+        };
         format!(
-            "In {name}, {percent} of the requests failed: {}.",
+            "In {name}, {percent} of the requests failed: {}.{remedy}",
             placement.errors_text()
         )
     })

@@ -42,6 +42,19 @@ fn warned() -> Vec<(Kind, &'static str, Report)> {
 }
 
 #[test]
+fn target_is_doubted_only_if_every_request_fails_alike() {
+    let mut placement = comparison().placements.remove(0);
+    for (kind, remedy) in [("connect", "its port"), ("broken", "https://")] {
+        for answered in [0, 1] {
+            placement.errors = placement.requests - answered;
+            placement.errors_by_kind = [(kind.to_owned(), placement.errors)].into();
+            let text = errors(&placement).unwrap();
+            assert_eq!(text.contains(remedy), answered == 0, "{text}");
+        }
+    }
+}
+
+#[test]
 fn warning_follows_the_headline_in_every_format() {
     for (kind, words, report) in warned() {
         let kinds: Vec<Kind> = report.warnings().iter().map(|warning| warning.kind).collect();
