@@ -5,6 +5,7 @@
 //! has its own bound dispatcher, so that a call does not look up its route. A call whose callee the guest has selected by
 //! name goes to the router.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -15,7 +16,7 @@ use protocol::api::handlers::ImportKind;
 use protocol::value::{put_bytes, put_leb};
 use protocol::{CallError, FunctionPath, HandlerName, TypeHash};
 use wasmtime::StoreContextMut;
-use wasmtime::component::{Linker, LinkerInstance};
+use wasmtime::component::{Accessor, Linker, LinkerInstance};
 
 use super::artifact::{Artifact, ImportedFunction};
 use super::codec::{Lifted, Lowered};
@@ -73,14 +74,26 @@ impl RemoteImport {
     }
 }
 
-/// The implementation of an import, which is generic over the number of slots.
-pub(super) trait Import: Sized {
-    /// Defines the import with `P` flat parameters and `R` flat results.
-    fn wrap<const P: usize, const R: usize>(
-        self,
-        instance: &mut LinkerInstance<'_, StoreState>,
-        name: &str,
-    ) -> wasmtime::Result<()>;
+/// The result of a call in `R` flat slots.
+type Answer<'a, const R: usize> = Box<dyn Future<Output = wasmtime::Result<Lowered<R>>> + Send + 'a>;
+type BlockingCall<const R: usize> =
+    dyn Fn(StoreContextMut<'_, StoreState>, Bytes, Option<Instant>) -> Answer<'_, R> + Send + Sync;
+type ConcurrentCall<const R: usize> =
+    dyn Fn(&Accessor<StoreState>, Bytes, Option<Instant>) -> Pin<Answer<'_, R>> + Send + Sync;
+
+/// A function that gets the encoded arguments of an import. It is boxed because wasmtime generates kilobytes of code for
+/// each type of function, and again for each number of parameters.
+pub(super) enum HostFunction<const R: usize> {
+    /// The store waits for it.
+    Blocking(Box<BlockingCall<R>>),
+    /// The other calls of the store continue.
+    Concurrent(Box<ConcurrentCall<R>>),
+}
+
+/// The implementation of an import.
+pub(super) trait Import {
+    /// Returns it as a function with `R` flat results.
+    fn into_function<const R: usize>(self) -> HostFunction<R>;
 }
 
 /// Defines every import that is not a host capability, for instances with one call at a time.
@@ -129,42 +142,53 @@ fn define_function(
     // Flat values use exactly this number of slots. Values in memory do not depend on it.
     let params = function.ty.flat_params().unwrap_or(0);
     match function.ty.flat_results().unwrap_or(0) {
-        0 => define_params::<0>(instance, name, params, import),
-        _ => define_params::<1>(instance, name, params, import),
+        0 => import.into_function::<0>().define(instance, name, params),
+        _ => import.into_function::<1>().define(instance, name, params),
     }
 }
 
-fn define_params<const R: usize>(
-    instance: &mut LinkerInstance<'_, StoreState>,
-    name: &str,
-    params: usize,
-    import: impl Import,
-) -> wasmtime::Result<()> {
-    macro_rules! by_count {
-        ($($count:literal)*) => {
-            match params {
-                $($count => import.wrap::<$count, R>(instance, name),)*
-                more => wasmtime::bail!("`{name}` has {more} flat parameters, but the maximum is 16"),
-            }
-        };
+impl<const R: usize> HostFunction<R> {
+    fn define(
+        self,
+        instance: &mut LinkerInstance<'_, StoreState>,
+        name: &str,
+        params: usize,
+    ) -> wasmtime::Result<()> {
+        macro_rules! by_count {
+            ($($count:literal)*) => {
+                match params {
+                    $($count => self.wrap::<$count>(instance, name),)*
+                    more => wasmtime::bail!("`{name}` has {more} flat parameters, but the maximum is 16"),
+                }
+            };
+        }
+        by_count!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16)
     }
-    by_count!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16)
-}
 
-impl Import for RemoteImport {
-    fn wrap<const P: usize, const R: usize>(
+    fn wrap<const P: usize>(
         self,
         instance: &mut LinkerInstance<'_, StoreState>,
         name: &str,
     ) -> wasmtime::Result<()> {
+        match self {
+            Self::Blocking(call) => instance.func_wrap_async(name, move |store, args: Lifted<P>| {
+                call(store, args.bytes, args.started_at)
+            }),
+            Self::Concurrent(call) => instance
+                .func_wrap_concurrent(name, move |accessor, args: Lifted<P>| {
+                    call(accessor, args.bytes, args.started_at)
+                }),
+        }
+    }
+}
+
+impl Import for RemoteImport {
+    fn into_function<const R: usize>(self) -> HostFunction<R> {
         let outgoing = Arc::new(self);
-        instance.func_wrap_async(
-            name,
-            move |store: StoreContextMut<'_, StoreState>, args: Lifted<P>| {
-                let outgoing = Arc::clone(&outgoing);
-                Box::new(async move { call::<R>(store, &outgoing, args.bytes, args.started_at).await })
-            },
-        )
+        HostFunction::Blocking(Box::new(move |store, args, began| {
+            let outgoing = Arc::clone(&outgoing);
+            Box::new(async move { call(store, &outgoing, args, began).await })
+        }))
     }
 }
 

@@ -17,14 +17,14 @@ use cleave_core::wit_type::FunctionType;
 use protocol::{CallError, ErrorCode, HandlerName};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use wasmtime::component::{Accessor, Linker, LinkerInstance};
+use wasmtime::component::{Accessor, Linker};
 use wasmtime::{AsContextMut as _, StoreContextMut};
 
 use super::{active_calls, values};
 use crate::artifact::Artifact;
-use crate::codec::{Lifted, Lowered};
+use crate::codec::Lowered;
 use crate::failure;
-use crate::imports::{Import, RemoteImport, define_each};
+use crate::imports::{HostFunction, Import, RemoteImport, define_each};
 use crate::outgoing_time::OutgoingCall;
 use crate::store_state::StoreState;
 
@@ -53,29 +53,18 @@ pub(crate) fn define(
 }
 
 impl Import for SharedImport {
-    fn wrap<const P: usize, const R: usize>(
-        self,
-        instance: &mut LinkerInstance<'_, StoreState>,
-        name: &str,
-    ) -> wasmtime::Result<()> {
+    fn into_function<const R: usize>(self) -> HostFunction<R> {
         let outgoing = Arc::new(self);
         if outgoing.ty.is_async {
-            instance.func_wrap_concurrent(name, move |accessor: &Accessor<StoreState>, args: Lifted<P>| {
+            HostFunction::Concurrent(Box::new(move |accessor, args, began| {
                 let outgoing = Arc::clone(&outgoing);
-                Box::pin(async move {
-                    call_concurrently::<R>(accessor, &outgoing, args.bytes, args.started_at).await
-                })
-            })
+                Box::pin(async move { call_concurrently(accessor, &outgoing, args, began).await })
+            }))
         } else {
-            instance.func_wrap_async(
-                name,
-                move |store: StoreContextMut<'_, StoreState>, args: Lifted<P>| {
-                    let outgoing = Arc::clone(&outgoing);
-                    Box::new(async move {
-                        call_blocking::<R>(store, &outgoing, args.bytes, args.started_at).await
-                    })
-                },
-            )
+            HostFunction::Blocking(Box::new(move |store, args, began| {
+                let outgoing = Arc::clone(&outgoing);
+                Box::new(async move { call_blocking(store, &outgoing, args, began).await })
+            }))
         }
     }
 }
