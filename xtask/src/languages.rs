@@ -2,8 +2,8 @@
 //!
 //! Each project is created, installed, tested and built as its README says. Then all of them run beside the demo shop,
 //! together and apart. The table shows sizes and times. A project whose tools are missing is listed with the reason, and
-//! the command fails, because it proved less than it was asked for. CI does not run this, since it needs the registries
-//! of six languages.
+//! the command fails, because it proved less than it was asked for. It runs only each night, since it needs the
+//! registries of six languages.
 //!
 //! The projects with the code of `xtask/applications` run on a node of their own, and the script there uses them.
 
