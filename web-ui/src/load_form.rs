@@ -113,7 +113,7 @@ fn placement(text: &str, current: &Placement) -> Result<ComparedPlacement, Strin
     };
     let options = parts
         .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part)
-        .map_err(|error| format!("{}.", sentence_case(&error)))?
+        .map_err(|error| format!("{}.", sentence_case(&error.reason)))?
         .or(base.transport_options());
     Ok(ComparedPlacement::new(&base.with_transport_options(options)))
 }

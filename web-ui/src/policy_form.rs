@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use protocol::EdgeName;
 use protocol::api::policies::{BREAKER_FAILURES, DURATIONS_MS, EdgePolicyChange, RATE_CALLS, RETRIES};
 use protocol::policy::{BreakerPolicy, Decisions, EdgePolicy, Fallback, RateLimit};
+use protocol::{EdgeName, InvalidInput};
 
 /// Name of an invalid field, with its error.
 type FieldError = (&'static str, String);
@@ -64,7 +64,7 @@ impl PolicyForm {
             rate_limit: self.rate_limit()?,
             idempotent: names.map(str::to_owned).collect(),
             retries: number("retries", &self.retries, RETRIES)?,
-            fallback: fallback.map_err(|reason| ("fallback", reason))?,
+            fallback: fallback.map_err(|error: InvalidInput| ("fallback", error.reason))?,
         })
     }
 
@@ -80,7 +80,7 @@ impl PolicyForm {
         let limit = filled(&self.rate)
             .map(str::parse::<RateLimit>)
             .transpose()
-            .map_err(|reason| ("rate", reason))?;
+            .map_err(|error| ("rate", error.reason))?;
         match (limit, number("burst", &self.burst, RATE_CALLS)?) {
             (None, Some(_)) => Err(("burst", "A burst needs a rate limit.".to_owned())),
             (Some(limit), Some(burst)) => Ok(Some(RateLimit { burst, ..limit })),

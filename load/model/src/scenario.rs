@@ -23,10 +23,9 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use common::toml_document::Problem;
-use common::{InvalidInput, invalid};
 use grpc::GrpcCall;
 use http::HeaderName;
-use protocol::suggest;
+use protocol::{InvalidInput, invalid, suggest};
 use regex::bytes::Regex;
 use users::SetUpUsers;
 
@@ -63,15 +62,15 @@ pub struct Scenario {
 /// The files and environment variables that a scenario may read. An error is the reason, without the name.
 pub trait Inputs {
     /// Reads a file.
-    fn bytes(&self, file: &str) -> Result<Vec<u8>, String>;
+    fn bytes(&self, file: &str) -> Result<Vec<u8>, InvalidInput>;
     /// Reads and decodes a text file.
-    fn text(&self, file: &str) -> Result<String, String>;
+    fn text(&self, file: &str) -> Result<String, InvalidInput>;
     /// Returns the path of a file, for those that import others.
     fn path(&self, file: &str) -> PathBuf {
         file.into()
     }
     /// Reads an environment variable.
-    fn environment(&self, name: &str) -> Result<String, String>;
+    fn environment(&self, name: &str) -> Result<String, InvalidInput>;
 }
 
 /// A template variable and the source of its values.

@@ -27,7 +27,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use common::InvalidInput;
+use protocol::InvalidInput;
 use protocol::api::predictions::{Prediction, PredictionRequest};
 
 use self::call_costs::CallCosts;

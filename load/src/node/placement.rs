@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use common::InvalidInput;
 use load_generator::progress::{Event, Sink};
 use load_generator::stop;
 use load_generator::stop::Stop;
 use protocol::api::placement::{Mode, Placement};
-use protocol::{EdgeName, TransportOptions};
+use protocol::{EdgeName, InvalidInput, TransportOptions};
 use serde::{Deserialize, Serialize};
 
 use crate::node::api::Api;

@@ -3,10 +3,10 @@
 //! Part of the report's JSON. Secret values of the scenario are replaced, so a report can be published. The schedule
 //! itself is not stored: it follows from the seed, and its hash shows if another version creates a different one.
 
-use common::InvalidInput;
 use common::splitmix64::mix;
 use load_model::scenario::Scenario;
 use load_model::schedule::{Arrivals, Peak, Schedule};
+use protocol::InvalidInput;
 use serde::{Deserialize, Serialize};
 
 use crate::node::placement::Side;

@@ -24,11 +24,11 @@ pub mod warnings;
 
 use std::collections::BTreeMap;
 
-use common::{InvalidInput, invalid};
 use hdrhistogram::Histogram;
 use load_generator::recorder::OperationRecord;
 use load_model::schedule::Arrivals;
 use protocol::api::load_tests::LoadSummary;
+use protocol::{InvalidInput, invalid};
 use serde::{Deserialize, Serialize};
 
 use crate::format;

@@ -8,8 +8,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
-use common::{InvalidInput, invalid};
-use protocol::suggest;
+use protocol::{InvalidInput, invalid, suggest};
 
 use crate::format;
 use crate::reports::report::{Latency, OperationStats, PlacementResult, ThresholdResult};

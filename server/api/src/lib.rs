@@ -59,7 +59,6 @@ use cleave_router::edges::Edges;
 use cleave_storage::queue::{Consumers, Queues};
 use cleave_traces::Traces;
 use cleave_traces::logs::Logs;
-use common::InvalidInput;
 use futures_util::future::BoxFuture;
 use hyper_util::service::TowerToHyperService;
 use protocol::api::Page;
@@ -74,7 +73,7 @@ use protocol::api::machines::{CreatedMachineToken, Machine, NewMachineToken};
 use protocol::api::nodes::{Node, UsageHistory};
 use protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
 use protocol::control::RejectionCounters;
-use protocol::{EdgeName, HandlerName, NodeName};
+use protocol::{EdgeName, HandlerName, InvalidInput, NodeName};
 use tokio::net::TcpListener;
 
 use crate::load_tests::LoadTests;

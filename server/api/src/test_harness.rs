@@ -18,7 +18,6 @@ use cleave_storage::queue::{ConsumerConfig, ConsumerSettings, QueueSettings};
 use cleave_traces::Retention;
 use cleave_traces::logs::{self, Logs};
 use cleave_traces::otlp::SpanConverter;
-use common::InvalidInput;
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -34,8 +33,8 @@ use protocol::api::placement::Placement;
 use protocol::api::{SpanCounts, Status, StoreFault};
 use protocol::control::{HandlerRoute, Limits, Routes};
 use protocol::{
-    CallError, EdgeName, ErrorCode, FunctionPath, InterfaceName, NodeName, QueueName, Span, Transport,
-    http_call,
+    CallError, EdgeName, ErrorCode, FunctionPath, InterfaceName, InvalidInput, NodeName, QueueName, Span,
+    Transport, http_call,
 };
 use tokio::sync::{Notify, mpsc, watch};
 

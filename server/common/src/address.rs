@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use protocol::url;
+use protocol::{InvalidInput, invalid, url};
 
 /// Number of servers in a list whose secrets are searched. A longer list is never shown, because it has several `@`.
 const SERVERS_MAX: usize = 64;
@@ -25,9 +25,11 @@ impl Address {
     }
 
     /// Refuses a user, a password and a query, for clients that would not send them.
-    pub fn refuse_credentials(text: &str) -> Result<(), &'static str> {
+    pub fn refuse_credentials(text: &str) -> Result<(), InvalidInput> {
         if text.contains(['@', '?', '#']) {
-            return Err("a user, a password or a query in the URL is not supported; leave them out");
+            return Err(invalid!(
+                "a user, a password or a query in the URL is not supported; leave them out"
+            ));
         }
         Ok(())
     }

@@ -9,7 +9,6 @@ pub mod address;
 pub mod backoff;
 pub mod characters;
 pub mod error_chain;
-mod invalid_input;
 pub mod lru;
 pub mod pem;
 #[cfg(feature = "test-util")]
@@ -19,5 +18,3 @@ pub mod secrets;
 pub mod splitmix64;
 pub mod statistics;
 pub mod toml_document;
-
-pub use invalid_input::InvalidInput;

@@ -2,9 +2,11 @@
 
 use std::path::Path;
 
+use protocol::{InvalidInput, invalid};
+
 /// Reads the file of a setting. The error lacks its name, because a key may have been written in its place.
-pub fn read_pem(setting: &str, path: &Path) -> Result<Vec<u8>, String> {
-    let failed = |reason: &str| format!("the file of `{setting}` in the URL cannot be read: {reason}");
+pub fn read_pem(setting: &str, path: &Path) -> Result<Vec<u8>, InvalidInput> {
+    let failed = |reason: &str| invalid!("the file of `{setting}` in the URL cannot be read: {reason}");
     let mut pem = std::fs::read(path).map_err(|error| failed(&error.to_string()))?;
     // PEM is ASCII. So this also converts the encodings of Windows, with their byte-order marks.
     pem.retain(|byte| (1..128).contains(byte));
@@ -29,6 +31,11 @@ mod tests {
             assert_eq!(read_pem("ca", file.path()).unwrap(), pem.as_bytes());
         }
         std::fs::write(&file, "text").unwrap();
-        assert!(read_pem("ca", file.path()).unwrap_err().contains("format PEM"));
+        assert!(
+            read_pem("ca", file.path())
+                .unwrap_err()
+                .reason
+                .contains("format PEM")
+        );
     }
 }

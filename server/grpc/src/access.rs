@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use cleave_core::wit_interface::{Function, Interface};
 use cleave_core::wit_type::{FunctionType, WitType};
-use common::{InvalidInput, invalid};
 use protocol::encoding_layout::EncodingLayout;
 use protocol::http_call::Headers;
 use protocol::value::{Reader, put_str};
-use protocol::{FunctionPath, HandlerName, TypeHash};
+use protocol::{FunctionPath, HandlerName, InvalidInput, TypeHash, invalid};
 
 use crate::binding::without_option;
 
@@ -118,7 +117,7 @@ impl Access {
     }
 
     /// Fails if a name is not in the interface. After a typing error, clients could send the parameter themselves.
-    pub(crate) fn check_names(&self, interface: &Interface) -> Result<(), String> {
+    pub(crate) fn check_names(&self, interface: &Interface) -> Result<(), InvalidInput> {
         let is_filled = |name: &String, function: &Function| {
             function.params.iter().any(|param| param.name == *name)
                 && self.source(&function.name, name).is_some()
@@ -128,14 +127,14 @@ impl Access {
             .keys()
             .find(|name| !interface.functions.iter().any(|one| is_filled(name, one)))
         {
-            return Err(format!(
+            return Err(invalid!(
                 "`fill` has `{name}`, which is no parameter of a function that gets it"
             ));
         }
         let is_unknown = |name: &&String| interface.functions.iter().all(|function| function.name != **name);
         let unknown = self.unguarded.iter().find(is_unknown);
         unknown.map_or(Ok(()), |name| {
-            Err(format!("`unguarded` has `{name}`, which is no function"))
+            Err(invalid!("`unguarded` has `{name}`, which is no function"))
         })
     }
 
@@ -145,7 +144,7 @@ impl Access {
         function: &str,
         ty: &FunctionType,
         guard: Option<&Result<Guard, InvalidInput>>,
-    ) -> Result<Option<Gate>, String> {
+    ) -> Result<Option<Gate>, InvalidInput> {
         let guard = guard.filter(|_| self.is_guarded(function)).cloned().transpose()?;
         let identity = guard.as_ref().and_then(|guard| guard.ty.outcomes().0);
         let parameters = ty
@@ -157,14 +156,14 @@ impl Access {
                         .expect("the values of a public function can leave the process"),
                 )),
                 Some(Source::Identity) if identity == Some(ty) => Ok(Parameter::Identity),
-                Some(Source::Identity) => Err(format!("`{name}` must have the type that the guard returns")),
+                Some(Source::Identity) => Err(invalid!("`{name}` must have the type that the guard returns")),
                 Some(Source::Header(header)) if *without_option(ty) == WitType::String => {
                     Ok(Parameter::Header {
                         name: header.clone(),
                         is_optional: *ty != WitType::String,
                     })
                 }
-                Some(Source::Header(_)) => Err(format!("`{name}` must be a `string` or an option of one")),
+                Some(Source::Header(_)) => Err(invalid!("`{name}` must be a `string` or an option of one")),
             });
         let parameters = parameters.collect::<Result<Vec<_>, _>>()?;
         let is_needed = guard.is_some() || parameters.iter().any(|one| !matches!(one, Parameter::Sent(_)));

@@ -12,7 +12,7 @@ use cleave_core::wit_type::{FunctionType, WitType};
 use prost::Message as _;
 use prost_reflect::prost_types::Any;
 use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor, ServiceDescriptor};
-use protocol::InterfaceName;
+use protocol::{InterfaceName, InvalidInput, invalid};
 use tonic::Status;
 
 use crate::details::{self, Details};
@@ -65,7 +65,7 @@ pub fn find_service(
     descriptors: &DescriptorPool,
     configured: Option<&str>,
     interface: &InterfaceName,
-) -> Result<ServiceDescriptor, String> {
+) -> Result<ServiceDescriptor, InvalidInput> {
     let name = key(interface.unversioned().rsplit('/').next().unwrap_or_default());
     let names = [format!("{name}service"), name];
     let matching = descriptors.services().filter(|service| match configured {
@@ -80,12 +80,12 @@ pub fn find_service(
         .map(|one| format!("`{}`", one.full_name()))
         .collect();
     Err(match configured {
-        _ if all.is_empty() => "the descriptors have no service".to_owned(),
-        Some(configured) => format!(
+        _ if all.is_empty() => "the descriptors have no service".into(),
+        Some(configured) => invalid!(
             "there is no service `{configured}`; set `service` to one of {}",
             all.join(", ")
         ),
-        None => format!(
+        None => invalid!(
             "the service of `{interface}` is not clear; set `service` to one of {}",
             all.join(", ")
         ),
@@ -100,9 +100,11 @@ impl Binding {
         ty: &FunctionType,
         rules: &Rules,
         side: Side,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, InvalidInput> {
         if let Some(obstacle) = ty.remote_call_obstacle() {
-            return Err(format!("its type has {obstacle}, which cannot leave the process"));
+            return Err(invalid!(
+                "its type has {obstacle}, which cannot leave the process"
+            ));
         }
         let method = find_method(service, function, rules)?;
         let (requests, responses) = match side {
@@ -205,15 +207,15 @@ fn find_method(
     service: &ServiceDescriptor,
     function: &str,
     rules: &Rules,
-) -> Result<MethodDescriptor, String> {
+) -> Result<MethodDescriptor, InvalidInput> {
     let mut methods = service.methods();
     match methods.find(|method| rules.key(service.name(), method.name()) == key(function)) {
-        Some(method) if method.is_client_streaming() || method.is_server_streaming() => Err(format!(
+        Some(method) if method.is_client_streaming() || method.is_server_streaming() => Err(invalid!(
             "`{}` streams, but only unary methods are supported",
             method.full_name()
         )),
         Some(method) => Ok(method),
-        None => Err(format!(
+        None => Err(invalid!(
             "`{}` has no method of this name; add one, or list it in `rename`",
             service.full_name()
         )),
@@ -224,7 +226,7 @@ fn bind_request(
     binder: Binder<'_>,
     params: &[(String, WitType)],
     request: &MessageDescriptor,
-) -> Result<Message, String> {
+) -> Result<Message, InvalidInput> {
     match params {
         [(_, WitType::Record(fields))] if !binder.has_partner(params, request) => {
             binder.record(fields, request)
@@ -241,7 +243,7 @@ fn bind_response(
     binder: Binder<'_>,
     value: Option<&WitType>,
     response: &MessageDescriptor,
-) -> Result<Message, String> {
+) -> Result<Message, InvalidInput> {
     let Some(ty) = value else {
         return binder.record(&[], response);
     };

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use cleave_core::wit_interface::Interface;
 use heck::{ToSnakeCase as _, ToUpperCamelCase as _};
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
-use protocol::InterfaceName;
+use protocol::{InterfaceName, InvalidInput, invalid};
 
 use crate::proto_file;
 use declarations::Declarations;
@@ -100,7 +100,7 @@ pub fn proto(
     public: &[InterfaceName],
     previous: Option<&str>,
     changes: Changes,
-) -> Result<String, String> {
+) -> Result<String, InvalidInput> {
     let first = &interfaces.first().ok_or("there is no interface")?.name;
     let previous = previous
         .map(|text| proto_file::compile(&file_name(first), text))
@@ -171,10 +171,10 @@ fn method_line(name: &str, request: &str, response: &str) -> String {
 
 impl Declaration {
     /// Takes over the numbers of the same declaration in the previous file.
-    fn continue_from(&mut self, mut before: Self, changes: Changes) -> Result<(), String> {
+    fn continue_from(&mut self, mut before: Self, changes: Changes) -> Result<(), InvalidInput> {
         let changed = |what: &str, before: &str, now: &str| match changes {
             Changes::Keep => Ok(()),
-            Changes::Apply => Err(format!(
+            Changes::Apply => Err(invalid!(
                 "`{what}` was {before} and is now {now}, which existing clients would misread; give it another name in \
                  the WIT, or give the package a new version"
             )),

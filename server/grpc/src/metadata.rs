@@ -13,6 +13,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use protocol::builtin::settings::{RootCertificates, Setting};
 use protocol::encoding_layout::EncodingLayout;
 use protocol::value::Reader;
+use protocol::{InvalidInput, invalid};
 
 use crate::binding::without_option;
 
@@ -23,16 +24,16 @@ pub const KEY: &str = ":key";
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Returns the name of metadata that a user may set.
-pub fn name(text: &str) -> Result<HeaderName, &'static str> {
+pub fn name(text: &str) -> Result<HeaderName, InvalidInput> {
     let is_own =
         |name: &str| name.starts_with("grpc-") || ["content-type", "te", "traceparent"].contains(&name);
     let name = text
         .parse()
         .ok()
         .filter(|name: &HeaderName| !is_own(name.as_str()));
-    name.ok_or(
-        "not a name of metadata; use letters, digits, `-`, `_` and `.`, and none of the names of gRPC itself",
-    )
+    name.ok_or_else(|| {
+        invalid!("not a name of metadata; use letters, digits, `-`, `_` and `.`, and none of the names of gRPC itself")
+    })
 }
 
 fn append(metadata: &mut HeaderMap, name: HeaderName, text: &str) -> Result<(), Error> {
@@ -90,7 +91,7 @@ impl Parameters {
     pub(crate) fn split(
         ty: &mut FunctionType,
         names: &BTreeMap<String, String>,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, InvalidInput> {
         let parameters = ty.params.iter().map(|(param, ty)| match names.get(param) {
             None => Ok(Parameter::Field(
                 ty.layout().ok_or("its values cannot leave the process")?,
@@ -99,7 +100,7 @@ impl Parameters {
                 name: name(metadata)?,
                 is_optional: *ty != WitType::String,
             }),
-            Some(_) => Err(format!(
+            Some(_) => Err(invalid!(
                 "`{param}` is metadata, so it must be a `string` or an option of one"
             )),
         });

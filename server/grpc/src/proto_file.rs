@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use cleave_core::text;
-use common::{InvalidInput, invalid};
 use prost_reflect::DescriptorPool;
+use protocol::{InvalidInput, invalid};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
 

@@ -7,9 +7,8 @@ use std::sync::Arc;
 
 use cleave_core::wit_interface::Interface;
 use cleave_core::wit_type::FunctionType;
-use common::{InvalidInput, invalid};
 use prost_reflect::{DescriptorPool, ServiceDescriptor};
-use protocol::{FunctionPath, HandlerName, InterfaceName, TypeHash};
+use protocol::{FunctionPath, HandlerName, InterfaceName, InvalidInput, TypeHash, invalid};
 
 use crate::access::{Access, Gate, Guard};
 use crate::binding::{Binding, Side, find_service};
@@ -75,10 +74,10 @@ pub struct PublicFunction {
     /// The hash of the type as the handler has it.
     pub hash: TypeHash,
     /// What happens before a call, if anything, or the reason why nobody may call.
-    pub gate: Result<Option<Gate>, String>,
+    pub gate: Result<Option<Gate>, InvalidInput>,
     pub errors: ErrorCases,
     /// The method, or the reason why the function has none.
-    pub binding: Result<Binding, String>,
+    pub binding: Result<Binding, InvalidInput>,
 }
 
 impl PublicApi {
@@ -132,7 +131,7 @@ impl PublicApi {
         }
     }
 
-    fn generate_service(&mut self, one: &Listed, all: &[Listed]) -> Result<ServiceDescriptor, String> {
+    fn generate_service(&mut self, one: &Listed, all: &[Listed]) -> Result<ServiceDescriptor, InvalidInput> {
         let name = generate::file_name(&one.wit.name);
         let same_file: Vec<_> = all
             .iter()
@@ -142,7 +141,7 @@ impl PublicApi {
             .collect();
         let previous = self.generated.get(&name).map(String::as_str);
         let text = generate::proto(&same_file, &self.configured, previous, Changes::Keep)
-            .map_err(|reason| format!("cannot write `{name}`: {reason}"))?;
+            .map_err(|reason| invalid!("cannot write `{name}`: {reason}"))?;
         let descriptors = proto_file::compile(&name, &text)?;
         self.generated.insert(name, text);
         find_service(
@@ -153,13 +152,13 @@ impl PublicApi {
     }
 
     /// Refuses a service that clients could not tell apart from an earlier one.
-    fn check_unique(&self, service: ServiceDescriptor) -> Result<ServiceDescriptor, String> {
+    fn check_unique(&self, service: ServiceDescriptor) -> Result<ServiceDescriptor, InvalidInput> {
         let file = service.parent_file();
         for (interface, other) in self.services() {
             let name = &interface.wit.name;
             let other_file = other.parent_file();
             if other.full_name() == service.full_name() {
-                return Err(format!(
+                return Err(invalid!(
                     "`{}` already serves `{name}`; set `service`",
                     other.full_name()
                 ));
@@ -167,7 +166,7 @@ impl PublicApi {
             if other_file.name() == file.name()
                 && other_file.file_descriptor_proto() != file.file_descriptor_proto()
             {
-                return Err(format!(
+                return Err(invalid!(
                     "another file `{}` serves `{name}`; rename one of them",
                     file.name()
                 ));
@@ -209,7 +208,7 @@ impl PublicApi {
 }
 
 impl PublicInterface {
-    fn new(listed: &Listed, service: Result<ServiceDescriptor, String>) -> Self {
+    fn new(listed: &Listed, service: Result<ServiceDescriptor, InvalidInput>) -> Self {
         let Listed { rules, access, .. } = listed;
         let wit = access.client_view(&listed.wit);
         let names = access.check_names(&listed.wit);

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::{InvalidInput, invalid};
 use prost_reflect::DescriptorPool;
-use protocol::suggest;
+use protocol::{InvalidInput, invalid, suggest};
 use serde::{Deserialize, Serialize};
 
 /// Exceptions to the binding by name. A name of the `.proto` file is plain, or follows that of its parent:

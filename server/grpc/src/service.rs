@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use cleave_core::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture, load_settings};
 use cleave_core::telemetry::fields;
 use cleave_core::wit_type::FunctionType;
-use common::InvalidInput;
 use http::{HeaderMap, HeaderValue};
 use parking_lot::RwLock;
 use prost::Message as _;
@@ -20,7 +19,9 @@ use protocol::builtin::settings::{HandlerSettings, RootCertificates};
 use protocol::control::ServiceRoute;
 use protocol::external::RPC_RESPONSE_STATUS_CODE;
 use protocol::span::Value;
-use protocol::{CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, Span, TypeHash};
+use protocol::{
+    CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, InvalidInput, Span, TypeHash,
+};
 use serde::{Deserialize, Serialize};
 use tokio::sync::OnceCell;
 use tonic::{Code, Status};
@@ -72,7 +73,7 @@ impl Settings {
     }
 
     /// Finds the service among the descriptors, and checks the names in the rules.
-    pub fn find_in(&self, descriptors: &DescriptorPool) -> Result<ServiceDescriptor, String> {
+    pub fn find_in(&self, descriptors: &DescriptorPool) -> Result<ServiceDescriptor, InvalidInput> {
         self.rules.check(descriptors)?;
         find_service(descriptors, self.service.as_deref(), &self.interface)
     }
@@ -100,7 +101,7 @@ pub struct Service {
     client: OnceCell<(Channel, HeaderMap)>,
     types: FunctionTypes,
     /// The methods of the service, or the reason why they are not known.
-    descriptor: RwLock<Result<ServiceDescriptor, String>>,
+    descriptor: RwLock<Result<ServiceDescriptor, InvalidInput>>,
     /// The time of the last reflection that the server answered. Locked during one.
     reflected: tokio::sync::Mutex<Option<Instant>>,
     bindings: RwLock<HashMap<BindingKey, Arc<Method>>>,
@@ -115,7 +116,7 @@ impl Service {
     ) -> Result<Self, Box<dyn std::error::Error>> {
         let settings: Settings = serde_json::from_str(&route.settings)?;
         let descriptor = match &route.descriptors[..] {
-            [] => Err("the server has not yet answered a request for reflection".to_owned()),
+            [] => Err("the server has not yet answered a request for reflection".into()),
             descriptors => settings.find_in(&DescriptorPool::decode(descriptors)?),
         };
         Ok(Self {
@@ -138,7 +139,7 @@ impl Service {
 
     /// Returns the reason why the methods of the service are not known, if they are not.
     pub fn problem(&self) -> Option<String> {
-        self.descriptor.read().clone().err()
+        self.descriptor.read().as_ref().err().map(ToString::to_string)
     }
 
     /// Returns the values that calls of a function lose. The error says why it cannot be called.
@@ -146,7 +147,7 @@ impl Service {
         Ok(self.bind_function(function, ty)?.binding.notes)
     }
 
-    fn bind_function(&self, function: &str, ty: &FunctionType) -> Result<Method, String> {
+    fn bind_function(&self, function: &str, ty: &FunctionType) -> Result<Method, InvalidInput> {
         let descriptor = self.descriptor.read().clone()?;
         let mut ty = ty.clone();
         let parameters = Parameters::split(&mut ty, &self.settings.parameters)?;
@@ -205,7 +206,7 @@ impl Service {
                 Code::Unimplemented => "the server has no reflection; set `proto` to its file".to_owned(),
                 _ => format!("reflection failed: {}", status.message()),
             };
-            *descriptor = descriptor.clone().map_err(|_| reason.clone());
+            *descriptor = descriptor.clone().map_err(|_| reason.as_str().into());
             Stage::Unsent.failure(status.code(), reason)
         })?;
         *descriptor = self.settings.find_in(&pool);
@@ -228,7 +229,7 @@ impl Service {
             reflected.map_err(|failure| self.failed(call, &failure).unsent())?;
             bound = self.bind_function(&call.function.function, &ty);
         }
-        let binding = Arc::new(bound.map_err(unbound)?);
+        let binding = Arc::new(bound.map_err(|error| unbound(error.reason))?);
         self.bindings
             .write()
             .insert(binding_key(call), Arc::clone(&binding));

@@ -9,6 +9,7 @@ use cleave_core::text::escape;
 use heck::ToKebabCase as _;
 use prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor, Kind, OneofDescriptor};
 use prost_reflect::{EnumDescriptor, MessageDescriptor, MethodDescriptor, ServiceDescriptor};
+use protocol::{InvalidInput, invalid};
 
 use crate::binding::UNRECOGNIZED;
 use crate::rules::key;
@@ -47,7 +48,7 @@ pub struct Options<'o> {
 pub fn generate(
     descriptors: &DescriptorPool,
     options: &Options<'_>,
-) -> Result<(String, Vec<String>), String> {
+) -> Result<(String, Vec<String>), InvalidInput> {
     let files = options
         .files
         .iter()
@@ -136,9 +137,9 @@ impl Writer {
     }
 
     /// The value is always a record, so that it still binds when the response gets more fields.
-    fn function(&mut self, method: &MethodDescriptor) -> Result<String, String> {
+    fn function(&mut self, method: &MethodDescriptor) -> Result<String, InvalidInput> {
         if method.is_client_streaming() || method.is_server_streaming() {
-            return Err("it streams, but only unary methods are supported".to_owned());
+            return Err(invalid!("it streams, but only unary methods are supported"));
         }
         let mut params = String::new();
         let mut keys = HashSet::new();
@@ -178,12 +179,12 @@ impl Writer {
         lines
     }
 
-    fn field(&mut self, field: &FieldDescriptor) -> Result<String, String> {
+    fn field(&mut self, field: &FieldDescriptor) -> Result<String, InvalidInput> {
         let mut value = |field: &FieldDescriptor| {
             Ok::<_, String>(self.payload(field.kind())?.unwrap_or_else(|| "bool".into()))
         };
         let ty = match field.kind() {
-            _ if field.is_group() => return Err("it is a group".to_owned()),
+            _ if field.is_group() => return Err(invalid!("it is a group")),
             Kind::Message(entry) if field.is_map() => {
                 let key = value(&entry.map_entry_key_field())?;
                 format!("list<tuple<{key}, {}>>", value(&entry.map_entry_value_field())?)
@@ -196,7 +197,7 @@ impl Writer {
         self.line(&place!(field), 8, &format!(": {ty},"))
     }
 
-    fn oneof(&mut self, oneof: &OneofDescriptor) -> Result<String, String> {
+    fn oneof(&mut self, oneof: &OneofDescriptor) -> Result<String, InvalidInput> {
         let mut keys = HashSet::new();
         oneof
             .fields()
@@ -214,13 +215,13 @@ impl Writer {
         self.line(&place!(oneof), 8, &format!(": option<{ty}>,"))
     }
 
-    fn case(&mut self, field: &FieldDescriptor) -> Result<String, String> {
+    fn case(&mut self, field: &FieldDescriptor) -> Result<String, InvalidInput> {
         let payload = self.payload(field.kind())?.map(|ty| format!("({ty})"));
         self.line(&place!(field), 8, &(payload.unwrap_or_default() + ","))
     }
 
     /// Returns `None` for a message without fields, because WIT has no empty records.
-    fn payload(&mut self, kind: Kind) -> Result<Option<String>, String> {
+    fn payload(&mut self, kind: Kind) -> Result<Option<String>, InvalidInput> {
         Ok(Some(match kind {
             Kind::Bool => "bool".into(),
             Kind::Float => "f32".into(),
@@ -246,7 +247,7 @@ impl Writer {
     }
 
     /// Defines the record of a message. A field has an alias instead if that would contain itself or be too deep.
-    fn message(&mut self, ty: &MessageDescriptor) -> Result<Defined, String> {
+    fn message(&mut self, ty: &MessageDescriptor) -> Result<Defined, InvalidInput> {
         let name = ty.full_name();
         let is_json = Json::of(name).is_some();
         let depth = self.open.len();
@@ -265,7 +266,7 @@ impl Writer {
     }
 
     /// Returns the values of an enum without their aliases, and without the enum's name before them.
-    fn values(&self, values: &EnumDescriptor) -> Result<String, String> {
+    fn values(&self, values: &EnumDescriptor) -> Result<String, InvalidInput> {
         let prefix = format!("{}-", values.name().to_kebab_case());
         let mut lines = String::new();
         let mut numbers = HashSet::new();
@@ -291,8 +292,8 @@ impl Writer {
         keyword: &str,
         full_name: &str,
         place: &Place<'_>,
-        body: impl FnOnce(&mut Self) -> Result<String, String>,
-    ) -> Result<Defined, String> {
+        body: impl FnOnce(&mut Self) -> Result<String, InvalidInput>,
+    ) -> Result<Defined, InvalidInput> {
         if !self.defined.contains_key(full_name) {
             let outer = std::mem::replace(&mut self.deepest, self.open.len());
             let body = body(self);
@@ -313,7 +314,7 @@ impl Writer {
     }
 
     /// Returns a name with its comment before it, and `rest` after it.
-    fn line(&self, place: &Place<'_>, indent: usize, rest: &str) -> Result<String, String> {
+    fn line(&self, place: &Place<'_>, indent: usize, rest: &str) -> Result<String, InvalidInput> {
         let comment = self.comment(place, indent);
         let name = identifier(place.0)?;
         Ok(format!("{comment}{:indent$}{name}{rest}\n", ""))
@@ -332,28 +333,28 @@ impl Writer {
     }
 }
 
-fn braced(lines: &str) -> Result<String, String> {
+fn braced(lines: &str) -> Result<String, InvalidInput> {
     if lines.is_empty() {
-        return Err("WIT can express no field of its message".to_owned());
+        return Err(invalid!("WIT can express no field of its message"));
     }
     Ok(format!("{{\n{lines}    }}"))
 }
 
 /// Returns a name in the style of WIT. Older tools refuse words that begin with a digit, so these join the one before.
-fn identifier(name: &str) -> Result<String, String> {
+fn identifier(name: &str) -> Result<String, InvalidInput> {
     let mut words = name.to_kebab_case();
     for digit in '0'..='9' {
         words = words.replace(&format!("-{digit}"), &digit.to_string());
     }
     if !words.starts_with(|first: char| first.is_ascii_lowercase()) {
-        return Err(format!("`{name}` does not begin with a letter"));
+        return Err(invalid!("`{name}` does not begin with a letter"));
     }
     let is_keyword = KEYWORDS.split(' ').any(|keyword| keyword == words);
     Ok(if is_keyword { format!("%{words}") } else { words })
 }
 
 /// Returns the identifier of a type or an interface, with a number after it if it is taken.
-fn free_name(name: &str, taken: &mut HashSet<String>) -> Result<String, String> {
+fn free_name(name: &str, taken: &mut HashSet<String>) -> Result<String, InvalidInput> {
     let mut free = name.to_kebab_case();
     let mut number = 1;
     while !taken.insert(key(&free)) {
@@ -363,8 +364,8 @@ fn free_name(name: &str, taken: &mut HashSet<String>) -> Result<String, String> 
     identifier(&free)
 }
 
-fn check_unique(name: &str, keys: &mut HashSet<String>) -> Result<(), String> {
-    let taken = || format!("`{name}` differs from another name only in style");
+fn check_unique(name: &str, keys: &mut HashSet<String>) -> Result<(), InvalidInput> {
+    let taken = || invalid!("`{name}` differs from another name only in style");
     keys.insert(key(name)).then_some(()).ok_or_else(taken)
 }
 

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use common::{InvalidInput, invalid};
 use ipnet::IpNet;
+use protocol::{InvalidInput, invalid};
 
 /// Addresses with the same first bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

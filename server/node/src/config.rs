@@ -479,9 +479,9 @@ pub fn placement_argument(argument: &str) -> Result<Placement, Error> {
         .split('+')
         .filter(|_| !suffix.is_empty())
         .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part)
-        .map_err(|reason| Error::InvalidTransport {
+        .map_err(|error| Error::InvalidTransport {
             argument: argument.to_owned(),
-            reason,
+            reason: error.reason,
         })?
         .or(placement.transport_options());
     Ok(placement.with_transport_options(options))

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use cleave_api::PolicyApi;
 use cleave_ingress::RouteLimits;
-use common::{InvalidInput, invalid};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -23,7 +22,7 @@ use protocol::api::policies::{
     DURATIONS_MS, EdgePolicyChange, EdgePolicySetting, PolicyChange, PolicySettings, RouteLimit, check_range,
 };
 use protocol::policy::{DefaultPolicies, Fallback, Policies};
-use protocol::{HandlerName, format};
+use protocol::{HandlerName, InvalidInput, format, invalid};
 
 use self::activity::Activity;
 

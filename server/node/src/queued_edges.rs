@@ -14,7 +14,7 @@ use cleave_transport::ExportEntry;
 use protocol::api::edges::Delivery;
 use protocol::api::handlers::ImportKind;
 use protocol::control::{EdgeTimeout, QueuedEdge};
-use protocol::{FunctionPath, HandlerName, InterfaceName, QueueName, http_call};
+use protocol::{FunctionPath, HandlerName, InterfaceName, InvalidInput, QueueName, http_call, invalid};
 
 use super::affinity::exported_functions;
 use super::handlers::{Handlers, Version};
@@ -59,8 +59,8 @@ pub(super) fn resolve_queued_edges(handlers: &Handlers) -> QueuedEdges {
         };
         let replies = match immediate_replies(import) {
             Ok(replies) => replies,
-            Err(reason) => {
-                queued.problems.push((name.clone(), reason));
+            Err(error) => {
+                queued.problems.push((name.clone(), error.reason));
                 continue;
             }
         };
@@ -115,15 +115,19 @@ fn handler_imports(version: &Version) -> impl Iterator<Item = &ImportedInterface
 
 /// Checks that the caller of an edge has this import, and that its functions can be queued if `via` says so. Returns the
 /// import with its version.
-pub(super) fn check(handlers: &Handlers, edge: &EdgeName, via: Delivery) -> Result<InterfaceName, String> {
+pub(super) fn check(
+    handlers: &Handlers,
+    edge: &EdgeName,
+    via: Delivery,
+) -> Result<InterfaceName, InvalidInput> {
     if edge.is_http() {
-        return Err(HTTP_IS_NOT_QUEUED.to_owned());
+        return Err(HTTP_IS_NOT_QUEUED.into());
     }
     let version = handlers
         .version(&edge.caller)
-        .ok_or_else(|| format!("there is no handler `{}`", edge.caller))?;
+        .ok_or_else(|| invalid!("there is no handler `{}`", edge.caller))?;
     let import = handler_imports(&version).find(|import| edge.interface.covers(&import.name));
-    let import = import.ok_or_else(|| format!("`{}` does not import `{}`", edge.caller, edge.interface))?;
+    let import = import.ok_or_else(|| invalid!("`{}` does not import `{}`", edge.caller, edge.interface))?;
     if via == Delivery::Queue {
         immediate_replies(import)?;
     }
@@ -187,11 +191,13 @@ pub(super) fn error_formatter(handlers: Arc<Handlers>) -> ErrorFormatter {
     })
 }
 
-fn immediate_replies(interface: &ImportedInterface) -> Result<HashMap<Arc<str>, ImmediateReply>, String> {
+fn immediate_replies(
+    interface: &ImportedInterface,
+) -> Result<HashMap<Arc<str>, ImmediateReply>, InvalidInput> {
     let reply = |function: &ImportedFunction| match &function.ty.result {
         None => Ok(ImmediateReply::Empty),
         Some(WitType::Result(None, _)) => Ok(ImmediateReply::Ok),
-        Some(other) => Err(format!(
+        Some(other) => Err(invalid!(
             "`{}` returns {other}, which a queue cannot deliver; only functions that return nothing or `result<_, E>` can be queued",
             function.path
         )),

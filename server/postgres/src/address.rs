@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use protocol::url;
+use protocol::{InvalidInput, invalid, url};
 use sqlx::ConnectOptions;
 use sqlx::postgres::PgConnectOptions;
 
@@ -97,20 +97,20 @@ impl Address {
         let (authority, tail) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         let address =
             parameters(authority, tail, purpose).and_then(|parameters| Self::new(parameters, purpose));
-        address.map_err(|reason| {
-            let reason = if tail.contains('@') { UNESCAPED } else { &reason };
+        address.map_err(|error| {
+            let reason = if tail.contains('@') { UNESCAPED } else { &error.reason };
             InvalidUrl(format!("the URL cannot be used: {reason}"))
         })
     }
 
-    fn new(mut parameters: Parameters, purpose: Purpose<'_>) -> Result<Self, String> {
+    fn new(mut parameters: Parameters, purpose: Purpose<'_>) -> Result<Self, InvalidInput> {
         for (name, supported) in PARAMETERS.iter().filter(|(_, supported)| !supported.is_empty()) {
             if parameters
                 .get(name)
                 .is_some_and(|value| !supported.contains(&value.as_str()))
             {
                 let supported = supported.join("`, `");
-                return Err(format!(
+                return Err(invalid!(
                     "this value of `{name}` is not supported; use one of `{supported}`"
                 ));
             }
@@ -126,7 +126,7 @@ impl Address {
             // Zero means no limit, but the other hosts must get their turn.
             None | Some(Ok(0)) => CONNECT_TIMEOUT,
             Some(Ok(seconds)) => Duration::from_secs(seconds.into()),
-            Some(Err(_)) => return Err("`connect_timeout` must be a number of seconds".to_owned()),
+            Some(Err(_)) => return Err(invalid!("`connect_timeout` must be a number of seconds")),
         };
         let hosts = hosts(&parameters)?;
         let names: Vec<String> = hosts.iter().map(host_name).collect();
@@ -152,10 +152,10 @@ pub(crate) fn host_name(options: &PgConnectOptions) -> String {
 }
 
 /// Returns all parts of a URL as parameters. Those of the query replace the others.
-fn parameters(authority: &str, tail: &str, purpose: Purpose<'_>) -> Result<Parameters, String> {
+fn parameters(authority: &str, tail: &str, purpose: Purpose<'_>) -> Result<Parameters, InvalidInput> {
     let (path, query) = tail.split_once('?').unwrap_or((tail, ""));
     if path.contains('@') {
-        return Err(UNESCAPED.to_owned());
+        return Err(UNESCAPED.into());
     }
     let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
     let (user, password) = login.split_once(':').unwrap_or((login, ""));
@@ -197,16 +197,18 @@ fn split_port(host: &str) -> (&str, &str) {
 }
 
 /// Decodes a part of a URL, which must be a text that Postgres accepts.
-fn decode(text: &str) -> Result<String, String> {
+fn decode(text: &str) -> Result<String, InvalidInput> {
     let text = url::decode_literal(text);
     if text.contains(['\0', char::REPLACEMENT_CHARACTER]) {
-        return Err("an escape sequence is not valid text; write `%25` for `%`".to_owned());
+        return Err(invalid!(
+            "an escape sequence is not valid text; write `%25` for `%`"
+        ));
     }
     Ok(text)
 }
 
 /// Returns the name in [`PARAMETERS`]. Also accepts the names of the other engines and of the driver.
-fn known_name(name: &str, purpose: Purpose<'_>) -> Result<&'static str, String> {
+fn known_name(name: &str, purpose: Purpose<'_>) -> Result<&'static str, InvalidInput> {
     let names = PARAMETERS.map(|(name, _)| name);
     match name {
         "ca" | "ssl-ca" | "ssl-root-cert" => Ok("sslrootcert"),
@@ -214,25 +216,27 @@ fn known_name(name: &str, purpose: Purpose<'_>) -> Result<&'static str, String> 
         "key" | "ssl-key" => Ok("sslkey"),
         "ssl-mode" => Ok("sslmode"),
         "name" | "schema" | "search_path" | "currentSchema" if purpose != Purpose::Application => {
-            Err(format!("`{name}` is not supported; {ONE_DATABASE_EACH}"))
+            Err(invalid!("`{name}` is not supported; {ONE_DATABASE_EACH}"))
         }
         _ => names.into_iter().find(|known| *known == name).ok_or_else(|| {
             let known = names.join(", ");
-            format!("the parameter `{name}` is not supported; the known ones are {known}")
+            invalid!("the parameter `{name}` is not supported; the known ones are {known}")
         }),
     }
 }
 
 /// Refuses settings of the session that the engine would replace.
-fn check_options(fixed: &[&str], options: &str) -> Result<(), String> {
+fn check_options(fixed: &[&str], options: &str) -> Result<(), InvalidInput> {
     let options = options.to_ascii_lowercase().replace('-', "_");
     match fixed
         .iter()
         .copied()
         .find(|name| options.contains(&format!("{name}=")))
     {
-        Some("search_path") => Err(format!("`options` cannot set `search_path`; {ONE_DATABASE_EACH}")),
-        Some(name) => Err(format!(
+        Some("search_path") => Err(invalid!(
+            "`options` cannot set `search_path`; {ONE_DATABASE_EACH}"
+        )),
+        Some(name) => Err(invalid!(
             "`options` cannot set `{name}`, because Cleave sets it; remove it"
         )),
         None => Ok(()),
@@ -240,7 +244,7 @@ fn check_options(fixed: &[&str], options: &str) -> Result<(), String> {
 }
 
 /// Returns the options of the driver for each host.
-fn hosts(parameters: &Parameters) -> Result<Vec<PgConnectOptions>, String> {
+fn hosts(parameters: &Parameters) -> Result<Vec<PgConnectOptions>, InvalidInput> {
     let list = |name: &str| -> Vec<&str> {
         parameters
             .get(name)
@@ -251,15 +255,14 @@ fn hosts(parameters: &Parameters) -> Result<Vec<PgConnectOptions>, String> {
     let hosts = list(if parameters.contains_key("hostaddr") { "hostaddr" } else { "host" });
     let ports = list("port");
     if ports.len() != 1 && ports.len() != hosts.len() {
-        return Err("`port` must have one number, or one for each host".to_owned());
+        return Err(invalid!("`port` must have one number, or one for each host"));
     }
     let options = |(host, port): (&&str, &&str)| {
         if !port.is_empty() && !matches!(port.parse::<u16>(), Ok(1..)) {
-            return Err(
+            return Err(invalid!(
                 "the port must be a number from 1 to 65535; write `USER:PASSWORD@HOST:PORT`, and an IPv6 \
                         address in brackets"
-                    .to_owned(),
-            );
+            ));
         }
         let mut query = vec![
             ("host", (*host).to_owned()),

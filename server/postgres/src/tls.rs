@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, Once};
 
 use common::pem::read_pem;
+use protocol::{InvalidInput, invalid};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
@@ -39,21 +40,27 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    pub fn new(parameters: &Parameters) -> Result<Self, &'static str> {
+    pub fn new(parameters: &Parameters) -> Result<Self, InvalidInput> {
         let get = |name: &str| parameters.get(name).map(String::as_str);
         let (mode, authorities) = match (get("sslmode"), get("sslrootcert")) {
             (None | Some("verify-full"), Some("system")) => ("verify-full", None),
-            (_, Some("system")) => return Err("`sslrootcert=system` needs the `sslmode` `verify-full`"),
-            (Some("verify-ca"), None) => return Err("`sslmode=verify-ca` needs a file as `sslrootcert`"),
+            (_, Some("system")) => {
+                return Err(invalid!("`sslrootcert=system` needs the `sslmode` `verify-full`"));
+            }
+            (Some("verify-ca"), None) => {
+                return Err(invalid!("`sslmode=verify-ca` needs a file as `sslrootcert`"));
+            }
             (mode, file) => (mode.unwrap_or("prefer"), file),
         };
         if mode == "verify-full" && get("hostaddr").is_some() && get("host").is_some() {
-            return Err("`hostaddr` cannot be combined with a host and `verify-full`; name only the host");
+            return Err(invalid!(
+                "`hostaddr` cannot be combined with a host and `verify-full`; name only the host"
+            ));
         }
         let identity = match (get("sslcert"), get("sslkey")) {
             (Some(certificate), Some(key)) => Some((certificate.to_owned(), key.to_owned())),
             (None, None) => None,
-            _ => return Err("`sslcert` and `sslkey` need each other"),
+            _ => return Err(invalid!("`sslcert` and `sslkey` need each other")),
         };
         Ok(Self {
             mode: mode

@@ -6,8 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::http_call;
 use crate::name::{HandlerName, InterfaceName};
+use crate::{InvalidInput, http_call, invalid};
 
 /// Caller and interface of an edge.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -56,13 +56,13 @@ impl fmt::Display for EdgeName {
 }
 
 impl FromStr for EdgeName {
-    type Err = String;
+    type Err = InvalidInput;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidInput> {
         let Some((caller, interface)) = text.split_once("->") else {
-            return Err(
-                "not an edge; write `CALLER -> INTERFACE`, such as `checkout -> shop:email/email`".to_owned(),
-            );
+            return Err(invalid!(
+                "not an edge; write `CALLER -> INTERFACE`, such as `checkout -> shop:email/email`"
+            ));
         };
         Ok(Self {
             caller: HandlerName::parse(caller.trim()).map_err(|error| error.to_string())?,
@@ -72,9 +72,9 @@ impl FromStr for EdgeName {
 }
 
 impl TryFrom<String> for EdgeName {
-    type Error = String;
+    type Error = InvalidInput;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, InvalidInput> {
         text.parse()
     }
 }

@@ -19,6 +19,7 @@ pub mod format;
 pub mod frame;
 pub mod grants;
 pub mod http_call;
+mod invalid_input;
 pub mod limits;
 pub mod log_record;
 pub mod machine;
@@ -36,6 +37,7 @@ pub mod value;
 pub use edge::EdgeName;
 pub use error::{CallError, ErrorCode};
 pub use grants::{FolderGrant, Grants, HostGrant};
+pub use invalid_input::InvalidInput;
 pub use name::{
     DatabaseName, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName, QueueName, TypeHash,
     edge_name,

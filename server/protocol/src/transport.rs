@@ -12,6 +12,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::{InvalidInput, invalid};
+
 pub use quantity::{Bandwidth, Delay, Loss};
 pub use setting::TransportSetting;
 
@@ -145,8 +147,8 @@ impl TransportOptions {
 
     /// Adds one part of a placement's suffix, such as `apart+uds+2ms+~500us+1%+100Mbit/s`: a transport, a delay, a
     /// jitter after `~`, a loss or a bandwidth.
-    pub fn with_suffix_part(mut self, part: &str) -> Result<Self, String> {
-        let duplicate = |kind: &str| Err(format!("`{part}` is a second {kind}"));
+    pub fn with_suffix_part(mut self, part: &str) -> Result<Self, InvalidInput> {
+        let duplicate = |kind: &str| Err(invalid!("`{part}` is a second {kind}"));
         if let Some(jitter) = part.strip_prefix('~') {
             match self.jitter.replace(jitter.parse()?) {
                 Some(_) => return duplicate("jitter"),
@@ -263,7 +265,7 @@ impl NetworkEmulation {
 mod tests {
     use super::*;
 
-    fn options(suffix: &str) -> Result<TransportOptions, String> {
+    fn options(suffix: &str) -> Result<TransportOptions, InvalidInput> {
         suffix
             .split('+')
             .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part)
@@ -294,7 +296,7 @@ mod tests {
                 "not a delay; write a number and its unit, such as `2ms` or `500us`",
             ),
         ] {
-            assert_eq!(options(suffix).unwrap_err(), reason);
+            assert_eq!(options(suffix).unwrap_err(), reason.into());
         }
     }
 

@@ -13,8 +13,8 @@ pub(crate) mod unpacked;
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use common::{InvalidInput, invalid};
 use protocol::value::Reader;
+use protocol::{InvalidInput, invalid};
 use wasmparser::BinaryReader;
 
 pub use pack::{FolderSources, add_folders};

@@ -11,8 +11,8 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
-use common::{InvalidInput, invalid};
 use protocol::builtin::settings::DatabaseSettings;
+use protocol::{InvalidInput, invalid};
 use sqlx::migrate::{Migration, MigrationType};
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Executor as _, SqlSafeStr as _};
@@ -139,7 +139,7 @@ fn explain_sqlite(settings: &DatabaseSettings, error: &sqlx::Error) -> Error {
     }
 }
 
-fn read_file(path: &Path, name: &str) -> Result<Migration, String> {
+fn read_file(path: &Path, name: &str) -> Result<Migration, InvalidInput> {
     let (number, description) = name.split_once(['_', '-', '.']).unwrap_or_default();
     let number = number
         .strip_prefix('V')
@@ -151,9 +151,9 @@ fn read_file(path: &Path, name: &str) -> Result<Migration, String> {
     let text = File::open(path)
         .map_err(cleave_core::text::Error::Read)
         .and_then(|file| cleave_core::text::read(file, FILE_BYTES_MAX))
-        .map_err(|error| format!("cannot be read: {error}"))?;
+        .map_err(|error| invalid!("cannot be read: {error}"))?;
     if let Some(marker) = DOWN_MARKERS.iter().find(|marker| text.contains(**marker)) {
-        return Err(format!(
+        return Err(invalid!(
             "has a part `{marker}`, which would run too; move it to a file that ends with `.down.sql`"
         ));
     }

@@ -130,7 +130,7 @@ impl StartArgs {
                 return Err(usage!("--rollback-if has a condition twice; keep one"));
             }
         }
-        settings.rule().map_err(Error::Usage)?;
+        settings.rule()?;
         Ok(settings)
     }
 }

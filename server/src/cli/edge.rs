@@ -114,10 +114,7 @@ pub(super) async fn name(client: &Client, text: &str) -> Result<EdgeName, Error>
     if let Ok(name) = text.parse() {
         return Ok(name);
     }
-    let name: EdgeName = respell(client, text, Spelling::Interface)
-        .await?
-        .parse()
-        .map_err(Error::Usage)?;
+    let name: EdgeName = respell(client, text, Spelling::Interface).await?.parse()?;
     if name.is_http() {
         eprint_line(&format!(
             "using `{name}`, which has the caller's HTTP requests to all handlers"

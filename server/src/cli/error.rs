@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 pub(super) use cleave_client::Error as ApiError;
-use common::InvalidInput;
+use protocol::InvalidInput;
 
 /// Exit code of a command that ended at the second Ctrl-C, as shells report it.
 pub(super) const INTERRUPTED: i32 = 130;

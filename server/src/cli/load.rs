@@ -30,7 +30,6 @@ use std::time::Duration;
 
 use clap::{Arg, Args, Subcommand};
 use cleave_core::clock::Clock;
-use common::{InvalidInput, invalid};
 use load::experiments::run::{Options, USERS};
 use load::experiments::runs::diff::Baseline;
 use load::node::placement::Side;
@@ -43,6 +42,7 @@ use load_generator::open_loop::USERS_MAX;
 use load_generator::progress::Sink;
 use load_model::scenario::Scenario;
 use load_model::schedule::Arrivals;
+use protocol::{InvalidInput, invalid};
 
 use self::arg_values::side;
 

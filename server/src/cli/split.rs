@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use cleave_placement::plan::{CHILDREN_MAX, members, plan};
-use common::{InvalidInput, invalid};
 use protocol::api::endpoints;
 use protocol::api::handlers::Handler;
 use protocol::api::placement::{Mode, Placement};
-use protocol::{HandlerName, NodeName};
+use protocol::{HandlerName, InvalidInput, NodeName, invalid};
 
 use super::client::Client;
 use super::error::Error;

@@ -29,15 +29,15 @@ impl crate::meter::Meter for NoMeter {
 struct Files;
 
 impl Inputs for Files {
-    fn bytes(&self, _: &str) -> Result<Vec<u8>, String> {
+    fn bytes(&self, _: &str) -> Result<Vec<u8>, protocol::InvalidInput> {
         Ok([0xff, 0, b'{'].repeat(100_000))
     }
 
-    fn text(&self, _: &str) -> Result<String, String> {
+    fn text(&self, _: &str) -> Result<String, protocol::InvalidInput> {
         Ok("user;password;age\nann;a\"1;30\nbo;b2;41\ncy;c3;52\n".to_owned())
     }
 
-    fn environment(&self, name: &str) -> Result<String, String> {
+    fn environment(&self, name: &str) -> Result<String, protocol::InvalidInput> {
         Ok(format!("value of {name}"))
     }
 }

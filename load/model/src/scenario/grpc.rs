@@ -10,8 +10,8 @@ use cleave_grpc::prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor,
     SerializeOptions,
 };
-use common::InvalidInput;
 use common::toml_document::Problem;
+use protocol::{InvalidInput, invalid};
 use serde_json::{Value as Json, json};
 
 use super::suggestion_text;
@@ -38,16 +38,16 @@ impl GrpcCall {
     pub fn bind(&self, pool: &DescriptorPool) -> Vec<Problem> {
         let method = match find_method(pool, &self.name.0) {
             Ok(method) => self.method.get_or_init(|| method),
-            Err(reason) => return vec![Problem::new(self.name.1, reason)],
+            Err(error) => return vec![Problem::new(self.name.1, error.reason)],
         };
         let mut problems = Vec::new();
         if let Some((mut message, line)) = self.message.clone() {
             let checked = adapt(&method.input(), &mut message, &|json| !has_brace(json));
-            problems.extend(checked.err().map(|reason| Problem::new(line, reason)));
+            problems.extend(checked.err().map(|error| Problem::new(line, error.reason)));
         }
         for (pointer, line) in &self.pointers {
             let checked = check_pointer(method.output(), pointer);
-            problems.extend(checked.err().map(|reason| Problem::new(*line, reason)));
+            problems.extend(checked.err().map(|error| Problem::new(*line, error.reason)));
         }
         problems
     }
@@ -61,6 +61,7 @@ impl GrpcCall {
             Ok(message) => Ok(message.encode_to_vec()),
             Err(_) => Err(adapt(&input, &mut json, &|_| true)
                 .err()
+                .map(String::from)
                 .unwrap_or_default()
                 .into()),
         }
@@ -77,33 +78,37 @@ impl GrpcCall {
     }
 }
 
-fn find_method(pool: &DescriptorPool, name: &str) -> Result<MethodDescriptor, String> {
+fn find_method(pool: &DescriptorPool, name: &str) -> Result<MethodDescriptor, InvalidInput> {
     let methods = || pool.services().flat_map(|one| Vec::from_iter(one.methods()));
     let path = |one: &MethodDescriptor| format!("{}/{}", one.parent_service().full_name(), one.name());
     match methods().find(|method| path(method) == name) {
         Some(method) if !method.is_client_streaming() && !method.is_server_streaming() => Ok(method),
-        Some(_) => Err(format!("`{name}` has a stream; call a unary method")),
+        Some(_) => Err(invalid!("`{name}` has a stream; call a unary method")),
         None => Err(unknown("method", name, methods().map(|method| path(&method)))),
     }
 }
 
-fn find_field(message: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, String> {
+fn find_field(message: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, InvalidInput> {
     let known = message.fields().map(|field| field.json_name().to_owned());
     let field = message.get_field_by_json_name(name);
     field.ok_or_else(|| unknown(&format!("field of `{}`", message.name()), name, known))
 }
 
-fn unknown(what: &str, name: &str, known: impl Iterator<Item = String>) -> String {
+fn unknown(what: &str, name: &str, known: impl Iterator<Item = String>) -> InvalidInput {
     let known: Vec<String> = known.collect();
     match Vec::from_iter(known.iter().map(String::as_str)).as_slice() {
-        [] => format!("`{name}` is no {what}; there is none"),
-        known => format!("`{name}` is no {what}; {}", suggestion_text(name, known)),
+        [] => invalid!("`{name}` is no {what}; there is none"),
+        known => invalid!("`{name}` is no {what}; {}", suggestion_text(name, known)),
     }
 }
 
 /// Gives strings and booleans the type of their field, because a variable does not know where it is used. Fails for an
 /// unknown field, and for a value that does not fit if `check` selects it.
-fn adapt(message: &MessageDescriptor, json: &mut Json, check: &dyn Fn(&Json) -> bool) -> Result<(), String> {
+fn adapt(
+    message: &MessageDescriptor,
+    json: &mut Json,
+    check: &dyn Fn(&Json) -> bool,
+) -> Result<(), InvalidInput> {
     let fits = |json: &Json| DynamicMessage::deserialize(message.clone(), json).is_ok();
     let fields = json.as_object_mut().filter(|_| !has_own_mapping(message));
     for (name, value) in fields.into_iter().flatten() {
@@ -126,18 +131,18 @@ fn adapt(message: &MessageDescriptor, json: &mut Json, check: &dyn Fn(&Json) -> 
         }
         if check(value) && !fits(&json!({ name.as_str(): value })) {
             let label = if field.is_list() { "repeated " } else { "" };
-            return Err(format!("`{name}` needs a value of the type `{label}{kind:?}`"));
+            return Err(invalid!("`{name}` needs a value of the type `{label}{kind:?}`"));
         }
     }
     let remedy = "write a table with at most one field of each `oneof`";
     let is_valid = !check(json) || fits(json);
     is_valid
         .then_some(())
-        .ok_or_else(|| format!("the value is no `{}`; {remedy}", message.name()))
+        .ok_or_else(|| invalid!("the value is no `{}`; {remedy}", message.name()))
 }
 
 /// Follows a JSON pointer through the fields of a message.
-fn check_pointer(mut message: MessageDescriptor, pointer: &str) -> Result<(), String> {
+fn check_pointer(mut message: MessageDescriptor, pointer: &str) -> Result<(), InvalidInput> {
     let mut names = pointer.split('/').skip(1);
     while let Some(name) = names.next().filter(|_| !has_own_mapping(&message)) {
         let field = find_field(&message, name)?;

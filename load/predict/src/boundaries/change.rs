@@ -5,9 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cleave_traces::service_calls::Name;
-use common::{InvalidInput, invalid};
 use protocol::api::predictions::{PredictionRequest, PricedEdgeKind};
-use protocol::{TraceId, suggest};
+use protocol::{InvalidInput, TraceId, invalid, suggest};
 
 use super::call_costs::CallCosts;
 use super::list;

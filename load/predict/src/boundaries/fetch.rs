@@ -14,7 +14,6 @@ use cleave_core::clock::Clock;
 use cleave_core::connector::{Connector, TlsClient};
 use cleave_traces::otlp::SpanConverter;
 use cleave_traces::otlp::files::{Documents, read_part};
-use common::{InvalidInput, invalid};
 use futures_util::{StreamExt, stream};
 use http::header::{ACCEPT, AUTHORIZATION};
 use http::{Request, Uri};
@@ -23,8 +22,8 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use load::format::{plural, truncated};
 use load_generator::progress::{Event, Sink};
-use protocol::TraceId;
 use protocol::api::predictions::{Prediction, PredictionRequest};
+use protocol::{InvalidInput, TraceId, invalid};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 

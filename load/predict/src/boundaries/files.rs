@@ -8,10 +8,10 @@ use anyhow::bail;
 use cleave_core::clock::Clock;
 use cleave_traces::otlp::files::paths;
 use cleave_traces::otlp::{Ingested, SpanConverter};
-use common::InvalidInput;
 use load::format::{count, plural};
 use load_generator::progress::{Event, Sink};
 use parking_lot::Mutex;
+use protocol::InvalidInput;
 use protocol::api::predictions::{Prediction, PredictionRequest};
 
 use super::span_set::SpanSet;

@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cleave_core::telemetry::fields;
 use cleave_traces::service_calls::{Name, Names};
-use common::{InvalidInput, invalid};
 use protocol::api::predictions::{ModuleAttribute, PredictionRequest, PricedEdgeKind, ServiceModule};
-use protocol::{Span, SpanKind, suggest};
+use protocol::{InvalidInput, Span, SpanKind, invalid, suggest};
 
 use super::labels::first_text;
 use super::list;

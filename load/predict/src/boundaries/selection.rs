@@ -1,9 +1,8 @@
 //! `Selection`: the traces that a prediction uses. It has the filter and the times of the request, and no health checks.
 
 use cleave_core::telemetry::fields;
-use common::{InvalidInput, invalid};
-use protocol::Span;
 use protocol::api::predictions::PredictionRequest;
+use protocol::{InvalidInput, Span, invalid};
 
 use super::labels::first_text;
 use super::span_set::Record;

@@ -9,11 +9,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cleave_core::telemetry::fields;
 use cleave_traces::service_calls::{Name, Names, PartyKind, SpanFacts};
-use common::InvalidInput;
 use common::splitmix64::mix;
 use protocol::api::predictions::PredictionRequest;
 use protocol::span::Value;
-use protocol::{Span, SpanKind, TraceId};
+use protocol::{InvalidInput, Span, SpanKind, TraceId};
 
 use super::labels::{self, TableUse, first_text};
 use super::modules::{self, By};

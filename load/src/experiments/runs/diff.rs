@@ -7,9 +7,8 @@
 use common::statistics::{
     Difference, Estimate, OBSERVATIONS_MIN, Series, Test, Verdict, mean, standard_deviation,
 };
-use common::{InvalidInput, invalid};
 use load_generator::open_loop::PARTS;
-use protocol::HandlerName;
+use protocol::{HandlerName, InvalidInput, invalid};
 
 use crate::format;
 use crate::reports::calls::OperationCalls;

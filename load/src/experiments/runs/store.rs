@@ -9,8 +9,8 @@ use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use common::{InvalidInput, invalid};
 use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
+use protocol::{InvalidInput, invalid};
 
 use crate::reports::report::{PlacementResult, Report, RunInfo};
 

@@ -7,6 +7,7 @@ use cleave_core::atomic_file;
 use protocol::api::load_tests::{
     DURATION_MAX_S, LoadTestRequest, MORE_OPTIONS, NAME_BYTES_MAX, PLACEMENTS_MAX, RATE_MAX, SCENARIO_FILE,
 };
+use protocol::{InvalidInput, invalid};
 
 use super::{Error, REPORT_FILE};
 
@@ -16,7 +17,7 @@ const RATE_DEFAULT: f64 = 100.0;
 /// Checks a request, and writes its placements into `folder`.
 pub(super) fn prepare(request: &LoadTestRequest, folder: &Path) -> Result<(), Error> {
     check(request)?;
-    check_more_options(request).map_err(Error::Invalid)?;
+    check_more_options(request).map_err(|error| Error::Invalid(error.reason))?;
     fs::create_dir_all(folder)
         .map_err(|error| Error::Io(format!("cannot create `{}`: {error}", folder.display())))?;
     // The report of an earlier test must not be taken for the next one. Usually there is none.
@@ -33,10 +34,10 @@ pub(super) fn prepare(request: &LoadTestRequest, folder: &Path) -> Result<(), Er
 
 /// Checks what the command would allow, but the API does not: files, and more load than the limits. The command checks the
 /// rest.
-fn check_more_options(request: &LoadTestRequest) -> Result<(), String> {
+fn check_more_options(request: &LoadTestRequest) -> Result<(), InvalidInput> {
     let options = &request.more_options;
     if let Some(name) = options.keys().find(|name| !MORE_OPTIONS.contains(&name.as_str())) {
-        return Err(format!(
+        return Err(invalid!(
             "`more_options` cannot have `{name}`; it takes {}",
             MORE_OPTIONS.join(", ")
         ));
@@ -44,7 +45,9 @@ fn check_more_options(request: &LoadTestRequest) -> Result<(), String> {
     let is_file =
         |run: &String| run.contains('/') || Path::new(run).extension().is_some_and(|end| end == "json");
     if options.get("baseline").is_some_and(is_file) {
-        return Err("`baseline` must be the number or the name of a stored run, not a file".to_owned());
+        return Err(invalid!(
+            "`baseline` must be the number or the name of a stored run, not a file"
+        ));
     }
     // Anything but a number is beyond every limit.
     let number = |text: &str| {
@@ -57,7 +60,7 @@ fn check_more_options(request: &LoadTestRequest) -> Result<(), String> {
     let rate = rates.map(number).chain(request.rate_per_s).reduce(f64::max);
     let factor = options.get("peak").map_or(1.0, |factor| number(factor).max(1.0));
     if rate.unwrap_or(RATE_DEFAULT) * factor > RATE_MAX {
-        return Err(format!(
+        return Err(invalid!(
             "`rate` and `peak` must be numbers that ask for at most {RATE_MAX} requests per second"
         ));
     }
@@ -66,7 +69,7 @@ fn check_more_options(request: &LoadTestRequest) -> Result<(), String> {
         None => time.strip_suffix('s').map_or(f64::INFINITY, number),
     };
     if options.get("warmup").map_or(0.0, seconds) > f64::from(DURATION_MAX_S) {
-        return Err(format!(
+        return Err(invalid!(
             "`warmup` must be a time in `ms` or `s`, at most {DURATION_MAX_S}s"
         ));
     }

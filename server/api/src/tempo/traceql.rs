@@ -10,11 +10,12 @@ use cleave_core::telemetry::fields;
 use cleave_traces::otlp::conventions::LOG_EVENT;
 use cleave_traces::otlp::handler_name_for_service;
 use cleave_traces::{Column, Condition, Field, Literal, Op, Query};
+use protocol::{InvalidInput, invalid};
 
 use super::trace_search::{attribute_compares, name_compares};
 
 /// Parses a TraceQL query.
-pub(super) fn parse(text: &str) -> Result<Query, String> {
+pub(super) fn parse(text: &str) -> Result<Query, InvalidInput> {
     let query = Query::parse(strip_pipeline(text)?).map_err(|fault| fault.to_string())?;
     query.rewrite(&mut |condition| match condition {
         Condition::Compare(field, op @ (Op::Like | Op::Unlike), Literal::Text(pattern)) => {
@@ -26,7 +27,7 @@ pub(super) fn parse(text: &str) -> Result<Query, String> {
 }
 
 /// Removes what can follow a query: any number of `| select(…)`, and `with (…)`.
-fn strip_pipeline(text: &str) -> Result<&str, String> {
+fn strip_pipeline(text: &str) -> Result<&str, InvalidInput> {
     let mut positions = find_top_level(text);
     let Some(end) = positions.next() else {
         return Ok(text);
@@ -34,7 +35,7 @@ fn strip_pipeline(text: &str) -> Result<&str, String> {
     let (query, mut rest) = text.split_at(end);
     while let Some(stage) = rest.trim_start().strip_prefix('|') {
         rest = call_arguments(stage, "select").ok_or_else(|| {
-            format!(
+            invalid!(
                 "`{}` is not supported after a query; only `select(…)` is",
                 stage.trim()
             )
@@ -44,7 +45,7 @@ fn strip_pipeline(text: &str) -> Result<&str, String> {
     match call_arguments(rest, "with") {
         _ if rest.is_empty() => Ok(query),
         Some(left) if left.trim().is_empty() => Ok(query),
-        _ => Err(format!("`{rest}` is not supported after a query")),
+        _ => Err(invalid!("`{rest}` is not supported after a query")),
     }
 }
 
@@ -126,7 +127,7 @@ fn event_name_condition(op: Op, text: &str) -> Condition {
 }
 
 /// Returns the condition that a text matches one of the alternatives of a regular expression, or none of them.
-fn regex_condition(field: &Field, op: Op, pattern: &str) -> Result<Condition, String> {
+fn regex_condition(field: &Field, op: Op, pattern: &str) -> Result<Condition, InvalidInput> {
     let one = |pattern: LikePattern| {
         let op = match (op, pattern.is_plain) {
             (Op::Like, true) => Op::Equal,
@@ -136,7 +137,7 @@ fn regex_condition(field: &Field, op: Op, pattern: &str) -> Result<Condition, St
         translate_comparison(field, op, Literal::Text(pattern.text))
     };
     let patterns = regex_alternatives(pattern).ok_or_else(|| {
-        format!(
+        invalid!(
             "`{pattern}`: only `|`, `.*`, `.+` and escaped characters are supported in regular expressions"
         )
     })?;

@@ -6,8 +6,7 @@ use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use common::{InvalidInput, invalid};
-use protocol::TraceContext;
+use protocol::{InvalidInput, TraceContext, invalid};
 
 use super::{new_span_id, new_trace_id};
 

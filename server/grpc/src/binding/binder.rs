@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use cleave_core::wit_type::WitType;
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 use prost_reflect::{EnumDescriptor, Kind, MessageDescriptor};
+use protocol::{InvalidInput, invalid};
 
 use super::proto_field::ProtoField;
 use crate::rules::{Rules, key};
@@ -38,7 +39,7 @@ pub(super) struct Binder<'r> {
 /// The cases of a variant or a result.
 type Cases<'t> = Vec<(&'t str, Option<&'t WitType>)>;
 /// A plan, or the reason why there is none.
-type Bound<T> = Result<T, String>;
+type Bound<T> = Result<T, InvalidInput>;
 
 impl<'r> Binder<'r> {
     pub(super) fn new(rules: &'r Rules, flow: Flow, notes: &'r RefCell<Vec<String>>) -> Self {
@@ -132,19 +133,19 @@ impl<'r> Binder<'r> {
         let is_unrelated = !parts.is_empty() && unbound.len() == all.len();
         unbound.retain(|field| !self.rules.ignores(parent, field.name()));
         if is_unrelated && !unbound.is_empty() && !has_removed && self.depth > 0 {
-            return Err(no_partner(&format!("`{}`", parts[0].0), &format!("`{parent}`")));
+            return Err(no_partner(&format!("`{}`", parts[0].0), &format!("`{parent}`")).into());
         }
         for name in lost {
             let note = no_partner(&format!("`{name}`"), &format!("`{parent}`"));
             if !unbound.is_empty() && !has_removed {
-                return Err(note);
+                return Err(note.into());
             }
             self.note(note);
         }
         for field in unbound.iter().filter(|_| self.flow != Flow::IncomingResponse) {
             let note = no_partner(&field.to_string(), "the WIT");
             if field.is_required() {
-                return Err(note);
+                return Err(note.into());
             } else if self.flow == Flow::IncomingRequest || !field.declared.proto3_optional() {
                 self.note(note);
             }
@@ -192,7 +193,7 @@ impl<'r> Binder<'r> {
             ));
         }
         let Some((first, further)) = all.split_at_checked(types.len()) else {
-            return Err(format!(
+            return Err(invalid!(
                 "`{}` has fewer fields than its partner in the WIT",
                 message.name()
             ));
@@ -245,7 +246,7 @@ impl<'r> Binder<'r> {
                 value: Value::Message(Message::new(Vec::new())),
                 ..slot
             })),
-            _ if field.declared.default_value.is_some() && !field.is_required() => Err(format!(
+            _ if field.declared.default_value.is_some() && !field.is_required() => Err(invalid!(
                 "{field} has a default value, so its partner in the WIT must be an `option`"
             )),
             _ => Ok(Shape::Single {
@@ -257,7 +258,7 @@ impl<'r> Binder<'r> {
 
     fn slot(self, ty: &WitType, field: &ProtoField) -> Bound<Slot> {
         if field.declared.r#type() == Type::Group {
-            return Err(format!("{field} is a group, which is not supported"));
+            return Err(invalid!("{field} is a group, which is not supported"));
         }
         let pool = field.parent.parent_pool();
         let encoding = encoding(&field.kind);
@@ -347,7 +348,7 @@ impl<'r> Binder<'r> {
 
     fn oneof(self, ty: &WitType, name: &str, fields: &[ProtoField], parent: &str) -> Bound<Field> {
         let cases = cases(without_option(ty))
-            .ok_or_else(|| format!("`{parent}.{name}` is a `oneof`, but the WIT has no variant"))?;
+            .ok_or_else(|| invalid!("`{parent}.{name}` is a `oneof`, but the WIT has no variant"))?;
         // A case without a payload is an empty message.
         let nothing = WitType::Record(Vec::new());
         let cases = cases
@@ -377,7 +378,7 @@ impl<'r> Binder<'r> {
         };
         let numbers: Vec<_> = cases.iter().map(number).collect();
         if numbers.iter().all(Option::is_none) {
-            return Err(no_partner(&format!("`{}`", values.name()), "the WIT"));
+            return Err(no_partner(&format!("`{}`", values.name()), "the WIT").into());
         }
 
         // The server has done its work, so a response must not fail if the WIT has a case that claims nothing.
@@ -488,12 +489,12 @@ fn encoding(kind: &Kind) -> Option<Encoding> {
     Some(encoding(Integer { bits, is_signed }))
 }
 
-fn mismatch(ty: &WitType, field: &ProtoField) -> String {
+fn mismatch(ty: &WitType, field: &ProtoField) -> InvalidInput {
     let label = if field.is_repeated() { "repeated " } else { "" };
     // Only the kind of the type, because the whole structure can be long.
     let ty = ty.to_string();
     let ty = ty.split([' ', '<']).next().unwrap_or_default();
-    format!(
+    invalid!(
         "{field} has the type `{label}{:?}`, but its partner in the WIT has `{ty}`",
         field.kind
     )

@@ -31,7 +31,13 @@ fn service(messages: &str) -> ServiceDescriptor {
 }
 
 fn bind(messages: &str, ty: &FunctionType, side: Side) -> Result<Binding, String> {
-    Binding::new(&service(messages), "do-it", ty, &Rules::default(), side)
+    Ok(Binding::new(
+        &service(messages),
+        "do-it",
+        ty,
+        &Rules::default(),
+        side,
+    )?)
 }
 
 #[test]

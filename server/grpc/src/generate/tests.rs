@@ -17,7 +17,7 @@ fn version(fields: &[(&str, WitType)]) -> Arc<Interface> {
 }
 
 fn update(previous: Option<&str>, fields: &[(&str, WitType)]) -> Result<String, String> {
-    proto(&[version(fields)], &[], previous, Changes::Apply)
+    Ok(proto(&[version(fields)], &[], previous, Changes::Apply)?)
 }
 
 #[test]

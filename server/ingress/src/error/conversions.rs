@@ -6,7 +6,7 @@ use cleave_placement::cluster::{self, access};
 use cleave_storage::queue;
 use cleave_traces as traces;
 use cleave_traces::logs;
-use common::InvalidInput;
+use protocol::InvalidInput;
 
 use super::Failure;
 

@@ -99,7 +99,9 @@ impl Exchange<'_> {
         function: &'f PublicFunction,
         deadline: Instant,
     ) -> Result<Option<Admitted<'f>>, Refused> {
-        let closed = |reason| guard::unavailable(CallError::new(ErrorCode::Rejected, reason));
+        let closed = |error: &protocol::InvalidInput| {
+            guard::unavailable(CallError::new(ErrorCode::Rejected, &error.reason))
+        };
         let Some(gate) = function.gate.as_ref().map_err(closed)? else {
             return Ok(None);
         };

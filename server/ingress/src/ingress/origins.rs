@@ -1,9 +1,9 @@
 //! `Origins`: the sites whose pages may call public functions and open WebSockets, besides the ingress's own.
 
-use common::{InvalidInput, invalid};
 use http::header::ORIGIN;
 use http::uri::{Authority, Scheme};
 use http::{HeaderValue, Request};
+use protocol::{InvalidInput, invalid};
 
 use super::request::request_authority;
 use crate::error::Failure;

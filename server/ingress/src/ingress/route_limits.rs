@@ -7,12 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use cleave_core::policy::RateLimiter;
-use common::{InvalidInput, invalid};
 use http::Uri;
 use parking_lot::Mutex;
 use protocol::api::policies::{ROOT_ROUTE, RouteLimit};
 use protocol::policy::RateLimit;
-use protocol::{CallError, ErrorCode, HandlerName, url};
+use protocol::{CallError, ErrorCode, HandlerName, InvalidInput, invalid, url};
 
 use super::routes::{RoutePattern, handler_in_path};
 

@@ -12,11 +12,10 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use common::{InvalidInput, invalid};
 use http::uri::Authority;
 use http::{HeaderMap, Uri};
 use protocol::api::policies::ROOT_ROUTE;
-use protocol::{HandlerName, TraceId};
+use protocol::{HandlerName, InvalidInput, TraceId, invalid};
 
 use crate::error::Failure;
 

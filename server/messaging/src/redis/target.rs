@@ -175,7 +175,7 @@ pub(super) fn client(address: &Address, host: &Host, login: RedisConnectionInfo)
     if !address.is_encrypted {
         return Ok(Client::open(info)?);
     }
-    let read_pem = |setting, path: &Path| read_pem(setting, path).map_err(|reason| permanent(&reason));
+    let read_pem = |setting, path: &Path| read_pem(setting, path).map_err(|error| permanent(&error.reason));
     let certificates = TlsCertificates {
         root_cert: address.ca.as_deref().map(|ca| read_pem("ca", ca)).transpose()?,
         client_tls: match &address.identity {

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::Args;
-use protocol::MachineName;
+use protocol::{InvalidInput, MachineName, invalid};
 
 use crate::config::{CLUSTER_PORT, cluster_address};
 
@@ -41,13 +41,13 @@ pub struct JoinArgs {
     pub data: PathBuf,
 }
 
-fn home_addresses(text: &str) -> Result<String, String> {
-    let addresses: Result<Vec<String>, String> = text.split(',').map(home_address).collect();
+fn home_addresses(text: &str) -> Result<String, InvalidInput> {
+    let addresses: Result<Vec<String>, InvalidInput> = text.split(',').map(home_address).collect();
     Ok(addresses?.join(","))
 }
 
 /// Checks the address of home, which can be a host name. Adds the default port if there is none.
-fn home_address(text: &str) -> Result<String, String> {
+fn home_address(text: &str) -> Result<String, InvalidInput> {
     if let Ok(ip) = text.parse::<IpAddr>() {
         return Ok(SocketAddr::new(ip, CLUSTER_PORT).to_string());
     }
@@ -55,7 +55,9 @@ fn home_address(text: &str) -> Result<String, String> {
     let is_host = |c: char| c.is_ascii_alphanumeric() || "-._[]:%".contains(c);
     let is_port = port.parse::<u16>().is_ok_and(|port| port != 0) || !text.contains(':');
     if host.is_empty() || !host.chars().all(is_host) || !is_port {
-        return Err("not an address; write it as `10.0.0.1:7443` or `home.example.org:7443`".to_owned());
+        return Err(invalid!(
+            "not an address; write it as `10.0.0.1:7443` or `home.example.org:7443`"
+        ));
     }
     match port {
         "" => Ok(format!("{host}:{CLUSTER_PORT}")),

@@ -41,11 +41,11 @@ impl ClusterHome {
         let secret = store
             .secret
             .resolve()
-            .map_err(|reason| invalid("secret", reason))?;
+            .map_err(|error| invalid("secret", error.reason))?;
         let url = store
             .engine
             .postgres_url()
-            .map_err(|reason| invalid("engine", reason))?;
+            .map_err(|error| invalid("engine", error.reason))?;
         let database = HomeStore::open(url.as_str(), config.queue.durability, store.takeover_after)
             .await
             .map_err(|error| invalid("engine", url.hide_secrets(&error.to_string())))?;

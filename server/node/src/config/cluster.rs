@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use common::toml_document::Section;
 use common::toml_document::values::text;
+use protocol::{InvalidInput, invalid};
 
 use super::quantity::duration;
 use super::sections::MINUTE;
@@ -42,17 +43,19 @@ pub(super) fn read(section: &mut Section<'_, '_>, cluster: &mut Cluster) {
 }
 
 /// Parses the address of one machine. Without a port, it gets the [`CLUSTER_PORT`].
-pub fn cluster_address(text: &str) -> Result<SocketAddr, String> {
+pub fn cluster_address(text: &str) -> Result<SocketAddr, InvalidInput> {
     let without_port = text.parse::<IpAddr>().map(|ip| SocketAddr::new(ip, CLUSTER_PORT));
     let address = without_port.or_else(|_| text.parse::<SocketAddr>());
     let address = address.map_err(|_| "not an address; write it as `10.0.0.1:7443`")?;
     if address.port() == 0 {
-        return Err("other machines must know the port; write it as `10.0.0.1:7443`".to_owned());
+        return Err(invalid!(
+            "other machines must know the port; write it as `10.0.0.1:7443`"
+        ));
     }
     if address.ip().is_unspecified() || address.ip().is_multicast() {
-        return Err(
-            "not the address of one machine; write the one by which other machines reach this one".to_owned(),
-        );
+        return Err(invalid!(
+            "not the address of one machine; write the one by which other machines reach this one"
+        ));
     }
     Ok(address)
 }

@@ -128,7 +128,7 @@ impl Config {
                 Some(_) if database.is_withheld => Ok(String::new()),
                 Some(url) => url.postgres_url().map(|url| url.as_str().to_owned()),
                 None => (folder.join(format!("{name}.db")).into_os_string().into_string())
-                    .map_err(|_| "the path of the data folder is not UTF-8; rename the folder".to_owned()),
+                    .map_err(|_| "the path of the data folder is not UTF-8; rename the folder".into()),
             };
             match address {
                 Ok(address) => all.push(DatabaseSettings {
@@ -139,9 +139,9 @@ impl Config {
                     file_bytes_max: database.file_bytes,
                     is_privileged: database.is_privileged,
                 }),
-                Err(reason) => problems.push(Problem {
+                Err(error) => problems.push(Problem {
                     key: format!("database.{name}"),
-                    ..Problem::new(database.line, reason)
+                    ..Problem::new(database.line, error.reason)
                 }),
             }
         }

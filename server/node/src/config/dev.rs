@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use cleave_runtime::files::FolderSources;
 use common::toml_document::Section;
 use common::toml_document::values::{InvalidValue, Reader, path, string, text};
-use protocol::HandlerName;
+use protocol::{HandlerName, InvalidInput, invalid};
 
 use super::folders;
 use super::sections::handler_name;
@@ -121,7 +121,7 @@ fn list<T>(example: &'static str, read: impl Reader<T>) -> impl Reader<Vec<T>> {
 }
 
 /// Parses a program with an optional minimum version, such as `node 20.19`.
-fn tool(text: &str) -> Result<Tool, &'static str> {
+fn tool(text: &str) -> Result<Tool, InvalidInput> {
     let (program, version) = text.split_once(' ').unwrap_or((text, ""));
     let numbers = version.split('.').filter(|_| !version.is_empty()).map(str::parse);
     let version_min: Result<Vec<u32>, _> = numbers.collect();
@@ -130,7 +130,9 @@ fn tool(text: &str) -> Result<Tool, &'static str> {
             program: program.to_owned(),
             version_min,
         }),
-        _ => Err("write the name of a program and its minimum version, e.g. \"node 20.19\""),
+        _ => Err(invalid!(
+            "write the name of a program and its minimum version, e.g. \"node 20.19\""
+        )),
     }
 }
 

@@ -10,10 +10,9 @@ use cleave_grpc::binding::find_service;
 use cleave_grpc::prost_reflect::DescriptorPool;
 use cleave_grpc::public::Listed;
 use cleave_grpc::{Code, Rules, proto_file, status};
-use common::InvalidInput;
 use common::toml_document::values::{Reader, path, string, text};
 use common::toml_document::{Located, Section};
-use protocol::{FunctionPath, HandlerName, InterfaceName, suggest};
+use protocol::{FunctionPath, HandlerName, InterfaceName, InvalidInput, invalid, suggest};
 
 use super::{Config, Error, Problem};
 
@@ -66,9 +65,9 @@ fn mapping<T>(section: &mut Section<'_, '_>, key: &'static str, read: impl Reade
         .collect()
 }
 
-fn status_name(name: &str) -> Result<String, String> {
+fn status_name(name: &str) -> Result<String, InvalidInput> {
     match status::from_name(name) {
-        None | Some(Code::Ok) => Err(format!(
+        None | Some(Code::Ok) => Err(invalid!(
             "not a status of gRPC; write one of {}",
             status::NAMES[1..].join(", ")
         )),
@@ -77,7 +76,7 @@ fn status_name(name: &str) -> Result<String, String> {
 }
 
 /// Parses the name of a guard, `INTERFACE.FUNCTION`, after the sections `[interface]` are read.
-pub(super) fn guard_name(text: &str, config: &Config) -> Result<GuardName, &'static str> {
+pub(super) fn guard_name(text: &str, config: &Config) -> Result<GuardName, InvalidInput> {
     let parts = text
         .rsplit_once('.')
         .filter(|(_, function)| function.starts_with(char::is_alphabetic));
@@ -95,11 +94,13 @@ pub(super) fn guard_name(text: &str, config: &Config) -> Result<GuardName, &'sta
     })
 }
 
-fn source(text: &str) -> Result<Source, &'static str> {
+fn source(text: &str) -> Result<Source, InvalidInput> {
     match text.strip_prefix("header:").map(str::parse::<http::HeaderName>) {
         Some(Ok(name)) => Ok(Source::Header(name.to_string())),
         _ if text == "identity" => Ok(Source::Identity),
-        _ => Err("write `identity`, or `header:` and the name of a header"),
+        _ => Err(invalid!(
+            "write `identity`, or `header:` and the name of a header"
+        )),
     }
 }
 

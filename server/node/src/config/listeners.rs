@@ -7,6 +7,7 @@ use common::address::Address;
 use common::toml_document::values::text;
 use common::toml_document::{Located, Section};
 use http::Uri;
+use protocol::{InvalidInput, invalid};
 
 use super::{CertificatePaths, Ui};
 
@@ -43,19 +44,21 @@ pub(super) fn read_ui(section: &mut Section<'_, '_>, ui: &mut Ui) -> Option<Loca
 }
 
 /// Parses an address of this machine.
-pub(super) fn address(address: &str) -> Result<SocketAddr, &'static str> {
+pub(super) fn address(address: &str) -> Result<SocketAddr, InvalidInput> {
     address
         .parse()
-        .map_err(|_| "not an address with a port; write it as `127.0.0.1:8080`")
+        .map_err(|_| invalid!("not an address with a port; write it as `127.0.0.1:8080`"))
 }
 
 /// Parses an address that only programs on this machine can reach.
-pub(super) fn loopback_address(text: &str) -> Result<SocketAddr, &'static str> {
+pub(super) fn loopback_address(text: &str) -> Result<SocketAddr, InvalidInput> {
     let address = address(text)?;
     if address.ip().is_loopback() {
         Ok(address)
     } else {
-        Err("not a loopback address, and senders of spans need no token; use `127.0.0.1`")
+        Err(invalid!(
+            "not a loopback address, and senders of spans need no token; use `127.0.0.1`"
+        ))
     }
 }
 
@@ -66,7 +69,7 @@ pub(super) fn collide(one: SocketAddr, other: SocketAddr) -> bool {
 }
 
 /// Parses the URL of the UI behind a proxy. Tokens must not be sent without TLS.
-fn url(text: &str) -> Result<String, &'static str> {
+fn url(text: &str) -> Result<String, InvalidInput> {
     Address::refuse_credentials(text)?;
     let uri = text.parse::<Uri>().ok();
     let is_valid = uri.is_some_and(|uri| {
@@ -75,13 +78,15 @@ fn url(text: &str) -> Result<String, &'static str> {
     if is_valid {
         Ok(text.trim_end_matches('/').to_owned())
     } else {
-        Err("expected `https://` and a host, without a path, e.g. \"https://cleave.example\"")
+        Err(invalid!(
+            "expected `https://` and a host, without a path, e.g. \"https://cleave.example\""
+        ))
     }
 }
 
-fn path(text: &str) -> Result<PathBuf, &'static str> {
+fn path(text: &str) -> Result<PathBuf, InvalidInput> {
     match text {
-        "" => Err("expected the path of a PEM file"),
+        "" => Err(invalid!("expected the path of a PEM file")),
         file => Ok(file.into()),
     }
 }

@@ -51,7 +51,7 @@ pub(super) fn read_edge(section: &mut Section<'_, '_>, config: &mut Config) -> E
     let idempotent = idempotent.unwrap_or_default();
     let retries = policies::retries(section.get("retries", integer(RETRIES)), &idempotent);
     if !is_invalid && let Err(reason) = &retries {
-        section.refuse("retries", reason);
+        section.refuse("retries", reason.clone());
     }
     let fallback = section.find("fallback", fallback);
     if let Some(found) = &fallback

@@ -8,6 +8,7 @@ use std::time::Duration;
 use common::toml_document::values::{Reader, text};
 use messaging::RatePerSecond;
 use protocol::limits::format_size;
+use protocol::{InvalidInput, invalid};
 
 /// Units of size with their bytes. `B` is last, because the other names end with it.
 const UNITS: [(&str, u64); 8] = [
@@ -37,23 +38,30 @@ pub(super) fn bytes(range: RangeInclusive<u64>) -> impl Reader<u64> {
     text(move |text| bytes_within(text, &range))
 }
 
-pub(super) fn duration_within(text: &str, range: &RangeInclusive<Duration>) -> Result<Duration, String> {
+pub(super) fn duration_within(
+    text: &str,
+    range: &RangeInclusive<Duration>,
+) -> Result<Duration, InvalidInput> {
     let duration = humantime::parse_duration(text)
         .map_err(|_| "not a duration; write a number and its unit, e.g. `10s` or `500ms`")?;
     within(duration, range, format_duration)
 }
 
-pub(super) fn bytes_within(text: &str, range: &RangeInclusive<u64>) -> Result<u64, String> {
+pub(super) fn bytes_within(text: &str, range: &RangeInclusive<u64>) -> Result<u64, InvalidInput> {
     let bytes =
         parse_bytes(text).ok_or("not a size; write a whole number and its unit, e.g. `64MiB` or `1GiB`")?;
     within(bytes, range, format_size)
 }
 
-fn within<T: Copy + Ord>(value: T, range: &RangeInclusive<T>, show: fn(T) -> String) -> Result<T, String> {
+fn within<T: Copy + Ord>(
+    value: T,
+    range: &RangeInclusive<T>,
+    show: fn(T) -> String,
+) -> Result<T, InvalidInput> {
     if range.contains(&value) {
         Ok(value)
     } else {
-        Err(format!(
+        Err(invalid!(
             "out of range; write {} to {}",
             show(*range.start()),
             show(*range.end())
@@ -84,7 +92,7 @@ fn parse_bytes(text: &str) -> Option<u64> {
 }
 
 /// Parses a number of events per second, minute or hour.
-pub(super) fn rate(text: &str) -> Result<RatePerSecond, String> {
+pub(super) fn rate(text: &str) -> Result<RatePerSecond, InvalidInput> {
     let parse = || {
         let (number, unit) = text.split_once('/')?;
         let seconds = match unit {
@@ -96,7 +104,7 @@ pub(super) fn rate(text: &str) -> Result<RatePerSecond, String> {
         let number: u32 = number.parse().ok()?;
         (number > 0).then(|| RatePerSecond(f64::from(number) / seconds))
     };
-    parse().ok_or_else(|| "not a rate; write `100/s`, `30/min` or `10/h`".to_owned())
+    parse().ok_or_else(|| invalid!("not a rate; write `100/s`, `30/min` or `10/h`"))
 }
 
 #[cfg(test)]
@@ -137,7 +145,7 @@ mod tests {
         assert_eq!(rate("30/min"), Ok(RatePerSecond(0.5)));
         assert_eq!(rate("9/h"), Ok(RatePerSecond(0.0025)));
         for wrong in ["100", "0/s", "-1/s", "1.5/s", "1/day", "/s"] {
-            assert!(rate(wrong).unwrap_err().contains("`30/min`"), "{wrong}");
+            assert!(rate(wrong).unwrap_err().reason.contains("`30/min`"), "{wrong}");
         }
     }
 
@@ -146,16 +154,19 @@ mod tests {
         let parse = |text| duration_within(text, &(Duration::from_millis(1)..=Duration::from_secs(3_600)));
         assert_eq!(parse("10s"), Ok(Duration::from_secs(10)));
         assert_eq!(parse("1m 30s"), Ok(Duration::from_secs(90)));
-        assert!(parse("10").unwrap_err().starts_with("not a duration"));
-        assert!(parse("-1s").unwrap_err().starts_with("not a duration"));
-        assert_eq!(parse("0s").unwrap_err(), "out of range; write 1ms to 1h");
-        assert_eq!(parse("2h").unwrap_err(), "out of range; write 1ms to 1h");
+        assert!(parse("10").unwrap_err().reason.starts_with("not a duration"));
+        assert!(parse("-1s").unwrap_err().reason.starts_with("not a duration"));
+        assert_eq!(parse("0s").unwrap_err(), "out of range; write 1ms to 1h".into());
+        assert_eq!(parse("2h").unwrap_err(), "out of range; write 1ms to 1h".into());
         let parse = |text| {
             duration_within(
                 text,
                 &(Duration::from_secs(60)..=Duration::from_secs(365 * 86_400)),
             )
         };
-        assert_eq!(parse("2years").unwrap_err(), "out of range; write 1m to 365days");
+        assert_eq!(
+            parse("2years").unwrap_err(),
+            "out of range; write 1m to 365days".into()
+        );
     }
 }

@@ -13,7 +13,7 @@ use jiff::tz::TimeZone;
 use messaging::{
     Durability, Growth, KEY_BYTES_MAX, QueueOptions, ReplayFrom, Subscription, TIMEOUT_MAX, TRIES_MAX,
 };
-use protocol::QueueName;
+use protocol::{InvalidInput, QueueName, invalid};
 
 use super::Config;
 use super::quantity::{duration, rate};
@@ -264,10 +264,10 @@ fn report_other_keys(name: &str, section: &mut Section<'_, '_>) {
     section.report_unknown_keys();
 }
 
-fn order_key(key: &str) -> Result<String, String> {
+fn order_key(key: &str) -> Result<String, InvalidInput> {
     match key.len() {
         1..=KEY_BYTES_MAX => Ok(key.to_owned()),
-        _ => Err(format!("write 1 to {KEY_BYTES_MAX} bytes")),
+        _ => Err(invalid!("write 1 to {KEY_BYTES_MAX} bytes")),
     }
 }
 

@@ -16,7 +16,8 @@ use protocol::api::edges::Delivery;
 use protocol::api::placement::{Mode, Placement, REPLICAS_MAX};
 use protocol::control::{InstancePolicy, Limits};
 use protocol::{
-    Grants, HandlerName, HostGrant, InterfaceName, MachineName, QueueName, TransportOptions, TransportSetting,
+    Grants, HandlerName, HostGrant, InterfaceName, InvalidInput, MachineName, QueueName, TransportOptions,
+    TransportSetting, invalid,
 };
 
 use super::quantity::{bytes, duration, duration_within, milliseconds};
@@ -246,13 +247,13 @@ fn grants(section: &mut Section<'_, '_>, config: &Config) -> Grants {
 }
 
 /// Parses an entry of `sockets`.
-fn socket(address: &str) -> Result<HostGrant, &'static str> {
+fn socket(address: &str) -> Result<HostGrant, InvalidInput> {
     let grant = HostGrant::parse(address)
         .ok()
         .filter(|grant| grant.port().is_some());
-    grant.ok_or(
-        "not a host with a port; write \"db.example.org:5432\", \"*.example.org:5432\" or \"127.0.0.1:6379\"",
-    )
+    grant.ok_or_else(|| {
+        invalid!("not a host with a port; write \"db.example.org:5432\", \"*.example.org:5432\" or \"127.0.0.1:6379\"")
+    })
 }
 
 fn edges(root: &mut Section<'_, '_>, config: &mut Config) {
@@ -281,7 +282,7 @@ fn edges(root: &mut Section<'_, '_>, config: &mut Config) {
         let edge = match name.parse::<EdgeName>() {
             Ok(edge) if edge.caller != HandlerName::ingress() => edge_name(name),
             Ok(_) if rule.via == Delivery::Queue || !options.is_empty() => {
-                Err("the calls of `ingress` can have only policies and a `timeout`".to_owned())
+                Err("the calls of `ingress` can have only policies and a `timeout`".into())
             }
             other => other,
         };
@@ -376,19 +377,19 @@ fn traces(section: &mut Section<'_, '_>, traces: &mut Traces) {
     });
 }
 
-fn slower_than(value: &str) -> Result<SlowThreshold, String> {
+fn slower_than(value: &str) -> Result<SlowThreshold, InvalidInput> {
     if value == "p99" {
         return Ok(SlowThreshold::P99);
     }
     duration_within(value, &(Duration::ZERO..=HOUR))
         .map(SlowThreshold::Fixed)
-        .map_err(|error| format!("{error}, or `p99`"))
+        .map_err(|error| invalid!("{error}, or `p99`"))
 }
 
-pub(super) fn handler_name(name: &str) -> Result<HandlerName, String> {
+pub(super) fn handler_name(name: &str) -> Result<HandlerName, InvalidInput> {
     let handler = HandlerName::parse(name).map_err(|error| error.to_string())?;
     if handler.is_reserved() {
-        return Err(format!(
+        return Err(invalid!(
             "`{name}` is a reserved name; choose another name for the handler"
         ));
     }
@@ -396,16 +397,18 @@ pub(super) fn handler_name(name: &str) -> Result<HandlerName, String> {
 }
 
 /// Parses a parameter name, as in a WIT file.
-fn parameter(name: &str) -> Result<String, &'static str> {
+fn parameter(name: &str) -> Result<String, InvalidInput> {
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
     if name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(plain) {
         Ok(name.to_owned())
     } else {
-        Err("not a parameter name; write it as in the WIT file, e.g. \"user-id\"")
+        Err(invalid!(
+            "not a parameter name; write it as in the WIT file, e.g. \"user-id\""
+        ))
     }
 }
 
-fn edge_name(name: &str) -> Result<EdgeName, String> {
+fn edge_name(name: &str) -> Result<EdgeName, InvalidInput> {
     let edge: EdgeName = name.parse()?;
     handler_name(edge.caller.as_str())?;
     Ok(edge)

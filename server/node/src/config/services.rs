@@ -8,7 +8,7 @@ use cleave_runtime::catalog::Resolution;
 use common::toml_document::values::{secret, text};
 use common::toml_document::{Located, Section};
 use protocol::control::ServiceRoute;
-use protocol::{HandlerName, InterfaceName};
+use protocol::{HandlerName, InterfaceName, InvalidInput, invalid};
 
 use super::grpc::{self, GrpcKeys};
 use super::{Config, Error, Problem, settings};
@@ -62,19 +62,19 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
     }
 }
 
-fn free_interface(name: &str, config: &Config) -> Result<InterfaceName, String> {
+fn free_interface(name: &str, config: &Config) -> Result<InterfaceName, InvalidInput> {
     let name = InterfaceName::parse(name).map_err(|error| error.to_string())?;
     if ["wasi:", "cleave:"]
         .iter()
         .any(|namespace| name.as_str().starts_with(namespace))
     {
-        return Err(
-            "Cleave itself provides this namespace; name an interface of your application".to_owned(),
-        );
+        return Err(invalid!(
+            "Cleave itself provides this namespace; name an interface of your application"
+        ));
     }
     let mut configured = config.interfaces.iter();
     match configured.find(|(other, _)| other.covers(&name) || name.covers(other)) {
-        Some((_, provider)) => Err(format!(
+        Some((_, provider)) => Err(invalid!(
             "`{provider}` is already its provider; remove one of the two sections"
         )),
         None => Ok(name),

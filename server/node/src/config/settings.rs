@@ -15,8 +15,8 @@ use cleave_grpc::metadata;
 use cleave_storage::queue::EngineAddress;
 use common::toml_document::values::{path, secret, text};
 use common::toml_document::{Located, Section};
-use protocol::HandlerName;
 use protocol::builtin::settings::{HandlerSettings, RootCertificates, Setting};
+use protocol::{HandlerName, InvalidInput, invalid};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -112,7 +112,7 @@ pub(super) fn read_service(section: &mut Section<'_, '_>) -> (Vec<SettingSource>
             (_, Source::Text(text)) if text.starts_with(PARAMETER) => {
                 parameters.insert(text[PARAMETER.len()..].to_owned(), name.value);
             }
-            (Ok(header), Source::Text(_)) if header == "authorization" => refuse(SECRET_IN_FILE),
+            (Ok(header), Source::Text(_)) if header == "authorization" => refuse(SECRET_IN_FILE.into()),
             (_, source) => {
                 let is_secret = !matches!(source, Source::Text(_));
                 sources.push(SettingSource {
@@ -154,26 +154,30 @@ fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed)
 }
 
-fn source(value: &str) -> Result<Source, &'static str> {
+fn source(value: &str) -> Result<Source, InvalidInput> {
     if let Some(name) = value.strip_prefix("env:") {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_';
         return if !name.is_empty() && name.chars().all(is_allowed) {
             Ok(Source::Variable(name.to_owned()))
         } else {
-            Err("write `env:` and the name of a variable, such as `env:API_KEY`")
+            Err(invalid!(
+                "write `env:` and the name of a variable, such as `env:API_KEY`"
+            ))
         };
     }
     match value.strip_prefix("file:") {
-        Some("") => Err("write `file:` and a path, such as `file:/run/secrets/api_key`"),
+        Some("") => Err(invalid!(
+            "write `file:` and a path, such as `file:/run/secrets/api_key`"
+        )),
         Some(path) => Ok(Source::File(path.into())),
         None => Ok(Source::Text(value.to_owned())),
     }
 }
 
 /// Refuses secrets in the configuration file, which is often shared. The error does not contain the value.
-fn secret_source(value: &str) -> Result<Source, &'static str> {
+fn secret_source(value: &str) -> Result<Source, InvalidInput> {
     match source(value)? {
-        Source::Text(_) => Err(SECRET_IN_FILE),
+        Source::Text(_) => Err(SECRET_IN_FILE.into()),
         source => Ok(source),
     }
 }
@@ -252,7 +256,7 @@ impl Config {
     }
 
     /// Reads one value. The error never contains it.
-    fn read_value(&self, setting: &SettingSource) -> Result<String, String> {
+    fn read_value(&self, setting: &SettingSource) -> Result<String, InvalidInput> {
         let value = match &setting.source {
             Source::Text(text) => text.clone(),
             Source::Variable(name) => env::var(name).map_err(|error| match error {
@@ -264,14 +268,14 @@ impl Config {
             Source::File(path) => read_file(&self.resolve_path(path))?,
         };
         if setting.is_secret && value.len() < SECRET_BYTES_MIN {
-            return Err(format!(
+            return Err(invalid!(
                 "the secret has fewer than {SECRET_BYTES_MIN} characters, so it could not be hidden in log lines; use \
                  a longer one"
             ));
         }
         if value.len() > VALUE_BYTES_MAX || value.contains('\0') {
             let kib = VALUE_BYTES_MAX >> 10;
-            return Err(format!("the value is longer than {kib} KiB or has a zero byte"));
+            return Err(invalid!("the value is longer than {kib} KiB or has a zero byte"));
         }
         Ok(value)
     }
@@ -298,7 +302,7 @@ impl Config {
 }
 
 /// Returns the text of a file, without the line end that editors add.
-fn read_file(path: &Path) -> Result<String, String> {
+fn read_file(path: &Path) -> Result<String, InvalidInput> {
     let shown = path.display();
     let file = File::open(path).map_err(TextError::Read);
     let value = file
@@ -315,27 +319,27 @@ fn read_file(path: &Path) -> Result<String, String> {
 }
 
 /// Returns the certificates in a PEM file, in DER.
-fn read_certificates(path: &Path) -> Result<Vec<Bytes>, String> {
+fn read_certificates(path: &Path) -> Result<Vec<Bytes>, InvalidInput> {
     let shown = path.display();
     let mut pem = Vec::new();
     File::open(path)
         .and_then(|file| file.take(CERTIFICATES_BYTES_MAX + 1).read_to_end(&mut pem))
-        .map_err(|error| format!("`{shown}` cannot be read: {error}; check its path and its permissions"))?;
+        .map_err(|error| invalid!("`{shown}` cannot be read: {error}; check its path and its permissions"))?;
     if pem.len() as u64 > CERTIFICATES_BYTES_MAX {
         let mib = CERTIFICATES_BYTES_MAX >> 20;
-        return Err(format!(
+        return Err(invalid!(
             "`{shown}` is larger than {mib} MiB; keep only the certificates that handlers need"
         ));
     }
     let mut certificates = Vec::new();
     for certificate in CertificateDer::pem_slice_iter(&to_utf_8(&pem)) {
-        let certificate = certificate.map_err(|error| format!("`{shown}` is damaged: {error}"))?;
+        let certificate = certificate.map_err(|error| invalid!("`{shown}` is damaged: {error}"))?;
         let added = RootCertStore::empty().add(certificate.clone());
-        added.map_err(|error| format!("`{shown}` has a certificate that cannot be used: {error}"))?;
+        added.map_err(|error| invalid!("`{shown}` has a certificate that cannot be used: {error}"))?;
         certificates.push(Bytes::copy_from_slice(&certificate));
     }
     if certificates.is_empty() {
-        Err(format!("`{shown}` has no certificate in PEM format"))
+        Err(invalid!("`{shown}` has no certificate in PEM format"))
     } else {
         Ok(certificates)
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use cleave_storage::queue::EngineAddress;
 use common::toml_document::values::{secret, text};
 use common::toml_document::{Located, Section};
+use protocol::{InvalidInput, invalid};
 
 use super::quantity::duration;
 use super::sections::MINUTE;
@@ -29,7 +30,7 @@ pub struct Store {
 pub struct Secret(String);
 
 impl Secret {
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self, InvalidInput> {
         let secret = Self(text.to_owned());
         if text.starts_with("env:") {
             Ok(secret)
@@ -44,16 +45,17 @@ impl Secret {
     }
 
     /// Returns the secret. Reads the variable if there is one. The error never contains the secret.
-    pub fn resolve(&self) -> Result<String, String> {
+    pub fn resolve(&self) -> Result<String, InvalidInput> {
         let text = match self.variable() {
-            Some(name) => std::env::var(name)
-                .map_err(|_| format!("the environment variable `{name}` is not set; set it to the secret"))?,
+            Some(name) => std::env::var(name).map_err(|_| {
+                invalid!("the environment variable `{name}` is not set; set it to the secret")
+            })?,
             None => self.0.clone(),
         };
         if text.chars().count() >= SECRET_CHARS_MIN {
             Ok(text)
         } else {
-            Err(format!(
+            Err(invalid!(
                 "the secret needs at least {SECRET_CHARS_MIN} characters; create one with `openssl rand -base64 32`"
             ))
         }
@@ -98,7 +100,7 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Option<Store> {
 }
 
 /// Parses the address of a Postgres server. A variable is read when the node starts.
-pub(super) fn postgres(text: &str) -> Result<EngineAddress, String> {
+pub(super) fn postgres(text: &str) -> Result<EngineAddress, InvalidInput> {
     let address = match EngineAddress::parse(text) {
         // Its remedy names the other engines of queues, so the one below replaces it.
         Err(_) if !text.starts_with("env:") => EngineAddress::Sqlite,

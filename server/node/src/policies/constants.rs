@@ -6,9 +6,9 @@ use cleave_core::json::{self, JsonError};
 use cleave_core::wit_type::{FunctionType, WitType};
 use http::header::{CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::{HeaderName, HeaderValue};
-use protocol::TypeHash;
 use protocol::http_call::{self, HEADERS_MAX};
 use protocol::policy::ConstantResult;
+use protocol::{InvalidInput, TypeHash, invalid};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -30,7 +30,7 @@ pub(super) fn result(
     ty: &FunctionType,
     hash: TypeHash,
     value: &Value,
-) -> Result<ConstantResult, String> {
+) -> Result<ConstantResult, InvalidInput> {
     let encode = |value: &Value| {
         Ok(ConstantResult {
             function: function.to_owned(),
@@ -44,34 +44,34 @@ pub(super) fn result(
         None => encode(value),
     };
     encoded.map_err(|JsonError { pointer, message }| match pointer.as_str() {
-        "" => message,
-        _ => format!("at `{pointer}`: {message}"),
+        "" => message.into(),
+        _ => invalid!("at `{pointer}`: {message}"),
     })
 }
 
 /// Encodes the response to the requests with a method.
-pub(super) fn response(method: &str, value: &Value) -> Result<ConstantResult, String> {
+pub(super) fn response(method: &str, value: &Value) -> Result<ConstantResult, InvalidInput> {
     let example = r#"write it as { status = 200, headers = { content-type = "text/plain" }, body = "…" }"#;
     if !value.is_object() {
-        return Err(format!("not a response; {example}"));
+        return Err(invalid!("not a response; {example}"));
     }
-    let constant = ConstantResponse::deserialize(value).map_err(|error| format!("{error}; {example}"))?;
+    let constant = ConstantResponse::deserialize(value).map_err(|error| invalid!("{error}; {example}"))?;
     let status = constant.status.unwrap_or(200);
     if !(200..600).contains(&status) {
-        return Err(format!("`status` is {status}; write 200 to 599"));
+        return Err(invalid!("`status` is {status}; write 200 to 599"));
     }
     if constant.headers.len() > HEADERS_MAX {
-        return Err(format!("a response has at most {HEADERS_MAX} headers"));
+        return Err(invalid!("a response has at most {HEADERS_MAX} headers"));
     }
     let mut headers = Vec::new();
     for (name, value) in constant.headers {
         match (HeaderName::try_from(&name), HeaderValue::try_from(&value)) {
             (Ok(name), _) if [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING].contains(&name) => {
-                return Err(format!("Cleave sets the header `{name}` itself; remove it"));
+                return Err(invalid!("Cleave sets the header `{name}` itself; remove it"));
             }
             (Ok(name), Ok(_)) => headers.push((name.to_string(), value.into())),
             _ => {
-                return Err(format!(
+                return Err(invalid!(
                     "the header {name:?} has a character that HTTP does not allow"
                 ));
             }

@@ -10,7 +10,9 @@ use cleave_core::wit_type::FunctionType;
 use cleave_runtime::catalog::{self, Artifacts};
 use protocol::api::handlers::ImportKind;
 use protocol::policy::{ALL_FUNCTIONS, ConstantResult, EdgePolicy, EdgePolicyRoute, Fallback};
-use protocol::{FunctionPath, HandlerName, InterfaceName, TypeHash, http_call, suggest};
+use protocol::{
+    FunctionPath, HandlerName, InterfaceName, InvalidInput, TypeHash, http_call, invalid, suggest,
+};
 
 use super::constants;
 use crate::config::{Config, EdgeName, EdgeRule};
@@ -47,8 +49,8 @@ pub fn resolve_policies(
     for (edge, EdgeRule { policy, .. }) in rules.iter().filter(|(_, rule)| !rule.policy.is_empty()) {
         let all = match called(config, edge, artifacts) {
             Ok(all) => all,
-            Err(reason) => {
-                resolved.problems.insert(edge.clone(), reason);
+            Err(error) => {
+                resolved.problems.insert(edge.clone(), error.reason);
                 continue;
             }
         };
@@ -63,7 +65,7 @@ pub fn resolve_policies(
                 .or_else(|| results.as_ref().err().cloned());
             resolved
                 .problems
-                .extend(problem.map(|reason| (edge.clone(), reason)));
+                .extend(problem.map(|error| (edge.clone(), error.reason)));
             resolved.edges.push(EdgePolicyRoute {
                 caller: edge.caller.clone(),
                 interface: called.interface.clone(),
@@ -83,14 +85,14 @@ pub(super) fn called_interface(
     config: &Config,
     edge: &EdgeName,
     artifacts: &Artifacts,
-) -> Result<InterfaceName, String> {
+) -> Result<InterfaceName, InvalidInput> {
     match called(config, edge, artifacts)?.first() {
         Some(called) => Ok(called.interface.clone()),
-        None if edge.caller == HandlerName::ingress() => Err(format!(
+        None if edge.caller == HandlerName::ingress() => Err(invalid!(
             "no handler exports `{}`; see `cleave handler ls`",
             edge.interface
         )),
-        None => Err(format!(
+        None => Err(invalid!(
             "there is no handler `{}`; see `cleave handler ls`{}",
             edge.caller,
             protocol::did_you_mean(edge.caller.as_str(), artifacts.keys().map(HandlerName::as_str))
@@ -104,7 +106,7 @@ pub(super) fn check(
     edge: &EdgeName,
     policy: &EdgePolicy,
     artifacts: &Artifacts,
-) -> Result<(), String> {
+) -> Result<(), InvalidInput> {
     called_interface(config, edge, artifacts)?;
     for called in called(config, edge, artifacts)? {
         called.check_idempotent(policy)?;
@@ -114,7 +116,11 @@ pub(super) fn check(
 }
 
 /// Returns the interfaces that an edge stands for, usually one. There is none while the component with them is missing.
-fn called<'a>(config: &Config, edge: &EdgeName, artifacts: &'a Artifacts) -> Result<Vec<Called<'a>>, String> {
+fn called<'a>(
+    config: &Config,
+    edge: &EdgeName,
+    artifacts: &'a Artifacts,
+) -> Result<Vec<Called<'a>>, InvalidInput> {
     let EdgeName { caller, interface } = edge;
     let http = Called {
         interface: http_call::interface(),
@@ -148,7 +154,7 @@ fn called<'a>(config: &Config, edge: &EdgeName, artifacts: &'a Artifacts) -> Res
     if !covered.is_empty() {
         Ok(covered)
     } else if others.iter().any(|import| interface.covers(&import.name)) {
-        Err(format!(
+        Err(invalid!(
             "Cleave itself provides `{interface}`; only calls to handlers and gRPC services can have a policy"
         ))
     } else {
@@ -158,7 +164,7 @@ fn called<'a>(config: &Config, edge: &EdgeName, artifacts: &'a Artifacts) -> Res
             || "`cleave check` lists its imports".to_owned(),
             |name| format!("did you mean `{name}`?"),
         );
-        Err(format!("`{caller}` does not import `{interface}`; {hint}"))
+        Err(invalid!("`{caller}` does not import `{interface}`; {hint}"))
     }
 }
 
@@ -167,9 +173,9 @@ fn public<'a>(
     config: &Config,
     name: &InterfaceName,
     artifacts: &'a Artifacts,
-) -> Result<Vec<Called<'a>>, String> {
+) -> Result<Vec<Called<'a>>, InvalidInput> {
     if !config.is_public(name) {
-        return Err(format!(
+        return Err(invalid!(
             "`ingress` calls only public interfaces; add [public.\"{name}\"], or write `cleave:http/exchange` for HTTP requests"
         ));
     }
@@ -190,7 +196,7 @@ fn public<'a>(
 
 impl Called<'_> {
     /// Returns the position of a function or method that `key` names.
-    fn position(&self, key: &str, name: &str) -> Result<usize, String> {
+    fn position(&self, key: &str, name: &str) -> Result<usize, InvalidInput> {
         let (kind, known): (_, Vec<&str>) = match &self.functions {
             None => ("method", METHODS.to_vec()),
             Some(functions) => (
@@ -201,11 +207,11 @@ impl Called<'_> {
         known.iter().position(|known| *known == name).ok_or_else(|| {
             let interface = self.interface.unversioned();
             let known = known.join("`, `");
-            format!("`{key}`: `{name}` is no {kind} that is called in `{interface}`; write one of `{known}`")
+            invalid!("`{key}`: `{name}` is no {kind} that is called in `{interface}`; write one of `{known}`")
         })
     }
 
-    fn check_idempotent(&self, policy: &EdgePolicy) -> Result<(), String> {
+    fn check_idempotent(&self, policy: &EdgePolicy) -> Result<(), InvalidInput> {
         let mut names = policy.idempotent.iter().filter(|name| *name != ALL_FUNCTIONS);
         names.try_for_each(|name| self.position("idempotent", name).map(drop))
     }
@@ -217,7 +223,7 @@ impl Called<'_> {
         caller: &HandlerName,
         policy: &EdgePolicy,
         artifacts: &Artifacts,
-    ) -> Result<Vec<ConstantResult>, String> {
+    ) -> Result<Vec<ConstantResult>, InvalidInput> {
         let values = match &policy.fallback {
             None => return Ok(Vec::new()),
             Some(Fallback::Values(values)) => values,
@@ -225,7 +231,7 @@ impl Called<'_> {
                 let checked = self.check_handler(config, caller, handler, artifacts);
                 return checked
                     .map(|()| Vec::new())
-                    .map_err(|reason| format!("`fallback`: {reason}"));
+                    .map_err(|reason| invalid!("`fallback`: {reason}"));
             }
         };
         let mut results = Vec::new();
@@ -235,11 +241,11 @@ impl Called<'_> {
                 None => constants::response(name, value),
                 Some((_, ty, hash)) => constants::result(name, ty, hash, value),
             };
-            results.push(result.map_err(|reason| format!("`fallback` of `{name}`: {reason}"))?);
+            results.push(result.map_err(|reason| invalid!("`fallback` of `{name}`: {reason}"))?);
         }
         match results.iter().map(|result| result.value.len()).sum() {
             ..=CONSTANTS_BYTES_MAX => Ok(results),
-            bytes => Err(format!(
+            bytes => Err(invalid!(
                 "`fallback` has {bytes} bytes, and {CONSTANTS_BYTES_MAX} are the limit; name a handler that returns them"
             )),
         }
@@ -252,27 +258,27 @@ impl Called<'_> {
         caller: &HandlerName,
         handler: &HandlerName,
         artifacts: &Artifacts,
-    ) -> Result<(), String> {
+    ) -> Result<(), InvalidInput> {
         if handler == caller {
-            return Err(format!("`{handler}` is the caller; name another handler"));
+            return Err(invalid!("`{handler}` is the caller; name another handler"));
         }
         let Some(artifact) = artifacts.get(handler) else {
             return Ok(());
         };
         let Some(functions) = &self.functions else {
-            let reason = || format!("`{handler}` does not serve HTTP; name a handler that does");
+            let reason = || invalid!("`{handler}` does not serve HTTP; name a handler that does");
             return artifact.http.then_some(()).ok_or_else(reason);
         };
         for (path, _, hash) in functions {
             match artifact.find_function(path) {
                 Some(export) if export.hash == *hash => {}
                 Some(_) => {
-                    return Err(format!(
+                    return Err(invalid!(
                         "`{handler}` has another type for `{path}`; build both with the same WIT"
                     ));
                 }
                 None => {
-                    return Err(format!(
+                    return Err(invalid!(
                         "`{handler}` does not export `{path}`; name a handler that does"
                     ));
                 }
@@ -289,7 +295,7 @@ impl Called<'_> {
         // If it is the only provider, the callee is missing, which is what a fallback is for.
         if providers.len() > 1 && callee.unwrap_or(providers[0]) == handler {
             let interface = self.interface.unversioned();
-            return Err(format!(
+            return Err(invalid!(
                 "`{handler}` gets these calls anyway; name the callee with `handler` in [interface.\"{interface}\"]"
             ));
         }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::format::{count, duration, plural};
 use crate::name::HandlerName;
+use crate::{InvalidInput, invalid};
 
 /// Default of [`RollbackRule::calls_min`].
 pub const CALLS_MIN: u64 = 100;
@@ -174,24 +175,26 @@ pub struct CanarySettings {
 
 impl CanarySettings {
     /// Checks the numbers and returns the rule.
-    pub fn rule(&self) -> Result<RollbackRule, String> {
+    pub fn rule(&self) -> Result<RollbackRule, InvalidInput> {
         if self
             .error_margin
             .is_some_and(|margin| !(0.0..1.0).contains(&margin))
         {
-            return Err("the margin for errors must be at least 0 and below 1 (100%)".to_owned());
+            return Err(invalid!(
+                "the margin for errors must be at least 0 and below 1 (100%)"
+            ));
         }
         if self
             .p99_factor
             .is_some_and(|factor| !(factor.is_finite() && factor >= 1.0))
         {
-            return Err("the factor for the p99 must be at least 1".to_owned());
+            return Err(invalid!("the factor for the p99 must be at least 1"));
         }
         match self.calls_min {
-            Some(0) => Err("the minimum number of calls must be at least 1".to_owned()),
-            Some(_) if self.error_margin.or(self.p99_factor).is_none() => {
-                Err("a minimum number of calls has no effect without a condition for the rollback".to_owned())
-            }
+            Some(0) => Err(invalid!("the minimum number of calls must be at least 1")),
+            Some(_) if self.error_margin.or(self.p99_factor).is_none() => Err(invalid!(
+                "a minimum number of calls has no effect without a condition for the rollback"
+            )),
             calls_min => Ok(RollbackRule {
                 error_margin: self.error_margin,
                 p99_factor: self.p99_factor,

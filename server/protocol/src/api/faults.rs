@@ -8,6 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::name::{HandlerName, NodeName};
+use crate::{InvalidInput, invalid};
 
 /// Longest time until a fault expires, in ms.
 pub const EXPIRES_IN_MS_MAX: u64 = 3_600_000;
@@ -96,7 +97,7 @@ impl Fault {
     }
 
     /// Checks the ranges, and that there is an effect. The error names the field, its value and the range.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), InvalidInput> {
         for (field, value, min, max) in [
             ("delay_ms", self.delay_ms, 0, DELAY_MS_MAX),
             ("cpu_ms", self.cpu_ms, 0, CPU_MS_MAX),
@@ -104,7 +105,7 @@ impl Fault {
             ("expires_in_ms", self.expires_in_ms, 1, EXPIRES_IN_MS_MAX),
         ] {
             if !(min..=max).contains(&value) {
-                return Err(format!(
+                return Err(invalid!(
                     "`{field}` is {value}; write a number from {min} to {max}"
                 ));
             }
@@ -116,17 +117,18 @@ impl Fault {
             ("duplicate_share", self.duplicate_share),
         ] {
             if !(0.0..=1.0).contains(&share) {
-                return Err(format!("`{field}` is {share}; write a number from 0 to 1"));
+                return Err(invalid!("`{field}` is {share}; write a number from 0 to 1"));
             }
         }
         if !self.has_effect() {
-            return Err("the fault has no effect; set one, such as `delay_ms` or `drop_share`".to_owned());
+            return Err(invalid!(
+                "the fault has no effect; set one, such as `delay_ms` or `drop_share`"
+            ));
         }
         if self.fail_fast && self.drop_share.max(self.drop_reply_share) == 0.0 {
-            return Err(
+            return Err(invalid!(
                 "`fail_fast` has no effect without lost calls; set `drop_share` or `drop_reply_share`"
-                    .to_owned(),
-            );
+            ));
         }
         Ok(())
     }
@@ -199,23 +201,21 @@ pub struct HandlerFault {
 
 impl HandlerFault {
     /// Checks the fault, and that its effects are possible for one caller or one replica if it names one.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), InvalidInput> {
         self.fault.check()?;
         let Fault {
             cpu_ms, freeze, down, ..
         } = self.fault;
         if self.caller.is_some() && (cpu_ms > 0 || freeze || down) {
-            return Err(
+            return Err(invalid!(
                 "`cpu_ms`, `freeze` and `down` concern a handler, not the calls of one caller; leave out the caller"
-                    .to_owned(),
-            );
+            ));
         }
         if self.replica.is_some() && (self.caller.is_some() || self.fault.split().1.has_effect()) {
-            return Err(
+            return Err(invalid!(
                 "a replica can be delayed or frozen, use CPU time or fail, for all callers; other faults meet a call \
                  before its replica is chosen, so leave out the replica"
-                    .to_owned(),
-            );
+            ));
         }
         Ok(())
     }
@@ -309,7 +309,7 @@ mod tests {
             ),
         ] {
             let error = fault(json.clone()).check().unwrap_err();
-            assert!(error.contains(reason), "{json}: {error}");
+            assert!(error.reason.contains(reason), "{json}: {error}");
         }
         let not_a_number = Fault {
             error_share: f64::NAN,

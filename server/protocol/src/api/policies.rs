@@ -8,9 +8,9 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::edge::EdgeName;
-use crate::format;
 use crate::name::{HandlerName, InterfaceName};
 use crate::policy::{ALL_FUNCTIONS, BreakerPolicy, DefaultPolicies, EdgePolicy, Fallback, RateLimit};
+use crate::{InvalidInput, format, invalid};
 
 /// Consecutive failures that open a breaker.
 pub const BREAKER_FAILURES: RangeInclusive<u32> = 1..=1_000;
@@ -122,7 +122,7 @@ impl EdgePolicyChange {
     }
 
     /// Returns the policy, or the reason why no edge can have it.
-    pub fn to_policy(&self) -> Result<EdgePolicy, String> {
+    pub fn to_policy(&self) -> Result<EdgePolicy, InvalidInput> {
         let timeout_ms = self.timeout_ms.filter(|ms| *ms > 0);
         if let Some(ms) = timeout_ms {
             check_range("timeout_ms", ms, DURATIONS_MS)?;
@@ -133,7 +133,9 @@ impl EdgePolicyChange {
         }
         self.rate_limit.map(RateLimit::check).transpose()?;
         if matches!(&self.fallback, Some(Fallback::Values(values)) if values.is_empty()) {
-            return Err("`fallback` has no result; give one for at least one function".to_owned());
+            return Err(invalid!(
+                "`fallback` has no result; give one for at least one function"
+            ));
         }
         Ok(EdgePolicy {
             timeout_ms,
@@ -147,13 +149,13 @@ impl EdgePolicyChange {
 }
 
 /// Returns the number of further attempts for the idempotent functions of an edge.
-pub fn retries(wanted: Option<u32>, idempotent: &[String]) -> Result<u32, String> {
+pub fn retries(wanted: Option<u32>, idempotent: &[String]) -> Result<u32, InvalidInput> {
     match wanted {
         None if idempotent.is_empty() => Ok(0),
         None => Ok(RETRIES_DEFAULT),
-        Some(1..) if idempotent.is_empty() => {
-            Err("a retry can run a call twice; name the functions that allow that in `idempotent`".to_owned())
-        }
+        Some(1..) if idempotent.is_empty() => Err(invalid!(
+            "a retry can run a call twice; name the functions that allow that in `idempotent`"
+        )),
         Some(wanted) => check_range("retries", wanted, RETRIES).map(|()| wanted),
     }
 }
@@ -163,12 +165,12 @@ pub fn check_range<T: PartialOrd + fmt::Display>(
     name: &str,
     value: T,
     range: RangeInclusive<T>,
-) -> Result<(), String> {
+) -> Result<(), InvalidInput> {
     if range.contains(&value) {
         return Ok(());
     }
     let (least, most) = range.into_inner();
-    Err(format!("`{name}` is {value}; write {least} to {most}"))
+    Err(invalid!("`{name}` is {value}; write {least} to {most}"))
 }
 
 /// What a policy has done to the calls of an edge in the last seconds.
@@ -195,13 +197,13 @@ impl PolicyAction {
 
 impl RateLimit {
     /// Fails if a number is outside of its range.
-    pub fn check(self) -> Result<(), String> {
+    pub fn check(self) -> Result<(), InvalidInput> {
         check_range("calls", self.calls, RATE_CALLS)?;
         check_range("burst", self.burst, RATE_CALLS)?;
         if PERIODS.iter().any(|(_, ms)| *ms == self.period_ms) {
             Ok(())
         } else {
-            Err("`period_ms` is not a second, a minute or an hour".to_owned())
+            Err(invalid!("`period_ms` is not a second, a minute or an hour"))
         }
     }
 
@@ -220,9 +222,9 @@ impl RateLimit {
 }
 
 impl FromStr for RateLimit {
-    type Err = String;
+    type Err = InvalidInput;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidInput> {
         let parse = || {
             let (calls, unit) = text.trim().split_once('/')?;
             let (_, period_ms) = PERIODS.into_iter().find(|(name, _)| *name == unit)?;
@@ -235,7 +237,7 @@ impl FromStr for RateLimit {
         };
         let most = RATE_CALLS.end();
         let limit = parse().ok_or_else(|| {
-            format!("not a rate; write `100/s`, `30/min` or `10/h`, with 1 to {most} calls")
+            invalid!("not a rate; write `100/s`, `30/min` or `10/h`, with 1 to {most} calls")
         })?;
         Ok(Self {
             burst: limit.default_burst(),
@@ -292,17 +294,17 @@ impl fmt::Display for EdgePolicy {
 }
 
 impl FromStr for Fallback {
-    type Err = String;
+    type Err = InvalidInput;
 
     /// Parses the name of a handler, or a JSON object with a result for each function.
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidInput> {
         if text.trim_start().starts_with('{') {
-            let values = serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?;
+            let values = serde_json::from_str(text).map_err(|error| invalid!("not JSON: {error}"))?;
             return Ok(Self::Values(values));
         }
         let handler = HandlerName::parse(text.trim());
         handler.map(Self::Handler).map_err(|_| {
-            r#"not a fallback; write the name of a handler, or results as {"FUNCTION": RESULT}"#.to_owned()
+            r#"not a fallback; write the name of a handler, or results as {"FUNCTION": RESULT}"#.into()
         })
     }
 }

@@ -7,6 +7,7 @@ use crate::name::{HandlerName, NodeName};
 use crate::span::{CallerStages, Span};
 use crate::trace::{SpanId, TraceId};
 use crate::transport::Transport;
+use crate::{InvalidInput, invalid};
 
 /// A trace in a list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -181,11 +182,11 @@ crate::enum_names!(TraceSort {
 });
 
 impl std::str::FromStr for TraceSort {
-    type Err = String;
+    type Err = InvalidInput;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidInput> {
         Self::parse(text)
-            .ok_or_else(|| format!("unknown order `{text}`; write newest, duration, errors or spans"))
+            .ok_or_else(|| invalid!("unknown order `{text}`; write newest, duration, errors or spans"))
     }
 }
 

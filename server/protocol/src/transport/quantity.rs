@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::{InvalidInput, invalid};
+
 /// Maximum delay and jitter, in µs: roughly a trip around the Earth. Nodes consider each other dead after one second
 /// without a packet.
 const DELAY_US_MAX: u64 = 200_000;
@@ -30,15 +32,15 @@ macro_rules! quantity {
         pub struct $type(u64);
 
         impl FromStr for $type {
-            type Err = String;
-            fn from_str(text: &str) -> Result<Self, String> {
+            type Err = InvalidInput;
+            fn from_str(text: &str) -> Result<Self, InvalidInput> {
                 $parse(text).map(Self)
             }
         }
 
         impl TryFrom<String> for $type {
-            type Error = String;
-            fn try_from(text: String) -> Result<Self, String> {
+            type Error = InvalidInput;
+            fn try_from(text: String) -> Result<Self, InvalidInput> {
                 text.parse()
             }
         }
@@ -120,32 +122,32 @@ impl fmt::Display for Bandwidth {
     }
 }
 
-fn delay(text: &str) -> Result<u64, String> {
+fn delay(text: &str) -> Result<u64, InvalidInput> {
     let us = parse_with_unit(text, &DELAY_UNITS)
         .ok_or_else(|| "not a delay; write a number and its unit, such as `2ms` or `500us`".to_owned())?;
     match us {
         0..=DELAY_US_MAX => Ok(us),
-        _ => Err("out of range; write 0ms to 200ms".to_owned()),
+        _ => Err(invalid!("out of range; write 0ms to 200ms")),
     }
 }
 
-fn loss(text: &str) -> Result<u64, String> {
+fn loss(text: &str) -> Result<u64, InvalidInput> {
     let ppm = parse_with_unit(text, &LOSS_UNITS)
         .ok_or_else(|| "not a loss; write a share in percent, such as `1%` or `0.5%`".to_owned())?;
     match ppm {
         0..=LOSS_PPM_MAX => Ok(ppm),
-        _ => Err("out of range; write 0% to 10%".to_owned()),
+        _ => Err(invalid!("out of range; write 0% to 10%")),
     }
 }
 
-fn bandwidth(text: &str) -> Result<u64, String> {
+fn bandwidth(text: &str) -> Result<u64, InvalidInput> {
     let bits = parse_with_unit(text, &BANDWIDTH_UNITS).ok_or_else(|| {
         "not a bandwidth; write a number and its unit, such as `100Mbit/s` or `1Gbit/s`".to_owned()
     })?;
     if BANDWIDTH_RANGE.contains(&bits) {
         Ok(bits)
     } else {
-        Err("out of range; write 1Mbit/s to 100Gbit/s".to_owned())
+        Err(invalid!("out of range; write 1Mbit/s to 100Gbit/s"))
     }
 }
 
@@ -200,27 +202,31 @@ mod tests {
     fn rejects_malformed_and_out_of_range_quantities() {
         for text in ["2", "ms", "2 h", "-2ms", "1.5us", "99999999999999999999s", "1.ms"] {
             assert!(
-                text.parse::<Delay>().unwrap_err().starts_with("not a delay"),
+                text.parse::<Delay>()
+                    .unwrap_err()
+                    .reason
+                    .starts_with("not a delay"),
                 "{text}"
             );
         }
         assert_eq!(
             "201ms".parse::<Delay>().unwrap_err(),
-            "out of range; write 0ms to 200ms"
+            "out of range; write 0ms to 200ms".into()
         );
         assert_eq!(
             "11%".parse::<Loss>().unwrap_err(),
-            "out of range; write 0% to 10%"
+            "out of range; write 0% to 10%".into()
         );
         assert!("0.00001%".parse::<Loss>().is_err());
         assert_eq!(
             "1kbit/s".parse::<Bandwidth>().unwrap_err(),
-            "out of range; write 1Mbit/s to 100Gbit/s"
+            "out of range; write 1Mbit/s to 100Gbit/s".into()
         );
         assert!(
             "100"
                 .parse::<Bandwidth>()
                 .unwrap_err()
+                .reason
                 .starts_with("not a bandwidth")
         );
     }

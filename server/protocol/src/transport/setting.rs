@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::TransportChoice;
-use crate::did_you_mean;
+use crate::{InvalidInput, did_you_mean, invalid};
 
 /// Value of the setting `transport`, which is written as its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -36,12 +36,12 @@ impl TransportSetting {
     }
 
     /// Parses a name. The error lists all names.
-    pub fn parse(name: &str) -> Result<Self, String> {
+    pub fn parse(name: &str) -> Result<Self, InvalidInput> {
         let setting = Self::ALL.into_iter().find(|setting| setting.as_str() == name);
         setting.ok_or_else(|| {
             let names = Self::ALL.map(Self::as_str);
             let suggestion = did_you_mean(name, names);
-            format!("not a transport; write one of {}{suggestion}", names.join(", "))
+            invalid!("not a transport; write one of {}{suggestion}", names.join(", "))
         })
     }
 
@@ -70,8 +70,8 @@ impl From<TransportChoice> for TransportSetting {
 }
 
 impl TryFrom<String> for TransportSetting {
-    type Error = String;
-    fn try_from(name: String) -> Result<Self, String> {
+    type Error = InvalidInput;
+    fn try_from(name: String) -> Result<Self, InvalidInput> {
         Self::parse(&name)
     }
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use cleave_core::rejection::{FILE_BYTES_MAX, Rejection};
 use protocol::limits::format_size;
 use protocol::value::{put_bytes, put_leb, put_option, put_str};
+use protocol::{InvalidInput, invalid};
 use walkdir::{DirEntry, WalkDir};
 
 use super::{ENTRIES_MAX, FORMAT, PATH_BYTES_MAX, SECTION, is_relative_path};
@@ -40,10 +41,15 @@ pub fn add_folders(
     Ok(())
 }
 
-fn section(path: &str, folder: &Path, own_folder: Option<&Path>, room_bytes: u64) -> Result<Vec<u8>, String> {
+fn section(
+    path: &str,
+    folder: &Path,
+    own_folder: Option<&Path>,
+    room_bytes: u64,
+) -> Result<Vec<u8>, InvalidInput> {
     let root = folder.canonicalize().map_err(|error| error.to_string())?;
     if !root.is_dir() {
-        return Err("it is not a folder".to_owned());
+        return Err(invalid!("it is not a folder"));
     }
     let mut entries = Vec::new();
     let mut count = 0;
@@ -52,7 +58,7 @@ fn section(path: &str, folder: &Path, own_folder: Option<&Path>, room_bytes: u64
         let entry = entry.map_err(|error| error.to_string())?;
         // The guest would get the output of the last build, or the keys and databases of the node.
         if Some(entry.path()) == own_folder {
-            return Err("it contains the component itself".to_owned());
+            return Err(invalid!("it contains the component itself"));
         }
         if entry.depth() == 0 {
             continue;
@@ -60,19 +66,19 @@ fn section(path: &str, folder: &Path, own_folder: Option<&Path>, room_bytes: u64
         let name = relative_path(&root, &entry)?;
         count += 1;
         if count > ENTRIES_MAX {
-            return Err(format!("it has more than {ENTRIES_MAX} files and folders"));
+            return Err(invalid!("it has more than {ENTRIES_MAX} files and folders"));
         }
         let size_bytes = entry.metadata().map_or(0, |file| file.len());
         if (entries.len() as u64).saturating_add(size_bytes) > room_bytes {
             let limit = format_size(FILE_BYTES_MAX);
-            return Err(format!("with `{name}`, the component is larger than {limit}"));
+            return Err(invalid!("with `{name}`, the component is larger than {limit}"));
         }
         let content = entry
             .file_type()
             .is_file()
             .then(|| fs::read(entry.path()))
             .transpose()
-            .map_err(|error| format!("`{name}`: {error}"))?;
+            .map_err(|error| invalid!("`{name}`: {error}"))?;
         put_str(&mut entries, name);
         put_option(&mut entries, content.as_deref(), put_bytes);
     }
@@ -92,23 +98,23 @@ fn is_included(entry: &DirEntry) -> bool {
 }
 
 /// Returns the path of an entry within its folder, or the reason why the folder cannot have it.
-fn relative_path<'e>(root: &Path, entry: &'e DirEntry) -> Result<&'e str, String> {
+fn relative_path<'e>(root: &Path, entry: &'e DirEntry) -> Result<&'e str, InvalidInput> {
     let path = entry
         .path()
         .strip_prefix(root)
         .map_err(|error| error.to_string())?;
     let Some(name) = path.to_str().filter(|name| is_relative_path(name)) else {
         let shown = path.to_string_lossy();
-        return Err(format!(
+        return Err(invalid!(
             "the path `{}` is not plain text of at most {PATH_BYTES_MAX} bytes",
             shown.escape_debug()
         ));
     };
     if entry.path_is_symlink() && !entry.path().canonicalize().is_ok_and(|to| to.starts_with(root)) {
-        return Err(format!("the link `{name}` leads outside"));
+        return Err(invalid!("the link `{name}` leads outside"));
     }
     if !entry.file_type().is_file() && !entry.file_type().is_dir() {
-        return Err(format!("`{name}` is neither a file nor a folder"));
+        return Err(invalid!("`{name}` is neither a file nor a folder"));
     }
     Ok(name)
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::ensure;
 use cleave_core::text;
 use cleave_node::config::CONFIG_BYTES_MAX;
-use common::InvalidInput;
 use load::node::placement::Side;
 use load_generator::client::Target;
+use protocol::InvalidInput;
 
 use crate::cli::input::read_text;
 

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use common::{InvalidInput, invalid};
 use load::experiments::runs::diff::{Baseline, TOLERANCE};
 use load::experiments::runs::{Store, junit};
 use load::format::parse_percent;
@@ -11,6 +10,7 @@ use load::node::side_name;
 use load::reports::plan::Measurement;
 use load::reports::report::Report;
 use load_model::scenario::Scenario;
+use protocol::{InvalidInput, invalid};
 
 use super::LoadArgs;
 use super::saving::{FolderArgs, is_file};

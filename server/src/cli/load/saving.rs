@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cleave_core::clock::Clock;
-use common::{InvalidInput, invalid};
 use load::experiments::runs::{REPORT_BYTES_MAX, Store, earlier};
 use load::reports::report::Report;
+use protocol::{InvalidInput, invalid};
 
 use crate::cli::error::{Error, failed};
 use crate::cli::input::read_text;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use cleave_core::text;
 use cleave_node::config::CONFIG_BYTES_MAX;
-use common::{InvalidInput, invalid};
 use load_model::scenario::{Inputs, Problems, Scenario};
+use protocol::{InvalidInput, invalid};
 
 use crate::cli::input::read_text;
 use crate::cli::output::eprint_line;
@@ -71,7 +71,7 @@ fn windows_1252(bytes: &[u8]) -> Option<String> {
 struct Folder<'p>(&'p Path);
 
 impl Inputs for Folder<'_> {
-    fn bytes(&self, file: &str) -> Result<Vec<u8>, String> {
+    fn bytes(&self, file: &str) -> Result<Vec<u8>, InvalidInput> {
         let mut bytes = Vec::new();
         File::open(self.0.join(file))
             .and_then(|file| file.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes))
@@ -79,17 +79,17 @@ impl Inputs for Folder<'_> {
         if bytes.len() as u64 <= INPUT_BYTES_MAX {
             Ok(bytes)
         } else {
-            Err(format!(
+            Err(invalid!(
                 "it has more than {} MiB; use a smaller file",
                 INPUT_BYTES_MAX >> 20
             ))
         }
     }
 
-    fn text(&self, file: &str) -> Result<String, String> {
+    fn text(&self, file: &str) -> Result<String, InvalidInput> {
         let bytes = self.bytes(file)?;
         if bytes.starts_with(b"PK\x03\x04") {
-            return Err("it is a workbook or an archive; save the sheet as CSV".to_owned());
+            return Err("it is a workbook or an archive; save the sheet as CSV".into());
         }
         text::decode(&bytes).map(Into::into).or_else(|error| {
             let text = windows_1252(&bytes).ok_or_else(|| error.to_string())?;
@@ -104,12 +104,12 @@ impl Inputs for Folder<'_> {
         self.0.join(file)
     }
 
-    fn environment(&self, name: &str) -> Result<String, String> {
+    fn environment(&self, name: &str) -> Result<String, InvalidInput> {
         let value =
             std::env::var_os(name).ok_or_else(|| format!("it is not set; run `export {name}=…` first"))?;
         value
             .into_string()
-            .map_err(|_| "it is not UTF-8; set it again".to_owned())
+            .map_err(|_| "it is not UTF-8; set it again".into())
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use common::{InvalidInput, invalid};
 use protocol::api::logs::LINES_MAX;
+use protocol::{InvalidInput, invalid};
 use rmcp::model::ToolAnnotations;
 use serde_json::{Map, Value, json};
 

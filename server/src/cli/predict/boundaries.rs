@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use cleave_core::clock::Clock;
-use common::InvalidInput;
 use load_generator::recorder::nanos;
 use load_predict::advice::{Advice, advise};
 use load_predict::boundaries::{SpanSet, TOKEN_VARIABLE, predict_files, predict_url};
 use load_predict::document::describe;
+use protocol::InvalidInput;
 use protocol::api::endpoints;
 use protocol::api::predictions::{Prediction, PredictionRequest};
 

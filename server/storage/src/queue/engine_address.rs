@@ -4,6 +4,7 @@ use std::env;
 
 use common::address::Address;
 use messaging::EngineKind;
+use protocol::{InvalidInput, invalid};
 
 /// URL schemes with their engines.
 const SCHEMES: [(&str, EngineKind); 10] = [
@@ -33,13 +34,15 @@ pub enum EngineAddress {
 
 impl EngineAddress {
     /// Parses the value. The error never contains it.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, InvalidInput> {
         if let Some(name) = text.strip_prefix("env:") {
             let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
             return if !name.is_empty() && name.chars().all(is_name) {
                 Ok(Self::Variable(name.to_owned()))
             } else {
-                Err("write `env:` and the name of a variable, such as `env:QUEUE_URL`".to_owned())
+                Err(invalid!(
+                    "write `env:` and the name of a variable, such as `env:QUEUE_URL`"
+                ))
             };
         }
         if text == "sqlite" {
@@ -97,26 +100,27 @@ impl EngineAddress {
     }
 
     /// Returns the URL of a Postgres server, or the reason why this is none. Reads the variable if there is one.
-    pub fn postgres_url(&self) -> Result<EngineUrl, String> {
+    pub fn postgres_url(&self) -> Result<EngineUrl, InvalidInput> {
         let url = self.resolve()?.filter(|url| url.kind == EngineKind::Postgres);
-        url.ok_or_else(|| "only Postgres can be used here; write `postgres://USER@HOST/DATABASE`".to_owned())
+        url.ok_or_else(|| invalid!("only Postgres can be used here; write `postgres://USER@HOST/DATABASE`"))
     }
 
     /// Returns the URL, or `None` for SQLite. Reads the variable if there is one.
-    pub(super) fn resolve(&self) -> Result<Option<EngineUrl>, String> {
+    pub(super) fn resolve(&self) -> Result<Option<EngineUrl>, InvalidInput> {
         let named = match self {
             Self::Variable(name) => {
                 let text = env::var(name).map_err(|_| {
-                    format!("the environment variable `{name}` is not set; set it to the URL of the engine")
+                    invalid!("the environment variable `{name}` is not set; set it to the URL of the engine")
                 })?;
-                Self::parse(&text).map_err(|reason| format!("the environment variable `{name}`: {reason}"))?
+                Self::parse(&text)
+                    .map_err(|reason| invalid!("the environment variable `{name}`: {reason}"))?
             }
             other => other.clone(),
         };
         match named {
             Self::Sqlite => Ok(None),
             Self::Url(url) => Ok(Some(url)),
-            Self::Variable(name) => Err(format!(
+            Self::Variable(name) => Err(invalid!(
                 "the environment variable names another one, `{name}`; set it to the URL of the engine"
             )),
         }
@@ -181,11 +185,11 @@ mod tests {
             "env:",
             "env:A B",
         ] {
-            let reason = EngineAddress::parse(wrong).unwrap_err();
+            let reason = EngineAddress::parse(wrong).unwrap_err().reason;
             assert!(!reason.contains("secret"), "{reason}");
         }
         let unset = EngineAddress::parse("env:CLEAVE_TEST_VARIABLE_THAT_IS_NOT_SET").unwrap();
-        assert!(unset.resolve().unwrap_err().contains("is not set"));
+        assert!(unset.resolve().unwrap_err().reason.contains("is not set"));
     }
 
     #[test]

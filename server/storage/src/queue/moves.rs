@@ -101,7 +101,7 @@ impl Queues {
                           the cleave.toml of all home nodes";
             return Err(refused(reason.to_owned()));
         }
-        let to = EngineAddress::parse(to).map_err(refused)?;
+        let to = EngineAddress::parse(to).map_err(|error| refused(error.reason))?;
         // One after the other, so that each sees the routes of the one before.
         let _starting = self.shared.starting_move.lock().await;
         let engines = &self.shared.engines;

@@ -9,13 +9,12 @@ mod runner;
 mod sent_times;
 
 use bytes::Bytes;
-use common::InvalidInput;
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use messaging::{NewMessage, QueueOptions};
-use protocol::{HandlerName, QueueName};
+use protocol::{HandlerName, InvalidInput, QueueName};
 
 pub(super) use progress::ScheduleProgress;
 pub use runner::ScheduleRunner;

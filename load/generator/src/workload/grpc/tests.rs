@@ -30,20 +30,20 @@ message Note {
 struct Folder(tempfile::TempDir);
 
 impl Inputs for Folder {
-    fn bytes(&self, _: &str) -> Result<Vec<u8>, String> {
-        Err("no such file".to_owned())
+    fn bytes(&self, _: &str) -> Result<Vec<u8>, protocol::InvalidInput> {
+        Err("no such file".into())
     }
 
-    fn text(&self, _: &str) -> Result<String, String> {
-        Err("no such file".to_owned())
+    fn text(&self, _: &str) -> Result<String, protocol::InvalidInput> {
+        Err("no such file".into())
     }
 
     fn path(&self, file: &str) -> std::path::PathBuf {
         self.0.path().join(file)
     }
 
-    fn environment(&self, _: &str) -> Result<String, String> {
-        Err("it is not set".to_owned())
+    fn environment(&self, _: &str) -> Result<String, protocol::InvalidInput> {
+        Err("it is not set".into())
     }
 }
 

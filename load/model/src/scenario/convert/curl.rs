@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use common::toml_document::Problem;
+use protocol::{InvalidInput, invalid};
 
 use super::shell::{self, Command};
 use super::{Body, Field, Headers, Recorded};
@@ -77,10 +78,10 @@ fn request(command: Command) -> Result<Recorded, Problem> {
     while let Some((line, word)) = words.pop_front() {
         let mut next = || words.pop_front().map(|(_, value)| value);
         curl.argument(&word, &mut next)
-            .map_err(|reason| Problem::new(line, reason))?;
+            .map_err(|error| Problem::new(line, error.reason))?;
     }
     curl.finish()
-        .map_err(|reason| Problem::new(first_line, reason.to_owned()))
+        .map_err(|error| Problem::new(first_line, error.reason))
 }
 
 /// The options of one command.
@@ -103,9 +104,9 @@ struct Curl {
 
 impl Curl {
     /// Reads a URL, a long option, or a group of letters. `next` returns the next word.
-    fn argument(&mut self, word: &str, next: &mut dyn FnMut() -> Option<String>) -> Result<(), String> {
-        let missing = |name: &str| format!("the option `{name}` has no value; add one");
-        let unknown = |name: &str| format!("the option `{name}` of curl cannot be converted; remove it");
+    fn argument(&mut self, word: &str, next: &mut dyn FnMut() -> Option<String>) -> Result<(), InvalidInput> {
+        let missing = |name: &str| invalid!("the option `{name}` has no value; add one");
+        let unknown = |name: &str| invalid!("the option `{name}` of curl cannot be converted; remove it");
         let has = |names: &str, name: &str| names.split_whitespace().any(|known| known == name);
         if let Some(name) = word.strip_prefix("--") {
             return match name {
@@ -143,7 +144,7 @@ impl Curl {
         Ok(())
     }
 
-    fn option(&mut self, name: &str, value: String) -> Result<(), String> {
+    fn option(&mut self, name: &str, value: String) -> Result<(), InvalidInput> {
         let file = value.strip_prefix('@').map(str::to_owned);
         match name {
             "url" => self.urls.push(value),
@@ -177,7 +178,7 @@ impl Curl {
                 let value = match (name, text.strip_prefix('@')) {
                     ("form", Some(file)) => Field::File(unquoted(file.split(';').next().unwrap_or_default())),
                     ("form", None) if text.starts_with('<') => {
-                        return Err("a field reads a file with `<`; write its value".to_owned());
+                        return Err(invalid!("a field reads a file with `<`; write its value"));
                     }
                     ("form", None) => Field::Text(unquoted(text.split(";type=").next().unwrap_or_default())),
                     _ => Field::Text(text.to_owned()),
@@ -204,9 +205,11 @@ impl Curl {
         Ok(())
     }
 
-    fn finish(self) -> Result<Recorded, &'static str> {
+    fn finish(self) -> Result<Recorded, InvalidInput> {
         let [url] = self.urls.as_slice() else {
-            return Err("a command must have exactly one URL; put values with spaces in quotes");
+            return Err(invalid!(
+                "a command must have exactly one URL; put values with spaces in quotes"
+            ));
         };
         let data = self.data.join("&");
         let body = match (
@@ -219,9 +222,9 @@ impl Curl {
             (None, true, false) => Body::Multipart(self.fields),
             (Some(file), true, true) if file != "-" => Body::File(file),
             _ => {
-                return Err(
-                    "the body has several sources, or is standard input; give it as one text or one file",
-                );
+                return Err(invalid!(
+                    "the body has several sources, or is standard input; give it as one text or one file"
+                ));
             }
         };
         let has_body = !matches!(body, Body::None);
@@ -241,7 +244,7 @@ impl Curl {
             );
         }
         if recorded.method.parse::<http::Method>().is_err() {
-            return Err("the method is not one word; write it as in `-X POST`");
+            return Err(invalid!("the method is not one word; write it as in `-X POST`"));
         }
         recorded.headers.0.extend(self.headers.0);
         if let Some(media_type) = self.media_type {

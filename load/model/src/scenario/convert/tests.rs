@@ -12,15 +12,15 @@ mod round_trip;
 struct AnyInput;
 
 impl Inputs for AnyInput {
-    fn bytes(&self, _: &str) -> Result<Vec<u8>, String> {
+    fn bytes(&self, _: &str) -> Result<Vec<u8>, protocol::InvalidInput> {
         Ok(Vec::new())
     }
 
-    fn text(&self, _: &str) -> Result<String, String> {
+    fn text(&self, _: &str) -> Result<String, protocol::InvalidInput> {
         Ok(String::new())
     }
 
-    fn environment(&self, _: &str) -> Result<String, String> {
+    fn environment(&self, _: &str) -> Result<String, protocol::InvalidInput> {
         Ok("1".to_owned())
     }
 }

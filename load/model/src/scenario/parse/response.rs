@@ -6,6 +6,7 @@ use cleave_grpc::{Code, status};
 use common::toml_document::values::{InvalidValue, integer, text};
 use common::toml_document::{Item, Section};
 use percent_encoding::percent_decode_str;
+use protocol::{InvalidInput, invalid};
 use regex::bytes::{Regex, RegexBuilder};
 use toml::de::DeValue;
 
@@ -91,11 +92,11 @@ fn capture(variable: usize, item: &Item<'_, '_>) -> Option<Capture> {
     })
 }
 
-fn decoder(name: &str) -> Result<fn(&str) -> Cow<'_, str>, String> {
+fn decoder(name: &str) -> Result<fn(&str) -> Cow<'_, str>, InvalidInput> {
     match name {
         "percent" => Ok(|text| percent_decode_str(text).decode_utf8_lossy()),
         "html" => Ok(html_escape::decode_html_entities::<str>),
-        _ => Err("expected \"percent\" or \"html\"".to_owned()),
+        _ => Err(invalid!("expected \"percent\" or \"html\"")),
     }
 }
 
@@ -112,11 +113,11 @@ fn regex(value: &DeValue<'_>) -> Result<Regex, InvalidValue> {
     })
 }
 
-fn pointer(text: &str) -> Result<String, String> {
+fn pointer(text: &str) -> Result<String, InvalidInput> {
     if text.is_empty() || text.starts_with('/') {
         return Ok(text.to_owned());
     }
     let names = text.split(['$', '.', '[', ']']).filter(|name| !name.is_empty());
     let meant = names.collect::<Vec<_>>().join("/");
-    Err(format!("not a JSON pointer; write `\"/{meant}\"`"))
+    Err(invalid!("not a JSON pointer; write `\"/{meant}\"`"))
 }

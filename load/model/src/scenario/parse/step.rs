@@ -7,6 +7,7 @@ use common::toml_document::values::text;
 use common::toml_document::{Item, Section};
 use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::{HeaderName, Method};
+use protocol::{InvalidInput, invalid};
 
 use super::Reader;
 use super::values::{duration, non_empty, scalar};
@@ -112,7 +113,7 @@ impl Reader<'_> {
         let mut headers: Vec<(HeaderName, Template)> = Vec::new();
         for (name, item) in table.iter().flat_map(Section::items) {
             // An invalid name is not quoted, because it can be a whole header with its secret.
-            let name = header_name(name).map_err(|reason| self.report(item.line(), reason));
+            let name = header_name(name).map_err(|error| self.report(item.line(), error.reason));
             let Ok(name) = name else { continue };
             let Some(value) = item.read(scalar) else { continue };
             if name == CONTENT_LENGTH || name == TRANSFER_ENCODING {
@@ -145,13 +146,13 @@ fn pause(item: &Item<'_, '_>) -> Option<(Duration, Duration)> {
     }
 }
 
-pub(super) fn header_name(name: &str) -> Result<HeaderName, String> {
+pub(super) fn header_name(name: &str) -> Result<HeaderName, InvalidInput> {
     name.parse()
-        .map_err(|_| "the name of a header may have only letters, digits and hyphens".to_owned())
+        .map_err(|_| invalid!("the name of a header may have only letters, digits and hyphens"))
 }
 
 /// Reads any method, but no usual one in lower case or with swapped letters.
-fn method(text: &str) -> Result<Method, String> {
+fn method(text: &str) -> Result<Method, InvalidInput> {
     let letters = |name: &str| {
         let mut letters = name.to_ascii_uppercase().into_bytes();
         letters.sort_unstable();
@@ -165,7 +166,7 @@ fn method(text: &str) -> Result<Method, String> {
         (Some(meant), _) => format!("did you mean `{meant}`?"),
         (None, Err(_)) => "write one word, such as `POST`".to_owned(),
     };
-    Err(format!("`{text}` is not an HTTP method; {hint}"))
+    Err(invalid!("`{text}` is not an HTTP method; {hint}"))
 }
 
 fn accepts_compression(step: &Step) -> bool {

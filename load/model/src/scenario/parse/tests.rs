@@ -11,11 +11,11 @@ fn scenario(text: &str) -> Result<Scenario, Problems> {
 struct Files;
 
 impl Inputs for Files {
-    fn bytes(&self, _: &str) -> Result<Vec<u8>, String> {
-        Err("no such file".to_owned())
+    fn bytes(&self, _: &str) -> Result<Vec<u8>, protocol::InvalidInput> {
+        Err("no such file".into())
     }
 
-    fn text(&self, file: &str) -> Result<String, String> {
+    fn text(&self, file: &str) -> Result<String, protocol::InvalidInput> {
         Ok(if file == "bad.csv" {
             "a,b\n1\n"
         } else {
@@ -24,8 +24,8 @@ impl Inputs for Files {
         .to_owned())
     }
 
-    fn environment(&self, _: &str) -> Result<String, String> {
-        Err("it is not set".to_owned())
+    fn environment(&self, _: &str) -> Result<String, protocol::InvalidInput> {
+        Err("it is not set".into())
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 pub(super) use common::toml_document::values::json;
 use common::toml_document::values::{InvalidValue, string, type_name};
+use protocol::{InvalidInput, invalid};
 use serde_json::Value as Json;
 use toml::de::DeValue;
 
@@ -30,10 +31,10 @@ pub(super) fn non_empty(value: &DeValue<'_>) -> Result<String, InvalidValue> {
     Ok(text)
 }
 
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
+pub(super) fn duration(text: &str) -> Result<Duration, InvalidInput> {
     match humantime::parse_duration(text) {
         Ok(duration) if !duration.is_zero() && duration <= Duration::from_secs(3600) => Ok(duration),
-        Ok(_) => Err("must be above 0 and at most 1h".to_owned()),
-        Err(error) => Err(format!("\"{text}\" is not a duration: {error}; write as `10s`")),
+        Ok(_) => Err(invalid!("must be above 0 and at most 1h")),
+        Err(error) => Err(invalid!("\"{text}\" is not a duration: {error}; write as `10s`")),
     }
 }

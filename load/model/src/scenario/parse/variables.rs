@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use common::toml_document::values::{InvalidValue, boolean};
 use common::toml_document::{Item, Section};
+use protocol::{InvalidInput, invalid};
 use toml::de::DeValue;
 
 use super::values::{json, non_empty, scalar};
@@ -260,10 +261,10 @@ impl Reader<'_> {
         &self,
         at: &Item<'_, '_>,
         what: &str,
-        read: impl FnOnce(&dyn Inputs) -> Result<T, String>,
+        read: impl FnOnce(&dyn Inputs) -> Result<T, InvalidInput>,
     ) -> Option<T> {
         let refused =
-            || Err("only a scenario file that is given to `cleave load --scenario` may do that".to_owned());
+            || Err("only a scenario file that is given to `cleave load --scenario` may do that".into());
         let result = self.inputs.map_or_else(refused, read);
         result
             .map_err(|reason| self.report(at.line(), format!("cannot read {what}: {reason}")))
@@ -332,13 +333,13 @@ impl Reader<'_> {
     }
 
     /// Returns the variable of a name, or `None` if its problem is already reported.
-    fn find(&mut self, name: &str, at: &Item<'_, '_>) -> Result<Option<usize>, String> {
+    fn find(&mut self, name: &str, at: &Item<'_, '_>) -> Result<Option<usize>, InvalidInput> {
         let known = self.definitions.indexes.get(name).copied();
         if let Some(variable) = known.or_else(|| self.definitions.column_in_other_case(name)) {
             return if self.is_available(variable) || self.uncaptured.is_some() {
                 Ok(Some(variable))
             } else {
-                Err(format!(
+                Err(invalid!(
                     "`{{{name}}}` has no value yet; capture it in `setup` or in an earlier step of the same operation"
                 ))
             };
@@ -358,7 +359,7 @@ impl Reader<'_> {
             return Ok(source.map(|source| self.definitions.add(name, source, 0)));
         }
         if name.ends_with(":number") || name.ends_with(":string") {
-            return Err(format!(
+            return Err(invalid!(
                 "`{{{name}}}` has a type, so it must be a whole string in `json` or `check`"
             ));
         }

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use cleave_traces::service_calls::{Name, Party, PartyKind, TraceCalls};
-use common::{InvalidInput, invalid};
+use protocol::{InvalidInput, invalid};
 
 use super::{Record, SpanSet};
 use crate::boundaries::edge_ends;

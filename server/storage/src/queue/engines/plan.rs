@@ -72,7 +72,7 @@ impl EnginePlan {
 
     /// Returns the index of an engine, which is added if it is new.
     fn add(&mut self, address: &EngineAddress, origin: Origin) -> Result<usize, OpenError> {
-        let url = address.resolve().map_err(|reason| origin.error(reason))?;
+        let url = address.resolve().map_err(|error| origin.error(error.reason))?;
         let known = self.addresses.iter().position(|(known, _)| *known == url);
         Ok(known.unwrap_or_else(|| {
             self.addresses.push((url, origin));
