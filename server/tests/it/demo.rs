@@ -17,8 +17,8 @@ use tempfile::TempDir;
 
 pub(crate) use self::process::DemoProcess;
 use crate::support::{
-    Client, CommandOutput, Req, SHOP, Slot, Visitor, card_form, children_of, component, finish, is_alive,
-    send_signal, wait_for,
+    Client, CommandOutput, Req, SHOP, Slot, Visitor, card_form, children_of, command_with_hangup, component,
+    finish, is_alive, send_signal, wait_for,
 };
 
 /// Working directory of a user, initially empty, and a directory for temporary files.
@@ -75,7 +75,7 @@ impl Workspace {
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_cleave"));
+        let mut command = command_with_hangup(env!("CARGO_BIN_EXE_cleave"));
         command.args(arguments);
         self.prepare(&mut command);
         command

@@ -10,7 +10,9 @@ use http::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Client, ClosedPort, Home, Req, cleave, component, send_signal, wait_for};
+use crate::support::{
+    Client, ClosedPort, Home, Req, cleave, command_with_hangup, component, send_signal, wait_for,
+};
 
 /// A home node started through a shell. The test reads its log.
 struct ShellHome {
@@ -32,7 +34,7 @@ impl ShellHome {
             let target = folder.join(file.file_name().expect("a component has a name"));
             std::fs::copy(&file, target).expect("the folder takes a file");
         }
-        let mut child = Command::new("sh")
+        let mut child = command_with_hangup("sh")
             .args([
                 "-c",
                 &format!("{prelude}exec \"$0\" \"$@\""),

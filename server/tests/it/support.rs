@@ -36,6 +36,6 @@ pub(crate) use logged_process::launcher_of;
 pub(crate) use machine::{JoinedMachine, cluster_address, is_lost, is_ready};
 pub(crate) use message_history::{MessageHistory, messages, send_request};
 pub(crate) use output_lines::OutputLines;
-pub(crate) use process::{children_of, is_alive, limit_file_size, send_signal};
+pub(crate) use process::{children_of, command_with_hangup, is_alive, limit_file_size, send_signal};
 pub(crate) use slots::Slot;
 pub(crate) use visitor::{Visitor, between, card_form};

@@ -1,6 +1,23 @@
 //! Signals, limits and the process tree, from the operating system.
 
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
 use common::procfs::ProcessStat;
+
+/// Returns a command whose process gets SIGHUP. Under `nohup`, it would inherit that the tests ignore this signal.
+#[expect(unsafe_code, reason = "the standard library cannot reset a signal")]
+pub(crate) fn command_with_hangup(program: &str) -> Command {
+    let mut command = Command::new(program);
+    // SAFETY: signal(2) is async-signal-safe, so it may run between fork and exec.
+    unsafe {
+        command.pre_exec(|| {
+            libc::signal(libc::SIGHUP, libc::SIG_DFL);
+            Ok(())
+        });
+    }
+    command
+}
 
 /// Sends a signal to a process that this test started, directly or through its home node.
 #[expect(unsafe_code, reason = "the standard library can only kill its own children")]
