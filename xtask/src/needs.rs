@@ -21,7 +21,7 @@ pub const BROWSER: &str = "browser";
 pub const QUIET: &str = "quiet";
 
 /// The programs and rights that a full run needs. They are checked before anything is built.
-const OF_THE_SYSTEM: [&str; 16] = [
+const SYSTEM_NEEDS: [&str; 16] = [
     "redis",
     "postgres",
     "pgbouncer",
@@ -58,7 +58,7 @@ impl Needs {
     /// Finds or installs what a full run needs of the system. Returns the needs that are not met, with their reasons.
     pub fn check_system(&mut self, project: &Project) -> Vec<String> {
         let mut missing = Vec::new();
-        for need in OF_THE_SYSTEM {
+        for need in SYSTEM_NEEDS {
             if !self.unmet.contains_key(need)
                 && let Err(reason) = find(project, need)
             {
@@ -175,9 +175,9 @@ mod tests {
         let lists = found.lines().map(|line| line.split_once("needs ").unwrap().1);
         let declared = Vec::from_iter(lists.flat_map(|list| list.trim_end_matches('"').split(", ")));
         assert!(declared.contains(&"postgres"));
-        let known = [&OF_THE_SYSTEM[..], &EARLY, &[QUIET, "packages", "image"]].concat();
+        let known = [&SYSTEM_NEEDS[..], &EARLY, &[QUIET, "packages", "image"]].concat();
         for need in declared {
-            assert!(known.contains(&need), "add `{need}` to OF_THE_SYSTEM");
+            assert!(known.contains(&need), "add `{need}` to SYSTEM_NEEDS");
         }
     }
 

@@ -75,11 +75,11 @@ impl RemoteImport {
 }
 
 /// The result of a call in `R` flat slots.
-type Answer<'a, const R: usize> = Box<dyn Future<Output = wasmtime::Result<Lowered<R>>> + Send + 'a>;
+type CallFuture<'a, const R: usize> = Box<dyn Future<Output = wasmtime::Result<Lowered<R>>> + Send + 'a>;
 type BlockingCall<const R: usize> =
-    dyn Fn(StoreContextMut<'_, StoreState>, Bytes, Option<Instant>) -> Answer<'_, R> + Send + Sync;
+    dyn Fn(StoreContextMut<'_, StoreState>, Bytes, Option<Instant>) -> CallFuture<'_, R> + Send + Sync;
 type ConcurrentCall<const R: usize> =
-    dyn Fn(&Accessor<StoreState>, Bytes, Option<Instant>) -> Pin<Answer<'_, R>> + Send + Sync;
+    dyn Fn(&Accessor<StoreState>, Bytes, Option<Instant>) -> Pin<CallFuture<'_, R>> + Send + Sync;
 
 /// A function that gets the encoded arguments of an import. It is boxed because wasmtime generates kilobytes of code for
 /// each type of function, and again for each number of parameters.

@@ -1,6 +1,6 @@
 //! `ConnectError`: why a connection between two nodes was not established, on either side.
 //!
-//! Its text follows one that names the peer, so "it" is the peer. The peer gets the text too, as the reason of the close.
+//! Callers name the peer before the message, so "it" means the peer. A rejected QUIC peer gets the message too.
 
 use std::io;
 use std::net::SocketAddr;
@@ -59,11 +59,11 @@ pub enum ConnectError {
     #[error("no valid hello: {0}")]
     InvalidHello(String),
     #[error("it uses version {found} of the wire protocol, the peer connection uses {expected}")]
-    OtherVersion { found: u32, expected: u32 },
+    VersionMismatch { found: u32, expected: u32 },
     #[error("it is incarnation {0}, not the current one")]
-    OtherIncarnation(u64),
+    IncarnationMismatch(u64),
     #[error("it was started by an earlier or later home node")]
-    OtherEpoch,
+    EpochMismatch,
     #[error("{FOLLOWS_LATER_HOME}")]
     FollowsLaterHome,
 }

@@ -237,7 +237,7 @@ impl PeerTransport {
     ) -> Result<(), ConnectError> {
         let incarnation = hello.incarnation;
         if hello.version != version {
-            return Err(ConnectError::OtherVersion {
+            return Err(ConnectError::VersionMismatch {
                 found: hello.version,
                 expected: version,
             });
@@ -246,12 +246,12 @@ impl PeerTransport {
             return Err(ConnectError::FollowsLaterHome);
         }
         if peer.is_gone(incarnation) || (expected != 0 && incarnation != expected) {
-            return Err(ConnectError::OtherIncarnation(incarnation));
+            return Err(ConnectError::IncarnationMismatch(incarnation));
         }
         // Agents outlive the home node, and follow the next one when it calls them.
         let is_bound_to_epoch = !peer.node.is_agent() && !self.node.is_agent();
         if is_bound_to_epoch && epoch_of(incarnation) != epoch_of(self.incarnation) {
-            return Err(ConnectError::OtherEpoch);
+            return Err(ConnectError::EpochMismatch);
         }
         Ok(())
     }

@@ -113,7 +113,7 @@ pub(super) async fn handshake_server(
             "its token belongs to no connection of this node",
         ))?;
     if version != peer_connection.version {
-        return Err(ConnectError::OtherVersion {
+        return Err(ConnectError::VersionMismatch {
             found: version,
             expected: peer_connection.version,
         });
