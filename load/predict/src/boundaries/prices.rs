@@ -34,6 +34,8 @@ const CHECKED_PER_TRANSPORT_MAX: u64 = 5;
 const CERTAIN: [f64; 2] = [0.8, 0.5];
 /// A real request takes longer in a framework than the cheapest one does, by up to this factor.
 const REAL_PER_CHEAPEST: f64 = 1.33;
+/// A slow transport stands for slow frameworks up to this factor. More is taken to be the network's delay.
+const SLOWDOWN_MAX: f64 = 1.5;
 /// An answer may be large if the gap after its call exceeds the usual one by this share of the frameworks.
 const LARGE_MIN: f64 = 0.7;
 
@@ -83,6 +85,16 @@ struct Framework {
     ns: u64,
     /// True if health checks show it. They do no work, which the cheapest of other requests may do.
     is_certain: bool,
+}
+
+/// A group of the calls of an edge.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Calls {
+    All,
+    /// Those to one operation of the callee.
+    To(Name),
+    /// Those that the requests of the first operation make to the second.
+    Within(Name, Name),
 }
 
 /// The overhead of calls that did not wait.
@@ -137,10 +149,11 @@ pub(super) fn assign(recording: &mut Recording) {
                 continue;
             }
             let is_known = |usual: &&Usual| crossing.overhead_ns.is_some() || usual.calls >= ESTIMATES_MIN;
-            let Some(of_edge) = usual.get(&(ends, None)).filter(is_known) else {
+            let Some(of_edge) = usual.get(&(ends, Calls::All)).filter(is_known) else {
                 continue;
             };
-            let Usual { median, limit, .. } = *usual.get(&(ends, Some(crossing.label))).unwrap_or(of_edge);
+            let Usual { median, limit, .. } =
+                *usual.get(&(ends, Calls::To(crossing.label))).unwrap_or(of_edge);
             let overhead = crossing.overhead_ns.unwrap_or(median);
             if ends.kind == PricedEdgeKind::Database {
                 // A statement is all that its client span shows. The cheapest ones are little more than a round trip.
@@ -165,7 +178,12 @@ pub(super) fn assign(recording: &mut Recording) {
             };
             let [certain, cheapest, small, large] = sides.frameworks().map(|ns| ns as u64);
             frameworks.add(ends, cheapest);
-            crossing.cost_ns = Some([certain, large].map(|ns| transport.saturating_add(ns)));
+            // In some operations a call is slower than usual, for example with cold caches outside of a loop. What slows
+            // its transport there may slow its frameworks too.
+            let here = usual.get(&(ends, Calls::Within(request.label, crossing.label)));
+            let slowdown = here.map_or(1.0, |here| here.median as f64 / median.max(1) as f64);
+            let possible = large.max((small as f64 * slowdown.min(SLOWDOWN_MAX)) as u64);
+            crossing.cost_ns = Some([certain, possible].map(|ns| transport.saturating_add(ns)));
             // Health checks say nothing about a service that does not exist yet.
             crossing.new_cost_ns = [transport, transport.saturating_add(small)];
         }
@@ -221,24 +239,23 @@ impl Sides {
     }
 }
 
-/// Returns the usual overhead of each edge, and of each of its operations that has enough calls.
-fn usual_overheads(recording: &Recording) -> HashMap<(Ends, Option<Name>), Usual> {
+/// Returns the usual overhead of each edge, and of each group of its calls that is large enough.
+fn usual_overheads(recording: &Recording) -> HashMap<(Ends, Calls), Usual> {
     let mut overheads = Times::default();
-    for crossing in recording
-        .requests
-        .iter()
-        .flat_map(|request| &recording.crossings[request.crossings.clone()])
-    {
-        let Some(overhead) = crossing.overhead_ns else {
-            continue;
-        };
-        let ends = recording.boundaries[crossing.boundary as usize].ends;
-        overheads.add((ends, None), overhead);
-        overheads.add((ends, Some(crossing.label)), overhead);
+    for request in &recording.requests {
+        for crossing in &recording.crossings[request.crossings.clone()] {
+            let Some(overhead) = crossing.overhead_ns else {
+                continue;
+            };
+            let ends = recording.boundaries[crossing.boundary as usize].ends;
+            overheads.add((ends, Calls::All), overhead);
+            overheads.add((ends, Calls::To(crossing.label)), overhead);
+            overheads.add((ends, Calls::Within(request.label, crossing.label)), overhead);
+        }
     }
     overheads
         .0
-        .retain(|(_, label), times| label.is_none() || times.len() >= CALLS_MIN);
+        .retain(|(_, calls), times| *calls == Calls::All || times.len() >= CALLS_MIN);
     overheads
         .0
         .iter_mut()

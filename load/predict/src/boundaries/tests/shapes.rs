@@ -121,6 +121,34 @@ fn waiting_stays_and_gets_its_own_advice() {
 }
 
 #[test]
+fn range_holds_a_call_that_is_slower_in_all_its_parts() {
+    // A usual call has 1,000 µs of transport, and 1,300 µs in the framework of `b`. That of an order is 1.3 times as slow.
+    let usual = [
+        "1 0 server a 1 2301 name=GET~/cart",
+        "2 1 client a 1 2301 name=GET~/price",
+        "3 2 server b 501 1301 name=GET~/price",
+    ];
+    let slow = [
+        "1 0 server a 1 2991 name=POST~/order",
+        "2 1 client a 1 2991 name=GET~/price",
+        "3 2 server b 651 1691 name=GET~/price",
+    ];
+    let check = ["1 0 server b 1 1001 name=GET~/healthz"];
+    let spans = [
+        traces(0..80, &usual),
+        traces(80..120, &slow),
+        traces(120..130, &check),
+    ]
+    .concat();
+    let operations = predict(&spans, MERGE).unwrap().operations;
+    for (name, saved) in [("GET /cart", 2_300_000), ("POST /order", 2_990_000)] {
+        let operation = operations.iter().find(|operation| operation.name == name);
+        let most = -operation.unwrap().change_ns.unwrap().low;
+        assert!((saved..saved * 105 / 100).contains(&most), "{name}: {most}");
+    }
+}
+
+#[test]
 fn range_ends_with_the_frameworks_of_the_cheapest_requests() {
     // A health check of `b` takes 300 µs, and `a` needs 200 µs between two calls.
     let looped = |id: u64, start| {
