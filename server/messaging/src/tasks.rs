@@ -2,11 +2,15 @@
 //!
 //! Operations continue if nobody waits for them. Closing refuses new ones, waits for the accepted ones, and only then ends
 //! the background work, because operations can depend on it.
+//!
+//! Tasks are boxed before they are spawned, because tokio generates kilobytes of code for each type of task.
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -44,7 +48,7 @@ impl Tasks {
 
     /// Starts background work that never ends by itself.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.background.lock().spawn(task);
+        self.background.lock().spawn(task.boxed());
     }
 
     /// Starts background work that is done again and again. The pauses vary by a quarter of the interval, so that the
@@ -81,17 +85,24 @@ impl Tasks {
         &self,
         operation: impl Future<Output = Result<T>> + Send + 'static,
     ) -> BoxFuture<'_, Result<T>> {
-        Box::pin(async move {
-            if self.closing.is_cancelled() {
-                return Err(Error::Closed);
-            }
-            match self.operations.spawn(operation).await {
-                Ok(result) => result,
-                // The runtime stops.
-                Err(error) if error.is_cancelled() => Err(Error::Closed),
-                Err(panic) => Err(Error::failed(self.engine, panic)),
-            }
-        })
+        let (sender, result) = oneshot::channel();
+        let task = operation.map(|result| drop(sender.send(result))).boxed();
+        self.finish(task, result).boxed()
+    }
+
+    async fn finish<T>(
+        &self,
+        task: BoxFuture<'static, ()>,
+        result: oneshot::Receiver<Result<T>>,
+    ) -> Result<T> {
+        if self.closing.is_cancelled() {
+            return Err(Error::Closed);
+        }
+        match self.operations.spawn(task).await {
+            Err(error) if error.is_panic() => Err(Error::failed(self.engine, error)),
+            // There is no result if the runtime stops.
+            _ => result.await.unwrap_or(Err(Error::Closed)),
+        }
     }
 
     /// Waits for an operation, but not longer than the timeout of the engine. It can still take effect later.
@@ -122,9 +133,6 @@ impl Tasks {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
-    use tokio::sync::oneshot;
-
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -144,5 +152,13 @@ mod tests {
         assert_eq!(has_finished.try_recv(), Ok(()));
         let refused = tasks.run(async { Ok(()) }).now_or_never();
         assert!(matches!(refused, Some(Err(Error::Closed))));
+    }
+
+    #[tokio::test]
+    async fn operation_returns_its_result_or_its_panic() {
+        let tasks = Tasks::new(EngineKind::Redis, Duration::from_secs(1));
+        let error = tasks.run::<()>(async { panic!("no lease") }).await.unwrap_err();
+        assert!(error.reason().contains("no lease"), "{error}");
+        assert_eq!(tasks.run(async { Ok(7) }).await.unwrap(), 7);
     }
 }

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use axum::extract::{Path, RawQuery, Request};
 use axum::handler::Handler;
 use axum::response::Response;
-use axum::routing::{MethodFilter, MethodRouter, on};
+use axum::routing::{MethodFilter, on};
 use axum::{Json, Router};
 use cleave_ingress::error::Failure;
+use futures_util::future::BoxFuture;
 use http::{Method, StatusCode};
 use protocol::api::calls::CallRequest;
 use protocol::api::endpoint::{Endpoint, Route, Wasm};
@@ -24,6 +25,9 @@ use super::placement::PlacementRequest;
 use super::queues::send::Messages;
 use crate::state::AppState;
 
+/// The function of an endpoint. All have one type, because axum generates kilobytes of code for each.
+type Function = Arc<dyn Fn(AppState, Request) -> BoxFuture<'static, Response> + Send + Sync>;
+
 /// The routes below `/api/v1`.
 #[derive(Default)]
 pub(super) struct TypedRouter(pub(super) Router<AppState>);
@@ -35,10 +39,16 @@ impl TypedRouter {
         endpoint: Endpoint<Q, B, R, N>,
         function: impl Handler<T, AppState> + Fits<Q, B, R, Arguments>,
     ) -> Self {
-        self.route(endpoint.route, on(method_filter(endpoint.route), function))
+        self.route(
+            endpoint.route,
+            Arc::new(move |state, request| Box::pin(function.clone().call(request, state))),
+        )
     }
 
-    fn route(mut self, route: Route, service: MethodRouter<AppState>) -> Self {
+    fn route(mut self, route: Route, function: Function) -> Self {
+        let service = on(method_filter(route), move |state, request| {
+            function(state, request)
+        });
         if let Some(old_path) = route.old_path {
             self.0 = self.0.route(old_path, service.clone());
         }
