@@ -28,8 +28,8 @@ browser)
     if [ -n "${CHROME-}" ]; then
         has "$CHROME" || lacks "CHROME names no program"
     else
-        has chromium chromium-browser google-chrome google-chrome-stable ||
-            lacks "no Chromium or Chrome on PATH or in CHROME" chromium
+        has /usr/lib/chromium/chromium-headless-shell chromium chromium-browser google-chrome google-chrome-stable ||
+            lacks "no Chromium or Chrome on PATH or in CHROME" chromium-headless-shell
     fi
     ;;
 # Third-party code (MPL-2.0), so it comes from npm and is not in the repository.

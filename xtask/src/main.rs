@@ -61,7 +61,7 @@ Environment:
   CARGO_TARGET_DIR  build directory (default: target)
   CLEAVE_WASM_STD   source of the WASM standard library: installed, rustup or debian
                     (default: the first one that works)
-  CHROME            browser for `test` (default: chromium or google-chrome on PATH)
+  CHROME            browser for `test` (default: Debian's chromium-headless-shell, chromium or google-chrome)
   CI                `true`: implies --install, and a test or check that cannot run is a failure"
 )]
 struct Cli {

@@ -27,7 +27,9 @@ pub use self::page::{Page, Theme};
 /// Timeout of every wait. Nothing here takes this long, even on a loaded machine.
 pub const WATCHDOG: Duration = Duration::from_secs(120);
 
-const NAMES: [&str; 4] = [
+const NAMES: [&str; 5] = [
+    // It needs a third less CPU time than the whole browser. Killing Debian's script on PATH would not end it.
+    "/usr/lib/chromium/chromium-headless-shell",
     "chromium",
     "chromium-browser",
     "google-chrome",
