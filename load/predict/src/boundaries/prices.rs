@@ -38,6 +38,8 @@ const REAL_PER_CHEAPEST: f64 = 1.33;
 const SLOWDOWN_MAX: f64 = 1.5;
 /// An answer may be large if the gap after its call exceeds the usual one by this share of the frameworks.
 const LARGE_MIN: f64 = 0.7;
+/// Encoding and decoding it take at most this multiple of what the callee needs beyond its framework.
+const BOTH_SIDES_PER_CALLEE: f64 = 1.5;
 
 /// Times in ns by a key.
 #[derive(Debug)]
@@ -226,7 +228,7 @@ impl Sides {
         }
         // A large answer takes time on both sides, which no span tells from work.
         let decoding = self.gap_after as f64 - caller;
-        let encoding = (own - callee)
+        let encoding = ((own - callee) * BOTH_SIDES_PER_CALLEE)
             .min(decoding * 2.0)
             .min(self.transport as f64 + cheapest);
         let large = if decoding > cheapest * LARGE_MIN { small + encoding } else { small };
