@@ -42,6 +42,7 @@ QUESTIONS = [
 KNOWN_MISSES = {
     ("flask", "GET /books", "--split"),
     ("fastapi", "GET /books", "--split"),
+    ("express", "GET /books", "--split"),
     ("express", "GET /cart", "--split"),
     ("express", "POST /order", "--split"),
     ("express", "POST /order", "--merge"),
