@@ -19,9 +19,11 @@ from statistics import median
 from typing import Any
 
 HOST = "127.0.0.1"
-# The number of records in the arguments, and again in the result.
-COUNTS = [1, 10, 100, 1000, 10_000]
-SECONDS_PER_SIZE = 0.5
+# The numbers of records in the arguments and again in the result, and the seconds for which they take turns. So a busy
+# moment of the machine hits few calls of each size. The garbage of the largest would slow the others.
+GROUPS = [([1, 10, 100, 1000], 2.0), ([10_000], 0.5)]
+# A long loop is faster than the few calls of a turn.
+MARGIN = 0.2
 
 
 def fastapi(listener: socket.socket, library: str = "fastapi") -> None:
@@ -94,26 +96,44 @@ def client(libraries: list[str], port: int) -> tuple[str, Callable[[Any], Any]]:
     return "http.client", call
 
 
-def cost(call: Callable[[Any], Any], count: int) -> list[int]:
-    value = {"items": [{"id": index, "name": f"item {index}", "price": 9.5} for index in range(count)]}
+class Sample:
+    """The times of calls with one size."""
 
-    def timed() -> int:
+    def __init__(self, call: Callable[[Any], Any], count: int) -> None:
+        self.call = call
+        self.value = {"items": [{"id": index, "name": f"item {index}", "price": 9.5} for index in range(count)]}
+        self.repeats = 5 if count < 1000 else 1
+        self.hot: list[int] = []
+        self.cold: list[int] = []
+
+    def timed(self) -> int:
         start = time.perf_counter_ns()
-        call(value)
+        self.call(self.value)
         return time.perf_counter_ns() - start
 
-    hot: list[int] = []
-    cold: list[int] = []
-    deadline = time.monotonic() + SECONDS_PER_SIZE
-    while len(cold) < 2 or time.monotonic() < deadline:
-        hot += [timed() for _ in range(5 if count < 1000 else 1)]
+    def take_turn(self) -> None:
+        self.hot += [self.timed() for _ in range(self.repeats)]
         # Other work and a pause let caches grow cold, and the server's core fall asleep.
         sorted(map(str, range(20_000)))
         time.sleep(0.005)
-        cold.append(timed())
-    low = sorted(hot)[len(hot) // 10]
-    high = sorted(cold)[(len(cold) - 1) * 9 // 10]
-    return [2 * len(json.dumps(value)), low, int(max(high, median(hot), low * 1.2))]
+        self.cold.append(self.timed())
+
+    def cost(self) -> list[int]:
+        low = sorted(self.hot)[len(self.hot) // 10]
+        high = sorted(self.cold)[(len(self.cold) - 1) * 3 // 4]
+        return [2 * len(json.dumps(self.value)), int(low * (1 - MARGIN)), int(max(high, median(self.hot), low * 1.2))]
+
+
+def costs(call: Callable[[Any], Any]) -> list[list[int]]:
+    measured = []
+    for counts, seconds in GROUPS:
+        samples = [Sample(call, count) for count in counts]
+        deadline = time.monotonic() + seconds
+        while len(samples[0].cold) < 2 or time.monotonic() < deadline:
+            for sample in samples:
+                sample.take_turn()
+        measured += [sample.cost() for sample in samples]
+    return measured
 
 
 def measure(framework: str, serve: Callable[[socket.socket], None], libraries: list[str]) -> str:
@@ -134,7 +154,7 @@ def measure(framework: str, serve: Callable[[socket.socket], None], libraries: l
         name, call = client(libraries, port)
         for _ in range(20):
             call({})
-        return json.dumps({"stack": f"{framework} and {name}", "costs": [cost(call, count) for count in COUNTS]})
+        return json.dumps({"stack": f"{framework} and {name}", "costs": costs(call)})
     finally:
         os.kill(server, 9)
         os.waitpid(server, 0)

@@ -53,29 +53,28 @@ def send(port: int, operation: str) -> bytes:
         return response.read()
 
 
-def take_turns(ports: list[int], operation: str, requests: int) -> list[float]:
-    """The p50 of each server in nanoseconds, with one request at a time."""
-    times: dict[int, list[int]] = {port: [] for port in ports}
-    for _ in range(requests // TURN):
-        for port in ports:
-            for _ in range(TURN):
-                start = time.perf_counter_ns()
-                send(port, operation)
-                times[port].append(time.perf_counter_ns() - start)
-    return [statistics.median(durations) for durations in times.values()]
+def take_turns(ports: list[int], turns: int) -> dict[str, list[float]]:
+    """The p50 of each operation and server in nanoseconds, with one request at a time."""
+    times: dict[str, list[list[int]]] = {operation: [[] for _ in ports] for operation in OPERATIONS}
+    for _ in range(turns):
+        for operation, series in times.items():
+            for port, durations in zip(ports, series, strict=True):
+                for _ in range(TURN):
+                    start = time.perf_counter_ns()
+                    send(port, operation)
+                    durations.append(time.perf_counter_ns() - start)
+    return {operation: [statistics.median(each) for each in series] for operation, series in times.items()}
 
 
-def measure(requests: int) -> dict[str, tuple[float, float]]:
-    """The change of p50 and the calls per request of each operation."""
-    results = {}
+def measure(turns: int) -> tuple[dict[str, float], float]:
+    """The change of each operation's p50, and the calls per request."""
     with running(*SERVE, "shop") as whole, running(*SERVE, "pricing") as pricing:
         with running(*SERVE, "shop", str(pricing)) as split:
             for operation in OPERATIONS:
                 assert send(whole, operation) == send(split, operation)
-                calls = int(send(pricing, "GET /calls"))
-                before, after = take_turns([whole, split], operation, requests)
-                results[operation] = after - before, (int(send(pricing, "GET /calls")) - calls) / requests
-    return results
+            calls = int(send(pricing, "GET /calls")) / len(OPERATIONS)
+            medians = take_turns([whole, split], turns)
+    return {operation: after - before for operation, (before, after) in medians.items()}, calls
 
 
 def main() -> int:
@@ -87,16 +86,15 @@ def main() -> int:
     folder = str(args.folder.resolve())
     cleave = os.path.abspath(args.cleave) if os.sep in args.cleave else args.cleave
     with running(cleave, "record", "--modules", MODULES, "--output", folder, "--", *SERVE, "shop") as port:
-        for operation in OPERATIONS:
-            take_turns([port], operation, args.turns * TURN)
+        take_turns([port], args.turns)
         time.sleep(0.2)  # An operation ends after its answer.
-    measured = measure(args.turns * TURN)
+    measured, calls = measure(args.turns)
     report = json.loads(
         subprocess.check_output([cleave, "predict", "--traces", folder, "--split", "pricing", "--json"])
     )
     ranges = {operation["name"]: operation["change_ns"] for operation in report["operations"]}
     good = True
-    for operation, (change, _) in measured.items():
+    for operation, change in measured.items():
         low, high = ranges[operation]["low"], ranges[operation]["high"]
         error = (low + high) / 2 / change - 1
         holds = low <= change <= high and abs(error) <= TOLERANCE
@@ -105,7 +103,6 @@ def main() -> int:
             f"{operation:12}  measured {change / 1e6:+6.2f} ms  predicted {low / 1e6:+6.2f} to {high / 1e6:+6.2f} ms"
             f"  middle off by {error:+4.0%}  {'ok' if holds else 'FAILED'}"
         )
-    calls = statistics.mean(calls for _, calls in measured.values())
     predicted = sum(edge["calls_per_request"] for edge in report["edges"] if edge["callee"] == "pricing")
     print(f"Calls per request: measured {calls:.3f}, predicted {predicted:.3f}")
     return 0 if good and abs(calls - predicted) < 0.01 else 1

@@ -20,6 +20,9 @@ use crate::outcome::{median, quantiles};
 const REPEATED_STEPS_MAX: usize = 500_000;
 /// Largest ratio of the transports of two edges at which both can stand for a new one.
 const SPREAD_MAX: u64 = 5;
+/// In a loop, only the first call finds cold caches. The others cost at most this multiple of a cheap one, as fitted to
+/// the recorded shops of `cargo xtask interop`.
+const WARM_PER_CHEAP_MAX: f64 = 1.75;
 
 /// Costs of new calls in ns. Those of one request are neighbours, because a busy moment slows down all of them.
 #[derive(Debug, Default)]
@@ -145,11 +148,15 @@ impl CallCosts {
             .iter()
             .chain(self.costs.iter().cycle())
             .copied();
+        let mut previous = None;
         move |crossing| {
-            self.curve
-                .as_ref()
-                .map(|curve| curve.at(crossing.bytes))
-                .or_else(|| drawn.next())
+            let Some(curve) = &self.curve else {
+                return drawn.next();
+            };
+            let [cheap, slow] = curve.at(crossing.bytes);
+            let warm = slow.min((cheap as f64 * WARM_PER_CHEAP_MAX) as u64);
+            let is_repeated = previous.replace(crossing.label) == Some(crossing.label);
+            Some([cheap, if is_repeated { warm } else { slow }])
         }
     }
 }

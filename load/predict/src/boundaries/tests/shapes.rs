@@ -332,6 +332,20 @@ fn modules_can_share_a_service_and_code() {
 }
 
 #[test]
+fn recording_prices_only_the_first_call_of_a_loop_as_a_cold_one() {
+    for (second, high) in [("take", 4_750_000), ("count", 6_000_000)] {
+        let lines = [
+            "1 0 server shop 1 9001 resource.record.call_costs=100:1000000:3000000",
+            "2 1 internal shop 101 5001 module=orders name=place",
+            "3 2 internal shop 201 101 module=stock name=take",
+            &format!("4 2 internal shop 401 101 module=stock name={second}"),
+        ];
+        let split = predict(&traces(0..8, &lines), r#"{"split": ["stock"]}"#).unwrap();
+        assert_eq!(split.total.change_ns, Some(ChangeRange { low: 2_000_000, high }));
+    }
+}
+
+#[test]
 fn recording_prices_calls_by_size_and_names_its_obstacles() {
     let write = |id, parent, table| {
         format!(
