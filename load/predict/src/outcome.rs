@@ -128,8 +128,10 @@ impl Durations {
             T_95[count - 2] * (squares / (count * (count - 1)) as f64).sqrt()
         };
         let ends = changes(&|_| true);
+        // With its error, a saving could be larger than the request.
+        let lowest = -(statistic(&mut self.column(0)) as f64);
         let range = ChangeRange {
-            low: (ends[0] - error(0)).min(ends[1] - error(1)).round() as i64,
+            low: (ends[0] - error(0)).min(ends[1] - error(1)).max(lowest).round() as i64,
             high: (ends[0] + error(0)).max(ends[1] + error(1)).round() as i64,
         };
         // If no request gets slower, no sample of requests does, and likewise for faster.

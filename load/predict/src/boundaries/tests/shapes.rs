@@ -121,6 +121,23 @@ fn waiting_stays_and_gets_its_own_advice() {
 }
 
 #[test]
+fn sampling_error_does_not_let_a_merge_save_more_than_a_request_takes() {
+    // A request is only transport, besides 101 µs of work in the database of `b`.
+    let spans = varied(|number| {
+        let duration = 1_001 + number * 70;
+        vec![
+            format!("1 0 server a 1 {duration}"),
+            format!("2 1 client a 1 {duration}"),
+            "3 2 server b 501 101".to_owned(),
+            "4 3 client b 501 101 db.system=sqlite".to_owned(),
+        ]
+    });
+    let total = predict(&spans, MERGE).unwrap().total;
+    let left = total.current_ns.unwrap().p50 as i64 + total.change_ns.unwrap().low;
+    assert!((0..=101_000).contains(&left), "{left}");
+}
+
+#[test]
 fn range_holds_a_call_that_is_slower_in_all_its_parts() {
     // A usual call has 1,000 µs of transport, and 1,300 µs in the framework of `b`. That of an order is 1.3 times as slow.
     let usual = [
@@ -204,10 +221,14 @@ fn range_ends_with_the_frameworks_of_the_cheapest_requests() {
 fn sampling_error_covers_the_truth_and_shrinks_with_more_requests() {
     let range = |ids: std::ops::Range<u128>| {
         let trace = |id: u128| {
-            let duration = 1_001 + load_model::schedule::splitmix64(1, id as u64) % 1_000;
+            let duration = 2_001 + load_model::schedule::splitmix64(1, id as u64) % 1_000;
             traces(
                 id..id + 1,
-                &[&format!("1 0 client a 1 {duration}"), "2 1 server b 1 1"],
+                &[
+                    &format!("1 0 client a 1 {duration}"),
+                    "2 1 server b 1 1001",
+                    "3 2 client b 1 1001 db.system=sqlite",
+                ],
             )
         };
         predict(&Vec::from_iter(ids.flat_map(trace)), MERGE)
