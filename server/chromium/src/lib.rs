@@ -28,7 +28,7 @@ pub use self::page::{Page, Theme};
 pub const WATCHDOG: Duration = Duration::from_secs(120);
 
 const NAMES: [&str; 5] = [
-    // It needs a third less CPU time than the whole browser. Killing Debian's script on PATH would not end it.
+    // The headless shell needs less CPU time. Debian's script on PATH starts it as a child, which would survive a kill.
     "/usr/lib/chromium/chromium-headless-shell",
     "chromium",
     "chromium-browser",

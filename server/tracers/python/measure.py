@@ -22,7 +22,7 @@ HOST = "127.0.0.1"
 # The numbers of records in the arguments and again in the result, and the seconds for which they take turns. So a busy
 # moment of the machine hits few calls of each size. The garbage of the largest would slow the others.
 GROUPS = [([1, 10, 100, 1000], 2.0), ([10_000], 0.5)]
-# A long loop is faster than the few calls of a turn.
+# The low cost is reduced by this share, because calls in a long loop are faster than the few of a turn.
 MARGIN = 0.2
 
 

@@ -38,7 +38,7 @@ const REAL_PER_CHEAPEST: f64 = 1.33;
 const SLOWDOWN_MAX: f64 = 1.5;
 /// An answer may be large if the gap after its call exceeds the usual one by this share of the frameworks.
 const LARGE_MIN: f64 = 0.7;
-/// Encoding and decoding it take at most this multiple of what the callee needs beyond its framework.
+/// Encoding and decoding a large answer take at most this multiple of the callee's time beyond its framework.
 const BOTH_SIDES_PER_CALLEE: f64 = 1.5;
 
 /// Times in ns by a key.
