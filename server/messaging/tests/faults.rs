@@ -6,6 +6,8 @@
 #[path = "support/network.rs"]
 mod network;
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -198,4 +200,20 @@ async fn inject_faults(mut server: Server, network: &Network) -> Server {
     server.resume();
     sleep(PAUSE).await;
     server
+}
+
+#[test]
+#[ignore = "needs nats"]
+fn frozen_server_is_silent_at_once() {
+    let server = servers::nats(&[]);
+    for round in 0..50 {
+        let stream = TcpStream::connect(server.host()).unwrap();
+        let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        assert!(lines.next().unwrap().starts_with("INFO "));
+        server.freeze();
+        (&stream).write_all(b"PING\r\n").unwrap();
+        stream.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
+        assert!(!lines.any(|line| line == "PONG"), "round {round}");
+        server.resume();
+    }
 }

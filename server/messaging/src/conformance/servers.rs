@@ -25,6 +25,8 @@ use tempfile::TempDir;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time that Postgres gets to end its child processes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time that a process gets to react to SIGSTOP. A thread that waits for the disk reacts only after that.
+const FREEZE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of ports that are tried, because another program can take a free port first.
 const PORTS_TRIED: usize = 5;
 
@@ -93,6 +95,20 @@ pub fn postgres(settings: &[(&str, &str)]) -> Server {
 /// those of the test.
 pub fn nats(settings: &[(&str, &str)]) -> Server {
     Server::start(Program::Nats, &[("jetstream.sync_interval", "always")], settings)
+}
+
+/// Waits until SIGSTOP has stopped all threads of a process. One thread receives the signal. Until that one is scheduled,
+/// the others still answer requests.
+pub fn wait_until_stopped(process: u32) {
+    let deadline = Instant::now() + FREEZE_TIMEOUT;
+    let runs = |thread: fs::DirEntry| {
+        let stat = ProcessStat::read(format!("{process}/task/{}", thread.file_name().display()));
+        stat.is_some_and(|stat| stat.is_alive() && stat.state != 'T')
+    };
+    while fs::read_dir(format!("/proc/{process}/task")).is_ok_and(|threads| threads.flatten().any(runs)) {
+        assert!(Instant::now() < deadline, "process {process} does not stop");
+        pause();
+    }
 }
 
 impl Server {
@@ -168,15 +184,19 @@ impl Server {
     /// Sends a signal to the process and then to its children.
     fn send_to_all(&self, signal: Signal) {
         let Some(process) = &self.process else { return };
-        let _ = kill_process(Pid::from_child(process), signal);
+        let send = |id: u32| {
+            if let Some(pid) = i32::try_from(id).ok().and_then(Pid::from_raw) {
+                // It may have ended in the meantime.
+                let _ = kill_process(pid, signal);
+            }
+            if signal == Signal::STOP {
+                wait_until_stopped(id);
+            }
+        };
+        send(process.id());
         let processes = ProcessStat::read_all().into_iter();
         let children = processes.filter(|(_, stat)| stat.parent == process.id());
-        for (id, _) in children {
-            if let Some(child) = i32::try_from(id).ok().and_then(Pid::from_raw) {
-                // It may have ended in the meantime.
-                let _ = kill_process(child, signal);
-            }
-        }
+        children.for_each(|(id, _)| send(id));
     }
 
     /// Ends the process at once, like a crash. The data stays.

@@ -165,19 +165,22 @@ impl JoinedMachine {
     /// Stops the agent and its nodes, as a suspended virtual machine.
     pub(crate) fn freeze(&mut self) {
         self.is_frozen = true;
-        self.signal_all(libc::SIGSTOP);
+        // The agent is first: while it starts a node, it cannot stop before that one runs.
+        self.signal(libc::SIGSTOP);
+        self.signal_nodes(libc::SIGSTOP);
     }
 
     /// Continues after [`JoinedMachine::freeze`].
     pub(crate) fn resume(&mut self) {
         self.is_frozen = false;
-        self.signal_all(libc::SIGCONT);
+        self.signal_nodes(libc::SIGCONT);
+        self.signal(libc::SIGCONT);
     }
 
-    fn signal_all(&self, signal: i32) {
-        let agent = self.pid();
-        let nodes = children_of(agent).into_iter();
-        nodes.chain([agent]).for_each(|pid| send_signal(pid, signal));
+    fn signal_nodes(&self, signal: i32) {
+        for node in children_of(self.pid()) {
+            send_signal(node, signal);
+        }
     }
 
     /// Waits until the agent has no nodes.

@@ -4,6 +4,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use common::procfs::ProcessStat;
+use messaging::conformance::servers::wait_until_stopped;
 
 /// Returns a command whose process gets SIGHUP. Under `nohup`, it would inherit that the tests ignore this signal.
 #[expect(unsafe_code, reason = "the standard library cannot reset a signal")]
@@ -19,7 +20,8 @@ pub(crate) fn command_with_hangup(program: &str) -> Command {
     command
 }
 
-/// Sends a signal to a process that this test started, directly or through its home node.
+/// Sends a signal to a process that this test started, directly or through its home node. SIGSTOP has taken effect when
+/// this returns.
 #[expect(unsafe_code, reason = "the standard library can only kill its own children")]
 pub(crate) fn send_signal(pid: u32, signal: i32) {
     let pid = i32::try_from(pid).expect("process ids are positive and small");
@@ -31,6 +33,9 @@ pub(crate) fn send_signal(pid: u32, signal: i32) {
         "signal {signal} to {pid}: {}",
         std::io::Error::last_os_error()
     );
+    if signal == libc::SIGSTOP {
+        wait_until_stopped(pid.unsigned_abs());
+    }
 }
 
 /// Limits the size of files that a process of this test writes. `None` removes the limit.
