@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [soak, interop, languages, dist, image]
+        command: [test --slow, soak, interop, languages, dist, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     container:

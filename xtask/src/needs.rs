@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail};
 use crate::embedded::{self, Part};
 use crate::progress::Progress;
 use crate::project::Project;
+use crate::test::binary::SLOW;
 use crate::{build, command, debian, dist, standalone};
 
 /// The handlers, examples and guests. All tests in `server/tests/it` have this need without declaring it.
@@ -41,7 +42,7 @@ const SYSTEM_NEEDS: [&str; 16] = [
 ];
 
 /// Needs that are built, and do not depend on the server. So they can be provided while it is compiled.
-pub const EARLY: [&str; 3] = [COMPONENTS, BROWSER, "standalone"];
+pub const EARLY: [&str; 2] = [COMPONENTS, BROWSER];
 
 /// The needs that were asked for so far.
 #[derive(Default)]
@@ -97,7 +98,7 @@ impl Needs {
                 build::handlers(project, &wasm_std, &embedded::stale(project)?, steps)?;
                 ("CLEAVE_COMPONENTS", project.components_dir())
             }
-            QUIET => return Ok(Ok(())),
+            QUIET | SLOW => return Ok(Ok(())),
             "standalone" => {
                 if let Err(reason) = find(project, "git") {
                     return Ok(Err(reason));
@@ -171,11 +172,18 @@ mod tests {
         git.current_dir(&project.root);
         git.args(["grep", "--no-index", "--exclude-standard", "-hoE"]);
         let found =
-            command::capture_stdout(git.args([r#"^ *#\[ignore = "needs [^;"]+""#, "--", "*.rs"])).unwrap();
+            command::capture_stdout(git.args([r#"^ *#\[ignore = "needs [^;"]+(; slow)?""#, "--", "*.rs"]))
+                .unwrap();
+        let found = found.replace("; slow", "");
         let lists = found.lines().map(|line| line.split_once("needs ").unwrap().1);
         let declared = Vec::from_iter(lists.flat_map(|list| list.trim_end_matches('"').split(", ")));
         assert!(declared.contains(&"postgres"));
-        let known = [&SYSTEM_NEEDS[..], &EARLY, &[QUIET, "packages", "image"]].concat();
+        let known = [
+            &SYSTEM_NEEDS[..],
+            &EARLY,
+            &[QUIET, "packages", "image", "standalone"],
+        ]
+        .concat();
         for need in declared {
             assert!(known.contains(&need), "add `{need}` to SYSTEM_NEEDS");
         }

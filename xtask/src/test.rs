@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
 
-use self::binary::{Binary, SOAK, Test};
+use self::binary::{Binary, SLOW, SOAK, Test};
 use self::summary::Summary;
 use crate::lint::{self, BackgroundLints};
 use crate::needs::{BROWSER, EARLY, Needs};
@@ -25,20 +25,25 @@ use crate::{command, dist, embedded, server};
 /// Options of `cargo xtask test`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Runs the lints and all tests. With --package or a filter, it runs no lints, and builds handlers,
-web UI, packages and image only if a selected test needs them. The summary names each test and
-check that did not run, with the reason. With CI=true, that is a failure.
+Runs the lints and the tests. Slow tests run only with --slow or a filter. With --package or a
+filter, it runs no lints, and builds handlers, web UI, packages and image only if a selected test
+needs them. The summary names each test and check that did not run, with the reason. With CI=true,
+a missing need is a failure.
 
 Examples:
   cargo xtask test --fast
   cargo xtask test -p cleave-storage -- queue::    # tests with `queue::` in their path
   cargo xtask test -p cleave -- browser:: --nocapture
-  cargo xtask test --install                       # as root: everything")]
+  cargo xtask test --slow --install                # as root: everything")]
 pub struct Options {
     /// Only format, style rules and unit tests without needs, of the packages with uncommitted changes (not of those
     /// that depend on them), or of all if there are none
     #[arg(long)]
     pub fast: bool,
+
+    /// Also the slow tests, as each night
+    #[arg(long, conflicts_with = "fast")]
+    pub slow: bool,
 
     /// Only the tests of this package; can be repeated
     #[arg(long = "package", short, value_name = "NAME")]
@@ -61,6 +66,17 @@ pub struct Options {
     pub passed_on: Vec<String>,
 }
 
+impl Options {
+    fn has_filter(&self) -> bool {
+        let is_filter = |word: &String| !word.starts_with('-') || word == "--list";
+        self.passed_on.first().is_some_and(is_filter)
+    }
+
+    fn runs_slow_tests(&self) -> bool {
+        self.slow || (self.has_filter() && !self.fast)
+    }
+}
+
 /// Packages that together enable the same features of dependencies as the whole workspace does. Selecting them too
 /// keeps cargo from compiling dependencies a second time.
 pub const WITH_ALL_FEATURES: [&str; 7] = [
@@ -79,9 +95,7 @@ const TIDY: &str = "tidy";
 pub fn run(project: &Project, options: &Options) -> Result<()> {
     server::check_c_compiler()?;
     dist::GZIP_LEVEL.store(1, Ordering::Relaxed);
-    let is_filter = |word: &String| !word.starts_with('-') || word == "--list";
-    let is_full =
-        !options.fast && options.packages.is_empty() && !options.passed_on.first().is_some_and(is_filter);
+    let is_full = !options.fast && options.packages.is_empty() && !options.has_filter();
     let mut steps = Progress::open_ended();
     let mut needs = Needs::default();
     if options.no_browser {
@@ -176,7 +190,9 @@ fn select(
     for test in binary.list(&options.passed_on)? {
         if options.passed_on.iter().any(|word| word == "--list") {
             println!("{}  {}", test.name, test.needs.join(", "));
-        } else if !test.needs.iter().any(|need| need == SOAK) {
+        } else if test.has_need(SLOW) && !options.runs_slow_tests() {
+            summary.slow.push(test.name);
+        } else if !test.has_need(SOAK) {
             let reason = match test.needs.first() {
                 Some(need) if options.fast => Some(format!("needs {need}: --fast is set")),
                 _ => needs.provide(project, &test.needs, steps)?,
@@ -244,7 +260,29 @@ fn cargo_test(project: &Project, options: &Options, packages: &[Package]) -> Com
 mod tests {
     use std::collections::BTreeSet;
 
+    use clap::FromArgMatches;
+
     use super::*;
+
+    #[test]
+    fn slow_tests_run_only_on_request() {
+        let runs_them = |line: &str| {
+            let command = Options::augment_args(clap::Command::new("test"));
+            let matches = command.get_matches_from(line.split(' '));
+            Options::from_arg_matches(&matches).unwrap().runs_slow_tests()
+        };
+        for line in ["test --slow", "test -- browser::"] {
+            assert!(runs_them(line), "{line}");
+        }
+        for line in [
+            "test",
+            "test -p load",
+            "test -- --nocapture",
+            "test --fast -- sim",
+        ] {
+            assert!(!runs_them(line), "{line}");
+        }
+    }
 
     #[test]
     fn files_belong_to_the_innermost_package() {

@@ -71,6 +71,7 @@ fn peak_bytes(home: &Home) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn memory_grows_by_at_most_ten_times_the_body() {
     let home = Home::with(&["currency"]).start();
     let document = home.api.fetch(&endpoints::OPENAPI);

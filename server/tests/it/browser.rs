@@ -100,7 +100,7 @@ async fn detects_console_errors_and_overflow() {
 /// Scenario: a user buys something in the shop, reads the trace in Cleave and switches to Apart. The trace of a second
 /// purchase then spans several processes.
 #[test]
-#[ignore = "needs browser"]
+#[ignore = "needs browser; slow"]
 fn a_purchase_is_followed_together_and_apart() {
     let home = Home::shop().start();
     let (shop, ui) = (format!("http://{}/", home.ingress.address()), home.url());
@@ -154,7 +154,7 @@ fn a_first_handler_is_installed_as_the_page_says() {
 /// Scenario: a platform engineer finds a slow and a failed request, searches by name, sends a failed e-mail to the right
 /// address and measures a split.
 #[test]
-#[ignore = "needs browser"]
+#[ignore = "needs browser; slow"]
 fn everyday_jobs_need_no_detour() {
     let home = Home::shop().start();
     home.visitor().buy_something();
@@ -228,7 +228,7 @@ fn compares_two_stored_load_tests() {
 /// Scenario: a user completes the whole tour by keyboard and undoes its changes. Then the user repeats a step and opens
 /// another page.
 #[test]
-#[ignore = "needs browser"]
+#[ignore = "needs browser; slow"]
 fn the_tour_is_walked_by_keyboard_alone() {
     let home = Home::shop().more_rules(PUBLIC_CATALOG).start();
     let mut shown = None;
@@ -274,7 +274,7 @@ fn every_lab_is_completed() {
 /// hides a handler and reads the activity of an edge. Finally the user views the state of the last hour and the edge
 /// costs.
 #[test]
-#[ignore = "needs browser"]
+#[ignore = "needs browser; slow"]
 fn drags_a_handler_out_and_reads_edge_costs() {
     let home = Home::shop().start();
     let (shop, ui) = (format!("http://{}/", home.ingress.address()), home.url());
@@ -291,7 +291,7 @@ fn drags_a_handler_out_and_reads_edge_costs() {
 /// Scenario: a user searches traces by a query, on the heatmap, by facets and with a saved search. The user then
 /// compares the results and scrolls down while new traces arrive.
 #[test]
-#[ignore = "needs browser"]
+#[ignore = "needs browser; slow"]
 fn traces_are_searched_selected_saved_and_compared() {
     let home = Home::shop().start();
     let (shop, ui) = (format!("http://{}/", home.ingress.address()), home.url());
@@ -319,7 +319,7 @@ fn shows_a_malformed_trace() {
 
 /// Scenario: `cargo xtask bench ui` measures the pages.
 #[test]
-#[ignore = "needs browser"]
+#[ignore = "needs browser; slow"]
 fn the_ui_benchmark_finds_what_it_measures() {
     let home = Home::with(&["currency"]).start();
     malformed_trace::import(&home);

@@ -383,7 +383,7 @@ fn assert_map_has(home: &Home, calls: &Calls) {
 }
 
 #[test]
-#[ignore = "needs quiet"]
+#[ignore = "needs quiet; slow"]
 fn report_and_prediction_have_exactly_the_calls_and_the_delay() {
     const DELAY_NS: i64 = 25_000_000;
     let home = start(&[]);

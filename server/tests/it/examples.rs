@@ -172,7 +172,7 @@ fn without_times(text: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs standalone"]
+#[ignore = "needs standalone; slow"]
 fn a_handler_of_another_repository_is_served() {
     let home = Home::with(&["standalone/greeter"]).start();
     let response: serde_json::Value = home

@@ -355,7 +355,7 @@ fn api_refuses_invalid_faults() {
 
 /// Scenario: an architect wants to know what a crash of the cart or of the frontend would break.
 #[test]
-#[ignore = "needs quiet"]
+#[ignore = "needs quiet; slow"]
 fn load_shows_what_a_crash_breaks_together_and_apart() {
     // An overloaded shop fails everywhere, so the operations are cheap and no other test runs a node.
     const SCENARIO: &str = r#"

@@ -21,6 +21,9 @@ const OWN_ARGUMENTS: [&str; 4] = ["--exact", "--ignored", "--include-ignored", "
 /// The need of tests that only `cargo xtask soak` runs.
 pub const SOAK: &str = "soak";
 
+/// The need of tests that run only with `--slow` or a filter.
+pub const SLOW: &str = "slow";
+
 /// The binary of the integration tests.
 pub const INTEGRATION: &str = "it";
 
@@ -36,6 +39,12 @@ pub struct Binary {
 pub struct Test {
     pub name: String,
     pub needs: Vec<String>,
+}
+
+impl Test {
+    pub fn has_need(&self, need: &str) -> bool {
+        self.needs.iter().any(|own| own == need)
+    }
 }
 
 /// The result of running a binary.
@@ -96,8 +105,8 @@ impl Binary {
             let needs = reasons
                 .get(name.as_str())
                 .map_or_else(|| Some(Vec::new()), |result| parse_needs(result));
-            let mut needs =
-                needs.with_context(|| format!("`{name}` is ignored without `needs …` or `soak: …`"))?;
+            let mut needs = needs
+                .with_context(|| format!("`{name}` is ignored without `needs …`, `slow` or `soak: …`"))?;
             needs.extend((self.name == INTEGRATION).then(|| COMPONENTS.to_owned()));
             Ok(Test { name, needs })
         });
@@ -186,8 +195,11 @@ fn test_and_result(line: &str) -> Option<(&str, &str)> {
 fn parse_needs(result: &str) -> Option<Vec<String>> {
     let mut needs = Vec::new();
     for part in result.strip_prefix("ignored, ")?.split("; ") {
-        let soak = part.starts_with("soak: ").then_some(SOAK);
-        let names = soak.or_else(|| part.strip_prefix("needs "))?;
+        let names = match part {
+            SLOW => SLOW,
+            _ if part.starts_with("soak: ") => SOAK,
+            _ => part.strip_prefix("needs ")?,
+        };
         needs.extend(names.split(", ").map(str::to_owned));
     }
     Some(needs)
@@ -201,7 +213,7 @@ mod tests {
     use crate::project::Project;
 
     #[test]
-    fn ignored_tests_declare_needs_or_belong_to_soak() {
+    fn ignored_tests_declare_their_needs_or_their_tier() {
         let (name, result) =
             test_and_result("test a::b - should panic ... ignored, needs redis, dpkg").unwrap();
         assert_eq!(name, "a::b");
@@ -209,6 +221,7 @@ mod tests {
         assert_eq!(parse_needs("ignored, soak: takes hours").unwrap(), [SOAK]);
         let both = "ignored, needs nats; soak: waits, then ends";
         assert_eq!(parse_needs(both).unwrap(), ["nats", SOAK]);
+        assert_eq!(parse_needs("ignored, needs git; slow").unwrap(), ["git", SLOW]);
         assert_eq!(parse_needs("ignored"), None);
         assert_eq!(parse_needs("ignored, flaky"), None);
     }

@@ -24,7 +24,7 @@ type Job<'a> = (&'a Binary, Vec<String>);
 /// Returns the tests that measure, or the others. The integration tests take longest, so they come first. Then come
 /// binaries with many tests, so that none of them is left for the end.
 fn jobs(selection: &[(Binary, Vec<Test>)], measures: bool) -> Vec<Job<'_>> {
-    let is_wanted = |test: &&Test| test.needs.iter().any(|need| need == QUIET) == measures;
+    let is_wanted = |test: &&Test| test.has_need(QUIET) == measures;
     let mut jobs = Vec::new();
     for (binary, tests) in selection {
         let own = tests.iter().filter(is_wanted);

@@ -16,6 +16,8 @@ pub struct Summary {
     pub outcomes: Vec<Outcome>,
     /// Names of the tests that did not run, by reason.
     pub skipped: BTreeMap<String, Vec<String>>,
+    /// Names of the slow tests that were not asked for.
+    pub slow: Vec<String>,
     /// Lints and parts of tests that did not run, with the reason.
     pub skipped_checks: Vec<String>,
 }
@@ -54,6 +56,9 @@ impl Summary {
         }
         for (reason, tests) in &self.skipped {
             println!("\nSKIPPED, {reason}\n    {}", tests.join("\n    "));
+        }
+        if !self.slow.is_empty() {
+            println!("\nNOT RUN without --slow\n    {}", self.slow.join("\n    "));
         }
         for check in &self.skipped_checks {
             println!("\nNOT CHECKED {check}");

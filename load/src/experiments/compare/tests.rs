@@ -300,7 +300,7 @@ async fn equal_placements_have_no_winner() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs quiet"]
+#[ignore = "needs quiet; slow"]
 async fn knee_is_found_for_each_placement() {
     let fake = TestServer::start(Behaviour {
         service_time: MS(5),

@@ -31,7 +31,7 @@ const TRANSLATE: &str = "(() => {
 
 /// Scenario: a user of Chinese searches a trace with an input method, and reads translated pages in many tabs.
 #[test]
-#[ignore = "needs browser"]
+#[ignore = "needs browser; slow"]
 fn works_in_chinese_and_in_many_tabs() {
     let home = Home::with(&[]).start();
     import(&home, 1..=TRACES);

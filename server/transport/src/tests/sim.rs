@@ -6,13 +6,14 @@
 //! After the faults end, every node can reach every other, and no call is left running.
 //!
 //! A failed run prints the command that repeats its seed: `CLEAVE_SEED=N cargo xtask test -p cleave-transport --
-//! tests::sim`.
+//! sim::calls_end_once`.
 
 mod liveness;
 mod network;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 
 use futures_util::future::{join, join_all};
@@ -27,6 +28,8 @@ use network::{Faults, Network};
 
 /// Default number of seeds. `CLEAVE_SEEDS` overrides it.
 const SEEDS: u64 = 1_000;
+/// Number of these seeds that every test run has.
+const QUICK_SEEDS: u64 = 100;
 const NODES: [&str; 3] = ["ann", "ben", "cem"];
 const CALLS: u64 = 30;
 /// Number of these calls that start together between the same nodes, so that small ones share a stream.
@@ -42,17 +45,25 @@ const RECOVERY_TIME: Duration = Duration::from_secs(5);
 const ON_DEMAND_KEEP_ALIVE_MAX: Duration = Duration::from_millis(22_500);
 
 #[test]
-#[expect(clippy::print_stderr, reason = "the command that repeats a seed")]
 fn calls_end_once_and_in_time_on_faulty_network() {
-    let number = |name: &str| {
-        std::env::var(name)
-            .ok()
-            .map(|text| text.parse().expect("a number"))
-    };
-    let seeds = match number("CLEAVE_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("CLEAVE_SEEDS").unwrap_or(SEEDS),
-    };
+    simulate(number("CLEAVE_SEED").map_or(0..QUICK_SEEDS, |seed| seed..seed + 1));
+}
+
+#[test]
+#[ignore = "slow"]
+fn invariants_hold_with_many_more_seeds() {
+    let end = number("CLEAVE_SEEDS").unwrap_or(SEEDS);
+    assert!(end > QUICK_SEEDS, "CLEAVE_SEEDS must be above {QUICK_SEEDS}");
+    simulate(QUICK_SEEDS..end);
+}
+
+fn number(variable: &str) -> Option<u64> {
+    let text = std::env::var(variable).ok()?;
+    Some(text.parse().expect("a number"))
+}
+
+#[expect(clippy::print_stderr, reason = "the command that repeats a seed")]
+fn simulate(seeds: Range<u64>) {
     let identities = identities();
     for (seed, pings_on_demand) in seeds.flat_map(|seed| [(seed, false), (seed, true)]) {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -64,7 +75,7 @@ fn calls_end_once_and_in_time_on_faulty_network() {
             AssertUnwindSafe(|| runtime.block_on(run_simulation(&identities, seed, pings_on_demand)));
         if let Err(panic) = std::panic::catch_unwind(played) {
             let mode = if pings_on_demand { "pings on demand" } else { "keep-alives" };
-            let command = "cargo xtask test -p cleave-transport -- tests::sim";
+            let command = "cargo xtask test -p cleave-transport -- sim::calls_end_once";
             eprintln!("seed {seed} fails with {mode}; to repeat it: CLEAVE_SEED={seed} {command}");
             std::panic::resume_unwind(panic);
         }
