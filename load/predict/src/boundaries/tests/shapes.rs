@@ -137,32 +137,60 @@ fn sampling_error_does_not_let_a_merge_save_more_than_a_request_takes() {
     assert!((0..=101_000).contains(&left), "{left}");
 }
 
-#[test]
-fn range_holds_a_call_that_is_slower_in_all_its_parts() {
-    // A usual call has 1,000 µs of transport, and 1,300 µs in the framework of `b`. That of an order is 1.3 times as slow.
-    let usual = [
+/// Returns the most that a merge saves a cart and an order, in µs. The call of a cart has 1,000 µs of transport, and
+/// 1,300 µs in the framework of `b`.
+fn most_saved(order: &[&str]) -> [i64; 2] {
+    let cart = [
         "1 0 server a 1 2301 name=GET~/cart",
         "2 1 client a 1 2301 name=GET~/price",
         "3 2 server b 501 1301 name=GET~/price",
     ];
-    let slow = [
-        "1 0 server a 1 2991 name=POST~/order",
-        "2 1 client a 1 2991 name=GET~/price",
-        "3 2 server b 651 1691 name=GET~/price",
-    ];
     let check = ["1 0 server b 1 1001 name=GET~/healthz"];
     let spans = [
-        traces(0..80, &usual),
-        traces(80..120, &slow),
+        traces(0..80, &cart),
+        traces(80..120, order),
         traces(120..130, &check),
     ]
     .concat();
     let operations = predict(&spans, MERGE).unwrap().operations;
-    for (name, saved) in [("GET /cart", 2_300_000), ("POST /order", 2_990_000)] {
+    ["GET /cart", "POST /order"].map(|name| {
         let operation = operations.iter().find(|operation| operation.name == name);
-        let most = -operation.unwrap().change_ns.unwrap().low;
-        assert!((saved..saved * 105 / 100).contains(&most), "{name}: {most}");
-    }
+        -operation.unwrap().change_ns.unwrap().low / 1_000
+    })
+}
+
+#[test]
+fn range_holds_a_call_that_is_slower_in_all_its_parts() {
+    // The call is 1.3 times as slow. The order works before it, so that its own duration does not limit the range.
+    let [cart, order] = most_saved(&[
+        "1 0 server a 1 7991 name=POST~/order",
+        "2 1 client a 5001 2991 name=GET~/price",
+        "3 2 server b 5651 1691 name=GET~/price",
+    ]);
+    assert!((2_300..2_400).contains(&cart), "{cart}");
+    assert!((2_990..3_130).contains(&order), "{order}");
+}
+
+#[test]
+fn slow_network_adds_little_to_the_frameworks() {
+    // Only the transport is three times as slow, so a merge saves 4,300 µs.
+    let [_, order] = most_saved(&[
+        "1 0 server a 1 9301 name=POST~/order",
+        "2 1 client a 5001 4301 name=GET~/price",
+        "3 2 server b 6501 1301 name=GET~/price",
+    ]);
+    assert!((4_300..5_100).contains(&order), "{order}");
+}
+
+#[test]
+fn range_holds_the_encoding_and_decoding_of_a_large_answer() {
+    // `b` encodes for 700 µs and `a` decodes for 800 µs, so a merge saves 3,800 µs.
+    let [_, order] = most_saved(&[
+        "1 0 server a 1 8801 name=POST~/order",
+        "2 1 client a 5001 3001 name=GET~/price",
+        "3 2 server b 5501 2001 name=GET~/price",
+    ]);
+    assert!((3_800..3_900).contains(&order), "{order}");
 }
 
 #[test]
