@@ -1,4 +1,4 @@
-# Runs all checks and tests. GitHub sets CI=true, with which a test that cannot run is a failure.
+# Runs the checks, and the tests that are not slow. GitHub sets CI=true, with which a test that cannot run is a failure.
 name: CI
 
 on:

@@ -77,7 +77,7 @@ struct Cli {
 enum Command {
     /// Build everything and start the shop (first about 15 minutes on 2 cores, then seconds)
     Up(up::Options),
-    /// Run all checks and all tests, or some of them
+    /// Run the checks and tests, or some of them
     Test(test::Options),
     /// Build the handlers, the web UI and the server if their sources have changed
     Build(build::Options),
