@@ -12,7 +12,6 @@ use anyhow::{Context, Result, bail};
 use crate::embedded::{self, Part};
 use crate::progress::Progress;
 use crate::project::Project;
-use crate::test::binary::SLOW;
 use crate::{build, command, debian, dist, standalone};
 
 /// The handlers, examples and guests. All tests in `server/tests/it` have this need without declaring it.
@@ -20,6 +19,8 @@ pub const COMPONENTS: &str = "components";
 pub const BROWSER: &str = "browser";
 /// A machine on which nothing else of the test run is at work. The schedule provides it.
 pub const QUIET: &str = "quiet";
+/// The need of tests that run only with `--slow` or a filter.
+pub const SLOW: &str = "slow";
 
 /// The programs and rights that a full run needs. They are checked before anything is built.
 const SYSTEM_NEEDS: [&str; 16] = [

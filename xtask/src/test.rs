@@ -14,10 +14,10 @@ use std::sync::atomic::Ordering;
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
 
-use self::binary::{Binary, SLOW, SOAK, Test};
+use self::binary::{Binary, SOAK, Test};
 use self::summary::Summary;
 use crate::lint::{self, BackgroundLints};
-use crate::needs::{BROWSER, EARLY, Needs};
+use crate::needs::{BROWSER, EARLY, Needs, SLOW};
 use crate::progress::{Progress, format_duration, print_detail};
 use crate::project::{Package, Project};
 use crate::{command, dist, embedded, server};
@@ -41,7 +41,7 @@ pub struct Options {
     #[arg(long)]
     pub fast: bool,
 
-    /// Also the slow tests, as each night
+    /// Also run the slow tests
     #[arg(long, conflicts_with = "fast")]
     pub slow: bool,
 

@@ -13,16 +13,13 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::command::{self, ChildGuard};
-use crate::needs::{COMPONENTS, Needs};
+use crate::needs::{COMPONENTS, Needs, SLOW};
 
 /// Arguments of test binaries that are set here. A binary refuses an argument that it gets twice.
 const OWN_ARGUMENTS: [&str; 4] = ["--exact", "--ignored", "--include-ignored", "--list"];
 
 /// The need of tests that only `cargo xtask soak` runs.
 pub const SOAK: &str = "soak";
-
-/// The need of tests that run only with `--slow` or a filter.
-pub const SLOW: &str = "slow";
 
 /// The binary of the integration tests.
 pub const INTEGRATION: &str = "it";

@@ -165,7 +165,7 @@ impl JoinedMachine {
     /// Stops the agent and its nodes, as a suspended virtual machine.
     pub(crate) fn freeze(&mut self) {
         self.is_frozen = true;
-        // The agent is first: while it starts a node, it cannot stop before that one runs.
+        // The agent stops first. A node that is stopped before its `exec` would keep the agent from stopping.
         self.signal(libc::SIGSTOP);
         self.signal_nodes(libc::SIGSTOP);
     }
