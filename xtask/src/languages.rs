@@ -6,7 +6,9 @@
 //! registries of six languages.
 //!
 //! The projects with the code of `xtask/applications` run on a node of their own, and the script there uses them.
+//! Those of `cleave new --app` run in `cleave dev`.
 
+mod app_project;
 mod dev_command;
 mod sample;
 mod shop;
@@ -53,12 +55,19 @@ pub struct Options {
 }
 
 pub fn run(project: &Project, options: &Options) -> Result<()> {
-    let is_chosen = |sample: &&Sample| {
-        options.languages.is_empty() || options.languages.iter().any(|name| name == sample.language)
+    let is_chosen = |language: &str| {
+        options.languages.is_empty() || options.languages.iter().any(|name| name == language)
     };
-    let samples: Vec<&'static Sample> = SAMPLES.iter().filter(is_chosen).collect();
+    let samples: Vec<&'static Sample> = SAMPLES
+        .iter()
+        .filter(|sample| is_chosen(sample.language))
+        .collect();
+    let app_languages: Vec<_> = app_project::LANGUAGES
+        .into_iter()
+        .filter(|language| is_chosen(language))
+        .collect();
     let needs_rust = samples.iter().any(|sample| sample.language == "rust");
-    let mut steps = Progress::new(samples.len() + 3 + usize::from(needs_rust));
+    let mut steps = Progress::new(samples.len() + app_languages.len() + 3 + usize::from(needs_rust));
     steps.run("Build the server", || server::build(project, &[]))?;
     let wasm_std = if needs_rust { Some(build::wasm_std(project, &mut steps)?) } else { None };
     let folder = project.target.join("languages");
@@ -74,6 +83,21 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
             }
         }
     }
+
+    let environment = wasm_std.map_or_else(Vec::new, |wasm_std| sample::environment(&wasm_std, project));
+    for language in app_languages {
+        let name = format!("{language}-app");
+        let parent = folder.join(&name);
+        empty_folder(&parent)?;
+        let outcome = steps.run(&name, || {
+            app_project::check(&project.binary_path(), &parent, language, &environment)
+        });
+        if let Err(error) = outcome {
+            print_detail(&format!("{error:#}"));
+            problems.push(format!("{name}: {error:#}"));
+        }
+    }
+
     let (applications, built): (Vec<_>, Vec<_>) =
         built.into_iter().partition(|built| built.sample.is_application);
     steps.run("Call them, together and apart", || {
@@ -84,7 +108,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     })?;
     if !problems.is_empty() {
         bail!(
-            "{} of the projects were not built:\n  {}",
+            "{} of the projects failed:\n  {}",
             problems.len(),
             problems.join("\n  ")
         );

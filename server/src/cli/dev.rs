@@ -7,6 +7,9 @@
 mod activity;
 mod batch;
 mod build;
+mod install;
+mod packages;
+mod rust_target;
 mod session;
 mod sources;
 mod start;
@@ -22,17 +25,18 @@ use common::error_chain;
 use protocol::HandlerName;
 
 use super::client;
-use super::error::Error;
+use super::error::{Error, failed};
 use super::output::{eprint_line, list, print, write_with_folders};
-use super::project::{CONFIG, Project, wit_deps};
+use super::project::{Build, CONFIG, Project, wit_deps};
 use session::{Session, Target};
 
 /// Arguments of `cleave dev`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Run it in the directory of a project; `cleave new` creates one, and `cleave new --add` adds handlers to it. A handler is
-built only if its files have changed. The node's data is in .cleave. If a default port is in use, the next free port is
-used. The output of the handlers and a link to each trace are printed as they arrive.
+built only if its files have changed. Missing packages of requirements.txt and package.json are installed into the
+project, and a missing target of Rust with rustup. The node's data is in .cleave. If a default port is in use, the next
+free port is used. The output of the handlers and a link to each trace are printed as they arrive.
 
 EXAMPLES:
   cleave dev                                     build, serve, and repeat on each change
@@ -96,21 +100,43 @@ pub(super) async fn run(mut args: DevArgs) -> Result<(), Error> {
     Ok(())
 }
 
-/// Reads the project, and checks that the chosen handlers have their tools.
+/// Reads the project, and provides the tools of the chosen handlers.
 async fn load(args: &DevArgs) -> Result<Project, Error> {
     let mut project = Project::load(&args.config)?;
     project.choose(&args.handlers)?;
+
+    // The programs of the machine come first, because they install those of the project.
     let mut problems = Vec::new();
     for build in project.chosen() {
-        if let Err(error) = tools::check(&build.dev.tools, &build.root).await {
+        let on_path = build.dev.tools.iter().filter(|tool| !tool.program.contains('/'));
+        if let Err(error) = tools::check(on_path, &build.root).await {
             problems.push(build.locate(error).to_string());
         }
     }
-    if problems.is_empty() {
-        Ok(project)
-    } else {
-        Err(Error::Failed(problems.join("\n")))
+    if !problems.is_empty() {
+        return Err(Error::Failed(problems.join("\n")));
     }
+
+    rust_target::add_missing(&project).await;
+    for build in project.chosen() {
+        install::update(&project, build).await?;
+        check_installed(build)
+            .await
+            .map_err(|error| build.locate(error))?;
+    }
+    Ok(project)
+}
+
+/// Checks the tools inside the project, also those that its user installs.
+async fn check_installed(build: &Build) -> Result<(), Error> {
+    if packages::lacks_node_modules(build) {
+        return Err(failed!(
+            "the packages of `package.json` are not installed; install them with the package manager of this project"
+        ));
+    }
+
+    let in_project = build.dev.tools.iter().filter(|tool| tool.program.contains('/'));
+    tools::check(in_project, &build.root).await
 }
 
 /// Builds the chosen handlers, whether they have changed or not, and writes their components.

@@ -1,12 +1,14 @@
-//! `cleave new`: creates a project for a handler, in one of several languages, or adds a handler to a project.
+//! `cleave new`: creates a project with one or two handlers, in one of several languages, or adds a handler to a project.
 //!
 //! A project consists of plain files: code, a test, WIT and a `cleave.toml` for `cleave dev`. It needs no file of this
 //! repository. Existing files are never overwritten.
 
 mod addition;
+mod application;
 mod language;
 mod names;
 mod scaffold;
+mod templates;
 
 use std::fs;
 use std::io;
@@ -38,6 +40,7 @@ In an empty directory, --add starts a project.
 of the demo shop and of Cleave itself, and those of the handlers on a running node.
 
 EXAMPLES:
+  cleave new hello --lang python --app                 two handlers, ready for `cleave load --split greeter`
   cleave new greeter --lang python                     a handler with one function
   cleave new blog --lang js --http                     a web service
   cleave new chat --lang python --websocket            a WebSocket server
@@ -46,7 +49,7 @@ EXAMPLES:
   cleave new --add web --lang js --http --import local:greeter/greeter
   cleave new --list                                    the languages, with the tools that they need")]
 pub(super) struct NewArgs {
-    /// Name of the handler and of its directory
+    /// Name of the handler or application, and of its directory
     #[arg(required_unless_present = "list", value_parser = project_name)]
     name: Option<HandlerName>,
 
@@ -57,6 +60,10 @@ pub(super) struct NewArgs {
     /// Programming language
     #[arg(long, value_enum, value_name = "LANGUAGE", required_unless_present = "list")]
     lang: Option<Language>,
+
+    /// Create an application: a web service, a handler that it calls, and a scenario; not in C or Go
+    #[arg(long, conflicts_with_all = ["add", "http", "websocket", "imports"])]
+    app: bool,
 
     /// Create a web service instead of a handler with functions
     #[arg(long)]
@@ -71,7 +78,7 @@ pub(super) struct NewArgs {
     imports: Vec<InterfaceName>,
 
     /// List the languages
-    #[arg(long, conflicts_with_all = ["name", "add", "lang", "http", "websocket", "imports"])]
+    #[arg(long, conflicts_with_all = ["name", "add", "lang", "app", "http", "websocket", "imports"])]
     list: bool,
 
     #[command(flatten)]
@@ -82,6 +89,14 @@ pub(super) async fn run(args: &NewArgs) -> Result<(), Error> {
     let (Some(name), Some(language)) = (&args.name, args.lang) else {
         return list(&args.remote);
     };
+    if args.app {
+        let paths = application::create(Path::new(name.as_str()), name, language)?;
+        if args.remote.json {
+            return print_files(name, language, &paths);
+        }
+        return print(&application::summary(name, language));
+    }
+
     let project = if args.add { addition::open_project(name)? } else { None };
     let packages = find_imports(args, project.as_ref()).await?;
     let sections = project.as_ref().map(Project::node_sections).unwrap_or_default();
@@ -92,6 +107,7 @@ pub(super) async fn run(args: &NewArgs) -> Result<(), Error> {
     };
     let place = Place {
         is_added: args.add,
+        shares_tools: false,
         sections: &sections,
     };
     let scaffold = Scaffold::new(name, kind, place, packages, &args.imports)?;
@@ -105,8 +121,8 @@ pub(super) async fn run(args: &NewArgs) -> Result<(), Error> {
     write(Path::new(name.as_str()), &files)?;
     addition.as_ref().map_or(Ok(()), Addition::write)?;
     if args.remote.json {
-        let paths: Vec<_> = files.iter().map(|(path, _)| path).collect();
-        return print_json(&json!({ "directory": name, "language": language.name(), "files": paths }));
+        let paths: Vec<_> = files.into_iter().map(|(path, _)| path).collect();
+        return print_files(name, language, &paths);
     }
     let added = if args.add { ", and added it to cleave.toml" } else { "" };
     print(&format!(
@@ -114,6 +130,10 @@ pub(super) async fn run(args: &NewArgs) -> Result<(), Error> {
         scaffold.description(),
         scaffold.steps()
     ))
+}
+
+fn print_files(name: &HandlerName, language: Language, paths: &[String]) -> Result<(), Error> {
+    print_json(&json!({ "directory": name, "language": language.name(), "files": paths }))
 }
 
 /// Returns packages that have all imports. Handlers of the project come first, and a running node comes last.
@@ -200,6 +220,11 @@ async fn find_on_node(remote: &Remote, interface: &InterfaceName, known: &[Strin
 
 /// Writes the files into a directory that must be new or empty.
 fn write(directory: &Path, files: &[(String, String)]) -> Result<(), Error> {
+    ensure_free(directory)?;
+    write_files(directory, files)
+}
+
+fn ensure_free(directory: &Path) -> Result<(), Error> {
     let is_free = match fs::read_dir(directory) {
         Ok(mut entries) => entries.next().is_none(),
         Err(error) => error.kind() == io::ErrorKind::NotFound,
@@ -210,6 +235,10 @@ fn write(directory: &Path, files: &[(String, String)]) -> Result<(), Error> {
             directory.display()
         ));
     }
+    Ok(())
+}
+
+fn write_files(directory: &Path, files: &[(String, String)]) -> Result<(), Error> {
     for (path, text) in files {
         write_with_folders(&directory.join(path), text)
             .map_err(|error| failed!("{error}; run the command in a directory that you can write"))?;

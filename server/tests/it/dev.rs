@@ -2,6 +2,8 @@
 //!
 //! The builds only copy prebuilt components, so these tests need no tools of other languages.
 
+mod install;
+
 use std::path::Path;
 use std::process::{Command, Stdio};
 

@@ -1,35 +1,40 @@
-//! `DevCommand`: measures how long a saved change takes until `cleave dev` serves it.
+//! `DevCommand`: runs `cleave dev`, waits for its output, and measures how long a saved change takes until it serves.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Lines};
+use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{ChildStdout, Stdio};
+use std::process::Stdio;
+use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::command::{self, ChildGuard};
 
+/// Maximum time without a line of output, as during an installation.
+const SILENCE_MAX: Duration = Duration::from_secs(600);
+/// Lines that can wait to be read. Under load, `cleave dev` prints some each second, and must not block.
+const LINES_MAX: usize = 100_000;
+
 /// `cleave dev` in the directory of a project. It ends when this is dropped.
 pub(super) struct DevCommand {
     _process: ChildGuard,
-    output: Lines<BufReader<ChildStdout>>,
+    output: Receiver<String>,
 }
 
 impl DevCommand {
-    /// Starts the command. It deploys to the node whose API has this URL.
     pub(super) fn start(
         binary: &Path,
         project: &Path,
-        server: &str,
+        arguments: &[&str],
         environment: &[(String, String)],
     ) -> Result<Self> {
         // The command continues after a failed build, so errors must be in the stream that is read.
         let mut command = command::program("sh");
         command
-            .args(["-c", "exec \"$0\" dev --server \"$1\" 2>&1"])
+            .args(["-c", "exec \"$0\" dev \"$@\" 2>&1"])
             .arg(binary)
-            .arg(server)
+            .args(arguments)
             .current_dir(project)
             .envs(environment.iter().cloned())
             .stdout(Stdio::piped());
@@ -39,9 +44,17 @@ impl DevCommand {
             .stdout
             .take()
             .context("read the output of `cleave dev`")?;
+
+        let (sender, lines) = mpsc::sync_channel(LINES_MAX);
+        std::thread::spawn(move || {
+            BufReader::new(output)
+                .lines()
+                .map_while(Result::ok)
+                .try_for_each(|line| sender.send(line))
+        });
         Ok(Self {
             _process: process,
-            output: BufReader::new(output).lines(),
+            output: lines,
         })
     }
 
@@ -63,11 +76,15 @@ impl DevCommand {
 
     /// Waits until a version serves, and returns its name.
     fn next_version(&mut self) -> Result<String> {
+        self.word_after(" serves version ")
+    }
+
+    /// Waits for a line with this text, and returns the word that follows it.
+    pub(super) fn word_after(&mut self, text: &str) -> Result<String> {
         let mut lines = Vec::new();
-        for line in &mut self.output {
-            let line = line.context("read the output of `cleave dev`")?;
-            if let Some((_, served)) = line.split_once(" serves version ") {
-                return Ok(served.split(' ').next().unwrap_or_default().to_owned());
+        while let Ok(line) = self.output.recv_timeout(SILENCE_MAX) {
+            if let Some((_, rest)) = line.split_once(text) {
+                return Ok(rest.split(' ').next().unwrap_or_default().to_owned());
             }
             let has_failed = line == "waiting for a change";
             lines.push(line);
@@ -75,6 +92,6 @@ impl DevCommand {
                 break;
             }
         }
-        bail!("`cleave dev` serves no version:\n{}", lines.join("\n"))
+        bail!("`cleave dev` did not print `{text}`:\n{}", lines.join("\n"))
     }
 }

@@ -245,7 +245,7 @@ impl Sample {
 
 /// Returns the variables with which cargo finds the WebAssembly standard library. Projects have their own target
 /// directory.
-fn environment(wasm_std: &WasmStd, project: &Project) -> Vec<(String, String)> {
+pub(super) fn environment(wasm_std: &WasmStd, project: &Project) -> Vec<(String, String)> {
     let cargo = wasm_std.cargo(project);
     let variables = cargo.get_envs().filter_map(|(name, value)| {
         let value = value?.to_string_lossy().into_owned();

@@ -92,7 +92,12 @@ impl Shop {
     /// Changes the greeting of a sample. Returns the time until the new version serves.
     pub(super) fn measure_edit(&self, built: &Built) -> Result<Duration> {
         let server = format!("http://{}", self.api);
-        let dev = DevCommand::start(&self.binary, &built.directory, &server, &built.environment)?;
+        let dev = DevCommand::start(
+            &self.binary,
+            &built.directory,
+            &["--server", &server],
+            &built.environment,
+        )?;
         dev.measure_edit(&built.directory.join(built.sample.greeting_file()))
     }
 
@@ -112,7 +117,7 @@ impl Shop {
 }
 
 /// Sends a `GET` request and returns the response with its headers.
-fn get(address: &str, path: &str) -> Result<String> {
+pub(super) fn get(address: &str, path: &str) -> Result<String> {
     let mut connection = TcpStream::connect(address)?;
     connection.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     write!(

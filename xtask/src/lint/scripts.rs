@@ -13,13 +13,16 @@ use crate::progress::print_detail;
 use crate::project::Project;
 use crate::python_tool::{NO_PYTHON, PythonTool};
 
-const FOLDERS: [&str; 4] = [
+const FOLDERS: [&str; 5] = [
     "examples/notes",
     "server/templates",
+    "server/tests/manual",
     "server/tracers",
     "xtask/applications",
 ];
 const PYTHON_TRACER: &str = "server/tracers/python";
+/// The routes of `cleave new --app`, which need no generated types.
+const PYTHON_APP: &str = "server/templates/python/app/web/src/service.py";
 const NODE_TRACER: &str = "server/tracers/node";
 
 /// mypy needs the types of Flask, and those that `componentize-py` generates from WIT.
@@ -58,7 +61,7 @@ pub(super) fn python(project: &Project) -> Result<()> {
     let mut tracer = tool("mypy");
     tracer.args(["--config-file", "xtask/lint/mypy.ini", "--cache-dir"]);
     tracer.arg(project.target.join("python-types/tracer"));
-    command::run(tracer.arg(PYTHON_TRACER))?;
+    command::run(tracer.args([PYTHON_TRACER, PYTHON_APP]))?;
     for handler in PYTHON_HANDLERS {
         let folder = Path::new("examples/notes").join(handler);
         let generated = project.target.join("python-types").join(handler);

@@ -16,7 +16,7 @@ use protocol::builtin::websocket;
 use super::activity::Activity;
 use super::sources::Sources;
 use super::watcher::{Change, Watcher};
-use super::{DevArgs, batch, build, load, start};
+use super::{DevArgs, batch, build, install, load, start};
 use crate::cli::client::{Client, default_server, for_server};
 use crate::cli::deploy;
 use crate::cli::error::{ApiError, Error};
@@ -153,6 +153,13 @@ impl<'p> Session<'p> {
         let is_changed = |build: &&Build| changes.contains(&Change::Sources(build.handler.clone()));
         for build in self.project.chosen().filter(is_changed) {
             let name = &build.handler;
+            // This can write a lock file, which is one of the sources.
+            if let Err(error) = install::update(self.project, build).await {
+                eprint_line(&error.to_string());
+                has_failed = true;
+                continue;
+            }
+
             let began = Instant::now();
             let sources = Sources::read(self.project, build);
             if !sources.are_built() {

@@ -14,7 +14,8 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns how to install a program.
 fn remedy(program: &str) -> &'static str {
-    match program {
+    let name = program.rsplit('/').next().unwrap_or(program);
+    match name {
         "cargo" => "install Rust from https://rustup.rs",
         "node" | "npm" => "install Node.js from https://nodejs.org",
         "python3" => "install Python from https://python.org",
@@ -31,19 +32,17 @@ fn remedy(program: &str) -> &'static str {
 }
 
 /// Reports the first program that is missing or too old, with the command that installs it.
-pub(super) async fn check(tools: &[Tool], root: &Path) -> Result<(), Error> {
+pub(super) async fn check(tools: impl IntoIterator<Item = &Tool>, root: &Path) -> Result<(), Error> {
     for tool in tools {
         let name = Path::new(&tool.program).file_name().unwrap_or_default();
         // The build then uses the compiler of that SDK.
         if name == "clang" && std::env::var_os("WASI_SDK").is_some() {
             continue;
         }
-        let remedy = remedy(&name.to_string_lossy());
-        let Some(program) = find(&tool.program, root) else {
-            return Err(failed!("`{}` is not installed; {remedy}", tool.program));
-        };
+        let remedy = remedy(&tool.program);
+        let program = require(&tool.program, root)?;
         if !tool.version_min.is_empty()
-            && let Some(version) = version(&program).await
+            && let Some(version) = version(&program, root).await
             && version < tool.version_min
         {
             return Err(failed!(
@@ -54,13 +53,12 @@ pub(super) async fn check(tools: &[Tool], root: &Path) -> Result<(), Error> {
             ));
         }
     }
-    let needs_packages = tools.iter().any(|tool| tool.program == "npm") && root.join("package.json").exists();
-    if needs_packages && !root.join("node_modules").exists() {
-        return Err(failed!(
-            "the packages of this project are not installed; run `npm install`"
-        ));
-    }
     Ok(())
+}
+
+/// Returns the path of a program, or an error with the command that installs it.
+pub(super) fn require(program: &str, root: &Path) -> Result<PathBuf, Error> {
+    find(program, root).ok_or_else(|| failed!("`{program}` is not installed; {}", remedy(program)))
 }
 
 /// Returns the path of a program. A name with a slash is relative to the project.
@@ -75,14 +73,21 @@ pub(super) fn find(program: &str, root: &Path) -> Option<PathBuf> {
 }
 
 /// Returns the numbers of a program's version, or nothing if it does not print one.
-async fn version(program: &Path) -> Option<Vec<u32>> {
+async fn version(program: &Path, root: &Path) -> Option<Vec<u32>> {
     let is_go = program.file_name() == Some(OsStr::new("go"));
+    let argument = if is_go { "version" } else { "--version" };
+    first_version(&output(program, &[argument], root).await?)
+}
+
+/// Returns what a program prints about itself.
+pub(super) async fn output(program: &Path, arguments: &[&str], root: &Path) -> Option<String> {
     let output = Command::new(program)
-        .arg(if is_go { "version" } else { "--version" })
+        .args(arguments)
+        .current_dir(root)
         .kill_on_drop(true)
         .output();
     let output = tokio::time::timeout(VERSION_TIMEOUT, output).await.ok()?.ok()?;
-    first_version(&String::from_utf8_lossy(&output.stdout))
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Returns the first number with a dot, such as `20.19.2` of `v20.19.2`.

@@ -74,6 +74,15 @@ impl Language {
         }
     }
 
+    /// Returns the interfaces that the template of a function uses itself.
+    pub(super) fn function_imports(self) -> &'static [&'static str] {
+        match self {
+            // For `console`.
+            Self::Js | Self::Ts => &["wasi:logging/logging"],
+            _ => &[],
+        }
+    }
+
     /// Returns true if the tools of the templates can import async functions.
     pub(super) fn has_async_imports(self) -> bool {
         matches!(self, Self::Rust | Self::Python | Self::C)

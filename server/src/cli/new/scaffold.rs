@@ -1,9 +1,4 @@
 //! `Scaffold`: the files of a new handler, rendered from the embedded templates.
-//!
-//! A placeholder is `{{name}}`. If it is alone on its line, a value with several lines keeps the indentation, and an
-//! empty value removes the line. Paths can contain placeholders too.
-
-use std::collections::BTreeMap;
 
 use cleave_embedded as embedded;
 use protocol::builtin::websocket;
@@ -11,6 +6,7 @@ use protocol::{HandlerName, InterfaceName};
 
 use super::language::Language;
 use super::names::snake_case;
+use super::templates::Templates;
 use crate::cli::error::{Error, failed};
 use crate::cli::project::wit_packages::{HTTP_HANDLER, Interface, WitPackages, is_wasi_0_3};
 
@@ -31,14 +27,14 @@ pub(super) struct Kind {
 
 impl Kind {
     /// Returns the interfaces that the template uses itself.
-    fn own_imports(self) -> &'static [&'static str] {
-        match self {
-            Self {
-                is_websocket: true, ..
-            } => &[websocket::INTERFACE],
-            Self { is_http: true, .. } => self.language.http_imports(),
-            _ => &[],
+    fn own_imports(self) -> Vec<&'static str> {
+        if self.is_http {
+            return self.language.http_imports().to_vec();
         }
+
+        let mut imports = self.language.function_imports().to_vec();
+        imports.extend(self.is_websocket.then_some(websocket::INTERFACE));
+        imports
     }
 }
 
@@ -47,6 +43,8 @@ impl Kind {
 pub(super) struct Place<'p> {
     /// True if the handler is in a directory below the project's `cleave.toml`.
     pub(super) is_added: bool,
+    /// True if its tools and packages are in the project's directory, for several handlers.
+    pub(super) shares_tools: bool,
     /// Headers of the sections that this file has already.
     pub(super) sections: &'p [String],
 }
@@ -54,7 +52,7 @@ pub(super) struct Place<'p> {
 /// A handler that is not written yet.
 pub(super) struct Scaffold {
     kind: Kind,
-    values: Vec<(&'static str, String)>,
+    templates: Templates,
     /// Files below `wit`, with their paths.
     dependencies: Vec<(String, String)>,
 }
@@ -112,7 +110,7 @@ impl Scaffold {
         values.push(("rust_async", newer.map_or("", |_| ", \"async\"").to_owned()));
         Ok(Self {
             kind,
-            values,
+            templates: Templates::new(values),
             dependencies: packages.files(&roots),
         })
     }
@@ -129,18 +127,7 @@ impl Scaffold {
         if self.kind.is_websocket {
             folders.extend(["websocket/".to_owned(), format!("{language}/websocket/")]);
         }
-        let mut files = BTreeMap::new();
-        for folder in &folders {
-            files.extend(embedded::templates().iter().filter_map(|file| {
-                let path = file.path.strip_prefix(folder.as_str())?;
-                // Names that cargo or git would treat specially in this repository are stored under others.
-                let path = path
-                    .strip_suffix(".template")
-                    .unwrap_or(path)
-                    .replace("dot-", ".");
-                Some((self.render(&path), self.render(file.text())))
-            }));
-        }
+        let mut files = self.templates.files(&folders);
         let dependencies = self.dependencies.iter();
         files.extend(dependencies.map(|(path, text)| (format!("wit/{path}"), text.clone())));
         files.into_iter().collect()
@@ -170,34 +157,6 @@ impl Scaffold {
             .lines();
         commands.map(|command| format!("  {command}\n")).collect()
     }
-
-    fn render(&self, text: &str) -> String {
-        let mut rendered = String::with_capacity(text.len());
-        for line in text.split_inclusive('\n') {
-            let alone = self
-                .values
-                .iter()
-                .find(|(key, _)| line.trim() == placeholder(key));
-            if let Some((_, value)) = alone {
-                let indentation = &line[..line.len() - line.trim_start().len()];
-                for value in value.lines() {
-                    let line = format!("{indentation}{value}");
-                    rendered.push_str(line.trim_end());
-                    rendered.push('\n');
-                }
-                continue;
-            }
-            let replaced = self.values.iter().fold(line.to_owned(), |line, (key, value)| {
-                line.replace(&placeholder(key), value)
-            });
-            rendered.push_str(&replaced);
-        }
-        rendered
-    }
-}
-
-fn placeholder(key: &str) -> String {
-    format!("{{{{{key}}}}}")
 }
 
 fn values(
@@ -247,6 +206,8 @@ fn values(
         usage_section(name, language, &interfaces[..=last], needs_shop)
     });
     let go_package = if is_http { "service" } else { "greeting" };
+    let shared = if place.shares_tools { "../" } else { "" };
+    let rust_workspace = if place.shares_tools { ", \"../Cargo.toml\"" } else { "" };
     vec![
         ("name", name.to_string()),
         ("snake", snake),
@@ -254,6 +215,8 @@ fn values(
         ("dev_section", dev_section),
         ("dev_command", format!("{to_project}cleave dev{dev_options}")),
         ("config", config.to_owned()),
+        ("shared", shared.to_owned()),
+        ("rust_workspace", rust_workspace.to_owned()),
         ("try_it", try_it),
         ("settings", settings),
         ("usage", usage),

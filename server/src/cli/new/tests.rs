@@ -211,6 +211,70 @@ fn interfaces_of_a_running_node_are_added() {
 }
 
 #[test]
+fn applications_have_two_connected_handlers_and_a_scenario() {
+    let placeholder = regex::Regex::new(r"\{\{[a-z_]+\}\}").unwrap();
+    for language in Language::ALL {
+        let parent = tempfile::tempdir().unwrap();
+        let root = parent.path().join("hello");
+        let name = HandlerName::parse("hello").unwrap();
+        let created = application::create(&root, &name, language);
+        if matches!(language, Language::C | Language::Go) {
+            let error = created.unwrap_err().to_string();
+            assert!(error.contains("cleave new --add greeter"), "{error}");
+            assert!(!root.exists());
+            continue;
+        }
+
+        let read = |path: &str| fs::read_to_string(root.join(path)).unwrap();
+        for path in created.unwrap() {
+            assert!(!placeholder.is_match(&read(&path)), "{language:?}: {path}");
+        }
+        load_model::scenario::Scenario::parse(&read("scenario.toml")).unwrap();
+
+        let project = Project::load(&root.join(CONFIG)).unwrap();
+        let exports: Vec<_> = project
+            .builds
+            .iter()
+            .flat_map(|build| wit_packages::exports(build).unwrap())
+            .collect();
+        let exports: Vec<_> = exports.iter().map(InterfaceName::unversioned).collect();
+        assert_eq!(exports, ["local:greeter/greeter", wit_packages::HTTP_HANDLER]);
+        assert_eq!(project.config.ingress.root.as_str(), "web");
+        assert!(read("web/wit/world.wit").contains("import local:greeter/greeter@0.1.0;"));
+        assert!(read("web/wit/deps/local-greeter-0.1.0/package.wit").contains("`cleave dev` renews"));
+
+        let error = application::create(&root, &name, language).unwrap_err();
+        assert!(error.to_string().contains("already exists"), "{error}");
+    }
+}
+
+#[test]
+fn all_templates_with_quickjs_have_a_console() {
+    for language in [Language::Js, Language::Ts] {
+        for is_websocket in [false, true] {
+            let kind = Kind {
+                language,
+                is_http: false,
+                is_websocket,
+            };
+            let name = HandlerName::parse("chat").unwrap();
+            let scaffold = Scaffold::new(&name, kind, Place::default(), WitPackages::embedded(), &[]);
+            let files = scaffold.unwrap().files();
+
+            let entry = format!("src/entry.{}", language.name());
+            assert!(text(&files, "package.json").contains(&entry));
+            assert!(text(&files, &entry).contains("./console.js"));
+            for path in ["src/console.js", "wit/world.wit"] {
+                assert!(
+                    text(&files, path).contains("wasi:logging/logging@0.1.0-draft"),
+                    "{path}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
 fn existing_files_are_kept() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("notes.txt"), "mine").unwrap();

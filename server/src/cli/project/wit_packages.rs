@@ -78,9 +78,14 @@ impl WitPackages {
 
     /// Adds the packages in the WIT folder of a handler of the project.
     pub(crate) fn add_handler(&mut self, build: &Build) -> Result<(), String> {
-        let (resolve, package) = read_folder(&build.wit())?;
+        self.add_folder(&build.handler, &build.wit())
+    }
+
+    /// Adds the packages in the WIT folder of a handler that has no build yet.
+    pub(crate) fn add_folder(&mut self, handler: &HandlerName, folder: &Path) -> Result<(), String> {
+        let (resolve, package) = read_folder(folder)?;
         self.owners
-            .insert(resolve.packages[package].name.clone(), build.handler.clone());
+            .insert(resolve.packages[package].name.clone(), handler.clone());
         self.resolve
             .merge(resolve)
             .map(drop)

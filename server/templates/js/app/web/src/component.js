@@ -1,0 +1,12 @@
+// The component: passes each HTTP request to the application, and connects that with the handler `greeter`.
+import { greet } from "local:greeter/greeter@0.1.0";
+
+import { createApp } from "./app.js";
+import { readEnv } from "./cleave.js";
+
+const app = createApp({ greet });
+
+addEventListener("fetch", (event) => {
+  // Routes find the settings of the handler in `c.env`.
+  event.respondWith(app.fetch(event.request, readEnv()));
+});

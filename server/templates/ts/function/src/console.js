@@ -1,0 +1,1 @@
+../../../js/function/src/console.js
