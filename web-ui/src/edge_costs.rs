@@ -72,7 +72,29 @@ pub fn rate_per_s(edge: &EdgeCost, period: Period) -> Option<f64> {
     }
 }
 
-/// Returns the edges in the given order.
+/// Percentiles of the latency of an edge. They are 0 if it had no calls.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Percentiles {
+    pub p50_ns: u64,
+    pub p99_ns: u64,
+}
+
+/// Returns the percentiles of all calls in the active placement. Of a chosen period, only the stored calls are known.
+pub fn percentiles(edge: &EdgeCost, period: Period) -> Percentiles {
+    match (period, &edge.sample) {
+        (Period::Newest, _) => Percentiles {
+            p50_ns: edge.p50_ns,
+            p99_ns: edge.p99_ns,
+        },
+        (_, Some(sample)) => Percentiles {
+            p50_ns: sample.duration_p50_ns,
+            p99_ns: sample.duration_p99_ns,
+        },
+        (_, None) => Percentiles::default(),
+    }
+}
+
+/// Returns the edges in the given order. By a figure of the sample, those with too few requests come after the others.
 pub fn sorted(costs: &EdgeCosts, sort: Sort, period: Period) -> Vec<&EdgeCost> {
     let mut edges: Vec<&EdgeCost> = costs.edges.iter().collect();
     let key = |edge: &EdgeCost| -> f64 {
@@ -82,16 +104,20 @@ pub fn sorted(costs: &EdgeCosts, sort: Sort, period: Period) -> Vec<&EdgeCost> {
             Sort::Rate => rate_per_s(edge, period).unwrap_or(-1.0),
             Sort::Calls => edge.calls as f64,
             Sort::Bytes => (edge.call_bytes + edge.reply_bytes) as f64,
-            Sort::P50 => sample.map_or(-1.0, |sample| sample.duration_p50_ns as f64),
-            Sort::P99 => sample.map_or(-1.0, |sample| sample.duration_p99_ns as f64),
+            Sort::P50 => percentiles(edge, period).p50_ns as f64,
+            Sort::P99 => percentiles(edge, period).p99_ns as f64,
             Sort::Overhead => sample.map_or(-1.0, |sample| sample.overhead_p50_ns as f64),
             Sort::Share => sample.map_or(-1.0, |sample| sample.overhead_share),
-            Sort::Change => sample
+            Sort::Change => edge
+                .sufficient_sample()
                 .and_then(|_| suggested_change(edge))
                 .map_or(-1.0, |change| change.predicted.request_ns.unsigned_abs() as f64),
         }
     };
     edges.sort_by(|a, b| key(b).total_cmp(&key(a)));
+    if !matches!(sort, Sort::Edge | Sort::Rate | Sort::Calls | Sort::Bytes) {
+        edges.sort_by_key(|edge| edge.sufficient_sample().is_none());
+    }
     edges
 }
 
@@ -101,7 +127,7 @@ const SAVING_MIN: f64 = 0.01;
 /// Returns the headline: the merge that would save the most time per request, if it saves a relevant share.
 pub fn headline(costs: &EdgeCosts) -> String {
     let savings = costs.edges.iter().filter_map(|edge| {
-        let sample = edge.sample.as_ref()?;
+        let sample = edge.sufficient_sample()?;
         let change = suggested_change(edge).filter(|change| change.joins)?;
         let saved_ns = change.predicted.request_ns.checked_neg().filter(|ns| *ns > 0)?;
         (sample.overhead_share >= SAVING_MIN).then_some((edge, saved_ns))
@@ -123,12 +149,12 @@ pub fn coverage(costs: &EdgeCosts, period: Period) -> String {
     let requests = format::plural(costs.requests.into(), "request", "requests");
     match period {
         Period::Newest if costs.calls == 0 => {
-            "Rates: last 10 s. Latencies, steps and shares are unknown until a request is recorded in this placement."
+            "Rates: last 10 s. Steps and shares are unknown until a request is recorded in this placement."
                 .to_owned()
         }
         Period::Newest => format!(
-            "Rates: last 10 s. Latencies, steps and shares: the newest {calls} in {requests} of this placement. \
-             Calls and sizes: since the start."
+            "Rates: last 10 s. Latencies: all calls in this placement. Steps and shares: the newest {calls} in \
+             {requests} of this placement. Calls and sizes: since the start."
         ),
         Period::Last(_) | Period::Between(..) => format!(
             "Latencies, steps and shares: {calls} in {requests} of this period, with the transport of that time. \
@@ -347,6 +373,21 @@ pub(crate) mod tests {
         }
         assert_eq!(order(Sort::Change), ["b", "c", "email"]);
         assert_eq!(Sort::parse("colour"), None);
+    }
+
+    #[test]
+    fn edge_with_one_request_neither_leads_nor_makes_the_headline() {
+        let mut manual = edge("cli", "cart", Transport::Quic, 900_000);
+        let sample = manual.sample.as_mut().unwrap();
+        sample.requests = 1;
+        let costs = costs(vec![manual, edge("frontend", "cart", Transport::Direct, 2_000)]);
+        for sort in [Sort::P50, Sort::P99, Sort::Overhead, Sort::Share, Sort::Change] {
+            assert_eq!(
+                sorted(&costs, sort, Period::Newest)[0].caller.as_str(),
+                "frontend"
+            );
+        }
+        assert_eq!(headline(&costs), "2 edges");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use protocol::api::edge_costs::EdgeCost;
 use protocol::api::edges::Edge;
 use protocol::api::history::EdgeHistory;
 use protocol::api::traces::TraceQuery;
-use protocol::{HandlerName, InterfaceName, edge_name, http_call};
+use protocol::{EdgePattern, HandlerName, InterfaceName, KnownEdge, edge_name, http_call};
 
 /// Calls from one handler to one interface of another.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -37,9 +37,11 @@ impl EdgeId {
         format!("{} -> {}@{}", self.caller, self.callee, self.interface)
     }
 
-    /// Returns true for its parameter, and for its name in `cleave.toml`, which has no callee.
+    /// Returns true for any spelling of this edge.
     pub fn is_named(&self, text: &str) -> bool {
-        text == self.to_parameter() || text == self.name()
+        let edge = [KnownEdge::new(&self.caller, Some(&self.callee), &self.interface)];
+        text.parse::<EdgePattern>()
+            .is_ok_and(|pattern| !pattern.select(&edge).is_empty())
     }
 
     fn name(&self) -> String {
@@ -93,7 +95,7 @@ mod tests {
             id("users", "app:users/login@1.0.0"),
         ];
         assert!(all[0].is_named(&all[0].to_parameter()) && !all[1].is_named(&all[0].to_parameter()));
-        assert!(all[2].is_named("api -> app:users/login"));
+        assert!(all[2].is_named("api -> app:users/login") && all[2].is_named("api → users"));
         assert_ne!(all[0].trace_query(), all[1].trace_query());
         let distinctions = all.each_ref().map(|edge| edge.distinction(all.clone()));
         assert_eq!(

@@ -29,6 +29,11 @@ pub fn duration(ns: u64) -> String {
     }
 }
 
+/// Formats a percentile of an edge, which is 0 if it had no calls.
+pub fn latency(ns: u64) -> String {
+    if ns == 0 { "–".to_owned() } else { duration(ns) }
+}
+
 /// Formats the time that a message waited in its queue. It is 0 if the message was delivered before the call that
 /// sent it had ended.
 pub fn queue_delay(wait_ns: u64) -> String {

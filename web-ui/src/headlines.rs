@@ -370,6 +370,7 @@ mod tests {
             error_rate_per_s: errors,
             bytes_in: 0,
             bytes_out: 0,
+            placements: Vec::new(),
             latency_ns: protocol::api::edges::Latency::default(),
             queue: None,
             policy: None,

@@ -8,6 +8,7 @@
 mod tests;
 
 use protocol::api::heatmap::{Heatmap, HeatmapCell, TIME_STEPS_MS};
+use protocol::api::search::SearchSummary;
 use protocol::api::traces::TraceQuery;
 
 use crate::filters::TimeContext;
@@ -252,36 +253,16 @@ pub fn time_tick_label(unix_ms: u64, heatmap: &Heatmap, here: TimeContext) -> St
     }
 }
 
-/// Summarizes the heat map in a sentence.
-pub fn sentence(heatmap: &Heatmap, here: TimeContext) -> String {
-    let moment = |ms| format::moment(ms, here.now_ms, here.offset_min);
-    if heatmap.traces == 0 {
-        return "No traces yet. They appear here as they arrive.".to_owned();
-    }
-    let failed = match heatmap.failed {
-        0 => "none failed".to_owned(),
-        all if all == heatmap.traces => "all failed".to_owned(),
-        some => format!("{} of them failed", format::count(some)),
-    };
-    let cut = heatmap.cut_unix_ms.map_or_else(String::new, |ms| {
-        format!(" Only traces since {} are included.", moment(ms))
-    });
-    let outside = match heatmap.outside {
-        0 => String::new(),
-        one_or_more => format!(
-            " {} outside this time range and not counted.",
-            format::plural(one_or_more, "trace is", "traces are")
+/// Summarizes a search, and names the traces that its heat map lacks.
+pub fn sentence(summary: &SearchSummary, heatmap: &Heatmap, here: TimeContext) -> String {
+    let text = summary.sentence(|ms| format::moment(ms, here.now_ms, here.offset_min));
+    match heatmap.outside {
+        0 => text,
+        outside => format!(
+            "{text} {} outside the time range of the chart.",
+            format::plural(outside, "trace is", "traces are")
         ),
-    };
-    format!(
-        "{} from {} to {}: median {}, p99 {}, max {}; {failed}.{cut}{outside}",
-        format::plural(heatmap.traces, "trace", "traces"),
-        moment(heatmap.from_unix_ms),
-        moment(column_start_ms(heatmap, heatmap.columns)),
-        format::duration(heatmap.p50_ns),
-        format::duration(heatmap.p99_ns),
-        format::duration(heatmap.max_ns),
-    )
+    }
 }
 
 pub fn describe_selection(heatmap: &Heatmap, selection: Selection, here: TimeContext) -> String {

@@ -58,7 +58,7 @@ impl PolicyForm {
         let names = self.idempotent.split([',', ' ']).filter(|name| !name.is_empty());
         let fallback = filled(&self.fallback).map(str::parse).transpose();
         Ok(EdgePolicyChange {
-            edge,
+            edge: edge.into(),
             timeout_ms: Some(number("timeout", &self.timeout_ms, DURATIONS_MS)?.unwrap_or(0)),
             breaker: self.has_breaker.then(|| self.breaker()).transpose()?,
             rate_limit: self.rate_limit()?,

@@ -1,9 +1,9 @@
 //! `TypedSearch`: the meaning of a text in the search field of the traces page.
 //!
 //! A trace id opens the trace, also within a `traceparent` header. Words without operators are searched in names, error
-//! messages and log lines. Everything else is a query.
+//! messages and log lines. An edge finds its calls. Everything else is a query.
 
-use protocol::TraceId;
+use protocol::{EdgePattern, TraceId};
 
 use crate::filters::quoted;
 
@@ -22,6 +22,12 @@ impl TypedSearch {
         let text = text.trim();
         if let Some(id) = trace_id(text) {
             return Self::Trace(id);
+        }
+        // Two dots are more likely a part of a message.
+        if let Ok(edge) = text.parse::<EdgePattern>()
+            && !text.contains("..")
+        {
+            return Self::Query(format!("{{ edge = {} }}", quoted(&edge.to_string())));
         }
         if text.is_empty() || text.contains(OPERATORS) {
             return Self::Query(text.to_owned());
@@ -72,6 +78,7 @@ mod tests {
             query(r"C:\data"),
             r#"{ name =~ "C:\\data" || message =~ "C:\\data" || log =~ "C:\\data" }"#
         );
+        assert_eq!(query("frontend → cart"), r#"{ edge = "frontend -> cart" }"#);
         for text in ["", "{ }", "duration > 5ms", "handler = cart"] {
             assert_eq!(query(text), text);
         }

@@ -27,8 +27,8 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use protocol::InvalidInput;
 use protocol::api::predictions::{Prediction, PredictionRequest};
+use protocol::{InvalidInput, edge_ends};
 
 use self::call_costs::CallCosts;
 use self::change::Change;
@@ -109,12 +109,6 @@ impl SpanSet {
         notes::add(&mut prediction, &recording, &costs.lack);
         Ok(prediction)
     }
-}
-
-/// Returns caller and callee of an edge such as `store->pricing` or `store → pricing`.
-fn edge_ends(text: &str) -> Option<[&str; 2]> {
-    let (caller, callee) = text.split_once("->").or_else(|| text.split_once('→'))?;
-    Some([caller.trim(), callee.trim()])
 }
 
 /// Returns an edge of a request as reports write it.

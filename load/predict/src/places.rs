@@ -1,9 +1,10 @@
 //! Where handlers run in a placement, and how their calls travel.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::api::placement::Placement;
-use protocol::{HandlerName, NetworkEmulation, NodeName, Transport};
+use protocol::{HandlerName, KnownEdge, NetworkEmulation, NodeName, Transport};
 
 use super::request::Call;
 
@@ -46,9 +47,13 @@ impl Places {
     /// Returns the route of a call in this placement.
     pub fn route(&self, call: &Call) -> Route {
         let [caller, callee] = self.nodes_of(call);
-        let options = self
-            .placement
-            .transport_for(&call.edge.caller, &call.edge.interface);
+        let mut placement = Cow::Borrowed(&self.placement);
+        if placement.edges.keys().any(|edge| edge.callee().is_some()) {
+            let edge = KnownEdge::new(&call.edge.caller, Some(&call.callee), &call.edge.interface);
+            placement.to_mut().resolve_edges(&[edge]);
+        }
+
+        let options = placement.transport_for(&call.edge.caller, &call.edge.interface);
         let config = options.resolve();
         if caller == callee {
             Route {

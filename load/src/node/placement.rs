@@ -1,14 +1,14 @@
 //! Placements to measure, and the switch between them.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
 use load_generator::progress::{Event, Sink};
 use load_generator::stop;
 use load_generator::stop::Stop;
 use protocol::api::placement::{Mode, Placement};
-use protocol::{EdgeName, InvalidInput, TransportOptions};
+use protocol::{EdgePattern, InvalidInput, TransportOptions};
 use serde::{Deserialize, Serialize};
 
 use crate::node::api::Api;
@@ -34,7 +34,7 @@ impl Side {
         struct File {
             placement: Placement,
             #[serde(default)]
-            edge: BTreeMap<EdgeName, TransportOptions>,
+            edge: BTreeMap<EdgePattern, TransportOptions>,
         }
         let is_sectioned = toml
             .parse::<toml::Table>()
@@ -78,8 +78,6 @@ pub struct PlacementSwitch {
     active: Option<usize>,
     /// True if handlers may run in child processes now.
     has_children: bool,
-    /// Total time and number of the placement changes so far.
-    switches: (Duration, u32),
 }
 
 impl PlacementSwitch {
@@ -92,14 +90,13 @@ impl PlacementSwitch {
                 .collect(),
             active: None,
             has_children: has_children(&found),
-            switches: (Duration::ZERO, 0),
             found,
         }
     }
 
-    /// Returns the average time of a placement change so far.
-    pub fn usual_switch(&self) -> Duration {
-        self.switches.0 / self.switches.1.max(1)
+    /// Returns true if handlers may run in child processes now.
+    pub fn has_children(&self) -> bool {
+        self.has_children
     }
 
     /// Returns true if a side has network emulation on any edge.
@@ -153,14 +150,12 @@ impl PlacementSwitch {
         api: &Api,
         stop: &Stop,
     ) -> anyhow::Result<bool> {
-        let began = Instant::now();
         let is_placed = api
             .place(placement, SWITCH_MAX, stop)
             .await
             .with_context(|| format!("apply the placement `{name}`"))?;
         if is_placed {
             self.has_children = has_children(placement);
-            self.switches = (self.switches.0 + began.elapsed(), self.switches.1 + 1);
         }
         Ok(is_placed)
     }
@@ -215,7 +210,7 @@ pub fn requested_placement(wanted: &Placement, found: &Placement) -> Placement {
 
 /// Returns true if a placement has handlers outside of home.
 fn has_children(placement: &Placement) -> bool {
-    placement.mode != Mode::Together || !placement.replicas.is_empty()
+    placement.mode != Mode::Together
 }
 
 #[cfg(test)]

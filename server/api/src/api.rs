@@ -189,6 +189,7 @@ fn queue_routes() -> Router<AppState> {
 fn measurement_routes() -> Router<AppState> {
     TypedRouter::default()
         .serve(endpoints::TRACES, traces::list)
+        .serve(endpoints::SEARCH, traces::search)
         .serve(endpoints::HEATMAP, heatmap::show)
         .serve(endpoints::FACETS, facets::show)
         .serve(endpoints::DIFF, diff::diff)

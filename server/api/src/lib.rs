@@ -5,6 +5,7 @@
 //! - Requests to the UI's port come from this machine or from a user (`access_guard`), and from Cleave's own pages or
 //!   from programs (`request_guard`). Only health checks are open to everyone.
 //! - On shutdown, requests in progress finish within a time limit, and event streams end at once.
+//! - The CPU time of this listener is not the application's (`cleave_core::api_cpu`), except for calls of handlers.
 //! - [`load_tests`]: one test runs at a time, and its target is always this node's ingress.
 //!
 //! [`Context`] has the stores and the router. For everything else the API asks [`HomeApi`], which the node
@@ -48,6 +49,7 @@ use std::sync::Arc;
 pub use otlp::{OtlpReceiver, serve_otlp};
 
 use bytes::Bytes;
+use cleave_core::api_cpu;
 use cleave_core::rejection::Rejection;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::{Recorder, Sampler};
@@ -73,7 +75,7 @@ use protocol::api::machines::{CreatedMachineToken, Machine, NewMachineToken};
 use protocol::api::nodes::{Node, UsageHistory};
 use protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
 use protocol::control::RejectionCounters;
-use protocol::{EdgeName, HandlerName, InvalidInput, NodeName};
+use protocol::{EdgePattern, HandlerName, InvalidInput, NodeName};
 use tokio::net::TcpListener;
 
 use crate::load_tests::LoadTests;
@@ -137,6 +139,9 @@ pub trait HomeApi: HomeState {
     /// Returns all nodes, home first.
     fn nodes(&self) -> Vec<Node>;
 
+    /// Updates the memory that [`Self::nodes`] returns, which otherwise happens once a second.
+    fn measure_memory(&self) -> BoxFuture<'_, ()>;
+
     /// Returns the CPU usage and memory of all nodes over the last minutes.
     fn node_usage(&self) -> UsageHistory;
 
@@ -187,7 +192,7 @@ pub trait HomeApi: HomeState {
     fn control_handler(&self, name: &HandlerName, action: HandlerAction) -> Result<bool, Rejection>;
 
     /// Changes the delivery of an edge until the node restarts.
-    fn set_delivery(&self, edge: &EdgeName, delivery: Delivery) -> Result<(), Rejection>;
+    fn set_delivery(&self, edge: &EdgePattern, delivery: Delivery) -> Result<(), Rejection>;
 
     /// Returns the problems that no other list shows: those of the disk, of databases, migrations and instances.
     fn concerns(&self) -> BoxFuture<'_, Vec<Concern>>;
@@ -241,6 +246,7 @@ pub async fn serve_ui(listener: Listener, context: Arc<Context>, tasks: Tasks) {
             return;
         }
     };
+    let tasks = tasks.for_api();
     let hub = events::Hub::start(Arc::clone(&context), &tasks);
     let guard = AccessGuard {
         port,
@@ -251,5 +257,6 @@ pub async fn serve_ui(listener: Listener, context: Arc<Context>, tasks: Tasks) {
     };
     let router = api::router(context, hub, guard);
     let service = TowerToHyperService::new(router);
-    connections::serve(listener.into_sockets(), service, ClientKind::Operator, tasks).await;
+    let serving = connections::serve(listener.into_sockets(), service, ClientKind::Operator, tasks);
+    api_cpu::count(serving).await;
 }

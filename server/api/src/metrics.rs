@@ -17,6 +17,7 @@ use cleave_traces::{BUCKET_BOUNDS_NS, Exemplar};
 use http::HeaderMap;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use protocol::api::attention::Concern;
+use protocol::api::edges::Edge;
 use protocol::api::machines::MachineState;
 use protocol::api::nodes::NodeState;
 
@@ -34,6 +35,7 @@ pub(super) async fn show(app: AppState, headers: HeaderMap) -> Response {
         app.queues.sample(),
         app.queues.sample_outbox()
     );
+    app.home.measure_memory().await;
     let mut text = MetricsWriter::new(format);
     node(&mut text, &app);
     nodes(&mut text, &app);
@@ -88,6 +90,12 @@ fn node(text: &mut MetricsWriter, context: &Context) {
         "Size of the trace store.",
         spans.stored_bytes,
     );
+    text.single(
+        "cleave_trace_blocks_read",
+        Counter,
+        "Blocks of spans that were read from the trace store. Most traces have one.",
+        cleave_traces::blocks_read(),
+    );
     if let Some(otlp) = status.otlp {
         text.family(
             "cleave_otlp_spans",
@@ -133,9 +141,21 @@ fn nodes(text: &mut MetricsWriter, context: &Context) {
             |node| node.cpu_seconds,
         )
         .metric(
+            "cleave_node_api_cpu_seconds",
+            Counter,
+            "Part of a node's CPU time that was used for the web UI and the API.",
+            |node| node.api_cpu_seconds,
+        )
+        .metric(
+            "cleave_node_memory_bytes",
+            Gauge,
+            "Memory of a node's process, with its share of shared pages (PSS).",
+            |node| node.memory_bytes,
+        )
+        .metric(
             "cleave_node_resident_bytes",
             Gauge,
-            "Resident memory of a node's process.",
+            "Resident memory of a node's process, with all shared pages (RSS).",
             |node| node.resident_bytes,
         )
         .metric_by(
@@ -209,7 +229,9 @@ fn outcomes(calls: u64, returned_errors: u64, failed: u64) -> [(&'static str, u6
 }
 
 fn edges(text: &mut MetricsWriter, context: &Context) {
-    text.each(context.edges.snapshot(), |edge| edge_labels(&edge.into()))
+    let edges = context.edges.snapshot();
+    edge_percentiles(text, &edges);
+    text.each(edges, |edge| edge_labels(&edge.into()))
         .metric_by(
             "cleave_edge_calls",
             Counter,
@@ -237,6 +259,29 @@ fn edges(text: &mut MetricsWriter, context: &Context) {
         let exemplars = context.traces.exemplars(&key.name(), &key.callee);
         histogram(text, &edge_labels(&key), &latencies, &exemplars);
     }
+}
+
+fn edge_percentiles(text: &mut MetricsWriter, edges: &[Edge]) {
+    let placed = edges
+        .iter()
+        .flat_map(|edge| edge.placements.iter().map(move |placed| (edge, placed)));
+    text.each(Vec::from_iter(placed), |(edge, placed)| {
+        let mut labels = edge_labels(&EdgeKey::from(*edge));
+        labels.push(("placement", placed.placement.clone()));
+        labels
+    })
+    .metric_by(
+        "cleave_edge_placement_latency_seconds",
+        Gauge,
+        "Percentiles of the latency of calls in the last placement of each kind.",
+        "percentile",
+        |(_, placed)| {
+            [
+                ("50", placed.latency_ns.p50 as f64 / 1e9),
+                ("99", placed.latency_ns.p99 as f64 / 1e9),
+            ]
+        },
+    );
 }
 
 fn histogram(text: &mut MetricsWriter, labels: &Labels, latencies: &Latencies, exemplars: &[Exemplar]) {

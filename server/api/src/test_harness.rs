@@ -33,7 +33,7 @@ use protocol::api::placement::Placement;
 use protocol::api::{SpanCounts, Status, StoreFault};
 use protocol::control::{HandlerRoute, Limits, Routes};
 use protocol::{
-    CallError, EdgeName, ErrorCode, FunctionPath, InterfaceName, InvalidInput, NodeName, QueueName, Span,
+    CallError, EdgePattern, ErrorCode, FunctionPath, InterfaceName, InvalidInput, NodeName, QueueName, Span,
     Transport, http_call,
 };
 use tokio::sync::{Notify, mpsc, watch};
@@ -281,12 +281,19 @@ impl HomeApi for FakeHome {
             handlers: vec![name("till")],
             started_unix_ms: 0,
             cpu_seconds: 0.0,
+            api_cpu_seconds: Some(0.0),
+            load_tests_cpu_seconds: Some(0.0),
+            memory_bytes: Some(0),
             resident_bytes: 0,
             network_bytes_sent: 0,
             network_bytes_received: 0,
             certificate: None,
             last_error: None,
         }]
+    }
+
+    fn measure_memory(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
     }
 
     fn rejections(&self) -> Vec<(NodeName, RejectionCounters)> {
@@ -351,7 +358,7 @@ impl HomeApi for FakeHome {
         Ok(*wanted == name("till"))
     }
 
-    fn set_delivery(&self, _: &EdgeName, _: Delivery) -> Result<(), Rejection> {
+    fn set_delivery(&self, _: &EdgePattern, _: Delivery) -> Result<(), Rejection> {
         Ok(())
     }
 

@@ -5,6 +5,7 @@
 //! take the same way to the log store.
 
 pub mod fields;
+pub mod http_status;
 mod log_queue;
 mod open_span;
 pub mod percentiles;
@@ -18,7 +19,7 @@ use std::sync::{Arc, OnceLock};
 
 use common::splitmix64;
 use protocol::log_record::LogRecord;
-use protocol::{ErrorCode, NodeName, Span, SpanId, SpanStatus, TraceContext, TraceId};
+use protocol::{NodeName, Span, SpanId, TraceContext, TraceId};
 use rand::Rng;
 use tokio::sync::mpsc;
 
@@ -139,17 +140,6 @@ impl Recorder {
     /// Returns the number of dropped spans.
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
-    }
-}
-
-/// Returns the span status for the HTTP status of a handler's response. 500 and above mean failure.
-pub fn status_from_http(status: u16) -> SpanStatus {
-    if status < 500 {
-        return SpanStatus::Ok;
-    }
-    SpanStatus::Failed {
-        code: ErrorCode::Internal,
-        message: format!("the handler answered with {status}"),
     }
 }
 

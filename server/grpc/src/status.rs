@@ -43,7 +43,7 @@ pub fn from_call_error(error: &CallError) -> Status {
         ErrorCode::NotFound | ErrorCode::Unreachable => Code::Unavailable,
         ErrorCode::Invalid => Code::InvalidArgument,
         ErrorCode::Rejected => Code::PermissionDenied,
-        ErrorCode::Trapped => Code::Unknown,
+        ErrorCode::Trapped | ErrorCode::Application => Code::Unknown,
         ErrorCode::Deadline => Code::DeadlineExceeded,
         ErrorCode::Cancelled => Code::Cancelled,
         ErrorCode::Overloaded => Code::ResourceExhausted,

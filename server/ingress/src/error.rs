@@ -148,6 +148,7 @@ impl Failure {
             ErrorCode::Cancelled => (StatusCode::SERVICE_UNAVAILABLE, "Call cancelled"),
             ErrorCode::Overloaded => (StatusCode::SERVICE_UNAVAILABLE, "Too many requests"),
             ErrorCode::Unreachable => (StatusCode::SERVICE_UNAVAILABLE, "Node unreachable"),
+            ErrorCode::Application => (StatusCode::INTERNAL_SERVER_ERROR, "The handler failed"),
             ErrorCode::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "Internal error"),
         };
         Self::new(status, error.code.as_str(), title, error.message.clone())
@@ -343,6 +344,7 @@ mod tests {
             ("overloaded", 503, true),
             ("unreachable", 503, true),
             ("internal", 500, false),
+            ("application", 500, false),
         ]
         .map(|(code, status, retry)| (code.to_owned(), status, retry));
         assert_eq!(table, expected);

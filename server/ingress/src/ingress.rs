@@ -27,7 +27,7 @@ use std::time::Instant;
 
 use cleave_core::dispatch::{Call, Dispatch, Reply, boxed_in_place};
 use cleave_core::shutdown::Tasks;
-use cleave_core::telemetry::{OpenSpan, fields, propagation, redact_error, status_from_http};
+use cleave_core::telemetry::{OpenSpan, fields, http_status, propagation, redact_error};
 use functions::{Exchange, Protocol};
 use http::header::LOCATION;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
@@ -142,7 +142,7 @@ pub(super) async fn respond(
             fields::HTTP_RESPONSE_STATUS_CODE.into(),
             Value::Int(i64::from(code)),
         ));
-        record.status = failed.unwrap_or_else(|| status_from_http(code));
+        record.status = failed.unwrap_or_else(|| http_status::of_handler(code));
         response.body_mut().end_span(span);
     }
     let id = HeaderValue::try_from(trace.trace_id.to_string()).expect("hexadecimal digits");

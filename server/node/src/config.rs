@@ -10,6 +10,7 @@
 mod cluster;
 mod databases;
 mod dev;
+mod edges;
 mod folders;
 mod grpc;
 mod ingress;
@@ -43,13 +44,16 @@ use protocol::api::edges::Delivery;
 use protocol::api::placement::{Mode, Placement};
 use protocol::control::Limits;
 use protocol::policy::EdgePolicy;
-use protocol::{DatabaseName, Grants, HandlerName, InterfaceName, MachineName, TransportOptions, suggest};
+use protocol::{
+    DatabaseName, EdgePattern, Grants, HandlerName, InterfaceName, MachineName, TransportOptions, suggest,
+};
 
 pub use cluster::{CLUSTER_PORT, Cluster, cluster_address};
 pub use common::toml_document::Problem;
 pub(crate) use databases::DATABASES_FOLDER;
 pub use databases::Database;
 pub use dev::{Dev, Tool};
+pub use edges::{ResolvedRules, known_edges};
 pub(crate) use folders::DATA_FOLDERS;
 pub use grpc::PublicSections;
 pub use ingress::Ingress;
@@ -86,6 +90,8 @@ pub struct Config {
     pub machines: BTreeMap<HandlerName, Vec<MachineName>>,
     /// `[edge."CALLER -> INTERFACE"]`.
     pub edges: BTreeMap<EdgeName, EdgeRule>,
+    /// `[edge."CALLER -> CALLEE"]`. Their interfaces are known only when the handlers are loaded.
+    pub edges_by_callee: BTreeMap<EdgePattern, EdgeRule>,
     pub policies: PolicySwitches,
     /// `[interface."NAME"]`: the handler that serves an interface if several export it. Also has the gRPC services.
     pub interfaces: BTreeMap<InterfaceName, HandlerName>,
@@ -442,21 +448,6 @@ impl Config {
             problems,
         })
     }
-
-    /// Returns a problem at an edge's line. Some problems are known only after parsing, e.g. that a queued function
-    /// returns a value.
-    pub fn edge_problem(&self, edge: &EdgeName, reason: String) -> Problem {
-        let key = sections::edge_key(edge);
-        let handler_ref = self
-            .handler_refs
-            .iter()
-            .find(|handler_ref| handler_ref.key == key);
-        let line = handler_ref.map_or(0, |handler_ref| handler_ref.line);
-        Problem {
-            key,
-            ..Problem::new(line, reason)
-        }
-    }
 }
 
 /// Parses a placement of the command line: `together`, `apart`, or a file with `[placement]`. Transport options can
@@ -466,14 +457,12 @@ pub fn placement_argument(argument: &str) -> Result<Placement, Error> {
         Some((base, suffix)) if !Path::new(argument).exists() => (base, suffix),
         _ => (argument, ""),
     };
-    let with_mode = |mode| Placement {
-        mode,
-        ..Placement::default()
-    };
-    let placement = match base {
-        "together" => with_mode(Mode::Together),
-        "apart" => with_mode(Mode::Apart),
-        file => placement_file(Path::new(file))?,
+    let placement = match Mode::from_argument(base, Path::new(base).is_file()) {
+        Some(mode) => Placement {
+            mode,
+            ..Placement::default()
+        },
+        None => placement_file(Path::new(base))?,
     };
     let options = suffix
         .split('+')

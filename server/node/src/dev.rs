@@ -86,7 +86,11 @@ pub async fn run<F: Future>(
 fn add_shop(config: &mut Config, shop: Config) {
     config.ingress.root = shop.ingress.root;
     for (edge, rule) in shop.edges {
-        config.edges.entry(edge).or_insert(rule);
+        // The handlers of the shop are named after their interfaces.
+        let known = [protocol::KnownEdge::new(&edge.caller, None, &edge.interface)];
+        if !config.resolve_edges(&known).rules.contains_key(&edge) {
+            config.edges.insert(edge, rule);
+        }
     }
 }
 

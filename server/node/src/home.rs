@@ -28,6 +28,7 @@ use cleave_core::dispatch::Dispatcher;
 use cleave_core::shutdown::Tasks;
 use cleave_core::shutdown_signals::ShutdownSignals;
 use cleave_core::telemetry::Sampler;
+use cleave_core::telemetry::http_status;
 use cleave_ingress::{Listener, WebsocketService, serve_ingress};
 use cleave_placement::cluster::ClusterStore;
 use cleave_placement::cluster::access::Access;
@@ -358,6 +359,7 @@ impl Home {
         let sampling = Arc::clone(&self.nodes).sample_usage();
         let ended = self.background_tasks.token();
         self.background_tasks
+            .for_api()
             .spawn("usage", ended.run_until_cancelled_owned(sampling));
         let nodes = Arc::clone(&self.nodes);
         let ended = self.background_tasks.token();
@@ -375,7 +377,10 @@ impl Home {
         match message {
             Control::Spans(mut spans) => {
                 let recorder = &self.stores.recorder;
-                spans.iter_mut().for_each(|span| recorder.redact_span(span));
+                for span in &mut spans {
+                    http_status::from_wire(&mut span.status);
+                    recorder.redact_span(span);
+                }
                 self.stores.traces.ingest(spans);
             }
             Control::Logs(lines) => lines
@@ -395,6 +400,10 @@ impl Home {
                     .traces
                     .record_node_counts(node, incarnation, finished, dropped);
                 self.nodes.handle_control(node, Control::Metrics(metrics));
+            }
+            Control::Ready { generation, .. } => {
+                self.edges.set_node_generation(node, generation);
+                self.nodes.handle_control(node, message);
             }
             other => self.nodes.handle_control(node, other),
         }

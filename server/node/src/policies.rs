@@ -165,13 +165,14 @@ impl PolicyApi for HomePolicies {
             .to_policy()
             .map_err(|reason| format!("`{}`: {reason}", change.edge))?;
         let artifacts = self.handlers.artifacts();
+        let name = change.edge.only_name(&self.handlers.known_edges())?;
         let changed = self.handlers.change_edge_rules(|rules| {
             // An existing rule can name the interface with another version or without one.
-            let interface = resolve::called_interface(&self.config, &change.edge, &artifacts);
-            let called = interface.as_ref().unwrap_or(&change.edge.interface);
-            let applied = EdgeName::find_rule(rules, &change.edge.caller, called);
+            let interface = resolve::called_interface(&self.config, &name, &artifacts);
+            let called = interface.as_ref().unwrap_or(&name.interface);
+            let applied = EdgeName::find_rule(rules, &name.caller, called);
             let (edge, mut rule) = applied.map_or_else(
-                || (change.edge.clone(), Default::default()),
+                || (name.clone(), Default::default()),
                 |(edge, rule)| (edge.clone(), rule.clone()),
             );
             if policy.is_empty() && applied.is_none() {
@@ -187,7 +188,7 @@ impl PolicyApi for HomePolicies {
                         "`fallback`: there is no handler `{name}`; see `cleave handler ls`"
                     ));
                 }
-                resolve::check(&self.config, &change.edge, &policy, &artifacts)?;
+                resolve::check(&self.config, &name, &policy, &artifacts)?;
             }
             let before = rule.policy_with_timeout();
             rule.policy = policy;

@@ -74,10 +74,10 @@ pub(super) fn resolve_queued_edges(handlers: &Handlers) -> QueuedEdges {
         if is_own && callee.is_none() {
             continue;
         }
-        let target = callee.clone().or(last_provider).map_or_else(
-            || interface_short_name(&import.name).to_owned(),
-            |name| name.to_string(),
-        );
+        let target = callee
+            .clone()
+            .or(last_provider)
+            .map_or_else(|| import.name.last_word().to_owned(), |name| name.to_string());
         let Ok(queue) = QueueName::parse(&caller.queue_to(&target)) else {
             continue;
         };
@@ -132,13 +132,6 @@ pub(super) fn check(
         immediate_replies(import)?;
     }
     Ok(import.name.clone())
-}
-
-/// Returns the last part of an interface name, e.g. `email` of `shop:email/email@0.1.0`. Providers usually have that
-/// name.
-fn interface_short_name(interface: &InterfaceName) -> &str {
-    let name = interface.unversioned();
-    name.rsplit_once('/').map_or(name, |(_, word)| word)
 }
 
 /// Returns the configured timeouts of direct edges. Guests cannot set a timeout themselves.

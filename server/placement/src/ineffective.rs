@@ -14,7 +14,13 @@ pub fn ineffective_settings(placement: &Placement, plan: &Plan, inventory: &Inve
     let all = check_default_transport(placement.transport_options(), plan);
     let edges = placement.edges.iter();
     let of_edges = edges.filter_map(|(edge, options)| {
-        let reason = check_edge(edge, *options, plan, inventory)?;
+        let reason = match edge.name().filter(|_| edge.callee().is_none()) {
+            Some(name) => check_edge(&name, *options, plan, inventory)?,
+            None => edge.names(&inventory.edges).map_or_else(
+                |error| error.reason,
+                |_| "its interface has other settings".to_owned(),
+            ),
+        };
         Some(format!(
             "transport `{options}` of edge `{edge}` has no effect: {reason}"
         ))

@@ -152,6 +152,7 @@ impl PlacementController {
             if keep.edges {
                 placement.edges = desired.placement.edges.clone();
             }
+            placement.resolve_edges(&desired.inventory.edges);
             plan::plan(
                 &placement,
                 &desired.known_members(),
@@ -236,6 +237,7 @@ impl PlacementController {
             if *desired.inventory == inventory {
                 return false;
             }
+            desired.placement.resolve_edges(&inventory.edges);
             desired.inventory = Arc::new(inventory);
             true
         });

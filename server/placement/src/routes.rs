@@ -8,7 +8,7 @@ use protocol::control::{
     Permission, QueuedEdge, Routes, ServiceRoute, WithNames,
 };
 use protocol::policy::Policies;
-use protocol::{FunctionPath, Grants, HandlerName, InterfaceName, NodeName, builtin, http_call};
+use protocol::{FunctionPath, Grants, HandlerName, InterfaceName, KnownEdge, NodeName, builtin, http_call};
 
 use super::plan::{LocalEdge, Member, NodeSpec};
 
@@ -31,6 +31,8 @@ pub struct Inventory {
     /// gRPC services, which no node runs.
     pub services: Vec<ServiceRoute>,
     pub policies: Policies,
+    /// The edges between the handlers, for settings that name a callee.
+    pub edges: Vec<KnownEdge>,
 }
 
 /// The nodes that serve each handler.
@@ -160,14 +162,15 @@ pub fn build_routes(
 /// Returns the transport settings of edges, for each interface that a rule matches.
 fn edge_transports(placement: &Placement, inventory: &Inventory) -> Vec<EdgeTransport> {
     let mut transports = Vec::new();
-    for (edge, options) in &placement.edges {
+    let rules = placement.edge_rules();
+    for (edge, options) in &rules {
         let exported = inventory
             .interfaces
             .iter()
             .map(|served| &served.interface)
             .cloned()
             .chain(built_in_interface(&edge.interface));
-        for interface in exported.filter(|exported| edge.is_applied(&placement.edges, exported)) {
+        for interface in exported.filter(|exported| edge.is_applied(&rules, exported)) {
             transports.push(EdgeTransport {
                 caller: edge.caller.clone(),
                 interface,

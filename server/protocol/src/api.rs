@@ -37,6 +37,7 @@ pub mod problem;
 pub mod queues;
 pub mod rows;
 pub mod schedules;
+pub mod search;
 pub mod traces;
 pub mod wit;
 

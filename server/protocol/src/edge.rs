@@ -1,11 +1,14 @@
 //! `EdgeName`: caller and interface of an edge, written `checkout -> shop:email/email`.
 
+pub(crate) mod pattern;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use self::pattern::EdgePattern;
 use crate::name::{HandlerName, InterfaceName};
 use crate::{InvalidInput, http_call, invalid};
 
@@ -22,6 +25,15 @@ impl EdgeName {
     /// Returns true if a call from `caller` to this exported interface goes along the edge.
     pub fn matches(&self, caller: &HandlerName, exported: &InterfaceName) -> bool {
         self.caller == *caller && self.interface.covers(exported)
+    }
+
+    /// Returns the name for every version of the interface.
+    #[must_use]
+    pub fn unversioned(&self) -> Self {
+        Self {
+            caller: self.caller.clone(),
+            interface: InterfaceName::parse(self.interface.unversioned()).expect("the version is optional"),
+        }
     }
 
     /// Returns true if the edge stands for the caller's HTTP requests to handlers.
@@ -59,14 +71,9 @@ impl FromStr for EdgeName {
     type Err = InvalidInput;
 
     fn from_str(text: &str) -> Result<Self, InvalidInput> {
-        let Some((caller, interface)) = text.split_once("->") else {
-            return Err(invalid!(
-                "not an edge; write `CALLER -> INTERFACE`, such as `checkout -> shop:email/email`"
-            ));
-        };
-        Ok(Self {
-            caller: HandlerName::parse(caller.trim()).map_err(|error| error.to_string())?,
-            interface: InterfaceName::parse(interface.trim()).map_err(|error| error.to_string())?,
+        let name = text.parse::<EdgePattern>()?.name();
+        name.ok_or_else(|| {
+            invalid!("`{text}` lacks its interface; write it as in `checkout -> shop:email/email`")
         })
     }
 }

@@ -34,6 +34,9 @@ pub enum ErrorCode {
     Unreachable = 8,
     /// An internal error. The message contains the id of the log entry.
     Internal = 9,
+    /// The application itself reported a failure, as with the HTTP status 500. Only spans have this code: the caller
+    /// gets the response as it is.
+    Application = 10,
 }
 
 crate::enum_names!(ErrorCode {
@@ -46,6 +49,7 @@ crate::enum_names!(ErrorCode {
     Overloaded => "overloaded",
     Unreachable => "unreachable",
     Internal => "internal",
+    Application => "application",
 });
 
 impl ErrorCode {
@@ -163,7 +167,8 @@ mod tests {
                 (6, "cancelled"),
                 (7, "overloaded"),
                 (8, "unreachable"),
-                (9, "internal")
+                (9, "internal"),
+                (10, "application")
             ]
         );
         for code in ErrorCode::ALL {

@@ -125,10 +125,15 @@ impl Response {
     }
 }
 
-/// Returns true if an encoded [`Response`] has a status of 500 or more.
-pub fn is_server_error(response: &[u8]) -> bool {
-    let status = Reader::new(response).unsigned::<u16>();
-    status.is_ok_and(|status| status >= 500)
+/// Returns the status of an encoded [`Response`] if it means that the handler has failed.
+pub fn failure_status(response: &[u8]) -> Option<u16> {
+    let status = Reader::new(response).unsigned::<u16>().ok();
+    status.filter(|status| is_failure(*status))
+}
+
+/// Returns true if a handler that answers with this status has failed, in spans and in all counters.
+pub fn is_failure(status: u16) -> bool {
+    status >= 500
 }
 
 /// Encodes a [`Response`] from borrowed parts. `count` must be the number of headers.

@@ -35,6 +35,7 @@ pub mod url;
 pub mod value;
 
 pub use edge::EdgeName;
+pub use edge::pattern::{EdgePattern, KnownEdge, edge_ends};
 pub use error::{CallError, ErrorCode};
 pub use grants::{FolderGrant, Grants, HostGrant};
 pub use invalid_input::InvalidInput;

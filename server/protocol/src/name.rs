@@ -272,6 +272,12 @@ impl InterfaceName {
         self.0.split_once('@').map_or(&self.0, |(name, _)| name)
     }
 
+    /// Returns `email` for `shop:email/email@0.1.0`. Providers usually have that name.
+    pub fn last_word(&self) -> &str {
+        let name = self.unversioned();
+        name.rsplit_once('/').map_or(name, |(_, word)| word)
+    }
+
     /// Returns the version, such as `0.1.0`, if there is one.
     pub fn version(&self) -> Option<&str> {
         self.0.split_once('@').map(|(_, version)| version)

@@ -14,6 +14,7 @@ mod aggregate;
 pub mod costs;
 mod counters;
 mod history;
+mod latencies;
 mod rate;
 #[cfg(test)]
 mod tests;
@@ -39,6 +40,7 @@ use active_routes::ActiveRoutes;
 use aggregate::Aggregate;
 pub use counters::EdgeCounters;
 use history::History;
+use latencies::Period;
 use rate::EdgeRate;
 
 /// Maximum number of edges: fifty handlers that each call eighty interfaces. Calls along further edges are not counted,
@@ -238,9 +240,24 @@ impl Edges {
 
     /// Records the routes that this node has applied.
     pub fn set_routes(&self, routes: &Arc<Routes>) {
-        self.routes.lock().replace(routes, self.clock.steady_ns());
+        let is_new_placement = self.routes.lock().replace(routes, self.clock.steady_ns());
         // The calls so far are not of the new routes, which may queue them or no longer do so.
-        drop(self.updated());
+        let mut aggregate = self.updated();
+        aggregate.merge_local_latencies();
+        if is_new_placement {
+            aggregate.begin(Period {
+                generation: routes.generation,
+                placement: routes.placement.clone(),
+            });
+        }
+    }
+
+    /// Records the routes that another node has applied. Its next reports belong to their placement.
+    pub fn set_node_generation(&self, node: &NodeName, generation: u64) {
+        self.aggregate
+            .lock()
+            .node_generations
+            .insert(node.clone(), generation);
     }
 
     /// Records the handlers that have a file. The edges of others are dropped when they have left the routes.
@@ -262,7 +279,7 @@ impl Edges {
         self.clock.unix_ns().saturating_sub(age_ns)
     }
 
-    /// Returns the latencies of all edges. Includes merged nodes.
+    /// Returns the latencies of all edges since the start. Includes merged nodes.
     pub fn latencies(&self) -> Vec<(EdgeKey, Latencies)> {
         let aggregate = self.updated();
         let totals = aggregate.totals();

@@ -36,7 +36,7 @@ use cleave_core::dispatch::{
 use cleave_core::faults::Faults;
 use cleave_core::policy::{Shedding, did_not_run};
 use cleave_core::shutdown::Tasks;
-use cleave_core::telemetry::Recorder;
+use cleave_core::telemetry::{Recorder, http_status};
 use http_body_util::BodyExt as _;
 use parking_lot::Mutex;
 use protocol::api::placement::REPLICAS_MAX;
@@ -354,10 +354,21 @@ impl Router {
         attempt.open.finish(&result.outcome, latency, call.bytes_sent());
         match result.outcome {
             Ok(mut reply) => {
+                let failure = attempt
+                    .route
+                    .is_http
+                    .then(|| http_call::failure_status(&reply.value));
+                let failure = failure.flatten().map(http_status::of_handler);
                 if let Some(span) = &mut span {
                     close_span(span, call, &reply, result.send, latency, entered);
-                } else if counters.is_slow(latency.as_nanos() as u64) {
-                    self.record_standalone_span(span_fields, route_and_transport, entered, SpanStatus::Ok);
+                    if let Some(failure) = failure {
+                        span.span_mut().status = failure;
+                    }
+                } else if counters.is_slow(latency.as_nanos() as u64)
+                    || (failure.is_some() && counters.may_trace_refusal())
+                {
+                    let status = failure.unwrap_or(SpanStatus::Ok);
+                    self.record_standalone_span(span_fields, route_and_transport, entered, status);
                 }
                 reply.span = span;
                 reply.body = reply.body.map(|body| count_body(body, Arc::clone(counters)));

@@ -33,7 +33,9 @@ impl OpenCall<'_> {
         let call = ManuallyDrop::new(self);
         let status = match outcome {
             Ok(reply) if reply.is_err => CallStatus::Err,
-            Ok(reply) if !(call.route.is_http && http_call::is_server_error(&reply.value)) => CallStatus::Ok,
+            Ok(reply) if !(call.route.is_http && http_call::failure_status(&reply.value).is_some()) => {
+                CallStatus::Ok
+            }
             _ => CallStatus::Failed,
         };
         call.route.counters.record(CompletedCall {

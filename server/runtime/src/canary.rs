@@ -219,7 +219,9 @@ impl Runtime {
         Box::pin(async move {
             let outcome = serving.await;
             counted.finish(match &outcome {
-                Ok(reply) if reply.is_err || (is_request && http_call::is_server_error(&reply.value)) => {
+                Ok(reply)
+                    if reply.is_err || (is_request && http_call::failure_status(&reply.value).is_some()) =>
+                {
                     CallEnd::ReturnedError
                 }
                 Ok(_) => CallEnd::Answered,

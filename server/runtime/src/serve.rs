@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_core::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture, boxed_in_place, check_result};
-use cleave_core::telemetry::{OpenSpan, fields, status_from_http};
+use cleave_core::telemetry::{OpenSpan, fields, http_status};
 use protocol::span::{Stages, Value};
 use protocol::{CallError, ErrorCode, FunctionPath, HandlerName, SpanKind, SpanStatus, TypeHash};
 
@@ -467,7 +467,7 @@ impl Completed {
             record.status = SpanStatus::Err;
         }
         if let Some(status) = self.finished.http_status {
-            record.status = status_from_http(status);
+            record.status = http_status::of_handler(status);
             let status = Value::Int(status.into());
             record
                 .attributes

@@ -18,7 +18,7 @@ use cleave_core::dispatch::{Call, Dispatch, ReplyFuture};
 use cleave_core::rejection::Rejection;
 use cleave_core::telemetry::{Recorder, unsampled_context};
 use cleave_grpc::public::PublicApi;
-use cleave_node::config::Config;
+use cleave_node::config::{Config, known_edges};
 use cleave_node::demo::DataDirectory;
 use cleave_node::grpc_services::GrpcServices;
 use cleave_node::policies::resolve_policies;
@@ -29,7 +29,7 @@ use cleave_runtime::{HandlerPolicy, Runtime, folder};
 use protocol::{CallError, ErrorCode, HandlerName, NodeName, http_call};
 
 use super::error::{Error, failed};
-use super::output::{print, print_json};
+use super::output::{eprint_line, print, print_json};
 use report::Report;
 
 /// Arguments of `cleave check`.
@@ -119,7 +119,16 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
             .or_default()
             .extend(unbound);
     }
-    let problems = resolve_policies(&config, &config.edges, &known).problems;
+
+    let edges = known_edges(&known, &resolution);
+    let resolved = config.resolve_edges(&edges);
+    for warning in &resolved.warnings {
+        eprint_line(&format!("warning: {warning}"));
+    }
+    let mut with_rules = Config::clone(&config);
+    with_rules.edges = resolved.rules;
+
+    let problems = resolve_policies(&config, &with_rules.edges, &known).problems;
     let sections = config.public_sections()?;
     let exported = valid(&checked).flat_map(|good| good.accepted.exports.iter().map(|wit| (&good.name, wit)));
     let report = Report {
@@ -130,7 +139,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
         ),
         checked: &checked,
         resolution: &resolution,
-        config: &config,
+        config: &with_rules,
     };
     if args.json {
         print_json(&report.json())?;
@@ -140,7 +149,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let is_good = checked.iter().all(|checked| checked.outcome.is_ok());
     let problems = problems
         .into_iter()
-        .map(|(edge, reason)| config.edge_problem(&edge, reason));
+        .map(|(edge, reason)| config.edge_problem(&edge, &edges, reason));
     config.check_problems(problems.collect())?;
     if is_good { Ok(()) } else { Err(Error::AlreadyReported) }
 }

@@ -1,15 +1,17 @@
-//! `cleave edge`: lists the edges between handlers, or shows those between two of them. Also the spellings of an edge,
-//! which all commands share.
+//! `cleave edge`: lists the edges between handlers, or shows those between two of them. Also finds the edges that
+//! other commands name.
 
 use std::collections::BTreeSet;
 
 use clap::Subcommand;
+use protocol::api::edges::Edge;
 use protocol::api::endpoints;
-use protocol::{EdgeName, HandlerName, InterfaceName, http_call};
+use protocol::format::plural;
+use protocol::{EdgeName, EdgePattern, HandlerName, KnownEdge, http_call};
 
 use super::client::Client;
 use super::error::{Error, failed, usage};
-use super::output::{eprint_line, list, or_dash, size};
+use super::output::{duration, eprint_line, list, or_dash, size};
 use super::{Remote, ls, show};
 
 /// The verbs of `cleave edge`.
@@ -26,34 +28,28 @@ pub(super) enum EdgeCommand {
     /// Show all metrics of the calls from one handler to another
     Show {
         /// 'CALLER -> CALLEE' or 'CALLER -> INTERFACE'
-        #[arg(value_parser = parse)]
-        edge: String,
+        edge: EdgePattern,
 
         #[command(flatten)]
         remote: Remote,
     },
 }
 
-/// What an edge has after its arrow.
-#[derive(Clone, Copy)]
-pub(super) enum Spelling {
-    Callee,
-    Interface,
-}
-
 pub(super) async fn run(command: &EdgeCommand) -> Result<(), Error> {
-    let (text, remote) = match command {
+    let (pattern, remote) = match command {
         EdgeCommand::Ls(args) => return ls::list_edges(args).await,
         EdgeCommand::Show { edge, remote } => (edge, remote),
     };
     let mut edges = remote.client().fetch(&endpoints::EDGES).await?.items;
-    edges.retain(|edge| spellings(&edge.caller, &edge.callee, &edge.interface).contains(text));
+    let meant = find(&remote.client(), pattern).await?;
+    edges.retain(|edge| meant.contains(&known(edge)));
     if edges.is_empty() {
-        respell(&remote.client(), text, Spelling::Callee).await?;
-        return Err(failed!("`{text}` has had no calls yet"));
+        return Err(failed!("`{pattern}` has had no calls yet"));
     }
+
     let fields = edges.chunks(1).map(|edge| {
         ls::edges(edge)
+            .left("PLACEMENTS", placements)
             .left("ARGUMENTS", |edge| size(edge.bytes_in))
             .left("RESULTS", |edge| size(edge.bytes_out))
             .left("POLICY", |edge| or_dash(edge.policy.as_ref()))
@@ -65,56 +61,82 @@ pub(super) async fn run(command: &EdgeCommand) -> Result<(), Error> {
     )
 }
 
-/// Parses an edge in any spelling, and returns it with the usual arrow.
-pub(super) fn parse(text: &str) -> Result<String, &'static str> {
-    let ends = ["->", "→", ".."].iter().find_map(|arrow| text.split_once(arrow));
-    let (from, to) = ends.ok_or("write 'CALLER -> CALLEE' or 'CALLER -> INTERFACE', with the quotes")?;
-    Ok(format!("{} -> {}", from.trim(), to.trim()))
+/// Describes the latency in each kind of placement.
+fn placements(edge: &Edge) -> String {
+    let described = edge.placements.iter().map(|placed| {
+        format!(
+            "{}: p50 {}, p99 {} in {}",
+            placed.placement,
+            duration(placed.latency_ns.p50),
+            duration(placed.latency_ns.p99),
+            plural(placed.calls, "call", "calls")
+        )
+    });
+    or_dash(described.reduce(|all, next| format!("{all}; {next}")))
 }
 
-/// Returns all ways to write an edge, first those of [`Spelling`].
-fn spellings(caller: &HandlerName, callee: &HandlerName, interface: &InterfaceName) -> [String; 3] {
-    [callee.as_str(), interface.unversioned(), interface.as_str()].map(|end| format!("{caller} -> {end}"))
+fn known(edge: &Edge) -> KnownEdge {
+    KnownEdge::new(&edge.caller, Some(&edge.callee), &edge.interface)
 }
 
-/// Returns a parsed edge in one spelling. Fails unless it has had calls or a handler declares it.
-pub(super) async fn respell(client: &Client, text: &str, wanted: Spelling) -> Result<String, Error> {
-    let mut known = Vec::new();
-    for edge in client.fetch(&endpoints::EDGES).await?.items {
-        known.push(spellings(&edge.caller, &edge.callee, &edge.interface));
-    }
+/// Returns the edges that a pattern stands for. Fails unless one has had calls or a handler declares it.
+pub(super) async fn find(client: &Client, pattern: &EdgePattern) -> Result<Vec<KnownEdge>, Error> {
+    let mut all = Vec::from_iter(client.fetch(&endpoints::EDGES).await?.items.iter().map(known));
     for callee in client.fetch(&endpoints::HANDLERS).await?.items {
         for caller in &callee.callers {
-            known.push(spellings(&caller.handler, &callee.name, &caller.interface));
+            all.push(KnownEdge::new(
+                &caller.handler,
+                Some(&callee.name),
+                &caller.interface,
+            ));
         }
         if callee.http {
-            known.push(spellings(
+            all.push(KnownEdge::new(
                 &HandlerName::ingress(),
-                &callee.name,
+                Some(&callee.name),
                 http_call::interface(),
             ));
         }
     }
-    let meant = known.iter().filter(|names| names.iter().any(|name| name == text));
-    let mut found = BTreeSet::from_iter(meant.map(|names| names[wanted as usize].clone()));
-    if found.len() > 1 {
-        return Err(usage!(
-            "`{text}` stands for several edges; write one of {}",
-            list(found)
+
+    let meant = pattern.select(&all);
+    if meant.is_empty() {
+        let spellings = Vec::from_iter(all.iter().flat_map(KnownEdge::spellings));
+        return Err(show::not_found(
+            "edge",
+            &pattern.to_string(),
+            spellings.iter().map(String::as_str),
         ));
     }
-    let all = known.iter().flatten().map(String::as_str);
-    found
-        .pop_first()
-        .ok_or_else(|| show::not_found("edge", text, all))
+    Ok(meant.into_iter().cloned().collect())
 }
 
-/// Returns the name of a parsed edge in policies and traces. One with an interface need not exist.
-pub(super) async fn name(client: &Client, text: &str) -> Result<EdgeName, Error> {
-    if let Ok(name) = text.parse() {
+/// Returns the only callee of an edge.
+pub(super) async fn callee(client: &Client, pattern: &EdgePattern) -> Result<HandlerName, Error> {
+    let meant = find(client, pattern).await?;
+    let callees = BTreeSet::from_iter(meant.into_iter().filter_map(|edge| edge.callee));
+    match Vec::from_iter(callees).as_slice() {
+        [only] => Ok(only.clone()),
+        several => Err(usage!(
+            "`{pattern}` stands for several edges; write one of {}",
+            list(
+                several
+                    .iter()
+                    .map(|callee| format!("{} -> {callee}", pattern.caller))
+            )
+        )),
+    }
+}
+
+/// Returns the name of an edge in policies. One with only an interface need not exist.
+pub(super) async fn name(client: &Client, pattern: &EdgePattern) -> Result<EdgeName, Error> {
+    if let Some(name) = pattern.name().filter(|_| pattern.callee().is_none()) {
         return Ok(name);
     }
-    let name: EdgeName = respell(client, text, Spelling::Interface).await?.parse()?;
+
+    let name = pattern
+        .only_name(&find(client, pattern).await?)
+        .map_err(Error::usage)?;
     if name.is_http() {
         eprint_line(&format!(
             "using `{name}`, which has the caller's HTTP requests to all handlers"

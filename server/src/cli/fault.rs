@@ -12,7 +12,7 @@ use protocol::api::endpoints;
 use protocol::api::faults::{Fault, FaultQuery, FaultSelection, HandlerFault};
 
 use super::Remote;
-use super::edge::{self, Spelling};
+use super::edge;
 use super::error::Error;
 use super::handler::{Selection, check_name};
 use super::output::Table;
@@ -200,15 +200,13 @@ async fn ends(
     from: Option<HandlerName>,
     text: &str,
 ) -> Result<(Option<HandlerName>, HandlerName), Error> {
-    let name = |text: &str| HandlerName::parse(text).map_err(Error::usage);
-    match edge::parse(text) {
-        Ok(text) if from.is_none() => {
-            let edge = edge::respell(&remote.client(), &text, Spelling::Callee).await?;
-            let (caller, callee) = edge.split_once(" -> ").unwrap_or_default();
-            Ok((Some(name(caller)?), name(callee)?))
-        }
-        _ => Ok((from, name(text)?)),
+    if from.is_some() || protocol::edge_ends(text).is_none() {
+        return Ok((from, HandlerName::parse(text).map_err(Error::usage)?));
     }
+
+    let edge = text.parse().map_err(Error::usage)?;
+    let callee = edge::callee(&remote.client(), &edge).await?;
+    Ok((Some(edge.caller), callee))
 }
 
 async fn kill(args: &KillArgs) -> Result<(), Error> {

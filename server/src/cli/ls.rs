@@ -161,7 +161,7 @@ pub(super) fn nodes(nodes: &[Node]) -> Table<'_, Node> {
         .right("PID", |node| or_dash((node.pid != 0).then_some(node.pid)))
         .right("STARTS", |node| node.incarnation)
         .right("CPU", |node| format!("{:.1} s", node.cpu_seconds))
-        .right("MEMORY", |node| size(node.resident_bytes))
+        .right("MEMORY", |node| or_dash(node.memory_bytes.map(size)))
         .right("SENT", |node| size(node.network_bytes_sent))
         .right("RECEIVED", |node| size(node.network_bytes_received))
         .left("ADDRESS", |node| or_dash(node.address.as_ref()))
@@ -170,6 +170,7 @@ pub(super) fn nodes(nodes: &[Node]) -> Table<'_, Node> {
 }
 
 pub(super) fn edges(edges: &[Edge]) -> Table<'_, Edge> {
+    let latency = |ns: u64| or_dash((ns > 0).then(|| duration(ns)));
     Table::new(edges)
         .if_empty("no calls yet; send a request to the ingress, or call a function with `cleave call`\n")
         .left("EDGE", edge_name)
@@ -179,11 +180,11 @@ pub(super) fn edges(edges: &[Edge]) -> Table<'_, Edge> {
         .right("CALLS", |edge| edge.calls)
         .right("FAILED", |edge| edge.errors)
         .right("RETURNED ERR", |edge| edge.returned_errors)
-        .right("P50", |edge| duration(edge.latency_ns.p50))
-        .right("P90", |edge| duration(edge.latency_ns.p90))
-        .right("P99", |edge| duration(edge.latency_ns.p99))
-        .right("P99.9", |edge| duration(edge.latency_ns.p99_9))
-        .right("MAX", |edge| duration(edge.latency_ns.max))
+        .right("P50", |edge| latency(edge.latency_ns.p50))
+        .right("P90", |edge| latency(edge.latency_ns.p90))
+        .right("P99", |edge| latency(edge.latency_ns.p99))
+        .right("P99.9", |edge| latency(edge.latency_ns.p99_9))
+        .right("MAX", |edge| latency(edge.latency_ns.max))
         .right("WAITING", |edge| match &edge.queue {
             Some(queue) => queue.depth.to_string(),
             None if edge.transport == Transport::Queue => "?".to_owned(),
@@ -198,10 +199,7 @@ pub(super) fn edges(edges: &[Edge]) -> Table<'_, Edge> {
             "WAITING",
             "CALLS/S",
         ])
-        .footer([
-            "VIA is that of the active placement. Counts and times cover all placements since the start."
-                .to_owned(),
-        ])
+        .footer(["VIA and times are those of the active placement. Counts are since the start.".to_owned()])
 }
 
 fn edge_name(edge: &Edge) -> String {

@@ -26,7 +26,7 @@ between nodes it is uds, tcp (with TLS) or quic. With fastest, calls within a no
 the machine use uds, and those to other machines quic.
 
 Delay, jitter, loss and bandwidth apply between nodes, in each direction. A file can set the same keys for single edges,
-in sections [edge.\"CALLER -> INTERFACE\"]. A new placement ends the settings of the one before, except those of edges
+in sections [edge.\"CALLER -> CALLEE\"]. A new placement ends the settings of the one before, except those of edges
 in cleave.toml. `cleave edge ls` marks settings that have no effect in the current placement.
 
 EXAMPLES:
@@ -39,7 +39,7 @@ EXAMPLES:
   cleave place apart+fastest       Unix sockets within the machine, QUIC to other machines
   cleave place                     show the current placement")]
 pub(super) struct PlaceArgs {
-    /// New placement; omit it to print the current one
+    /// New placement; omit it to print the current one. `monolith` means `together`, and `split` means `apart`
     #[arg(value_name = "together|apart|FILE")]
     placement: Option<String>,
 
@@ -123,7 +123,7 @@ pub(super) async fn run(args: &PlaceArgs) -> Result<(), Error> {
         status = apply_and_wait(&args.remote, &endpoints::PLACE.cast(), &body, args.timeout).await?;
         for (edge, options) in before
             .iter()
-            .filter(|(edge, _)| !placement.edges.contains_key(*edge))
+            .filter(|(edge, _)| !status.desired.edges.contains_key(*edge))
         {
             eprint_line(&format!("edge {edge}: {options} no longer applies"));
         }

@@ -6,11 +6,11 @@ use clap::{Args, Subcommand, ValueEnum};
 use protocol::api::endpoints;
 use protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
 use protocol::policy::{ALL_FUNCTIONS, Fallback, RateLimit};
-use protocol::{did_you_mean, format};
+use protocol::{EdgePattern, InvalidInput, did_you_mean, edge_ends, format};
 
 use super::Remote;
 use super::client::Client;
-use super::edge::{self, Spelling};
+use super::edge;
 use super::error::{Error, failed, usage};
 use super::fault::milliseconds;
 use super::output::Table;
@@ -65,7 +65,7 @@ pub(super) enum PolicyCommand {
 /// What a policy belongs to.
 #[derive(Debug, Clone)]
 pub(super) enum Target {
-    Edge(String),
+    Edge(EdgePattern),
     Route(String),
 }
 
@@ -191,12 +191,12 @@ impl SwitchArgs {
 async fn applying(client: &Client, target: &Target) -> Result<PolicySettings, Error> {
     let mut settings = client.fetch(&endpoints::POLICIES).await?;
     settings.edges = match target {
-        Target::Edge(text) => {
-            let edge = edge::name(client, text).await?;
+        Target::Edge(pattern) => {
+            let edge = edge::name(client, pattern).await?;
             let own = settings.of_edge(&edge.caller, &edge.interface);
             // Otherwise a misspelled edge would seem to have no policy. Those of the platform are known after a call.
             if own.is_none() && !edge.caller.is_reserved() && !edge.is_http() {
-                edge::respell(client, text, Spelling::Interface).await?;
+                edge::find(client, pattern).await?;
             }
             Vec::from_iter(own.cloned())
         }
@@ -276,8 +276,8 @@ async fn remove(client: &Client, args: &RmArgs) -> Result<PolicySettings, Error>
 }
 
 /// Returns the change that keeps the policy of an edge as it is.
-async fn current(client: &Client, text: &str) -> Result<EdgePolicyChange, Error> {
-    let edge = edge::name(client, text).await?;
+async fn current(client: &Client, pattern: &EdgePattern) -> Result<EdgePolicyChange, Error> {
+    let edge = edge::name(client, pattern).await?;
     let settings = client.fetch(&endpoints::POLICIES).await?;
     let setting = settings.of_edge(&edge.caller, &edge.interface);
     let policy = setting.map(|setting| setting.policy.clone());
@@ -345,6 +345,9 @@ fn table(settings: &PolicySettings) -> String {
     table.render_list() + &notes
 }
 
-fn target(text: &str) -> Result<Target, String> {
-    Ok(edge::parse(text).map_or_else(|_| Target::Route(text.to_owned()), Target::Edge))
+fn target(text: &str) -> Result<Target, InvalidInput> {
+    if text.starts_with('/') || edge_ends(text).is_none() {
+        return Ok(Target::Route(text.to_owned()));
+    }
+    text.parse().map(Target::Edge)
 }

@@ -59,27 +59,36 @@ EXIT CODES: that of the program, or 128 + N after its end by signal N · 126 or 
 its start · 2 usage")]
 pub struct RecordArgs {
     /// Folders or files that are the modules [default: the folders where the project branches]
-    #[arg(long, value_name = "[NAME=]PATH,…", value_delimiter = ',')]
+    #[arg(
+        long,
+        value_name = "[NAME=]PATH,…",
+        value_delimiter = ',',
+        requires = "command"
+    )]
     modules: Vec<String>,
 
     /// Folder of the recording; an earlier recording in it is replaced
     #[arg(long, short, value_name = "DIR", default_value = "cleave-recording")]
     output: PathBuf,
 
-    /// Afterwards show the recording in a browser, until Ctrl-C
+    /// Afterwards show the recording in a browser, until Ctrl-C; without COMMAND, show the last recording
     #[arg(long)]
     open: bool,
 
     /// Print the whole report, instead of one screen
-    #[arg(long)]
+    #[arg(long, requires = "command")]
     details: bool,
 
     /// Print JSON, for scripts; the output of the program then goes to standard error
-    #[arg(long)]
+    #[arg(long, requires = "command")]
     json: bool,
 
     /// The program and its arguments
-    #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true)]
+    #[arg(
+        value_name = "COMMAND",
+        required_unless_present = "open",
+        trailing_var_arg = true
+    )]
     command: Vec<OsString>,
 }
 
@@ -100,6 +109,10 @@ pub(super) fn run(args: &RecordArgs) -> ExitCode {
 
 /// Returns the exit code of the program.
 async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
+    if args.command.is_empty() {
+        return open_last(&args.output, temporary).await.map(|()| 0);
+    }
+
     let project = Project::find(&args.modules)?;
     let mut folder = Folder::open(&args.output)?;
     let mut log = Log::create(&folder.path)?;
@@ -120,6 +133,17 @@ async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
         say(&error.to_string());
     }
     Ok(code)
+}
+
+/// Shows the recording that a folder has, and leaves it as it is.
+async fn open_last(recording: &Path, temporary: &Path) -> Result<(), Error> {
+    if folder::files(recording).is_empty() {
+        return Err(failed!(
+            "`{}` has no recording; make one with `cleave record -- COMMAND`, or name its folder with --output",
+            recording.display()
+        ));
+    }
+    serve(recording, temporary.join("data")).await
 }
 
 /// Completes the recording with the costs of calls, and prints the ranking.

@@ -4,6 +4,7 @@ mod export;
 mod import;
 mod log_lines;
 mod pagination;
+mod search;
 mod tree;
 
 use std::path::{Path, PathBuf};
@@ -15,20 +16,20 @@ use cleave_traces::otlp::service_slug;
 use protocol::api::endpoints;
 use protocol::api::events::Event;
 use protocol::api::logs::LINES_MAX;
+use protocol::api::search::SearchCoverage;
 use protocol::api::traces::{TracePage, TraceQuery, TraceSort, TraceSummary};
 use protocol::format::noun;
-use protocol::{HandlerName, TraceId};
+use protocol::{EdgePattern, HandlerName, TraceId};
 
 use export::export;
 pub(super) use import::import_for_map;
 pub(super) use pagination::parse_time;
 
-use super::edge::{self, Spelling};
 use super::error::{ApiError, Error, failed};
 use super::output::{
     Table, duration, eprint_line, list, or_dash, print, print_json, print_json_line, stdout_closed, time,
 };
-use super::{Remote, handler, help};
+use super::{Remote, edge, handler, help};
 
 /// Default number of traces in a list.
 const LIMIT: u32 = 20;
@@ -112,8 +113,8 @@ struct ListArgs {
     handler: Option<HandlerName>,
 
     /// Only traces with a call on this edge, e.g. 'checkout -> email'
-    #[arg(long, value_parser = edge::parse)]
-    edge: Option<String>,
+    #[arg(long, value_parser = EdgePattern::parse_traced)]
+    edge: Option<EdgePattern>,
 
     /// Only traces that took at least this long, e.g. 50ms
     #[arg(long, value_name = "D", value_parser = humantime::parse_duration)]
@@ -198,20 +199,20 @@ async fn show(remote: &Remote, id: TraceId, file: Option<&Path>) -> Result<(), E
 }
 
 async fn recent(args: &ListArgs) -> Result<(), Error> {
-    let page = args.page().await?;
-    if args.remote.json {
-        return print_json(&page);
+    let found = search::run(&args.remote.client(), args.filters(), args.limit.unwrap_or(LIMIT)).await?;
+    if found.page.items.is_empty() {
+        args.check_names().await?;
     }
-    if page.items.is_empty() && page.searched_to_unix_ns.is_none() {
+
+    if args.remote.json {
+        return print_json(&found);
+    }
+    if found.page.items.is_empty() && found.summary.coverage == SearchCoverage::Complete {
         return print("no traces found: none yet, none that match, or sampling is off\n");
     }
-    print(&table(&page.items))?;
-    if page.searched_to_unix_ns.is_some() {
-        eprint_line(&format!(
-            "older traces are not searched yet; narrow the query, or continue with `{}?before=`",
-            endpoints::TRACES.url()
-        ));
-    }
+
+    print(&table(&found.page.items))?;
+    eprint_line(&found.footer());
     Ok(())
 }
 
@@ -263,26 +264,32 @@ pub(super) fn new_traces(name: &str, data: &str) -> Result<Vec<TraceSummary>, Er
 
 impl ListArgs {
     async fn page(&self) -> Result<TracePage, Error> {
-        let client = self.remote.client();
-        let mut query = self.filters();
-        if let Some(text) = &self.edge {
-            let name = edge::name(&client, text).await?;
-            query.edge = Some(protocol::edge_name(&name.caller, &name.interface));
-        }
-        let names = TraceQuery {
-            handler: query.handler.clone(),
-            edge: query.edge.clone(),
-            ..TraceQuery::default()
-        };
-        let page = pagination::list(&client, query, self.limit.unwrap_or(LIMIT)).await?;
-        // A foreign service and a removed handler are known as long as they have traces.
-        if page.items.is_empty() && pagination::list(&client, names, 1).await?.items.is_empty() {
-            handler::check_name(&client, self.handler.as_ref()).await?;
-            if let Some(text) = &self.edge {
-                edge::respell(&client, text, Spelling::Interface).await?;
-            }
+        let page =
+            pagination::list(&self.remote.client(), self.filters(), self.limit.unwrap_or(LIMIT)).await?;
+        if page.items.is_empty() {
+            self.check_names().await?;
         }
         Ok(page)
+    }
+
+    /// Fails if the handler or the edge does not exist.
+    async fn check_names(&self) -> Result<(), Error> {
+        let client = self.remote.client();
+        let TraceQuery { handler, edge, .. } = self.filters();
+        let names = TraceQuery {
+            handler,
+            edge,
+            ..TraceQuery::default()
+        };
+
+        // A foreign service and a removed handler are known as long as they have traces.
+        if pagination::list(&client, names, 1).await?.items.is_empty() {
+            handler::check_name(&client, self.handler.as_ref()).await?;
+            if let Some(pattern) = &self.edge {
+                edge::find(&client, pattern).await?;
+            }
+        }
+        Ok(())
     }
 
     fn min_us(&self) -> Option<u64> {
@@ -295,6 +302,7 @@ impl ListArgs {
     fn filters(&self) -> TraceQuery {
         TraceQuery {
             handler: self.handler.clone(),
+            edge: self.edge.as_ref().map(EdgePattern::to_string),
             min_us: self.min_us(),
             status: self.status.clone(),
             q: self.query.clone(),

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::support::{ClosedPort, Home, SHOP, card_form, cleave, component, finish, wait_for};
 
 /// Runs a command against a home node.
-fn run_against(home: &Home, arguments: &[&str]) -> crate::support::CommandOutput {
+pub(crate) fn run_against(home: &Home, arguments: &[&str]) -> crate::support::CommandOutput {
     cleave(&[arguments, &["--server", &home.url()]].concat())
 }
 
@@ -107,36 +107,8 @@ fn commands_inspect_call_and_place() {
     run_against(&home, &["trace", &"0".repeat(31)]).failed(2);
     run_against(&home, &["trace", &"f".repeat(32)]).failed(1);
     check_queue_commands(&home);
-    check_spellings_of_an_edge(&home, &id);
     check_unknown_names(&home);
     check_lists_in_a_terminal(&home);
-}
-
-/// Uses each spelling with each command that takes an edge. `order` is the trace of an order.
-fn check_spellings_of_an_edge(home: &Home, order: &str) {
-    for edge in [
-        "checkout -> payment",
-        "checkout->payment",
-        "checkout → payment",
-        "checkout -> shop:payment/payment",
-        "checkout -> shop:payment/payment@0.1.0",
-    ] {
-        for (arguments, expected) in [
-            (&["edge", "show", edge][..], "\ncalls         1\n"),
-            (&["trace", "ls", "--edge", edge], order),
-            (
-                &["policy", "set", edge, "--breaker"],
-                "checkout -> shop:payment/payment",
-            ),
-            (&["policy", "show", edge], "breaker after 5 failures"),
-            (&["policy", "rm", edge], "shedding"),
-            (&["fault", "set", edge, "--delay", "1ms"], "checkout -> payment: "),
-            (&["fault", "rm", edge], "checkout -> payment: no fault"),
-        ] {
-            let printed = run_against(home, arguments).ok().stdout;
-            assert!(printed.contains(expected), "{arguments:?}: {printed}");
-        }
-    }
 }
 
 fn check_unknown_names(home: &Home) {

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{CommandOutput, cleave_in, finish, send_signal, wait_for};
+use crate::support::{CommandOutput, OutputLines, cleave_in, finish, send_signal, wait_for};
 
 /// A value that the programs pass around, and that no recording may have.
 const SECRET: &str = "hunter-two";
@@ -116,6 +116,40 @@ fn check_shop(project: &TempDir, ran: &CommandOutput) {
         let text = fs::read_to_string(file.path()).expect("text");
         assert!(!text.contains(SECRET), "{text}");
     }
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn open_alone_shows_the_last_recording() {
+    let project = project(&PYTHON);
+    assert_has(
+        &record(&project, &["--open"]).failed(1).stderr,
+        "has no recording",
+    );
+    record(&project, &["--open", "--details"]).failed(2);
+    let recorded = record(&project, &["--", "python3", "test_shop.py"]).ok();
+
+    // Without PATH and BROWSER, it finds no browser.
+    let mut showing = Command::new(env!("CARGO_BIN_EXE_cleave"))
+        .args(["record", "--open"])
+        .current_dir(project.path())
+        .env("PATH", "")
+        .env_remove("BROWSER")
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the command starts");
+    let lines = OutputLines::default();
+    lines.read(showing.stderr.take().expect("a pipe"));
+    wait_for("the map", || {
+        lines
+            .text_after("the map is at")
+            .ok_or_else(|| lines.lock().join("\n"))
+    });
+
+    send_signal(showing.id(), libc::SIGINT);
+    assert!(showing.wait().expect("the command ends").success());
+    check_shop(&project, &recorded);
 }
 
 /// Scenario: a team records its tests twice, and the second process is killed.

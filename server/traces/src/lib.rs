@@ -53,15 +53,20 @@ pub use ingest::exemplars::{BUCKET_BOUNDS_NS, Exemplar};
 use ingest::tail_sampling::TailSampler;
 pub use ingest::tail_sampling::policy::{SlowThreshold, TailSamplingPolicy};
 use ingest::writer::{Flush, Inputs, TraceStats, TraceWriter};
+use query::scan::Scans;
 pub use query::{Column, Condition, Field, KINDS, Literal, Op, Query, SetOp};
+pub use store::blocks::blocks_read;
+use store::change_log::ChangeLog;
 use store::column_cache::ColumnCache;
 use store::confirmed_time::ConfirmedTime;
 pub use store::span_columns::SpanColumns;
 use store::{Store, StringTable, links, sample};
 use view::detail::run_blocking;
+use view::foreign_edges::ForeignSumCache;
 pub use view::foreign_traces::ForeignTraces;
 pub use view::full_trace::{FULL_TRACE_SPANS_MAX, FullTrace};
 pub use view::request_samples::RequestSample;
+use view::request_samples::SampleCache;
 use view::rows::LayoutCache;
 
 /// Limits of stored traces. The oldest traces are deleted first.
@@ -166,6 +171,12 @@ struct Inner {
     nodes: Mutex<HashMap<NodeName, NodeSpans>>,
     /// Layouts of traces that were viewed recently.
     layout_cache: LayoutCache,
+    sample_cache: SampleCache,
+    foreign_sums: ForeignSumCache,
+    foreign_version: Arc<AtomicU64>,
+    change_log: Arc<ChangeLog>,
+    /// Results of recent searches.
+    scans: Scans,
 }
 
 impl Inner {
@@ -233,6 +244,11 @@ impl Traces {
             stats: Arc::clone(&stats),
             nodes: Mutex::default(),
             layout_cache: LayoutCache::default(),
+            sample_cache: SampleCache::default(),
+            foreign_sums: ForeignSumCache::default(),
+            foreign_version: Arc::clone(&store.foreign_version),
+            change_log: Arc::clone(&store.change_log),
+            scans: Scans::default(),
         }));
         traces.spawn_eviction(tasks);
         tasks.spawn("traces-check", db.clone().check_integrity(tasks.token()));
@@ -262,7 +278,7 @@ impl Traces {
     fn spawn_eviction(&self, tasks: &Tasks) {
         let traces = self.clone();
         let token = tasks.token();
-        tasks.spawn("trace caches", async move {
+        tasks.for_api().spawn("trace caches", async move {
             while token
                 .run_until_cancelled(tokio::time::sleep(EVICTION_INTERVAL))
                 .await
@@ -270,6 +286,9 @@ impl Traces {
             {
                 traces.0.layout_cache.evict_unused();
                 traces.0.column_cache.evict_unused();
+                traces.0.sample_cache.requests.evict_unused();
+                traces.0.foreign_sums.evict_unused();
+                traces.0.scans.evict_unused();
             }
         });
     }

@@ -8,6 +8,7 @@
 //! - A printed query parses to the same query.
 //! - Depth and length are limited.
 
+mod edges;
 mod field;
 mod lexer;
 mod parser;

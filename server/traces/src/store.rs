@@ -11,6 +11,7 @@
 mod active;
 pub(super) mod block;
 pub(super) mod blocks;
+pub(super) mod change_log;
 pub(super) mod column_cache;
 pub(super) mod confirmed_time;
 pub(super) mod foreign;
@@ -29,11 +30,14 @@ pub(super) mod span_limits;
 mod strings;
 pub(super) mod summary;
 pub(super) mod typical_stages;
+pub(super) mod versions;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use cleave_core::api_cpu;
 use cleave_db::{self as db, Connection, Db, Migration, SqlError, Synchronous, Writer};
 use protocol::api::traces::TraceSummary;
 use protocol::{Span, TraceId};
@@ -44,6 +48,7 @@ use crate::store::block::{BLOCK_SPANS_MAX, StringIds};
 use crate::store::retention::TRACE_SPANS_MAX;
 
 use active::{ActiveTrace, ActiveTraces};
+use change_log::ChangeLog;
 use confirmed_time::ConfirmedTime;
 use pending_blocks::PendingBlocks;
 pub(super) use strings::StringTable;
@@ -84,11 +89,14 @@ pub(super) struct Store {
     writer: Writer,
     strings: Arc<StringTable>,
     active: ActiveTraces,
+    pub(super) change_log: Arc<ChangeLog>,
     /// Id of the next new trace.
     next_id: i64,
     /// Numbers of stored traces and spans.
     traces: u64,
     spans: u64,
+    /// Increased after each commit that may have changed a trace with spans of other programs.
+    pub(super) foreign_version: Arc<AtomicU64>,
 }
 
 /// Size and content of the store.
@@ -117,15 +125,18 @@ impl Store {
     /// Opens the file for writing and for readers.
     pub(super) async fn open(path: &Path) -> Result<(Db, Self), db::Error> {
         let (db, writer) = Db::open(path, &MIGRATIONS, Synchronous::Normal).await?;
+        let db = db.with_named_readers(api_cpu::thread_name);
         match Self::load(writer.connection()) {
             Ok((strings, next_id, (traces, spans))) => {
                 let store = Self {
                     writer,
                     strings: Arc::new(strings),
                     active: ActiveTraces::default(),
+                    change_log: Arc::default(),
                     next_id,
                     traces,
                     spans,
+                    foreign_version: Arc::default(),
                 };
                 Ok((db, store))
             }
@@ -187,6 +198,7 @@ impl Store {
         written.over_limit += (span_count - spans.len()) as u64;
         let groups = group_by_trace(spans, &numbers);
 
+        let mut changes_foreign = false;
         let changed = writer.write(Synchronous::Normal, |connection| {
             for (trace_id, _) in &groups {
                 if open.contains(*trace_id) {
@@ -206,11 +218,10 @@ impl Store {
             let mut origins = Vec::new();
             for (trace_id, rows) in &groups {
                 let trace = open.touch(*trace_id);
-                origins.extend(foreign::Origin::new(
-                    trace.id,
-                    rows.iter().map(|(span, _)| *span),
-                    now_ns,
-                ));
+                let origin = foreign::Origin::new(trace.id, rows.iter().map(|(span, _)| *span), now_ns);
+                trace.may_be_foreign |= origin.as_ref().is_some_and(|origin| origin.has_foreign);
+                changes_foreign |= trace.may_be_foreign;
+                origins.extend(origin);
                 let before = pending.spans;
                 for rows in rows.chunks(BLOCK_SPANS_MAX) {
                     let room = TRACE_SPANS_MAX.saturating_sub(trace.spans());
@@ -230,10 +241,17 @@ impl Store {
             foreign::mark(connection, &origins)?;
             Ok(changed)
         })?;
+        self.change_log.record_changed(
+            changed
+                .iter()
+                .filter_map(|trace_id| Some(open.get(*trace_id)?.id)),
+        );
         written.changed = changed_summaries(open, strings, &changed);
         open.end_batch(written.recorded as usize);
         self.traces += self.next_id.abs_diff(first_new);
         self.spans += written.recorded;
+        self.foreign_version
+            .fetch_add(changes_foreign.into(), Ordering::Release);
         Ok(written)
     }
 
@@ -305,6 +323,7 @@ impl Store {
             .iter()
             .filter(|(id, _)| *id <= last)
             .fold((0, 0), |(traces, spans), (_, its)| (traces + 1, spans + its));
+        let changes_foreign = foreign::exists_up_to(self.writer.connection(), last)?;
         let statements = [
             "DELETE FROM blocks WHERE id < (?1 + 1) << 20",
             "DELETE FROM links WHERE trace <= ?",
@@ -317,6 +336,9 @@ impl Store {
                 .try_for_each(|statement| connection.execute(statement, [last]))
         })?;
         self.active.remove_up_to(last);
+        self.foreign_version
+            .fetch_add(changes_foreign.into(), Ordering::Release);
+        self.change_log.record_deleted(last);
         self.traces = self.traces.saturating_sub(deleted.0);
         self.spans = self.spans.saturating_sub(deleted.1);
         Ok(true)

@@ -1,6 +1,7 @@
 //! Tests of the trace store through its public API, with real files and the real writer.
 
 mod blocks;
+mod edges;
 mod external_calls;
 mod foreign_services;
 #[cfg(test)]
@@ -8,7 +9,9 @@ mod golden;
 mod heatmap;
 mod list;
 mod log_records;
+mod request_samples;
 mod retention;
+mod scan;
 mod search;
 mod typical_stages;
 

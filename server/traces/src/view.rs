@@ -2,6 +2,7 @@
 //!
 //! Views only read the store. The size of each result is limited, however large the trace is.
 
+pub(super) mod analysis_cache;
 pub(super) mod critical;
 pub(super) mod detail;
 pub(super) mod diff;
@@ -15,4 +16,5 @@ pub(super) mod log_records;
 pub(super) mod overview;
 pub(super) mod request_samples;
 pub(super) mod rows;
+mod search_result;
 pub(super) mod tree;

@@ -2,6 +2,7 @@
 
 use super::*;
 use protocol::TraceId;
+use protocol::api::search::SearchCoverage;
 
 const PLOT: Plot = Plot {
     left: 50.0,
@@ -217,14 +218,24 @@ fn ticks_are_round_and_at_their_positions() {
 #[test]
 fn describes_heatmap_as_text_and_table() {
     let mut heatmap = heatmap();
+    let mut summary = SearchSummary {
+        coverage: SearchCoverage::Complete,
+        traces: 7,
+        failed: 1,
+        first_unix_ms: heatmap.from_unix_ms,
+        last_unix_ms: heatmap.from_unix_ms + 60_000,
+        p50_ns: 1_100_000,
+        p99_ns: 900_000_000,
+        max_ns: 900_000_000,
+    };
     assert_eq!(
-        sentence(&heatmap, HERE),
+        sentence(&summary, &heatmap, HERE),
         "7 traces from 14:13:20 to 14:14:20: median 1.10 ms, p99 900 ms, max 900 ms; 1 of them failed."
     );
-    heatmap.cut_unix_ms = Some(heatmap.from_unix_ms);
-    assert!(sentence(&heatmap, HERE).ends_with("Only traces since 14:13:20 are included."));
+    summary.coverage = SearchCoverage::Limited;
+    assert!(sentence(&summary, &heatmap, HERE).ends_with("Older traces are not counted."));
     heatmap.outside = 2;
-    assert!(sentence(&heatmap, HERE).contains("2 traces are outside this time range"));
+    assert!(sentence(&summary, &heatmap, HERE).contains("2 traces are outside the time range"));
     assert_eq!(
         describe_selection(
             &heatmap,
@@ -242,5 +253,5 @@ fn describes_heatmap_as_text_and_table() {
         (8, 7)
     );
     assert_eq!((slices[0].failed, slices[0].median_ns.0), (1, 1_000_000));
-    assert!(sentence(&Heatmap::default(), HERE).starts_with("No traces yet"));
+    assert!(sentence(&SearchSummary::default(), &Heatmap::default(), HERE).starts_with("No traces yet"));
 }

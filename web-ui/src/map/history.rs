@@ -42,36 +42,6 @@ pub fn requests(history: &History, unix_ms: u64) -> Option<(f64, f64)> {
     Some((all.error_rate_per_s, all.rate_per_s))
 }
 
-/// Replaces the latencies since the start by those of the newest bucket. They are 0, which means unknown, for an edge
-/// without calls in it, and if the bucket has calls of another placement.
-pub fn with_recent_latency(mut edges: Vec<Edge>, history: &History) -> Vec<Edge> {
-    let newest = history.buckets.saturating_sub(1);
-    let began_ms = bucket_start_ms(history, newest);
-    let is_one_placement = history.places.iter().all(|placed| placed.unix_ms <= began_ms);
-    let newest = newest as usize;
-    for edge in &mut edges {
-        let same = |known: &&EdgeHistory| {
-            known.caller == edge.caller && known.callee == edge.callee && known.interface == edge.interface
-        };
-        // The history may be older than the last change, which `edges` already show.
-        let is_current = |known: &&EdgeHistory| {
-            is_one_placement && *known.transports.get(newest).unwrap_or(&known.transport) == edge.transport
-        };
-        let known = history.edges.iter().find(same).filter(is_current);
-        let ns = |list: fn(&EdgeHistory) -> &[u64]| {
-            known
-                .and_then(|known| list(known).get(newest).copied())
-                .unwrap_or_default()
-        };
-        edge.latency_ns = Latency {
-            p50: ns(|edge| &edge.p50_ns),
-            p99: ns(|edge| &edge.p99_ns),
-            ..Latency::default()
-        };
-    }
-    edges
-}
-
 fn edge_at(edge: &EdgeHistory, at: usize, seconds: f64) -> Edge {
     let of = |list: &[u32]| list.get(at).copied().unwrap_or_default();
     let ns = |list: &[u64]| list.get(at).copied().unwrap_or_default();
@@ -95,6 +65,7 @@ fn edge_at(edge: &EdgeHistory, at: usize, seconds: f64) -> Edge {
             p99: ns(&edge.p99_ns),
             ..Latency::default()
         },
+        placements: Vec::new(),
         queue: None,
         policy: None,
         policy_status: None,
@@ -197,38 +168,6 @@ mod tests {
             (edge.rate_per_s, edge.latency_ns.p99, edge.transport),
             (2.0, 70, Transport::Direct)
         );
-        let since_start = Latency {
-            p50: 1,
-            p99: 2,
-            p99_9: 3,
-            ..Latency::default()
-        };
-        let live = Edge {
-            latency_ns: since_start,
-            transport: Transport::Quic,
-            ..edge.clone()
-        };
-        let recent = with_recent_latency(vec![live.clone()], &history);
-        assert_eq!((recent[0].latency_ns.p99, recent[0].latency_ns.p99_9), (90, 0));
-        let moved = Edge {
-            transport: Transport::Direct,
-            ..live.clone()
-        };
-        assert_eq!(with_recent_latency(vec![moved], &history)[0].latency_ns.p99, 0);
-        let mut changed = history.clone();
-        changed.places.push(protocol::api::history::PlacementSnapshot {
-            unix_ms: 125_000,
-            placement: "apart".to_owned(),
-            handlers: BTreeMap::new(),
-        });
-        assert_eq!(
-            with_recent_latency(vec![live.clone()], &changed)[0]
-                .latency_ns
-                .p99,
-            0
-        );
-        let quiet = with_recent_latency(vec![live], &History::default());
-        assert_eq!(quiet[0].latency_ns, Latency::default());
         assert_eq!(totals(&history), [(2.0, 0.0), (0.0, 0.0), (5.0, 0.0)]);
         assert_eq!(curve(&[0.0, 5.0], 5.0), "M0 1.000L1 1.000L1 0.060L2 0.060");
     }

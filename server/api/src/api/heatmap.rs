@@ -16,7 +16,7 @@ pub(super) async fn show(app: AppState, RawQuery(text): RawQuery) -> JsonResult<
 }
 
 /// Separates `columns` and `rows` from the other parameters, which are filters as in `traces`.
-fn parse_grid_size(text: &str) -> Result<(HeatmapQuery, TraceQuery), Failure> {
+pub(super) fn parse_grid_size(text: &str) -> Result<(HeatmapQuery, TraceQuery), Failure> {
     let mut size = HeatmapQuery::default();
     let mut others = Vec::new();
     for pair in text.split('&').filter(|pair| !pair.is_empty()) {

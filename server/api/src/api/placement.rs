@@ -8,7 +8,7 @@ use cleave_placement::KeepFields;
 use http::StatusCode;
 use protocol::api::placement::{Accepted, Mode, Placement, PlacementStatus, Scale};
 use protocol::transport::{Bandwidth, Delay, Loss};
-use protocol::{EdgeName, HandlerName, NodeName, TransportOptions, TransportSetting};
+use protocol::{EdgePattern, HandlerName, NodeName, TransportOptions, TransportSetting};
 use serde::Deserialize;
 
 use super::AppState;
@@ -27,7 +27,7 @@ pub(super) struct PlacementRequest {
     jitter: Option<Delay>,
     loss: Option<Loss>,
     bandwidth: Option<Bandwidth>,
-    edges: Option<BTreeMap<EdgeName, TransportOptions>>,
+    edges: Option<BTreeMap<EdgePattern, TransportOptions>>,
 }
 
 pub(super) async fn show(app: AppState) -> Json<PlacementStatus> {

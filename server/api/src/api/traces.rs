@@ -1,15 +1,18 @@
-//! `traces`, `traces/{id}`, its `find` and `links`, and `steps`.
+//! `traces`, `search`, `traces/{id}`, its `find` and `links`, and `steps`.
 
 use axum::Json;
+use axum::extract::RawQuery;
 use cleave_ingress::error::Failure;
 use protocol::TraceId;
 use protocol::api::Page;
+use protocol::api::search::SearchResult;
 use protocol::api::traces::{
     FindQuery, FoundSpans, LinkedTrace, LinksQuery, StepsQuery, TraceDetail, TracePage, TraceQuery,
     TypicalSteps,
 };
 
 use super::extract::{PathParam, QueryParams};
+use super::heatmap::parse_grid_size;
 use super::{AppState, JsonResult, single_page};
 
 pub(super) async fn list(
@@ -17,6 +20,11 @@ pub(super) async fn list(
     QueryParams(query): QueryParams<TraceQuery>,
 ) -> JsonResult<TracePage> {
     Ok(Json(app.traces.list(&query).await?))
+}
+
+pub(super) async fn search(app: AppState, RawQuery(text): RawQuery) -> JsonResult<SearchResult> {
+    let (size, filters) = parse_grid_size(&text.unwrap_or_default())?;
+    Ok(Json(app.traces.search(&filters, &size).await?))
 }
 
 pub(super) async fn show(app: AppState, PathParam(id): PathParam<TraceId>) -> JsonResult<TraceDetail> {

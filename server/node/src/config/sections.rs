@@ -16,12 +16,12 @@ use protocol::api::edges::Delivery;
 use protocol::api::placement::{Mode, Placement, REPLICAS_MAX};
 use protocol::control::{InstancePolicy, Limits};
 use protocol::{
-    Grants, HandlerName, HostGrant, InterfaceName, InvalidInput, MachineName, QueueName, TransportOptions,
-    TransportSetting, invalid,
+    EdgePattern, Grants, HandlerName, HostGrant, InterfaceName, InvalidInput, MachineName, QueueName,
+    TransportOptions, TransportSetting, invalid,
 };
 
 use super::quantity::{bytes, duration, duration_within, milliseconds};
-use super::{Config, EdgeName, EdgeRule, Problem, Traces};
+use super::{Config, EdgeRule, Problem, Traces};
 use super::{
     cluster, databases, dev, folders, grpc, ingress, listeners, policies, queues, services, settings, store,
     websocket,
@@ -102,18 +102,13 @@ pub(super) fn read_placement(file: &str) -> Result<Placement, Vec<Problem>> {
 }
 
 /// Returns the key of an edge as `Problem` shows it.
-pub(super) fn edge_key(edge: &EdgeName) -> String {
+pub(super) fn edge_key(edge: &EdgePattern) -> String {
     format!("edge.\"{edge}\"")
 }
 
 fn placement(section: &mut Section<'_, '_>, config: &mut Config) {
-    let words = [
-        ("together", Mode::Together),
-        ("apart", Mode::Apart),
-        ("groups", Mode::Groups),
-    ];
     let mut placement = Placement::default();
-    section.set("mode", &mut placement.mode, choice(&words));
+    section.set("mode", &mut placement.mode, choice(&Mode::WORDS));
     let mut first_lines = BTreeMap::new();
     for group in section.nested_lists("groups", text(handler_name)) {
         for member in &group {
@@ -279,7 +274,7 @@ fn edges(root: &mut Section<'_, '_>, config: &mut Config) {
             let items = policies::EDGE_KEYS.iter().filter_map(|key| section.item(key));
             items.for_each(|item| item.report(reason));
         }
-        let edge = match name.parse::<EdgeName>() {
+        let edge = match name.parse::<EdgePattern>() {
             Ok(edge) if edge.caller != HandlerName::ingress() => edge_name(name),
             Ok(_) if rule.via == Delivery::Queue || !options.is_empty() => {
                 Err("the calls of `ingress` can have only policies and a `timeout`".into())
@@ -296,7 +291,11 @@ fn edges(root: &mut Section<'_, '_>, config: &mut Config) {
         if !options.is_empty() {
             config.placement.edges.insert(edge.clone(), options);
         }
-        if config.edges.insert(edge, rule).is_some() {
+        let earlier = match edge.name().filter(|_| edge.callee().is_none()) {
+            Some(name) => config.edges.insert(name, rule),
+            None => config.edges_by_callee.insert(edge, rule),
+        };
+        if earlier.is_some() {
             section.report("this edge is already defined");
         }
     }
@@ -408,8 +407,8 @@ fn parameter(name: &str) -> Result<String, InvalidInput> {
     }
 }
 
-fn edge_name(name: &str) -> Result<EdgeName, InvalidInput> {
-    let edge: EdgeName = name.parse()?;
+fn edge_name(name: &str) -> Result<EdgePattern, InvalidInput> {
+    let edge: EdgePattern = name.parse()?;
     handler_name(edge.caller.as_str())?;
     Ok(edge)
 }

@@ -253,7 +253,7 @@ concurrency = 4
 "#;
     insta::assert_snapshot!(problems(text), @r#"
     line 2: `placement.mod` = "apart": unknown key; known keys: `mode`, `groups`, `transport`, `delay`, `jitter`, `loss`, `bandwidth`; did you mean `mode`?
-    line 3: `placement.mode` = "appart": expected "together" or "apart" or "groups"; did you mean `apart`?
+    line 3: `placement.mode` = "appart": expected "together" or "apart" or "groups" or "monolith" or "split"; did you mean `apart`?
     line 4: `placement.groups` = "Email": `Email` is not a handler name: use a to z, 0 to 9 and `-`, starting with a letter, at most 63 characters
     line 4: `placement.groups` = "ad": expected an array of names, e.g. [["cart", "checkout"]]
     line 4: `placement.groups` = "cart": already in a group on line 4; a handler is in one group
@@ -263,7 +263,7 @@ concurrency = 4
     line 10: `handler.catalog.timeout` = "10": not a duration; write a number and its unit, e.g. `10s` or `500ms`
     line 11: `handler.catalog.colour` = "red": unknown key; known keys: `replicas`, `affinity`, `machines`, `memory`, `tables`, `host_call_bytes`, `instances`, `concurrency`, `policy`, `instance_calls`, `warm`, `timeout`, `max_wait`, `keep_prefix`, `interfaces`, `queues`, `topics`, `hosts`, `temp_folder`, `data_folder`, `sockets`, `databases`, `settings`, `secrets`, `files`, `wit`
     line 13: `handler.queue`: `queue` is a reserved name; choose another name for the handler
-    line 16: `edge."checkout shop:email/email"`: not an edge; write `CALLER -> INTERFACE`, such as `checkout -> shop:email/email`
+    line 16: `edge."checkout shop:email/email"`: not an edge; write `CALLER -> CALLEE` or `CALLER -> INTERFACE`, such as `checkout -> email`
     line 20: `edge."checkout -> shop:email/email".via` = "mail": expected "call" or "queue"; did you mean `call`?
     line 23: `interface.catalog`: `catalog` is not an interface name: write `namespace:package/interface`, with `@1.2.3` after it if it has a version
     line 27: `ingress.listen` = "0.0.0.0": not an address with a port; write it as `127.0.0.1:8080`
@@ -346,7 +346,7 @@ fn syntax_errors_do_not_hide_other_problems() {
     let text = "[ingress]\nroot = frontend\nlisten = \"127.0.0.1:8080\"\n\n[placement]\nmode = \"apert\"\n";
     insta::assert_snapshot!(problems(text), @r#"
     line 2: not TOML: invalid boolean, expected `false`; text goes in quotes
-    line 6: `placement.mode` = "apert": expected "together" or "apart" or "groups"; did you mean `apart`?
+    line 6: `placement.mode` = "apert": expected "together" or "apart" or "groups" or "monolith" or "split"; did you mean `apart`?
     "#);
 }
 
@@ -593,7 +593,7 @@ fn parses_transport_settings_of_placement() {
 fn edge_problems_have_a_line() {
     let config = Config::parse("\n[edge.\"checkout->shop:email/email\"]\nvia = \"queue\"\n").unwrap();
     let edge = config.edges.keys().next().unwrap();
-    let problem = config.edge_problem(edge, "`send` returns a value".to_owned());
+    let problem = config.edge_problem(edge, &[], "`send` returns a value".to_owned());
     let shown = "line 2: `edge.\"checkout -> shop:email/email\"`: `send` returns a value";
     assert_eq!(problem.to_string(), shown);
 }

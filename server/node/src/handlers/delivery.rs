@@ -4,13 +4,28 @@ use std::collections::BTreeMap;
 
 use cleave_core::rejection::Rejection;
 use protocol::api::edges::Delivery;
-use protocol::{HandlerName, InterfaceName};
+use protocol::{EdgePattern, HandlerName, InterfaceName, KnownEdge};
 
 use super::Handlers;
-use crate::config::{EdgeName, EdgeRule};
+use crate::config::{EdgeName, EdgeRule, Problem, known_edges};
 use crate::queued_edges;
 
 impl Handlers {
+    /// Returns the edges that the handlers can use.
+    pub(crate) fn known_edges(&self) -> Vec<KnownEdge> {
+        known_edges(&self.artifacts(), &self.resolution())
+    }
+
+    /// Adds the configured rules whose interfaces have become known, and returns the warnings about such rules.
+    pub(crate) fn resolve_edge_rules(&self, known: &[KnownEdge]) -> Vec<Problem> {
+        let resolved = self.config.resolve_edges(known);
+        let mut rules = self.edge_rules.write();
+        for (edge, rule) in resolved.rules {
+            rules.entry(edge).or_insert(rule);
+        }
+        resolved.warnings
+    }
+
     /// Returns the current rules of all edges that have one.
     pub(crate) fn edge_rules(&self) -> BTreeMap<EdgeName, EdgeRule> {
         self.edge_rules.read().clone()
@@ -34,9 +49,10 @@ impl Handlers {
 
     /// Changes the delivery of an edge until the home node restarts. Messages that already wait are delivered when the
     /// edge is queued again.
-    pub(crate) fn set_delivery(&self, edge: &EdgeName, via: Delivery) -> Result<(), Rejection> {
-        let import = queued_edges::check(self, edge, via)
-            .map_err(|reason| Rejection::new(reason, "see its imports with `cleave handler ls`"))?;
+    pub(crate) fn set_delivery(&self, edge: &EdgePattern, via: Delivery) -> Result<(), Rejection> {
+        let rejection = |reason| Rejection::new(reason, "see its imports with `cleave handler ls`");
+        let edge = &edge.only_name(&self.known_edges()).map_err(rejection)?;
+        let import = queued_edges::check(self, edge, via).map_err(rejection)?;
         let rules = self.edge_rules();
         let applied = EdgeName::find_rule(&rules, &edge.caller, &import);
         if via == Delivery::Queue && applied.is_some_and(|(_, rule)| !rule.policy.is_empty()) {

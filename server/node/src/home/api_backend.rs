@@ -27,7 +27,7 @@ use protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, HandlerStat
 use protocol::api::nodes::{Node, NodeState, UsageHistory};
 use protocol::api::{Page, Status};
 use protocol::control::RejectionCounters;
-use protocol::{EdgeName, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
+use protocol::{EdgePattern, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
 use tokio::sync::watch;
 
 use super::Home;
@@ -304,6 +304,10 @@ impl HomeApi for Home {
         self.nodes.list(of_home.map(|(name, _)| name.clone()).collect())
     }
 
+    fn measure_memory(&self) -> BoxFuture<'_, ()> {
+        self.nodes.measure_memory().boxed()
+    }
+
     fn node_usage(&self) -> UsageHistory {
         self.nodes.usage()
     }
@@ -406,7 +410,7 @@ impl HomeApi for Home {
         }
     }
 
-    fn set_delivery(&self, edge: &EdgeName, delivery: Delivery) -> Result<(), Rejection> {
+    fn set_delivery(&self, edge: &EdgePattern, delivery: Delivery) -> Result<(), Rejection> {
         self.handlers.set_delivery(edge, delivery)
     }
 

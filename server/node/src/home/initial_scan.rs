@@ -116,9 +116,14 @@ impl Home {
                 .collect();
             gone.extend(self.config.unknown_public_interfaces(&exported));
         }
+
+        let known_edges = self.handlers.known_edges();
+        for warning in self.handlers.resolve_edge_rules(&known_edges) {
+            tracing::warn!("{warning}");
+        }
         let queued = resolve_queued_edges(&self.handlers).problems.into_iter();
         let edges = queued.chain(self.policies.resolve().problems);
-        problems.extend(edges.map(|(edge, reason)| self.config.edge_problem(&edge, reason)));
+        problems.extend(edges.map(|(edge, reason)| self.config.edge_problem(&edge, &known_edges, reason)));
         let unknown = resolve_affinities(&self.config, &self.handlers).unknown_parameters;
         problems.extend(unknown.iter().filter_map(|(handler, parameters)| {
             let parameters = parameters.iter().map(String::as_str).collect();

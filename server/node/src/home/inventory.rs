@@ -42,11 +42,19 @@ impl Home {
         let installed = self.handlers.names();
         former_names::record(&self.data, &installed);
         self.edges.set_installed(installed);
+
+        let mut edges = self.handlers.known_edges();
+        let warnings = self.handlers.resolve_edge_rules(&edges);
+        // Before that, a callee may be missing only because it still loads.
+        if self.handlers.is_initial_scan_done() {
+            warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        }
+
         let queued = resolve_queued_edges(&self.handlers);
         let policies = self.policies.resolve();
         let problems = queued.problems.iter().map(|(edge, reason)| (edge, reason));
         for (edge, reason) in problems.chain(&policies.problems) {
-            tracing::error!("{}", self.config.edge_problem(edge, reason.clone()));
+            tracing::error!("{}", self.config.edge_problem(edge, &edges, reason.clone()));
         }
         self.queue_edge.set_edges(queued.settings);
         {
@@ -61,7 +69,9 @@ impl Home {
         }
         // Before the handlers are read, so that no routes lack both a canary and its promoted version.
         let canaries = self.handlers.canary_routes();
+        edges.retain(|edge| edge.callee.is_some());
         let mut inventory = Inventory {
+            edges,
             affinities: affinities.routes,
             queued: queued.edges,
             edge_timeouts: edge_timeouts(&self.handlers),

@@ -73,7 +73,7 @@ pub struct EdgeCost {
     pub call_bytes: u64,
     /// Average size of the result.
     pub reply_bytes: u64,
-    /// Median latency as measured by the caller.
+    /// Median latency of all calls in the active placement, as in `edges`. It is 0 if there was none.
     pub p50_ns: u64,
     /// 99th percentile of the latency.
     pub p99_ns: u64,
@@ -87,6 +87,24 @@ pub struct EdgeCost {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "rungs")]
     pub transport_costs: Vec<TransportCost>,
+}
+
+/// Minimum number of requests from which an edge is ranked, and the effect of a change is predicted. The first calls of an
+/// instance are several times as slow as later ones.
+pub const SAMPLE_REQUESTS_MIN: u32 = 5;
+
+impl EdgeCost {
+    /// Returns the sample if it has enough requests for a ranking or a prediction.
+    pub fn sufficient_sample(&self) -> Option<&CostSample> {
+        self.sample.as_ref().filter(|sample| sample.is_sufficient())
+    }
+}
+
+impl CostSample {
+    /// Returns true if it has at least [`SAMPLE_REQUESTS_MIN`] requests.
+    pub fn is_sufficient(&self) -> bool {
+        self.requests >= SAMPLE_REQUESTS_MIN
+    }
 }
 
 /// Statistics of an edge's stored calls that used the current transport and did not fail. Calls to a database or a TCP
@@ -136,7 +154,7 @@ pub struct TransportCost {
     /// Median overhead of one call.
     #[serde(rename = "carried_ns")]
     pub overhead_ns: u64,
-    /// Change of a request's duration compared with the current transport; 0 without stored requests.
+    /// Change of a request's duration compared with the current transport; 0 with fewer than 5 stored requests.
     pub request_ns: i64,
     /// Source of the numbers.
     pub basis: EstimateSource,

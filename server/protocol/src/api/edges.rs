@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::policies::PolicyAction;
-use crate::edge::EdgeName;
+use crate::EdgePattern;
 use crate::name::{HandlerName, InterfaceName};
 use crate::policy::{BreakerState, EdgePolicy, PolicyStatus};
 use crate::transport::{Transport, TransportOptions};
@@ -27,11 +27,11 @@ crate::enum_names!(Delivery {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeliveryChange {
-    pub edge: EdgeName,
+    pub edge: EdgePattern,
     pub via: Delivery,
 }
 
-/// Latency percentiles of all calls since the start, in ns.
+/// Latency percentiles in ns. All are 0 if there was no call.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Latency {
     /// Median.
@@ -44,6 +44,16 @@ pub struct Latency {
     pub p99_9: u64,
     /// Maximum.
     pub max: u64,
+}
+
+/// Latency of an edge in the last placement of one kind. Placements are never mixed, not even two of one kind.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlacementLatency {
+    /// `together`, `apart` or `groups`.
+    pub placement: String,
+    /// Number of calls.
+    pub calls: u64,
+    pub latency_ns: Latency,
 }
 
 /// Counters of one edge.
@@ -73,8 +83,11 @@ pub struct Edge {
     pub bytes_in: u64,
     /// Total size of the results since the start.
     pub bytes_out: u64,
-    /// Latency as measured by the caller, of all calls since the start and so of all placements.
+    /// Latency as measured by the caller, of all calls since the active placement was applied.
     pub latency_ns: Latency,
+    /// Latency in each kind of placement in which the edge had calls, sorted by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub placements: Vec<PlacementLatency>,
     /// Queue of a queued edge. Missing while its engine does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<EdgeQueue>,

@@ -122,7 +122,11 @@ fn fill(path: &str, value: &dyn Display) -> String {
 }
 
 fn fields(query: Value) -> Vec<(String, String)> {
-    let fields = query.as_object().into_iter().flatten();
+    // Some endpoints take a tuple of queries.
+    let parts = query
+        .as_array()
+        .map_or_else(|| std::slice::from_ref(&query), Vec::as_slice);
+    let fields = parts.iter().filter_map(Value::as_object).flatten();
     let texts = fields.filter_map(|(name, value)| match value {
         Value::Null => None,
         Value::String(text) => Some((name.clone(), text.clone())),

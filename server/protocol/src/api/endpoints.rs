@@ -232,6 +232,8 @@ endpoints! {
     ["Traces"]
     /// Searches the traces.
     TRACES: GET "/traces", View, query traces::TraceQuery => traces::TracePage;
+    /// Returns a page of the matching traces with their number, period, heatmap and facets.
+    SEARCH: GET "/search", View, query (heatmap::HeatmapQuery, traces::TraceQuery) => search::SearchResult;
     /// Returns the latency of the matching traces over time.
     HEATMAP: GET "/heatmap" or "/heat", View, query (heatmap::HeatmapQuery, traces::TraceQuery)
         => heatmap::Heatmap;

@@ -2,10 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of traces that are counted, the newest ones.
-pub const TRACES_MAX: u32 = 2_000;
-/// Maximum number of traces whose spans are read for the facets `nodes` and `edges`, the newest ones.
-pub const OPENED_MAX: u32 = 500;
 /// Maximum number of values per facet, the most frequent ones.
 pub const VALUES_MAX: usize = 50;
 
@@ -16,7 +12,7 @@ pub struct Facets {
     pub traces: u32,
     /// True if more traces match.
     pub is_cut: bool,
-    /// Number of traces whose spans were read for `nodes` and `edges`.
+    /// Number of traces whose spans were read for `nodes` and `edges`: all but those with over 100,000 spans.
     pub opened: u32,
     /// Counts of `ok` and `error`.
     pub status: Facet,

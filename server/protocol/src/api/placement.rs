@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::edge::EdgeName;
+use crate::edge::pattern::{EdgePattern, KnownEdge};
 use crate::name::{HandlerName, InterfaceName, NodeName};
 use crate::transport::{Bandwidth, Delay, Loss, TransportOptions, TransportSetting};
 
@@ -19,8 +20,10 @@ pub const REPLICAS_MAX: u32 = 16;
 pub enum Mode {
     /// All handlers run on the home node.
     #[default]
+    #[serde(alias = "monolith")]
     Together,
     /// Each handler has its own child node.
+    #[serde(alias = "split")]
     Apart,
     /// Each group has its own child node. All other handlers run on the home node.
     Groups,
@@ -31,6 +34,36 @@ crate::enum_names!(Mode {
     Apart => "apart",
     Groups => "groups",
 });
+
+impl Mode {
+    /// The words that users can write for a mode: its name, which all output has, and the usual terms of the field.
+    pub const WORDS: [(&str, Self); 5] = [
+        ("together", Self::Together),
+        ("apart", Self::Apart),
+        ("groups", Self::Groups),
+        ("monolith", Self::Together),
+        ("split", Self::Apart),
+    ];
+
+    /// Returns the mode that a user means by a word.
+    pub fn from_word(word: &str) -> Option<Self> {
+        let found = Self::WORDS.into_iter().find(|(known, _)| *known == word);
+        found.map(|(_, mode)| mode)
+    }
+
+    /// Returns the name of the mode that a word means. Any other word stays as it is.
+    pub fn name_of(word: &str) -> &str {
+        Self::from_word(word).map_or(word, |mode| mode.as_str())
+    }
+
+    /// Returns the mode of an argument that is either a whole placement or the path of a file.
+    ///
+    /// A file takes precedence over `monolith` and `split`. `groups` is no whole placement, because it needs the groups.
+    pub fn from_argument(argument: &str, is_file: bool) -> Option<Self> {
+        let mode = Self::from_word(argument).filter(|mode| *mode != Self::Groups)?;
+        (mode.as_str() == argument || !is_file).then_some(mode)
+    }
+}
 
 /// A placement: the body of `PUT placement`, and `[placement]` of `cleave.toml` with the `replicas` of its handlers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +96,7 @@ pub struct Placement {
     pub bandwidth: Option<Bandwidth>,
     /// Settings of single edges, which override those above. `PUT placement` without this field keeps the current ones.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub edges: BTreeMap<EdgeName, TransportOptions>,
+    pub edges: BTreeMap<EdgePattern, TransportOptions>,
 }
 
 impl Placement {
@@ -109,9 +142,33 @@ impl Placement {
         }
     }
 
+    /// Returns the settings of the edges that are named by their interface alone.
+    pub fn edge_rules(&self) -> BTreeMap<EdgeName, TransportOptions> {
+        let edges = self.edges.iter().filter(|(edge, _)| edge.callee().is_none());
+        edges
+            .filter_map(|(edge, options)| Some((edge.name()?, *options)))
+            .collect()
+    }
+
+    /// Names edges by their interfaces instead of their callees. An edge remains as it is, without effect, if it is not
+    /// known or other settings take precedence.
+    pub fn resolve_edges(&mut self, known: &[KnownEdge]) {
+        let by_callee = Vec::from_iter(self.edges.extract_if(.., |edge, _| edge.callee().is_some()));
+        for (edge, options) in by_callee {
+            let mut has_effect = false;
+            for name in edge.names(known).unwrap_or_default() {
+                has_effect |= *self.edges.entry(name.into()).or_insert(options) == options;
+            }
+            if !has_effect {
+                self.edges.insert(edge, options);
+            }
+        }
+    }
+
     /// Returns the transport settings of an edge: its own, completed by those of the placement.
     pub fn transport_for(&self, caller: &HandlerName, interface: &InterfaceName) -> TransportOptions {
-        let rule = EdgeName::find_rule(&self.edges, caller, interface);
+        let rules = self.edge_rules();
+        let rule = EdgeName::find_rule(&rules, caller, interface);
         let options = rule.map(|(_, options)| *options).unwrap_or_default();
         options.or(self.transport_options())
     }
@@ -224,6 +281,14 @@ impl HandlerPlace {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn json_has_the_same_words() {
+        for (word, mode) in Mode::WORDS {
+            assert_eq!(serde_json::from_value::<Mode>(word.into()).unwrap(), mode);
+            assert_eq!(serde_json::to_value(mode).unwrap(), Mode::name_of(word));
+        }
+    }
 
     #[test]
     fn text_includes_every_effective_setting() {

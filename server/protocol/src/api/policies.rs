@@ -8,6 +8,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::edge::EdgeName;
+use crate::edge::pattern::EdgePattern;
 use crate::name::{HandlerName, InterfaceName};
 use crate::policy::{ALL_FUNCTIONS, BreakerPolicy, DefaultPolicies, EdgePolicy, Fallback, RateLimit};
 use crate::{InvalidInput, format, invalid};
@@ -93,7 +94,7 @@ pub struct PolicyChange {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EdgePolicyChange {
-    pub edge: EdgeName,
+    pub edge: EdgePattern,
     /// Maximum time of one attempt. 0 removes the timeout. Without this field, the edge keeps it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
@@ -111,7 +112,7 @@ impl EdgePolicyChange {
     /// Creates the change that keeps this policy as it is.
     pub fn new(edge: EdgeName, policy: EdgePolicy) -> Self {
         Self {
-            edge,
+            edge: edge.into(),
             timeout_ms: None,
             breaker: policy.breaker,
             rate_limit: policy.rate_limit,

@@ -197,7 +197,7 @@ pub struct TraceQuery {
     /// Only traces in which this handler or foreign service took part.
     #[serde(default, deserialize_with = "crate::name::traced::optional")]
     pub handler: Option<HandlerName>,
-    /// Only traces with a call along this edge, such as `checkout -> shop:email/email`.
+    /// Only traces with a call along this edge, such as `checkout -> email` or `checkout -> shop:email/email`.
     pub edge: Option<String>,
     /// Minimum duration in ms.
     pub min_ms: Option<u64>,

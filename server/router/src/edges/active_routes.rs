@@ -23,8 +23,9 @@ pub(super) struct ActiveRoutes {
 }
 
 impl ActiveRoutes {
-    /// Replaces the routes. A handler that is added, removed or deployed again does not change the placement.
-    pub(super) fn replace(&mut self, routes: &Arc<Routes>, now_ns: u64) {
+    /// Replaces the routes, and returns true if the placement has changed. A handler that is added, removed or deployed
+    /// again does not change it.
+    pub(super) fn replace(&mut self, routes: &Arc<Routes>, now_ns: u64) -> bool {
         let mut nodes: BTreeMap<HandlerName, Vec<NodeName>> = BTreeMap::new();
         for handler in &routes.handlers {
             nodes
@@ -46,6 +47,7 @@ impl ActiveRoutes {
             nodes,
             installed: self.installed.take(),
         };
+        !is_same
     }
 
     /// Returns true if a handler has no file, and the routes no longer lead to it.

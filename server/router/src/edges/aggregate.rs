@@ -4,7 +4,7 @@
 //! to its callee. So the sums outlast the node, and the calls of a handler outlast the edges of its removed callers. A
 //! node that ended keeps its last report, so that late counters are still counted once.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use protocol::api::edges::Edge;
@@ -12,8 +12,12 @@ use protocol::control::EdgeMetrics;
 use protocol::{HandlerName, NodeName, Transport};
 
 use super::counters::{CounterTotals, EdgeCounters};
+use super::latencies::{EdgeLatencies, Growth, Period};
 use super::rate::EdgeRate;
-use super::{EDGES_MAX, EdgeKey};
+use super::{EDGES_MAX, EdgeKey, Latencies};
+
+/// Number of earlier placements for which a late report still counts in the percentiles.
+const EARLIER_PERIODS_MAX: usize = 16;
 
 /// Merged counters, including the home node's own.
 #[derive(Debug, Default)]
@@ -23,6 +27,11 @@ pub(super) struct Aggregate {
     pub(super) edges: BTreeMap<EdgeKey, AggregateEdge>,
     /// The calls of each callee. A queued call counts on the edge of its delivery.
     pub(super) callees: HashMap<HandlerName, Tally>,
+    active: Period,
+    /// The periods before it, the newest first.
+    earlier: VecDeque<Period>,
+    /// The routes that each node has confirmed. It reports its calls before it confirms the next ones.
+    pub(super) node_generations: HashMap<NodeName, u64>,
 }
 
 /// Numbers of calls and of failed calls.
@@ -44,6 +53,9 @@ pub(super) struct AggregateEdge {
     /// Totals of the other nodes.
     remote: Option<CounterTotals>,
     tally: Tally,
+    latencies: EdgeLatencies,
+    /// The calls of `local` that are part of `latencies`.
+    local_latencies: Latencies,
     /// Transport of the last call.
     transport: Option<Transport>,
 }
@@ -53,7 +65,10 @@ impl Aggregate {
         let (known, mut report) = self.reports.remove(node).unwrap_or_default();
         if incarnation > known {
             report.clear();
+            self.node_generations.remove(node);
         }
+        let period = self.period_of(node).cloned();
+
         for now in metrics.into_iter().filter(|_| incarnation >= known) {
             let key = EdgeKey::new(&now.caller, &now.callee, &now.interface);
             let before = report.get(&key);
@@ -62,6 +77,17 @@ impl Aggregate {
                 continue;
             }
             let edge = self.edges.entry(key.clone()).or_default();
+            if let Some(period) = &period
+                && before.is_none_or(|before| before.calls < now.calls)
+            {
+                let growth = Growth {
+                    before: before.map_or(&[], |before| &before.latency_ns),
+                    now: &now.latency_ns,
+                    transport: now.transport,
+                };
+                edge.latencies.add(period, growth);
+            }
+
             let remote = edge.remote.get_or_insert_default();
             remote.combine(&now, u64::saturating_add);
             let before = before.map_or((0, 0), |before| {
@@ -73,6 +99,42 @@ impl Aggregate {
         }
         self.reports
             .insert(node.clone(), (incarnation.max(known), report));
+    }
+
+    /// Returns the period in which a node has made the calls that it reports now.
+    fn period_of(&self, node: &NodeName) -> Option<&Period> {
+        let Some(confirmed) = self.node_generations.get(node) else {
+            return Some(&self.active);
+        };
+        let mut periods = std::iter::once(&self.active).chain(&self.earlier);
+        periods.find(|period| period.generation <= *confirmed)
+    }
+
+    /// Starts the period of a new placement.
+    pub(super) fn begin(&mut self, period: Period) {
+        self.earlier
+            .push_front(std::mem::replace(&mut self.active, period));
+        self.earlier.truncate(EARLIER_PERIODS_MAX);
+    }
+
+    /// Adds the new calls of the home node to the percentiles of the active placement.
+    pub(super) fn merge_local_latencies(&mut self) {
+        for edge in self.edges.values_mut() {
+            let Some(local) = &edge.local else { continue };
+            let (calls, _) = local.calls_and_errors();
+            if calls <= edge.local_latencies.iter().map(|(_, count)| count).sum() {
+                continue;
+            }
+
+            let now = local.totals().latency.non_empty();
+            let growth = Growth {
+                before: &edge.local_latencies,
+                now: &now,
+                transport: local.transport(),
+            };
+            edge.latencies.add(&self.active, growth);
+            edge.local_latencies = now;
+        }
     }
 
     /// Adds the new calls of the home node.
@@ -117,9 +179,12 @@ impl Aggregate {
         })
     }
 
-    pub(super) fn snapshot(&self) -> Vec<Edge> {
+    pub(super) fn snapshot(&mut self) -> Vec<Edge> {
+        self.merge_local_latencies();
+
         let edges = self.totals().map(|(key, totals, transport)| {
-            let (rate_per_s, error_rate_per_s) = self.edges[&key].tally.per_second;
+            let edge = &self.edges[&key];
+            let (rate_per_s, error_rate_per_s) = edge.tally.per_second;
             Edge {
                 caller: key.caller,
                 callee: key.callee,
@@ -132,7 +197,8 @@ impl Aggregate {
                 error_rate_per_s,
                 bytes_in: totals.bytes_in,
                 bytes_out: totals.bytes_out,
-                latency_ns: totals.latency.to_latency(),
+                latency_ns: edge.latencies.of(&self.active),
+                placements: edge.latencies.by_placement(&self.active),
                 queue: None,
                 policy: None,
                 policy_status: None,

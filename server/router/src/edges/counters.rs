@@ -151,7 +151,8 @@ impl EdgeCounters {
         self.policy_state.lock()
     }
 
-    /// Returns true if a call that was shed or refused by a policy gets a span although its trace is not sampled.
+    /// Returns true if a call gets a span although its trace is not sampled: one that was shed, refused by a policy, or
+    /// answered with a failure such as 503.
     pub(crate) fn may_trace_refusal(&self) -> bool {
         self.refusal_spans
             .lock()

@@ -279,3 +279,49 @@ async fn sampling_stops_with_tasks() {
     Arc::new(edges()).start(&tasks);
     assert_eq!(tasks.drain(Duration::from_secs(30)).await, Ok(()));
 }
+
+#[test]
+fn percentiles_belong_to_the_placement_in_which_a_node_made_the_calls() {
+    let (home, child) = (edges(), edges());
+    let edge = key("frontend", "cart");
+    let place = |generation, placement: &str| {
+        home.set_routes(&Arc::new(Routes {
+            generation,
+            placement: placement.to_owned(),
+            ..Routes::default()
+        }));
+    };
+    let call_on_child = |ns| {
+        child.counters(&edge).record(completed(ns));
+        home.merge(&node("frontend"), 1, child.export_counters());
+    };
+    let shown = || {
+        let placements = home.snapshot().remove(0).placements.into_iter();
+        Vec::from_iter(placements.map(|it| {
+            format!(
+                "{} {} {}..{}",
+                it.placement, it.calls, it.latency_ns.p50, it.latency_ns.max
+            )
+        }))
+    };
+
+    // Latencies below 64 ns are exact.
+    place(1, "together");
+    (1..=9).for_each(|ns| home.counters(&edge).record(completed(ns)));
+    place(2, "apart");
+    assert_eq!(home.snapshot()[0].latency_ns, Default::default());
+
+    call_on_child(50);
+    home.set_node_generation(&node("frontend"), 2);
+    assert_eq!(shown(), ["apart 1 50..50", "together 9 5..9"]);
+
+    // The last report of the child arrives after the change.
+    place(3, "together");
+    call_on_child(60);
+    assert_eq!(shown(), ["apart 2 50..60"]);
+
+    home.counters(&edge).record(completed(2));
+    assert_eq!(shown(), ["apart 2 50..60", "together 1 2..2"]);
+    let listed = home.snapshot().remove(0);
+    assert_eq!((listed.calls, listed.latency_ns.p99), (12, 2));
+}

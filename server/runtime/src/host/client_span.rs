@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use cleave_core::telemetry::{OpenSpan, Recorder, fields};
+use cleave_core::telemetry::{OpenSpan, Recorder, fields, http_status};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, Uri};
 use protocol::span::{Attribute, Value};
 use protocol::{ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext};
@@ -53,7 +53,7 @@ impl ClientSpan {
                 record
                     .attributes
                     .push((fields::HTTP_RESPONSE_STATUS_CODE.into(), number));
-                response_status(status)
+                http_status::of_server(status.as_u16())
             }
             Err(error) => SpanStatus::Failed {
                 code: error_code(&error.error),
@@ -106,17 +106,6 @@ fn attributes<B>(request: &Request<B>) -> [Attribute; 4] {
         ),
         (fields::SERVER_PORT.into(), Value::Int(port(uri).into())),
     ]
-}
-
-/// Returns the status of a span for a response. For a client, 400 and above mean failure.
-fn response_status(status: StatusCode) -> SpanStatus {
-    if status.as_u16() < 400 {
-        return SpanStatus::Ok;
-    }
-    SpanStatus::Failed {
-        code: ErrorCode::Internal,
-        message: format!("the server answered with {}", status.as_u16()),
-    }
 }
 
 fn error_code(error: &Error) -> ErrorCode {

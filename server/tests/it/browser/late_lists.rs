@@ -13,7 +13,7 @@ const DELAY_LISTS: &str = "(() => {
     const real = window.fetch;
     window.fetch = async (url, init) => {
         const response = await real(url, init);
-        if (window.delays && String(url).startsWith('/api/v1/traces?')) {
+        if (window.delays && ['traces', 'search'].some(list => String(url).startsWith(`/api/v1/${list}?`))) {
             await new Promise(release => window.releases.push(release));
         }
         return response;

@@ -35,6 +35,10 @@ pub(super) async fn type_query(page: &mut Page, gallery: &Gallery) {
         "(rows => rows.length > 0 && rows.every(row => row.querySelector('.dots').ariaLabel.includes('checkout')))(Array.from(document.querySelectorAll('{ROW}')))"
     );
     page.wait_until("only traces with a checkout", &all_fit).await;
+    wait_charts(page).await;
+    let counts = "['.heat-words', '.facets-of', '.list-reach'].map(part => document.querySelector(part).textContent.match(/\\d[\\d,]*/)[0])";
+    let counts = page.evaluate(counts).await;
+    assert!(counts[0] == counts[1] && counts[1] == counts[2], "{counts}");
 
     page.type_into("[data-query]", "{ duration > 5 }").await;
     page.send_key("Enter").await;

@@ -201,10 +201,9 @@ impl SpanConverter {
         let text = |key| find_text(&span.attributes, key);
         out.status = match status(span) {
             (2, message) => {
-                let code = ErrorCode::ALL
-                    .into_iter()
-                    .find(|code| text(fields::ERROR_TYPE) == Some(code.as_str()));
-                failed(code.unwrap_or(ErrorCode::Internal), message)
+                // The type of an application's failure is its HTTP status.
+                let code = text(fields::ERROR_TYPE).and_then(ErrorCode::parse);
+                failed(code.unwrap_or(ErrorCode::Application), message)
             }
             _ if text(fields::RESULT) == Some("err") => SpanStatus::Err,
             _ => SpanStatus::Ok,
@@ -273,7 +272,7 @@ impl SpanConverter {
             preserved.push(own_attribute(fields::ENCODED_NAME, text_value(&span.name)));
         }
         out.status = match status(span) {
-            (2, message) => failed(ErrorCode::Internal, message),
+            (2, message) => failed(ErrorCode::Application, message),
             (1, _) => {
                 preserved.push(own_attribute(fields::STATUS_CODE, text_value("OK")));
                 SpanStatus::Ok

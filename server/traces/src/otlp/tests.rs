@@ -403,7 +403,7 @@ fn spans_follow_the_conventions() {
     let mut request = call_span();
     request.kind = SpanKind::Server;
     request.name = "GET /cart/17".into();
-    request.status = cleave_core::telemetry::status_from_http(502);
+    request.status = cleave_core::telemetry::http_status::of_handler(502);
     request.attributes = vec![
         (fields::HTTP_REQUEST_METHOD.into(), Value::Text("GET".into())),
         (fields::URL_PATH.into(), Value::Text("/cart/17".into())),

@@ -2,10 +2,12 @@
 //!
 //! SQL selects the candidates by the prefilter of the query, and `search_run` searches their spans.
 
+pub(super) mod group;
 pub(crate) mod search_run;
 
 use std::sync::Arc;
 
+use protocol::api::placement::Mode;
 use protocol::api::traces::{FindQuery, FoundSpan, FoundSpans, TracePage, TraceQuery};
 use protocol::{SpanId, TraceId};
 use sqlx::Connection;
@@ -13,11 +15,12 @@ use sqlx::sqlite::SqliteConnection;
 
 use self::search_run::SearchRun;
 use super::search::{Search, TraceFacts, build_prefilter};
-use super::{Column, Condition, Field, Literal, Op, Query, SetOp, service_names};
+use super::{Column, Condition, Field, Literal, Op, Query, SetOp, edges, service_names};
 use crate::numbers::{ms_to_ns, saturating_i64, saturating_u32};
 use crate::store::read::{Filter, Position, StoredTrace};
 use crate::store::span_columns::SpanColumns;
 use crate::store::{blocks, read};
+use crate::view::detail::run_blocking;
 use crate::{Error, Inner, Traces, check_range};
 
 /// Default and maximum number of traces on a page.
@@ -29,34 +32,24 @@ const SPANS_PAGE_MAX: u32 = 10_000;
 /// Minimum number of spans that are searched on a blocking thread, not on one that serves calls.
 const BLOCKING_SEARCH_SPANS_MIN: usize = 50_000;
 
+/// The traces that a request asks for.
+#[derive(Debug, Clone)]
+pub(crate) struct Selection {
+    /// What the rows of traces and their index decide.
+    pub(crate) filter: Filter,
+    /// What needs their spans.
+    pub(crate) spans: Option<Query>,
+}
+
 impl Traces {
     /// Returns a page of traces, by default the latest arrivals first. In this order, new traces cause neither gaps nor
     /// duplicates between pages. In the others, a trace that grows can move to an earlier page.
     pub async fn list(&self, query: &TraceQuery) -> Result<TracePage, Error> {
-        let mut filter = filter_from_query(query)?;
         let inner = &self.0;
+        let Selection { mut filter, spans } = inner.select(query)?;
         let fault = |error| inner.db.error(error);
         let mut connection = inner.reader().await?;
-        let text = query.q.as_deref().filter(|text| !text.trim().is_empty());
-        let mut search = text.map(|text| inner.parse_query(text)).transpose()?;
-        if let Some(handler) = &query.handler {
-            let name = Literal::Text(handler.to_string());
-            let by_name = Query::Spans(Condition::Compare(
-                Field::Builtin(Column::Handler),
-                Op::Equal,
-                name,
-            ));
-            let resolved = service_names::resolve(by_name.clone(), &inner.strings);
-            if resolved == by_name {
-                // The first string drives the query. Edges are rarer than handlers, so they come first.
-                filter.strings.push(handler.to_string());
-            } else {
-                let both = |left: Query, right| left.combine(SetOp::And, right);
-                search = search.into_iter().chain([resolved]).reduce(both);
-            }
-        }
-        if let Some(query) = search {
-            apply_prefilter(&mut filter, &query);
+        if let Some(query) = spans {
             let run = SearchRun::new(inner, query, filter);
             return Ok(run.run(&mut connection).await.map_err(fault)?);
         }
@@ -127,8 +120,45 @@ impl Traces {
 }
 
 impl Inner {
+    /// Reads the filters and the query of a request.
+    pub(crate) fn select(&self, query: &TraceQuery) -> Result<Selection, Error> {
+        let mut filter = filter_from_query(query)?;
+        let text = query.q.as_deref().filter(|text| !text.trim().is_empty());
+        let mut searches = Vec::from_iter(text.map(|text| self.parse_query(text)).transpose()?);
+
+        // The first string drives the query. Edges are rarer than handlers, so they come first.
+        let edge = query.edge.iter().map(|edge| edges::equals(Column::Edge, edge));
+        let handler = query
+            .handler
+            .iter()
+            .map(|name| edges::equals(Column::Handler, name.as_str()));
+        for condition in edge.chain(handler) {
+            match self.resolve_names(Query::Spans(condition))? {
+                Query::Spans(Condition::Compare(
+                    Field::Builtin(Column::Edge | Column::Handler),
+                    Op::Equal,
+                    Literal::Text(indexed),
+                )) => filter.strings.push(indexed),
+                search => searches.push(search),
+            }
+        }
+
+        let spans = searches
+            .into_iter()
+            .reduce(|all, next| all.combine(SetOp::And, next));
+        if let Some(query) = &spans {
+            apply_prefilter(&mut filter, query);
+        }
+        Ok(Selection { filter, spans })
+    }
+
     fn parse_query(&self, text: &str) -> Result<Query, Error> {
         let query = Query::parse(text).map_err(|fault| Error::QuerySyntax(fault.to_string()))?;
+        self.resolve_names(query)
+    }
+
+    fn resolve_names(&self, query: Query) -> Result<Query, Error> {
+        let query = edges::resolve(query, &self.strings)?;
         Ok(service_names::resolve(query, &self.strings))
     }
 
@@ -165,7 +195,7 @@ impl Inner {
         let mut search = if columns.len() < BLOCKING_SEARCH_SPANS_MIN {
             Search::begin(query, shared_columns, &facts)
         } else {
-            tokio::task::spawn_blocking(move || Search::begin(query, shared_columns, &facts))
+            run_blocking(move || Search::begin(query, shared_columns, &facts))
                 .await
                 .map_err(|error| sqlx::Error::Protocol(error.to_string()))?
         };
@@ -234,7 +264,8 @@ fn filter_from_query(query: &TraceQuery) -> Result<Filter, Error> {
 
     let fine = |us: u64| saturating_i64(us.saturating_mul(1_000));
     Ok(Filter {
-        strings: query.edge.clone().into_iter().collect(),
+        strings: Vec::new(),
+        ids: None,
         min_ns: query.min_ms.map(ms_to_ns).max(query.min_us.map(fine)),
         max_ns: query
             .max_ms
@@ -243,7 +274,7 @@ fn filter_from_query(query: &TraceQuery) -> Result<Filter, Error> {
             .chain(query.max_us.map(fine))
             .min(),
         has_failed,
-        placement: query.placement.clone(),
+        placement: query.placement.as_deref().map(Mode::name_of).map(str::to_owned),
         from_ns: query.from.map(ms_to_ns),
         to_ns: query.to.map(ms_to_ns),
         sort,

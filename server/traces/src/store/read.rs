@@ -24,6 +24,8 @@ pub(crate) struct Filter {
     /// Range of start times.
     pub(crate) from_ns: Option<i64>,
     pub(crate) to_ns: Option<i64>,
+    /// Only the traces with these row ids.
+    pub(crate) ids: Option<Vec<i64>>,
     pub(crate) sort: TraceSort,
     /// Last trace of the previous page. `None` starts with the first trace.
     pub(crate) after: Option<Position>,
@@ -31,7 +33,7 @@ pub(crate) struct Filter {
 }
 
 /// Position of a trace in a sorted list.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     /// Value by which the list is sorted. The order of arrival has none.
     key: Option<i64>,
@@ -39,6 +41,11 @@ pub(crate) struct Position {
 }
 
 impl Position {
+    /// Returns the position of a row in the order of arrival.
+    pub(crate) fn by_arrival(id: i64) -> Self {
+        Self { key: None, id }
+    }
+
     pub(crate) fn from_trace(trace: &StoredTrace, sort: TraceSort) -> Self {
         let summary = &trace.summary;
         let key = match sort {
@@ -72,7 +79,7 @@ impl fmt::Display for Position {
 }
 
 /// A row of `traces`.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct StoredTrace {
     pub(crate) id: i64,
     pub(crate) root: SpanId,
@@ -127,6 +134,11 @@ pub(crate) async fn list(
                 .push_bind(after.id)
                 .push(")"),
         };
+    }
+    if let Some(ids) = &filter.ids {
+        sql.push(format!(" AND {id} IN (SELECT value FROM json_each("))
+            .push_bind(serde_json::Value::from(ids.as_slice()).to_string())
+            .push("))");
     }
     for string_id in parts.iter().skip(1) {
         sql.push(" AND EXISTS (SELECT 1 FROM parts q WHERE q.word = ")

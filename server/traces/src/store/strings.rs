@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use cleave_db::{Connection, SqlError};
 use parking_lot::RwLock;
-use protocol::{HandlerName, Span};
+use protocol::{EdgeName, HandlerName, Span};
 use rustc_hash::FxHashMap;
 
 use crate::otlp::service_slug;
@@ -27,6 +27,8 @@ struct Maps {
     texts: FxHashMap<u32, Arc<str>>,
     /// Names of foreign services that no handler can have, by their slugs.
     by_slug: FxHashMap<String, Vec<Arc<str>>>,
+    /// Edges by their callers.
+    edges: FxHashMap<HandlerName, Vec<EdgeName>>,
 }
 
 impl StringTable {
@@ -96,6 +98,11 @@ impl StringTable {
         self.0.read().by_slug.get(slug).cloned().unwrap_or_default()
     }
 
+    /// Returns the edges of a caller. A foreign service has none.
+    pub(crate) fn edges_of(&self, caller: &HandlerName) -> Vec<EdgeName> {
+        self.0.read().edges.get(caller).cloned().unwrap_or_default()
+    }
+
     /// Returns the string with this id.
     pub(crate) fn get(&self, id: u32) -> Option<Arc<str>> {
         let known = self.0.read();
@@ -114,7 +121,9 @@ impl StringTable {
 
     fn insert(&self, id: u32, text: Arc<str>) {
         let mut known = self.0.write();
-        if HandlerName::parse(&text).is_err() && text.parse::<protocol::EdgeName>().is_err() {
+        if let Ok(edge) = text.parse::<EdgeName>() {
+            known.edges.entry(edge.caller.clone()).or_default().push(edge);
+        } else if HandlerName::parse(&text).is_err() {
             known
                 .by_slug
                 .entry(service_slug(&text))

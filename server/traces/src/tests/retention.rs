@@ -59,7 +59,7 @@ async fn size_limit_deletes_oldest_and_keeps_newest() {
 }
 
 /// Waits until the store is within its limit.
-async fn wait_until_within_limit(harness: &Harness, limit: u64) {
+pub(super) async fn wait_until_within_limit(harness: &Harness, limit: u64) {
     tokio::time::timeout(Duration::from_secs(60), async {
         while harness.traces.counts().stored_bytes > limit {
             harness.traces.flush().await.unwrap();

@@ -11,16 +11,16 @@ mod outliers;
 
 use std::collections::BTreeMap;
 
+use cleave_core::telemetry::percentiles::percentile;
 use protocol::TraceId;
 use protocol::api::heatmap::{
     COLUMNS_DEFAULT, COLUMNS_MAX, Heatmap, HeatmapCell, HeatmapQuery, ROWS_DEFAULT, ROWS_MAX, TIME_STEPS_MS,
 };
 use protocol::api::traces::TraceQuery;
 
-use crate::{Error, Traces, check_range, run_blocking};
+use crate::query::scan::Scan;
+use crate::{Error, check_range};
 
-/// Maximum number of traces in a map, the newest ones: some seconds at full load, or hours of a shop.
-const TRACES_MAX: usize = 50_000;
 const DAY_MS: u64 = 86_400_000;
 /// Rows per decade, the finest first.
 const ROWS_PER_DECADE: [i32; 9] = [24, 12, 10, 8, 6, 5, 3, 2, 1];
@@ -36,41 +36,37 @@ struct Point {
     trace_id: TraceId,
 }
 
-impl Traces {
-    /// Returns the heatmap of the newest traces that match a query.
-    pub async fn heatmap(&self, query: &TraceQuery, size: &HeatmapQuery) -> Result<Heatmap, Error> {
-        let columns = check_range(
-            "columns",
-            size.columns.unwrap_or(COLUMNS_DEFAULT),
-            1..=COLUMNS_MAX,
-        )?;
-        let rows = check_range("rows", size.rows.unwrap_or(ROWS_DEFAULT), 1..=ROWS_MAX)?;
-        let mut points = Vec::new();
-        let cut = self.scan_newest(query, TRACES_MAX, |trace| {
-            points.push(Point {
-                start_ms: trace.start_unix_ns / 1_000_000,
-                duration_ns: trace.duration_ns,
-                has_failed: trace.errors > 0,
-                trace_id: trace.trace_id,
-            });
-        });
-        let cut_unix_ms = cut.await?.map(|ns| ns / 1_000_000);
-        let range = (query.from, query.to);
-        let now_ms = self.0.recorder.clock().now_ms();
-        let mut map = run_blocking(move || {
-            let found = points.len();
-            if range == (None, None) {
-                outliers::keep_one_period(&mut points, now_ms, columns);
-            }
-            Heatmap {
-                outside: (found - points.len()) as u64,
-                ..build_heatmap(&points, range, columns, rows)
-            }
-        })
-        .await?;
-        map.cut_unix_ms = cut_unix_ms;
-        Ok(map)
+/// Returns the heatmap of the traces that a search has found.
+pub(super) fn heatmap(
+    scan: &Scan,
+    query: &TraceQuery,
+    size: HeatmapQuery,
+    now_ms: u64,
+) -> Result<Heatmap, Error> {
+    let columns = check_range(
+        "columns",
+        size.columns.unwrap_or(COLUMNS_DEFAULT),
+        1..=COLUMNS_MAX,
+    )?;
+    let rows = check_range("rows", size.rows.unwrap_or(ROWS_DEFAULT), 1..=ROWS_MAX)?;
+
+    let mut points = Vec::from_iter(scan.traces().map(|trace| Point {
+        start_ms: trace.summary.start_unix_ns / 1_000_000,
+        duration_ns: trace.summary.duration_ns,
+        has_failed: trace.summary.errors > 0,
+        trace_id: trace.summary.trace_id,
+    }));
+    let found = points.len();
+    let range = (query.from, query.to);
+    if range == (None, None) {
+        outliers::keep_one_period(&mut points, now_ms, columns);
     }
+
+    Ok(Heatmap {
+        outside: (found - points.len()) as u64,
+        cut_unix_ms: scan.searched_to_unix_ns().map(|ns| ns / 1_000_000),
+        ..build_heatmap(&points, range, columns, rows)
+    })
 }
 
 /// Builds the map from points, which are sorted from new to old. `range` is the requested time range.
@@ -109,7 +105,6 @@ fn build_heatmap(points: &[Point], range: (Option<u64>, Option<u64>), columns: u
             cell.failed += 1;
         }
     }
-    let percentile = |share: f64| durations[((durations.len() as f64 * share).ceil() as usize).max(1) - 1];
     Heatmap {
         from_unix_ms,
         column_ms,
@@ -117,9 +112,9 @@ fn build_heatmap(points: &[Point], range: (Option<u64>, Option<u64>), columns: u
         cells: cells.into_values().collect(),
         traces: points.len() as u64,
         failed: points.iter().filter(|point| point.has_failed).count() as u64,
-        p50_ns: percentile(0.5),
-        p99_ns: percentile(0.99),
-        max_ns: percentile(1.0),
+        p50_ns: percentile(&mut durations, 500),
+        p99_ns: percentile(&mut durations, 990),
+        max_ns: percentile(&mut durations, 1_000),
         bounds_ns,
         cut_unix_ms: None,
         outside: 0,

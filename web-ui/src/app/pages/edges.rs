@@ -28,9 +28,9 @@ use crate::period::Period;
 use crate::route::{EdgesUrl, Route};
 
 /// Interval between requests for the cost report. The server computes it at most every two seconds.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
-/// Interval for a chosen period, whose report the server computes for each request.
-const PERIOD_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval for a chosen period, whose report the server computes for each request, and for a report that is not shown.
+const SLOW_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// State of the page.
 #[derive(Clone, Copy)]
@@ -41,13 +41,13 @@ struct EdgesState {
     navigation: Navigation,
 }
 
-/// Fetches the cost report of the newest requests repeatedly while the page is open.
-pub fn poll_costs() -> RwSignal<FetchState<EdgeCosts>> {
-    poll_period(Memo::new(|_| Period::Newest))
+/// Fetches the cost report of the newest requests repeatedly while the page is open, but rarely unless it is shown.
+pub fn poll_costs(is_shown: Memo<bool>) -> RwSignal<FetchState<EdgeCosts>> {
+    poll_period(Memo::new(|_| Period::Newest), is_shown)
 }
 
 /// Fetches the cost report of a period repeatedly while the page is open.
-fn poll_period(period: Memo<Period>) -> RwSignal<FetchState<EdgeCosts>> {
+fn poll_period(period: Memo<Period>, is_shown: Memo<bool>) -> RwSignal<FetchState<EdgeCosts>> {
     let costs: RwSignal<FetchState<EdgeCosts>> = RwSignal::new(FetchState::Loading);
     let live = live();
     // The first placement that the page learns of is no change.
@@ -59,7 +59,9 @@ fn poll_period(period: Memo<Period>) -> RwSignal<FetchState<EdgeCosts>> {
     });
     Effect::new(move |previous: Option<Period>| {
         // The figures of the last placement are no measurement of the next one.
-        follow(later_generation);
+        if is_shown.get() {
+            follow(later_generation);
+        }
         live.reconnects.track();
         let current = period.get();
         if previous.is_some_and(|previous| previous != current) {
@@ -68,8 +70,8 @@ fn poll_period(period: Memo<Period>) -> RwSignal<FetchState<EdgeCosts>> {
         }
         fetch_costs(costs, period);
         let interval = match current {
-            Period::Newest => REFRESH_INTERVAL,
-            Period::Last(_) | Period::Between(..) => PERIOD_REFRESH_INTERVAL,
+            Period::Newest if is_shown.get() => REFRESH_INTERVAL,
+            _ => SLOW_REFRESH_INTERVAL,
         };
         while_shown::repeat(interval, move || fetch_costs(costs, period));
         current
@@ -106,7 +108,7 @@ pub fn page() -> AnyView {
     });
     let period = Memo::new(move |_| address.with(|address| address.period));
     let edges = EdgesState {
-        costs: poll_period(period),
+        costs: poll_period(period, Memo::new(|_| true)),
         period,
         address,
         navigation,
@@ -258,6 +260,8 @@ impl EdgesState {
                 rate.map_or_else(|| "–".to_owned(), format::rate)
             })
         };
+        let percentiles =
+            move || edge.map_or_default(|edge| edge_costs::percentiles(edge, self.period.get()));
         let failing = move || edge.is_some_and(|edge| edge.errors > 0);
         let key = wanted.clone();
         let is_open = Memo::new(move |_| {
@@ -288,8 +292,8 @@ impl EdgesState {
                     <td class="num wide">{text(|edge| format::count(edge.calls))}</td>
                     <td class="num wider faint">{text(|edge| format!("{}, {}", format::size(edge.call_bytes), format::size(edge.reply_bytes)))}</td>
                     <td class="wide stages">{move || edge.map(|edge| bar(edge, longest.get()))}</td>
-                    <td class="num wide">{text(|edge| duration(edge, |sample| sample.duration_p50_ns))}</td>
-                    <td class="num wide">{text(|edge| duration(edge, |sample| sample.duration_p99_ns))}</td>
+                    <td class="num wide">{move || format::latency(percentiles().p50_ns)}</td>
+                    <td class="num wide">{move || format::latency(percentiles().p99_ns)}</td>
                     <td class="num">{text(|edge| overhead(edge, |sample| format::duration(sample.overhead_p50_ns)))}</td>
                     <td class="num strong">{text(|edge| overhead(edge, request_share))}</td>
                     <td class="num wide">{suggestion::cell(edge, self.period)}</td>
@@ -321,12 +325,6 @@ fn transport_cell(edge: Memo<Option<EdgeCost>>) -> AnyView {
 fn overhead(edge: &EdgeCost, figure: fn(&CostSample) -> String) -> String {
     let sample = edge.sample.as_ref().filter(|_| !edge.callee.is_external());
     sample.map_or_else(|| "–".to_owned(), figure)
-}
-
-/// Formats a duration of the sampled calls.
-fn duration(edge: &EdgeCost, part: fn(&CostSample) -> u64) -> String {
-    let sample = edge.sample.as_ref();
-    sample.map_or_else(|| "–".to_owned(), |sample| format::duration(part(sample)))
 }
 
 fn request_share(sample: &CostSample) -> String {

@@ -162,15 +162,8 @@ impl MapState {
         let named = Memo::new(move |_| address.with(|address| address.at_unix_ms));
         Effect::new(move |_| at.set(named.get()));
         let history = history_slider::poll_history(live, at);
-        let recent = history_slider::poll_recent();
         let edges = Memo::new(move |_| match at.get() {
-            None => {
-                let edges = live.edges.map_or_default(Clone::clone);
-                recent.with(|recent| match recent.ready() {
-                    Some(recent) => history::with_recent_latency(edges, recent),
-                    None => edges,
-                })
-            }
+            None => live.edges.map_or_default(Clone::clone),
             Some(at) => history
                 .and_then(|history| Some(history::edges(history, history::bucket(history, at)?)))
                 .unwrap_or_default(),
@@ -183,6 +176,9 @@ impl MapState {
         let fetched_layout = RwSignal::new(FetchState::Loading);
         let hidden = Memo::new(move |_| address.with(|address| address.hidden.clone()));
         let layout = find_bar::visible_layout(fetched_layout, hidden);
+        let change = placement_change::ChangeState::new();
+        let shows_costs =
+            Memo::new(move |_| change.is_active() || address.with(|address| address.change.is_some()));
         let view = Self {
             live,
             navigation,
@@ -191,7 +187,7 @@ impl MapState {
             history,
             edges,
             imports: Memo::new(move |_| links::imports(live)),
-            costs: super::edges::poll_costs(),
+            costs: super::edges::poll_costs(shows_costs),
             canaries: Canaries::poll(),
             fetched_layout,
             layout,
@@ -201,7 +197,7 @@ impl MapState {
             hidden,
             found: find_bar::matches(address, layout),
             health_issues: issues,
-            change: placement_change::ChangeState::new(),
+            change,
         };
         view.refresh_layout();
         view

@@ -4,7 +4,6 @@
 //! new traces are only counted. Late data never moves other elements.
 //! Not here: the rules of filters (`filters.rs`), the geometry of the heat map (`heatmap.rs`).
 
-mod charts;
 mod chips;
 mod facets;
 mod heatmap;
@@ -12,6 +11,7 @@ mod import;
 mod list;
 mod live_tail;
 mod query_box;
+mod refresh;
 mod row;
 mod saved;
 mod selection;
@@ -19,24 +19,22 @@ mod selection;
 use std::sync::Arc;
 
 use leptos::prelude::*;
-use leptos::task::spawn_local;
-use protocol::TraceId;
-use protocol::api::endpoints;
 use protocol::api::facets::Facets;
 use protocol::api::heatmap::Heatmap;
-use protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
+use protocol::api::search::{SearchCoverage, SearchSummary};
+use protocol::api::traces::{TraceQuery, TraceSummary};
 
 use crate::app::components::hold::Hold;
 use crate::app::components::{async_state, badges};
-use crate::app::live::{FetchState, Live, live, store_result};
+use crate::app::live::{FetchState, Live, live};
 use crate::app::navigation::{Navigation, navigation};
 use crate::app::optional::OptionalSignal;
+use crate::app::shell;
 use crate::app::version::Version;
-use crate::app::{api, shell};
-use crate::backlog::{Backlog, Request};
+use crate::backlog::Backlog;
 use crate::filters::{Match, TimeContext, matches};
 use crate::format;
-use crate::route::{Route, trace_parameters};
+use crate::route::Route;
 
 use self::live_tail::Pause;
 pub use self::row::summary_row;
@@ -44,13 +42,8 @@ use self::selection::SelectedTrace;
 
 /// Number of traces per page.
 const PAGE_SIZE: u32 = 100;
-/// Maximum number of rows of a live list, and of any list. To see more, the user has to narrow the search.
+/// Maximum number of rows of a live list.
 const LIVE_MAX: usize = 2_000;
-const ROWS_MAX: usize = 20_000;
-/// Number of pages that a search with few results reads before it asks whether to continue.
-const SEARCH_PAGES_MAX: u32 = 8;
-/// Number of results after which a search stops reading further pages.
-const RESULTS_MIN: usize = 30;
 
 /// State of the page.
 #[derive(Clone, Copy)]
@@ -58,8 +51,8 @@ pub struct TracesState {
     pub query: Memo<TraceQuery>,
     pub list: RwSignal<FetchState<Vec<TraceSummary>>>,
     pub next: RwSignal<Option<String>>,
-    /// Position of an unfinished search, in ms since the Unix epoch.
-    pub searched_to_unix_ms: RwSignal<Option<u64>>,
+    pub summary: RwSignal<Option<SearchSummary>>,
+    /// True while a further page is fetched.
     pub is_loading: RwSignal<bool>,
     pub paused: RwSignal<Option<Pause>>,
     pub new_count: RwSignal<usize>,
@@ -74,8 +67,10 @@ pub struct TracesState {
     search_version: Version,
     /// Traces that finish while the first page is fetched.
     backlog: StoredValue<Backlog<TraceSummary>>,
-    /// True while a request for the latest matching traces is scheduled.
-    is_poll_scheduled: StoredValue<bool>,
+    /// True if traces have finished that the figures may lack.
+    is_outdated: StoredValue<bool>,
+    /// Earliest time of the next refresh, in ms since the Unix epoch.
+    refresh_due_ms: StoredValue<f64>,
 }
 
 pub fn page() -> AnyView {
@@ -89,7 +84,7 @@ pub fn page() -> AnyView {
         }),
         list: RwSignal::new(FetchState::Loading),
         next: RwSignal::new(None),
-        searched_to_unix_ms: RwSignal::new(None),
+        summary: RwSignal::new(None),
         is_loading: RwSignal::new(false),
         paused: RwSignal::new(navigation.route.with_untracked(|route| match route {
             Route::Traces(query) => Pause::initial(query),
@@ -104,7 +99,8 @@ pub fn page() -> AnyView {
         navigation,
         search_version: Version::default(),
         backlog: StoredValue::new(Backlog::default()),
-        is_poll_scheduled: StoredValue::new(false),
+        is_outdated: StoredValue::new(false),
+        refresh_due_ms: StoredValue::new(0.0),
     };
     Effect::new(move |before: Option<TraceQuery>| {
         let query = traces.query.get();
@@ -112,7 +108,6 @@ pub fn page() -> AnyView {
         if before.is_some_and(|before| before != query) {
             traces.list.set(FetchState::Loading);
             traces.next.set(None);
-            traces.searched_to_unix_ms.set(None);
             // A new search starts at the top of the list.
             traces.paused.update(|paused| {
                 *paused = paused
@@ -123,8 +118,8 @@ pub fn page() -> AnyView {
         traces.fetch();
         query
     });
-    let refresh = charts::start(traces);
-    live_tail::follow(traces, refresh);
+    refresh::start(traces);
+    live_tail::follow(traces);
     let (field, query_status) = query_box::view(traces);
     view! {
         {badges::page_header(move || headline(traces), move || sampling_text(live), live_tail::button(traces))}
@@ -180,11 +175,12 @@ fn list_card(traces: TracesState) -> AnyView {
 }
 
 fn headline(traces: TracesState) -> String {
-    traces.heatmap.with(|heatmap| match heatmap.as_deref() {
+    traces.summary.with(|summary| match summary {
         None => "Traces".to_owned(),
-        Some(heatmap) => {
-            let all = format::plural(heatmap.traces, "trace", "traces");
-            match (heatmap.traces, heatmap.failed) {
+        Some(summary) => {
+            let all = format::plural(summary.traces, "trace", "traces");
+            match (summary.traces, summary.failed) {
+                _ if summary.coverage == SearchCoverage::Searching => format!("{all} so far"),
                 (0, _) => "No traces".to_owned(),
                 (_, 0) => format!("{all}, none failed"),
                 (count, failed) if count == failed => format!("{all}, all failed"),
@@ -227,120 +223,30 @@ impl TracesState {
         self.navigation.push(&Route::Traces(query));
     }
 
-    /// Fetches the latest traces of the search.
-    pub fn fetch(self) {
-        self.search_version.advance();
-        self.new_count.set(0);
-        self.fetch_pages(None);
+    /// Returns true while the node has not searched all traces yet.
+    fn is_searching(self) -> bool {
+        self.summary
+            .is_some_and(|summary| summary.coverage == SearchCoverage::Searching)
     }
 
-    /// Fetches older traces. This pauses the live list.
-    pub fn fetch_older(self) {
-        let next = self.next.get_untracked();
-        let count = self.list.with_untracked(|list| list.items().len());
-        if next.is_none() || self.is_loading.get_untracked() || count >= ROWS_MAX {
-            return;
-        }
-        self.paused
-            .update(|paused| *paused = paused.or(Some(Pause::Scrolled)));
-        self.fetch_pages(next);
-    }
-
-    /// Fetches pages until there are enough results or the limit of pages is reached.
-    fn fetch_pages(self, mut before: Option<String>) {
+    /// Adds traces that just finished and updates those in the list. The next refresh counts them, and adds those of
+    /// which only the server knows whether they match.
+    fn add_finished(self, fresh: &[TraceSummary]) {
         let query = self.query.get_untracked();
-        let version = self.search_version.current();
-        let request = before.is_none().then(|| self.backlog.write_value().begin());
-        self.is_loading.set(true);
-        spawn_local(async move {
-            let mut found = 0;
-            for round in 0..SEARCH_PAGES_MAX {
-                let response = fetch_page(&query, before.clone()).await;
-                // Another search may have started, or the page may have been closed.
-                if !self.search_version.is_current(version) {
-                    return;
-                }
-                let is_first = round == 0 && before.is_none();
-                let Ok(page) = response else {
-                    store_result(self.list, response.map(|page| page.items));
-                    break;
-                };
-                found += page.items.len();
-                self.searched_to_unix_ms
-                    .set(page.searched_to_unix_ns.map(|ns| ns / 1_000_000));
-                self.next.set(page.next.clone());
-                let is_short = page.searched_to_unix_ns.is_some() && found < RESULTS_MIN;
-                self.add_page(page.items, is_first, is_short);
-                match page.next.filter(|_| is_short) {
-                    Some(next) => before = Some(next),
-                    None => break,
-                }
-            }
-            self.is_loading.set(false);
-            // Shows the state of an unfinished search instead of a permanent loading indicator.
-            if self
-                .list
-                .with_untracked(|list| matches!(list, FetchState::Loading))
-            {
-                self.list.set(FetchState::Ready(Vec::new()));
-            }
-            if let Some(request) = request {
-                self.add_backlog(request);
-            }
-        });
-    }
-
-    /// Adds the traces that finished during a request for the first page.
-    fn add_backlog(self, request: Request) {
-        let waiting = self.backlog.write_value().end(request);
-        live_tail::add(self, &waiting.unwrap_or_default());
-    }
-
-    /// Appends a page, or replaces the list if it is the first one. An empty first page is ignored while the search
-    /// continues.
-    fn add_page(self, items: Vec<TraceSummary>, is_first: bool, goes_on: bool) {
-        if is_first && items.is_empty() && goes_on {
-            return;
-        }
-        self.list.update(|list| match list {
-            FetchState::Ready(known) if !is_first => {
-                let last = known.len().saturating_sub(PAGE_SIZE as usize);
-                let fresh =
-                    |trace: &TraceSummary| !known[last..].iter().any(|one| one.trace_id == trace.trace_id);
-                let fresh: Vec<TraceSummary> = items.into_iter().filter(fresh).collect();
-                known.extend(fresh);
-            }
-            _ => *list = FetchState::Ready(items),
-        });
-    }
-
-    /// Adds traces that just finished and updates those in the list. Returns true if only the server can decide whether
-    /// some of them match.
-    fn add_finished(self, fresh: &[TraceSummary]) -> bool {
-        let query = self.query.get_untracked();
-        let fit: Vec<(Match, &TraceSummary)> = fresh
-            .iter()
-            .map(|trace| (matches(&query, trace), trace))
-            .filter(|(fit, _)| *fit != Match::No)
-            .collect();
+        let mut fit = Vec::from_iter(fresh.iter().filter(|trace| matches(&query, trace) != Match::No));
         if fit.is_empty() || self.list.with_untracked(|list| list.ready().is_none()) {
-            return false;
+            return;
         }
+
         if self.is_still() {
-            let known = |id: TraceId| {
-                self.list
-                    .with_untracked(|list| list.items().iter().any(|one| one.trace_id == id))
-            };
-            let new = fit.iter().filter(|(_, trace)| !known(trace.trace_id)).count();
+            let new = fit.iter().filter(|trace| !self.is_listed(trace)).count();
             self.new_count.update(|missed| *missed += new);
-            return false;
+            return;
         }
-        let sure = fit
-            .iter()
-            .filter(|(fit, _)| *fit == Match::Yes)
-            .map(|(_, trace)| *trace);
-        self.prepend(sure.cloned().collect());
-        fit.iter().any(|(fit, _)| *fit == Match::Unknown)
+
+        self.is_outdated.set_value(true);
+        fit.retain(|trace| matches(&query, trace) == Match::Yes);
+        self.prepend(fit.into_iter().cloned().collect());
     }
 
     /// Inserts traces at the top, oldest first.
@@ -372,70 +278,8 @@ impl TracesState {
 
     /// Shows what was missed, unless the list must still not change.
     fn catch_up(self) {
-        let is_fetching = self.backlog.with_value(Backlog::is_open);
-        if self.is_still() || self.new_count.get_untracked() == 0 || is_fetching {
-            return;
+        if !self.is_still() && self.new_count.get_untracked() > 0 {
+            self.refresh();
         }
-        let query = self.query.get_untracked();
-        let version = self.search_version.current();
-        let request = self.backlog.write_value().begin();
-        spawn_local(async move {
-            let response = fetch_page(&query, None).await;
-            // Another search may have started, or the page may have been closed.
-            if !self.search_version.is_current(version) {
-                return;
-            }
-            match response {
-                // The user is back on the list.
-                _ if self.is_still() => {}
-                Ok(page) if page.searched_to_unix_ns.is_none() => {
-                    self.new_count.set(0);
-                    self.next.set(page.next);
-                    self.list.set(FetchState::Ready(page.items));
-                }
-                // The search continues on further pages.
-                Ok(_) => self.fetch(),
-                // The traces are still missing, so the next release tries again.
-                Err(_) => {}
-            }
-            self.add_backlog(request);
-        });
     }
-
-    /// Asks the server which of the latest traces match.
-    fn fetch_newest(self) {
-        let query = self.query.get_untracked();
-        let version = self.search_version.current();
-        spawn_local(async move {
-            let Ok(page) = fetch_page(&query, None).await else {
-                return;
-            };
-            let is_current = self.search_version.is_current(version) && !self.is_still();
-            if is_current && self.list.with_untracked(|list| list.ready().is_some()) {
-                let known = |trace: &TraceSummary| {
-                    let id = trace.trace_id;
-                    self.list
-                        .with_untracked(|list| list.items().iter().any(|one| one.trace_id == id))
-                };
-                // There are more new traces than one page holds, so the list would have a gap.
-                if page.next.is_some() && !page.items.iter().any(known) {
-                    self.fetch()
-                } else {
-                    self.prepend(page.items.into_iter().rev().collect())
-                }
-            }
-        });
-    }
-}
-
-async fn fetch_page(
-    query: &TraceQuery,
-    before: Option<String>,
-) -> Result<TracePage, protocol::api::problem::Problem> {
-    let latest = TraceQuery {
-        limit: Some(PAGE_SIZE),
-        before,
-        ..query.clone()
-    };
-    api::fetch(&endpoints::TRACES.with_all(&trace_parameters(&latest))).await
 }

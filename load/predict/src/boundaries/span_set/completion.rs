@@ -6,7 +6,6 @@ use cleave_traces::service_calls::{Name, Party, PartyKind, TraceCalls};
 use protocol::{InvalidInput, invalid};
 
 use super::{Record, SpanSet};
-use crate::boundaries::edge_ends;
 use crate::boundaries::simplify::{Exclusions, simplify};
 use crate::names;
 
@@ -35,7 +34,11 @@ impl SpanSet {
         self.qualify_services();
         self.fold_paths();
         self.resolve_addresses();
-        let edges = self.request.batch.iter().filter_map(|edge| edge_ends(edge));
+        let edges = self
+            .request
+            .batch
+            .iter()
+            .filter_map(|edge| protocol::edge_ends(edge));
         self.batched = edges.map(|ends| ends.map(|name| self.names.add(name))).collect();
         Ok(())
     }

@@ -51,7 +51,7 @@ impl Schemas {
             direction: Direction::Request,
             components: Map::new(),
         };
-        for folder in ["src", "src/api", "src/transport"] {
+        for folder in ["src", "src/api", "src/edge", "src/transport"] {
             let files = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).read_dir();
             let paths = files.unwrap().map(|entry| entry.unwrap().path());
             for path in paths.filter(|path| path.extension().is_some_and(|extension| extension == "rs")) {
@@ -292,6 +292,12 @@ impl Schemas {
                 }
             };
             variants.push(self.describe(module, &variant.attrs, schema));
+
+            if let Some(alias) = options(&variant.attrs).remove("alias") {
+                assert!(fields.is_none(), "the alias `{alias}` has no schema");
+                let description = format!("Only in requests: the same as `{name}`.");
+                variants.push(json!({ "type": "string", "const": alias, "description": description }));
+            }
         }
         json!({ "oneOf": variants })
     }
@@ -329,7 +335,7 @@ impl Schemas {
 
 fn options(attributes: &[Attribute]) -> Options {
     const KNOWN: &str = "content default deny_unknown_fields flatten into rename rename_all skip skip_serializing_if \
-                         tag try_from untagged deserialize_with";
+                         tag try_from untagged deserialize_with alias";
     let mut options = Options::new();
     for attribute in attributes
         .iter()

@@ -82,6 +82,7 @@ impl Documents {
             lists: Vec::new(),
         };
         documents.fill()?;
+        unsupported::check_binary(&documents.buffer)?;
         if text::is_wide(&documents.buffer) {
             while !documents.is_complete {
                 documents.fill()?;

@@ -199,3 +199,18 @@ proptest! {
         check_input(&file);
     }
 }
+
+#[test]
+fn component_is_named_with_the_way_to_deploy_it() {
+    let component = b"\0asm\x0d\0\x01\0\xd8";
+    for file in [component.to_vec(), gzip(component)] {
+        let error = Documents::open(Box::new(Cursor::new(file)), 1 << 20)
+            .err()
+            .unwrap()
+            .to_string();
+        assert!(
+            error.contains("is WebAssembly") && error.contains("`cleave deploy FILE`"),
+            "{error}"
+        );
+    }
+}

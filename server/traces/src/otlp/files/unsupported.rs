@@ -19,15 +19,23 @@ const CONSOLE_FORMATS: [(&str, &str); 6] = [
 /// Number of bytes that are searched for such a string.
 const SNIFF_BYTES_MAX: usize = 64 << 10;
 
+/// Fails if a file begins like a known binary format. Some of them would otherwise pass for UTF-16.
+pub(super) fn check_binary(file: &[u8]) -> Result<(), Error> {
+    let is_tar = file.get(257..262) == Some(b"ustar") && file.contains(&0);
+    let reason = if file.starts_with(b"\0asm") {
+        "the file is WebAssembly and has no traces; to run it as a handler, use `cleave deploy FILE`, or drop it on the \
+         page Handlers"
+    } else if is_tar || file.starts_with(b"PK\x03\x04") || file.starts_with(b"\x28\xb5\x2f\xfd") {
+        "the file is packed with tar, zip or zstd; unpack it first"
+    } else {
+        return Ok(());
+    };
+    Err(Error::File(reason.to_owned()))
+}
+
 /// Returns an error that names the format of a text that is not JSON, or `None` if the format is unknown.
 pub(super) fn unsupported_text(file: &[u8]) -> Option<Error> {
     let file = file.get(..SNIFF_BYTES_MAX).unwrap_or(file);
-    let is_tar = file.get(257..262) == Some(b"ustar");
-    if is_tar || file.starts_with(b"PK\x03\x04") || file.starts_with(b"\x28\xb5\x2f\xfd") {
-        return Some(Error::File(
-            "the file is packed with tar, zip or zstd; unpack it first".to_owned(),
-        ));
-    }
     let text = String::from_utf8_lossy(file);
     let (_, exporter) = CONSOLE_FORMATS.iter().find(|(mark, _)| text.contains(mark))?;
     Some(Error::File(format!(

@@ -10,14 +10,10 @@ use std::time::{Duration, Instant};
 use protocol::api::traces::{TracePage, TraceSort};
 use sqlx::sqlite::SqliteConnection;
 
-use super::trace_facts;
+use super::group::{GROUP_TRACES_MAX, Group, group_len};
 use crate::Inner;
 use crate::query::Query;
-use crate::query::search::{Search, reads_details};
-use crate::store::blocks::StoredBlock;
-use crate::store::read::{Filter, Position, StoredTrace};
-use crate::store::span_columns::{SpanColumns, SpanColumnsBuilder};
-use crate::store::{blocks, read};
+use crate::store::read::{self, Filter, Position, StoredTrace};
 
 /// Maximum time to search for one page, so that the user sees progress.
 const SEARCH_TIME_MAX: Duration = Duration::from_millis(500);
@@ -27,12 +23,6 @@ const SEARCH_SPANS_MAX: u64 = 2_000_000;
 /// reads every trace again, so there are few scans.
 const SCANNED_BY_ARRIVAL: u32 = GROUP_TRACES_MAX as u32;
 const SCANNED_SORTED: u32 = 4_096;
-/// Maximum number of traces that are read together.
-const GROUP_TRACES_MAX: usize = 64;
-/// Number of spans after which a group ends, so that large traces do not delay the check of the time.
-const GROUP_SPANS: u64 = 256_000;
-/// Maximum number of spans of a trace that is read in a group. Larger traces are read alone and cached.
-const BATCHED_TRACE_SPANS_MAX: u32 = 4_000;
 
 /// A search that fills one page.
 pub(crate) struct SearchRun<'a> {
@@ -59,7 +49,8 @@ impl<'a> SearchRun<'a> {
             limit: filter.limit as usize,
             filter: Filter {
                 limit: match filter.sort {
-                    TraceSort::Newest => SCANNED_BY_ARRIVAL,
+                    // Pages ask again and again for the few traces that are new. If they match, no others are read.
+                    TraceSort::Newest => SCANNED_BY_ARRIVAL.min(filter.limit + 1),
                     TraceSort::Duration | TraceSort::Errors | TraceSort::Spans => SCANNED_SORTED,
                 },
                 ..filter
@@ -81,6 +72,7 @@ impl<'a> SearchRun<'a> {
         loop {
             let rows = read::list(&mut *connection, &self.inner.strings, &self.filter).await?;
             let is_last = rows.len() < self.filter.limit as usize;
+            self.filter.limit = self.filter.limit.max(SCANNED_BY_ARRIVAL);
             let scanned = Instant::now();
             let mut rest = rows.as_slice();
             while !rest.is_empty() {
@@ -112,22 +104,9 @@ impl<'a> SearchRun<'a> {
         connection: &mut SqliteConnection,
         group: &[StoredTrace],
     ) -> Result<usize, sqlx::Error> {
-        let batched: Vec<i64> = group
-            .iter()
-            .filter(|row| row.summary.spans <= BATCHED_TRACE_SPANS_MAX)
-            .map(|row| row.id)
-            .collect();
-        let with_details = reads_details(&self.query);
-        let packed_blocks = blocks::read_blocks_of_traces(&mut *connection, &batched, with_details).await?;
+        let spans = Group::read(self.inner, connection, Some(&self.query), group).await?;
         for (at, row) in group.iter().enumerate() {
-            let has_any = match packed_blocks.get(&row.id) {
-                Some(blocks) => self.has_any(row, blocks)?,
-                None => {
-                    let query = Arc::clone(&self.query);
-                    let found = self.inner.find_in(&mut *connection, query, row).await?;
-                    found.is_some_and(|(_, found)| !found.is_empty())
-                }
-            };
+            let has_any = spans.matches(connection, row).await?;
             self.filter.after = Some(Position::from_trace(row, self.filter.sort));
             self.searched_to_ns = row.summary.start_unix_ns;
             self.spans_read += u64::from(row.summary.spans);
@@ -140,39 +119,4 @@ impl<'a> SearchRun<'a> {
         }
         Ok(group.len())
     }
-
-    /// Returns true if the query matches a span of a trace whose blocks are all loaded.
-    fn has_any(&self, row: &StoredTrace, blocks: &[StoredBlock]) -> Result<bool, sqlx::Error> {
-        let resolve = |number| self.inner.strings.get(number);
-        let mut builder = SpanColumnsBuilder::extend(SpanColumns::new(row.summary.trace_id), &resolve);
-        let mut heads = Vec::with_capacity(blocks.len());
-        for block in blocks {
-            let head = block.head()?;
-            builder.add_block(block.number(), &head, 0);
-            heads.push((block, head));
-        }
-        let columns = Arc::new(builder.finish());
-        let mut search = Search::begin(Arc::clone(&self.query), columns, &trace_facts(row));
-        let needs = search.needed_blocks();
-        for (block, head) in &heads {
-            if needs.contains(&block.number()) {
-                let details = block.details(head.len())?;
-                search
-                    .add_block(block.number(), head, &details)
-                    .map_err(|damage| block.corrupt_error(&damage))?;
-            }
-        }
-        Ok(!search.finish().is_empty())
-    }
-}
-
-/// Returns how many of the traces are read together, at least one.
-fn group_len(rows: &[StoredTrace]) -> usize {
-    let mut spans = 0;
-    let group = rows.iter().take(GROUP_TRACES_MAX).take_while(|row| {
-        let has_room = spans < GROUP_SPANS;
-        spans += u64::from(row.summary.spans);
-        has_room
-    });
-    group.count()
 }

@@ -65,14 +65,16 @@ fn edge_table(
         ("p99", "num"),
         ("failed", "num"),
     ];
-    (move || if is_empty.get() {
-        view! { <p class="small soft">{none}</p> }.into_any()
-    } else {
-        view! {
-            {table("rows", &columns, rows())}
-            <p class="small soft">"Latencies and failures cover all placements since startup. "<a href="/edges">"Edges"</a>" has those of this one."</p>
+    (move || {
+        if is_empty.get() {
+            view! { <p class="small soft">{none}</p> }.into_any()
+        } else {
+            view! {
+                {table("rows", &columns, rows())}
+                <p class="small soft">"Latencies: all calls in this placement. Failures: since the start."</p>
+            }
+            .into_any()
         }
-        .into_any()
     })
     .into_any()
 }
@@ -93,8 +95,8 @@ fn row(edges: Memo<Vec<Edge>>, first: &Edge, other: &HandlerName) -> AnyView {
             <td>{badges::handler_link(other)}<span class="small soft edge-interface">{interface}</span></td>
             <td><span class=move || format!("way way-{}", transport())>{transport}</span></td>
             <td class="num"><a href=Route::Traces(query).path() title="Traces with this edge">{text(|edge| format::rate(edge.rate_per_s))}</a></td>
-            <td class="num wide">{text(|edge| format::duration(edge.latency_ns.p50))}</td>
-            <td class="num">{text(|edge| format::duration(edge.latency_ns.p99))}</td>
+            <td class="num wide">{text(|edge| format::latency(edge.latency_ns.p50))}</td>
+            <td class="num">{text(|edge| format::latency(edge.latency_ns.p99))}</td>
             <td class="num" class:bad=is_failing>{text(|edge| format::count(edge.errors))}</td>
         </tr>
     }

@@ -5,7 +5,6 @@
 
 use std::cell::Cell;
 
-use protocol::EdgeName;
 use protocol::api::edges::{Delivery, DeliveryChange};
 use protocol::api::endpoints;
 use serde_json::{Value, json};
@@ -80,7 +79,7 @@ pub async fn queue_emails(report: OnProgress<'_>) -> Result<(), String> {
 }
 
 async fn set_delivery(via: Delivery) -> Result<(), String> {
-    let edge: EdgeName = EMAIL_EDGE.parse()?;
+    let edge = EMAIL_EDGE.parse()?;
     let sent = api::send(&endpoints::SET_DELIVERY, &DeliveryChange { edge, via }).await;
     sent.map_err(problem_text)
 }

@@ -6,7 +6,7 @@ use protocol::api::history::{History, NodeChange};
 
 use super::MapState;
 use crate::app::components::async_state;
-use crate::app::live::{FetchState, Live, fetch_into, fetch_repeatedly, follow};
+use crate::app::live::{FetchState, Live, fetch_into, follow};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
 use crate::app::while_shown;
@@ -15,8 +15,6 @@ use crate::map::history;
 
 /// Interval between refreshes of the history while live data is shown.
 const REFRESH_INTERVAL: std::time::Duration = std::time::Duration::from_secs(20);
-/// Interval between refreshes of the newest buckets.
-const RECENT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
 /// Delay of the refresh after a node changed. By then, its event is recorded.
 const NODE_CHANGE_DELAY: std::time::Duration = std::time::Duration::from_millis(1_300);
 
@@ -41,14 +39,6 @@ pub fn poll_history(live: Live, at: RwSignal<Option<u64>>) -> RwSignal<FetchStat
         }
     });
     history
-}
-
-/// Fetches the newest buckets regularly, for the latencies of live data.
-pub fn poll_recent() -> RwSignal<FetchState<History>> {
-    let recent = RwSignal::new(FetchState::Loading);
-    let read = move || fetch_into(recent, endpoints::EDGE_HISTORY.with("minutes", 1));
-    fetch_repeatedly(read, RECENT_INTERVAL);
-    recent
 }
 
 fn fetch_history(history: RwSignal<FetchState<History>>) {

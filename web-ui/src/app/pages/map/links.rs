@@ -109,7 +109,7 @@ impl MapLink {
             _ if self.is_unused => "–".to_owned(),
             Some(0) => "queue · empty".to_owned(),
             Some(depth) => format!("queue · {} waiting", format::count(depth)),
-            None if self.rate <= 0.0 && self.p99 == 0 => String::new(),
+            None if self.rate <= 0.0 => String::new(),
             // The default transport within a node is not shown.
             None => {
                 let label = match self.transport {

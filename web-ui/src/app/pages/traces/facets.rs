@@ -3,8 +3,8 @@
 //! Counts are updated in place. The order of the values stays the same during a search.
 
 use leptos::prelude::*;
-use protocol::HandlerName;
 use protocol::api::facets::{Facet, Facets};
+use protocol::{EdgeName, HandlerName};
 
 use super::TracesState;
 use crate::app::live::live;
@@ -149,12 +149,9 @@ fn more_button(known: Memo<Option<KnownValues>>, is_long: RwSignal<bool>) -> Any
 
 /// Returns the displayed text of a value. The tooltip has the full value.
 fn value_text(part: Filter, text: &str) -> String {
-    match (part, text.split_once(" -> ")) {
+    match (part, text.parse::<EdgeName>()) {
         (Filter::Status, _) if text == "error" => "failed".to_owned(),
-        (Filter::Edge, Some((caller, interface))) => {
-            let callee = interface.rsplit(['/', ':']).next().unwrap_or(interface);
-            format!("{caller} → {callee}")
-        }
+        (Filter::Edge, Ok(edge)) => format!("{} → {}", edge.caller, edge.interface.last_word()),
         _ => text.to_owned(),
     }
 }

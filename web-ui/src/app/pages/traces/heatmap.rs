@@ -69,11 +69,8 @@ pub fn view(traces: TracesState) -> AnyView {
         if is_stale.get() {
             return Some("Fix the query to see the chart.".to_owned());
         }
-        traces.heatmap.with(|heatmap| {
-            heatmap
-                .as_deref()
-                .map(|heatmap| sentence(heatmap, time_context()))
-        })
+        let heatmap = traces.heatmap.get()?;
+        Some(sentence(&traces.summary.get()?, &heatmap, time_context()))
     };
     let loading = move || {
         traces

@@ -1,6 +1,6 @@
 //! Virtual list: only the visible rows have elements.
 //!
-//! A list of 20,000 rows scrolls as fast as one of 20. Screen readers get the index of each row. The keyboard focus
+//! A list of 10,000 rows scrolls as fast as one of 20. Screen readers get the index of each row. The keyboard focus
 //! also reaches rows that have no element yet. Older traces are fetched before the end is reached.
 
 use leptos::ev;
@@ -9,8 +9,8 @@ use leptos::prelude::*;
 use protocol::TraceId;
 use wasm_bindgen::JsCast;
 
+use super::TracesState;
 use super::row::cells;
-use super::{ROWS_MAX, TracesState};
 use crate::app::live::follow;
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::while_shown;
@@ -77,25 +77,17 @@ pub fn view(traces: TracesState) -> AnyView {
             .collect::<Vec<_>>()
         })
     });
-    view! { {frame.table(count, seen, longest)}{end(traces, count)} }.into_any()
+    view! { {frame.table(count, seen, longest)}{end(traces)} }.into_any()
 }
 
 /// Returns the content below the last row.
-fn end(traces: TracesState, count: Memo<usize>) -> AnyView {
+fn end(traces: TracesState) -> AnyView {
     let has_older = Memo::new(move |_| traces.next.is_some());
-    let is_full = Memo::new(move |_| count.get() >= ROWS_MAX);
-    (move || match (has_older.get(), is_full.get()) {
-        (false, _) => ().into_any(),
-        (true, true) => {
-            view! { <p class="said">"Limit reached. Narrow the search to see older traces."</p> }.into_any()
-        }
-        (true, false) => view! {
+    (move || has_older.get().then(|| view! {
             <p class="more"><button class="btn" data-action="older" disabled=traces.is_loading on:click=move |_| traces.fetch_older()>
                 {move || if traces.is_loading.get() { "Loading …" } else { "Older traces" }}
             </button></p>
-        }
-        .into_any(),
-    })
+    }))
     .into_any()
 }
 

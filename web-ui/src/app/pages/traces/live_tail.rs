@@ -4,22 +4,17 @@
 //! pause ends only manually. A list that is sorted by a value is refreshed only manually. While the user works with the
 //! list (`Hold`), it does not change either.
 
-use std::time::Duration;
-
 use leptos::ev;
 use leptos::prelude::*;
 
 use super::TracesState;
-use super::charts::Charts;
 use crate::app::live::live;
 use crate::app::while_shown;
 use crate::format;
-use protocol::api::traces::{TraceQuery, TraceSort, TraceSummary};
+use protocol::api::traces::{TraceQuery, TraceSort};
 
 /// Scroll distance that pauses the list, in px.
 const SCROLL_THRESHOLD: f64 = 48.0;
-/// Interval between requests for the latest matching traces, if only the server can decide.
-const POLL_INTERVAL: Duration = Duration::from_millis(1_200);
 
 /// Reason for a pause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +34,7 @@ impl Pause {
 }
 
 /// Updates the list with new traces, and pauses it while the user scrolls.
-pub fn follow(traces: TracesState, pictures: Charts) {
+pub fn follow(traces: TracesState) {
     let live = live();
     Effect::new(move |before: Option<()>| {
         let fresh = live.new_traces.get();
@@ -47,9 +42,8 @@ pub fn follow(traces: TracesState, pictures: Charts) {
         if before.is_none() || fresh.is_empty() {
             return;
         }
-        pictures.add_finished(&fresh);
         let fresh = traces.backlog.write_value().offer(fresh);
-        add(traces, &fresh.unwrap_or_default());
+        traces.add_finished(&fresh.unwrap_or_default());
     });
     while_shown::listen(ev::scroll, move |_| {
         let y = window().scroll_y().unwrap_or_default();
@@ -67,23 +61,6 @@ pub fn follow(traces: TracesState, pictures: Charts) {
             traces.catch_up();
         }
     });
-}
-
-/// Adds finished traces to the list. Asks the server soon if only it can decide whether they match.
-pub fn add(traces: TracesState, fresh: &[TraceSummary]) {
-    if !traces.add_finished(fresh) || traces.is_poll_scheduled.get_value() {
-        return;
-    }
-    traces.is_poll_scheduled.set_value(true);
-    set_timeout(
-        move || {
-            // The page may have been closed.
-            if traces.is_poll_scheduled.try_set_value(false).is_none() {
-                traces.fetch_newest();
-            }
-        },
-        POLL_INTERVAL,
-    );
 }
 
 /// Ends a pause at the user's request, so the list is updated even while it is held.

@@ -4,10 +4,11 @@
 
 use leptos::prelude::*;
 use protocol::TraceId;
-use protocol::api::traces::{TraceSort, TraceSummary};
+use protocol::api::search::SearchCoverage;
+use protocol::api::traces::{TraceQuery, TraceSort, TraceSummary};
 
-use super::{TracesState, live_tail, time_context};
-use crate::app::optional::{ListSignal, OptionalSignal};
+use super::{TracesState, live_tail};
+use crate::app::optional::OptionalSignal;
 use crate::format;
 use crate::route::Route;
 
@@ -39,43 +40,41 @@ impl TracesState {
 
 pub fn head(traces: TracesState) -> AnyView {
     let reach = move || {
-        let count = traces.list.item_count() as u64;
-        let listed = format!("{} listed", format::count(count));
-        match (
-            traces.searched_to_unix_ms.get(),
-            traces.next.is_some(),
-            traces.is_loading.get(),
-        ) {
-            (_, _, true) if count == 0 => "searching …".to_owned(),
-            (None, false, _) if count == 0 => String::new(),
-            (Some(ms), true, is_reading) => {
-                let here = time_context();
-                let back = format::moment(ms, here.now_ms, here.offset_min);
-                let verb = if is_reading { "searching, so far" } else { "searched" };
-                format!("{listed}, {verb} back to {back}")
-            }
-            (_, true, _) if traces.query.with(|query| query.sort.is_some()) => {
-                format!("{listed}; more below")
-            }
-            (_, true, _) => format!("Latest {listed}; more below"),
-            _ if traces.query.with(|query| query.sort.is_some()) => listed,
-            _ => format!("{listed}, newest first"),
+        let summary = traces.summary.get().filter(|_| !traces.are_charts_stale())?;
+        let found = format::plural(summary.traces, "trace", "traces");
+        match summary.coverage {
+            SearchCoverage::Complete => (summary.traces > 0).then_some(found),
+            SearchCoverage::Searching => Some(format!("{found}, searching …")),
+            SearchCoverage::Limited => Some(format!("of the newest {found}")),
         }
     };
-    let is_unfinished = Memo::new(move |_| {
-        let stands = traces.searched_to_unix_ms.get().is_some() && traces.next.is_some();
-        stands && !traces.is_loading.get()
+
+    let is_limited = Memo::new(move |_| {
+        traces
+            .summary
+            .is_some_and(|summary| summary.coverage == SearchCoverage::Limited)
     });
-    let on = move || {
-        is_unfinished.get().then(|| {
-            view! { <button class="btn small" data-action="search-on" on:click=move |_| traces.fetch_older()>"Keep searching"</button> }
+    let show_earlier = move |_| {
+        let oldest_ms = traces
+            .heatmap
+            .get_untracked()
+            .and_then(|heatmap| heatmap.cut_unix_ms);
+        traces.search(TraceQuery {
+            to: oldest_ms.map(|ms| ms + 1),
+            ..traces.query.get_untracked()
+        });
+    };
+    let earlier = move || {
+        is_limited.get().then(|| {
+            view! { <button class="btn small" data-action="earlier" on:click=show_earlier>"Earlier period"</button> }
         })
     };
+
     view! {
         <div class="list-head">
             {sort_field(traces)}
-            <span class="small soft list-reach" role="status">{reach}</span>
-            {on}
+            <span class="small soft list-reach">{reach}</span>
+            {earlier}
             <div class="chosen-tray" aria-live="polite">{move || selection_bar(traces)}</div>
         </div>
         {live_tail::paused_notice(traces)}
