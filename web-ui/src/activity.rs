@@ -60,6 +60,17 @@ impl Subject {
         }
     }
 
+    /// Returns false if the summary shows that the search for its traces cannot find this one.
+    pub fn may_be_in(&self, trace: &TraceSummary) -> bool {
+        // Only a handler that has answered is sure to have a span.
+        let has =
+            |name: &HandlerName| trace.handlers.contains(name) || name.is_external() || name.is_reserved();
+        match self {
+            Self::Handler(name) => has(name) || trace.errors > 0,
+            Self::Edge(caller, callee) => has(caller) && (has(callee) || trace.errors > 0),
+        }
+    }
+
     pub fn includes(&self, edge: &EdgeHistory) -> bool {
         match self {
             // A stored call counts when it is delivered.
@@ -102,6 +113,13 @@ impl Activity {
         }
         activity
     }
+}
+
+/// Puts newer traces before the known ones, and keeps at most `limit`. A trace that has grown replaces its old summary.
+pub fn prepend(known: &mut Vec<TraceSummary>, newer: Vec<TraceSummary>, limit: usize) {
+    known.retain(|old| newer.iter().all(|new| new.trace_id != old.trace_id));
+    known.splice(..0, newer);
+    known.truncate(limit);
 }
 
 /// Returns traces that are worth a look, with the reason: a typical one, the slowest and the newest failed one.

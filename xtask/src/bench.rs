@@ -102,7 +102,8 @@ Names:
              of a million spans, backlinks, and the delay of the live tail (about a minute)
   ui         The pages in a browser: first load, opening, scrolling and searching traces of
              10,000 and a million spans, a comparison, the live tail under load (about three
-             minutes; needs `cargo xtask build` first)
+             minutes). Then the node's CPU time with each page open, compared with none
+             (--only watch; about five minutes; needs `cargo xtask build` first)
   wire       A call between two nodes: calls per second of CPU time, compared with gRPC over TLS
              and with plain quinn; round trip, compared with gRPC (about a minute)")]
 pub struct Options {
@@ -110,7 +111,7 @@ pub struct Options {
     #[arg(value_parser = PossibleValuesParser::new(NAMES), hide_possible_values = true)]
     name: String,
 
-    /// With `http`, `public` and `shop`: server to measure, such as that of a package [default: a release build]
+    /// With `http`, `public`, `shop` and `ui`: server to measure, such as that of a package [default: a release build]
     #[arg(long, value_name = "FILE", value_parser = server::existing_file)]
     binary: Option<PathBuf>,
 
@@ -122,7 +123,7 @@ pub struct Options {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     minutes: Option<u32>,
 
-    /// With `calls`, `predict`, `queue` and `resilience`: only rows whose names begin with this
+    /// With `calls`, `predict`, `queue`, `resilience` and `ui`: only rows whose names begin with this
     #[arg(long, value_name = "PREFIX")]
     only: Option<String>,
 
@@ -172,11 +173,11 @@ fn check_options(options: &Options) -> Result<()> {
     if has_calibration && name != CALIBRATION {
         bail!("--repetitions and --minutes belong to `{CALIBRATION}`, not to `{name}`");
     }
-    if options.only.is_some() && !matches!(name, CALLS | "predict" | QUEUE | RESILIENCE) {
-        bail!("--only belongs to `{CALLS}`, `predict`, `{QUEUE}` and `{RESILIENCE}`, not to `{name}`");
+    if options.only.is_some() && !matches!(name, CALLS | "predict" | QUEUE | RESILIENCE | "ui") {
+        bail!("--only belongs to `{CALLS}`, `predict`, `{QUEUE}`, `{RESILIENCE}` and `ui`, not to `{name}`");
     }
-    if options.binary.is_some() && !matches!(name, HTTP | "public" | "shop") {
-        bail!("--binary belongs to `{HTTP}`, `public` and `shop`, not to `{name}`");
+    if options.binary.is_some() && !matches!(name, HTTP | "public" | "shop" | "ui") {
+        bail!("--binary belongs to `{HTTP}`, `public`, `shop` and `ui`, not to `{name}`");
     }
     if options.waiting.is_some() && name != QUEUE {
         bail!("--waiting belongs to `{QUEUE}`, not to `{name}`");
@@ -193,7 +194,7 @@ fn arguments(options: &Options) -> Vec<String> {
             let minutes = options.minutes.unwrap_or(MINUTES);
             vec![repetitions.to_string(), minutes.to_string()]
         }
-        CALLS | "predict" | RESILIENCE => vec![only()],
+        CALLS | "predict" | RESILIENCE | "ui" => vec![only()],
         QUEUE => vec![only(), waiting_messages(options).to_string()],
         _ => Vec::new(),
     }

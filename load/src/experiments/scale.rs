@@ -272,11 +272,13 @@ impl Run<'_> {
         if answered == 0 {
             bail!("no request succeeded with {name}: {}", recorder.failure_text());
         }
+        let usage = usage.with_context(|| format!("read the CPU time of {name}"))?;
+        let api_seconds = outcome.after.api_cpu_seconds_since(&outcome.before);
         Ok(Some(Block {
             answered,
             errors: recorder.errors,
             seconds: timing.block.as_secs_f64(),
-            usage: usage.with_context(|| format!("read the CPU time of {name}"))?,
+            usage: usage.without_api(api_seconds.unwrap_or_default()),
             memory_bytes: outcome.after.memory.map(|memory| memory.bytes),
             others: outcome.after.other_processes_since(&outcome.before),
         }))

@@ -1,37 +1,34 @@
-//! CPU time and memory of a process and all its descendants, and of the whole machine, from `/proc`.
+//! CPU time and memory of the nodes on this machine, and the CPU time of the whole machine.
 //!
-//! A parent's `cutime` and `cstime` include the CPU time of children that it waited for. The sum over a tree therefore
-//! never decreases when processes come and go. Without `/proc`, all functions return `None`.
+//! The nodes are home and its children, except the load tests that it runs. The kernel keeps the CPU time of ended
+//! children, in steps of 10 ms, so no time is lost when nodes come and go. Without `/proc`, all functions return `None`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use cleave_core::cpu_clock;
 use common::procfs::{self, ProcessStat};
 
-/// Memory of the running processes of a tree.
+/// Memory of running processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Memory {
-    /// Sum over the processes. Shared pages are counted once (PSS), or once per process if the kernel has no PSS (RSS).
+    /// Sum of [`procfs::memory_bytes`] over the processes.
     pub bytes: u64,
     /// Number of processes.
     pub processes: usize,
 }
 
-/// Returns the CPU time of the tree under `root` since its start, without the tree under `except`.
-pub fn cpu_seconds(root: u32, except: Option<u32>) -> Option<f64> {
-    let all = ProcessStat::read_all();
-    let ticks = tree(&all, root, except)?
-        .iter()
-        .map(|pid| all[pid].ticks + all[pid].ended_children_ticks)
-        .sum();
-    Some(procfs::seconds(ticks))
+/// Returns the CPU time of home's running child nodes, and of all its ended children.
+pub fn children_cpu_seconds(home: u32) -> Option<f64> {
+    let running: f64 = child_nodes(home).filter_map(cpu_clock::process_seconds).sum();
+    Some(running + procfs::seconds(ProcessStat::read(home)?.ended_children_ticks))
 }
 
-/// Returns the memory of the same tree. Do not call this during a latency measurement: the kernel walks every page.
-pub fn memory(root: u32, except: Option<u32>) -> Option<Memory> {
-    let tree = tree(&ProcessStat::read_all(), root, except)?;
+/// Returns the memory of home and its child nodes. Do not call this during a latency measurement: the kernel walks every
+/// page.
+pub fn memory(home: u32) -> Option<Memory> {
+    let mut sizes = vec![procfs::memory_bytes(home)?];
+    sizes.extend(child_nodes(home).filter_map(procfs::memory_bytes));
     Some(Memory {
-        bytes: tree.iter().map(|pid| memory_of(*pid)).sum(),
-        processes: tree.len(),
+        bytes: sizes.iter().sum(),
+        processes: sizes.len(),
     })
 }
 
@@ -75,64 +72,56 @@ pub fn machine_time() -> Option<MachineTime> {
     })
 }
 
-fn tree(all: &BTreeMap<u32, ProcessStat>, root: u32, except: Option<u32>) -> Option<BTreeSet<u32>> {
-    all.get(&root)?;
-    let mut tree = BTreeSet::from([root]);
-    let mut edge = vec![root];
-    while let Some(parent) = edge.pop() {
-        for (pid, stat) in all {
-            if stat.parent == parent && Some(*pid) != except && tree.insert(*pid) {
-                edge.push(*pid);
-            }
-        }
-    }
-    Some(tree)
+/// Returns the process IDs of home's child nodes. The API does not list those that are just starting or ending.
+fn child_nodes(home: u32) -> impl Iterator<Item = u32> {
+    ProcessStat::read_all()
+        .into_iter()
+        .filter(move |(pid, stat)| stat.parent == home && is_node(*pid))
+        .map(|(pid, _)| pid)
 }
 
-fn memory_of(pid: u32) -> u64 {
-    procfs::field_bytes(&format!("/proc/{pid}/smaps_rollup"), "Pss")
-        .or_else(|| procfs::resident_bytes(pid))
-        .unwrap_or(0)
+/// Returns true for `cleave node`. So it does for a process without arguments: that has ended, and its CPU time is about
+/// to move to its parent.
+fn is_node(pid: u32) -> bool {
+    let arguments = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let command = arguments.split(|byte| *byte == 0).nth(1);
+    command.is_none_or(|command| command == b"node")
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
+    use std::io::Read as _;
+    use std::process::{Command, Stdio};
+
     use super::*;
 
     #[test]
-    fn tree_omits_excluded_process() {
-        let stat = |parent| ProcessStat {
-            state: 'S',
-            parent,
-            ticks: 1,
-            ended_children_ticks: 0,
-        };
-        let all = BTreeMap::from([
-            (1, stat(0)),
-            (2, stat(1)),
-            (3, stat(2)),
-            (4, stat(1)),
-            (5, stat(4)),
-            (6, stat(0)),
-        ]);
-        assert_eq!(tree(&all, 1, None), Some(BTreeSet::from([1, 2, 3, 4, 5])));
-        assert_eq!(tree(&all, 1, Some(4)), Some(BTreeSet::from([1, 2, 3])));
-        assert_eq!(tree(&all, 9, None), None);
+    fn load_tests_are_no_nodes() {
+        let folder = tempfile::tempdir().unwrap();
+        for command in ["node", "load", "predict"] {
+            std::fs::write(folder.path().join(command), "echo; read line").unwrap();
+            let mut child = Command::new("sh")
+                .arg(command)
+                .current_dir(&folder)
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap();
+            child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+
+            let is_listed = child_nodes(std::process::id()).any(|pid| pid == child.id());
+            child.wait().unwrap();
+            assert_eq!(is_listed, command == "node", "{command}");
+        }
     }
 
-    #[cfg(target_os = "linux")]
     #[test]
     fn includes_reaped_children() {
-        let before = cpu_seconds(std::process::id(), None).unwrap();
+        let before = children_cpu_seconds(std::process::id()).unwrap();
         let work = "i=0; while [ $i -lt 200000 ]; do i=$((i+1)); done";
-        let status = std::process::Command::new("sh")
-            .args(["-c", work])
-            .status()
-            .unwrap();
-        assert!(status.success());
-        let after = cpu_seconds(std::process::id(), None).unwrap();
+        assert!(Command::new("sh").args(["-c", work]).status().unwrap().success());
+        let after = children_cpu_seconds(std::process::id()).unwrap();
         assert!(after > before, "{before} {after}");
-        let memory = memory(std::process::id(), None).unwrap();
-        assert!(memory.bytes > 0 && memory.processes >= 1);
     }
 }

@@ -1,12 +1,13 @@
 //! Resource usage of the server, read at the start and end of each block.
 //!
-//! CPU time and memory are those of the home node's process tree, without the load generator. In a cluster, home reports
-//! those of the nodes on other machines. Bytes are the UDP payload that all nodes sent to each other, so every byte counts
-//! once. A value that cannot be read is `None`, not 0, such as the CPU time of a home node on another machine.
+//! CPU time and memory are those of the nodes. Load generators do not count, nor does the CPU time of the web UI and the
+//! API. In a cluster, home reports the usage of the nodes on other machines. Bytes are the UDP payload that all nodes sent
+//! to each other, so every byte counts once. A value that cannot be read is `None`, not 0, such as the CPU time of a home
+//! node on another machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::procfs::ProcessStat;
+use cleave_core::cpu_clock;
 use load_generator::meter::Meter;
 use protocol::NodeName;
 use protocol::api::handlers::Handler;
@@ -19,8 +20,10 @@ use crate::node::process::{MachineTime, Memory};
 /// Usage of the server at one moment.
 #[derive(Debug, Clone, Default)]
 pub struct ServerStats {
-    /// CPU time of the home node's process tree.
+    /// CPU time of the application on the machine of the home node.
     pub cpu_seconds: Option<f64>,
+    /// CPU time of the web UI and the API, which is no part of `cpu_seconds`. Older nodes do not tell it apart.
+    pub api_cpu_seconds: Option<f64>,
     /// Nodes on other machines of the cluster, by name and incarnation.
     pub remote_nodes: Option<BTreeMap<(NodeName, u64), RemoteUsage>>,
     /// Memory of all processes. Read only at the end of a block.
@@ -41,8 +44,8 @@ pub struct ServerStats {
 pub struct RemoteUsage {
     /// CPU time of its process.
     pub cpu_seconds: f64,
-    /// Resident memory of its process.
-    pub resident_bytes: u64,
+    /// Memory of its process.
+    pub memory_bytes: Option<u64>,
 }
 
 /// Reads the server's usage, if there is an API.
@@ -77,9 +80,10 @@ impl Meter for StatsReader {
 
     /// Reads everything except memory. A value that cannot be read is missing; the run continues.
     async fn read(&mut self) -> ServerStats {
-        let generator_cpu_seconds = ProcessStat::read("self").map(|stat| stat.cpu_seconds());
-        let (nodes, handlers) = match &self.api {
-            Some(api) => (api.nodes().await.ok(), api.handlers().await.ok()),
+        let generator_cpu_seconds = cpu_clock::process_seconds(std::process::id());
+        // The nodes come last, so that all CPU times are of the same moment.
+        let (handlers, nodes) = match &self.api {
+            Some(api) => (api.handlers().await.ok(), api.nodes().await.ok()),
             None => (None, None),
         };
         let is_local = self.api.as_ref().is_some_and(|api| !api.is_remote());
@@ -88,14 +92,13 @@ impl Meter for StatsReader {
             .flatten()
             .find(|node| node.name == NodeName::home() && node.pid != 0);
         // The process ID of another machine names another process here.
-        if let Some(home) = home.filter(|_| is_local) {
+        let home = home.filter(|_| is_local);
+        if let Some(home) = home {
             self.home = Some(home.pid);
         }
-        let cpu_seconds = self
-            .home
-            .and_then(|home| process::cpu_seconds(home, excluded_child(home)));
         ServerStats {
-            cpu_seconds,
+            cpu_seconds: home.and_then(application_cpu_seconds),
+            api_cpu_seconds: home.and_then(|home| home.api_cpu_seconds),
             remote_nodes: nodes.as_deref().map(remote_nodes),
             memory: None,
             bytes: nodes.as_deref().map(bytes),
@@ -108,24 +111,26 @@ impl Meter for StatsReader {
     /// Reads everything, memory last because that needs CPU time.
     async fn read_at_end(&mut self) -> ServerStats {
         let mut reading = self.read().await;
-        let local = self
-            .home
-            .and_then(|home| process::memory(home, excluded_child(home)));
+        let local = self.home.and_then(process::memory);
         let remote = || reading.remote_nodes.iter().flatten();
-        let memory = local.map(|local| Memory {
-            bytes: local.bytes + remote().map(|(_, usage)| usage.resident_bytes).sum::<u64>(),
+        let remote_bytes: Option<u64> = remote().map(|(_, usage)| usage.memory_bytes).sum();
+        reading.memory = local.zip(remote_bytes).map(|(local, remote_bytes)| Memory {
+            bytes: local.bytes + remote_bytes,
             processes: local.processes + remote().count(),
         });
-        reading.memory = memory;
         reading
     }
 }
 
-/// Returns the process to exclude: the load generator, even if the server started it. In tests both are one process,
-/// which is not excluded.
-fn excluded_child(home: u32) -> Option<u32> {
-    let own = std::process::id();
-    (home != own).then_some(own)
+/// Returns the CPU time that home and its children have used for the application.
+fn application_cpu_seconds(home: &Node) -> Option<f64> {
+    let own = match home.api_cpu_seconds {
+        Some(api_cpu_seconds) => home.cpu_seconds - api_cpu_seconds,
+        // An older node reports its time in steps of 10 ms.
+        None => cpu_clock::process_seconds(home.pid)?,
+    };
+    let children = process::children_cpu_seconds(home.pid)?;
+    Some(own + children - home.load_tests_cpu_seconds.unwrap_or_default())
 }
 
 fn cold_starts(handlers: &[Handler]) -> (u64, u64) {
@@ -143,7 +148,7 @@ fn remote_nodes(nodes: &[Node]) -> BTreeMap<(NodeName, u64), RemoteUsage> {
         .filter(|node| node.pid != 0 && node.name.machine().is_some());
     let usage = |node: &Node| RemoteUsage {
         cpu_seconds: node.cpu_seconds,
-        resident_bytes: node.resident_bytes,
+        memory_bytes: node.memory_bytes,
     };
     running
         .map(|node| ((node.name.clone(), node.incarnation), usage(node)))
@@ -191,6 +196,11 @@ impl ServerStats {
         machines.len()
     }
 
+    /// Returns the CPU time of the web UI and the API since an earlier reading.
+    pub fn api_cpu_seconds_since(&self, before: &Self) -> Option<f64> {
+        Some(self.api_cpu_seconds? - before.api_cpu_seconds?)
+    }
+
     /// Returns the load generator's CPU time since an earlier reading.
     pub fn generator_cpu_seconds_since(&self, before: &Self) -> Option<f64> {
         Some(self.generator_cpu_seconds? - before.generator_cpu_seconds?)
@@ -201,7 +211,9 @@ impl ServerStats {
     pub fn other_processes_since(&self, before: &Self) -> Option<MachineTime> {
         let now = self.machine?;
         let earlier = before.machine?;
-        let own = self.local_cpu_seconds_since(before)? + self.generator_cpu_seconds_since(before)?;
+        let own = self.local_cpu_seconds_since(before)?
+            + self.api_cpu_seconds_since(before).unwrap_or_default()
+            + self.generator_cpu_seconds_since(before)?;
         Some(MachineTime {
             busy_seconds: now.busy_seconds - earlier.busy_seconds - own,
             total_seconds: now.total_seconds - earlier.total_seconds,
@@ -258,7 +270,7 @@ mod tests {
             let node = |(name, cpu_seconds): &(&str, f64)| {
                 let usage = RemoteUsage {
                     cpu_seconds: *cpu_seconds,
-                    resident_bytes: 0,
+                    memory_bytes: None,
                 };
                 ((NodeName::parse(name).unwrap(), 1), usage)
             };
@@ -284,7 +296,8 @@ mod tests {
     #[test]
     fn other_processes_are_the_rest_of_the_machine() {
         let reading = |server, generator, busy_seconds, total_seconds| ServerStats {
-            cpu_seconds: Some(server),
+            cpu_seconds: Some(server * 0.75),
+            api_cpu_seconds: Some(server * 0.25),
             generator_cpu_seconds: Some(generator),
             machine: Some(MachineTime {
                 busy_seconds,

@@ -1,13 +1,20 @@
 //! The list of all edges, for the API and its event stream.
 
+use cleave_storage::queue::QueueListing;
 use protocol::Transport;
 use protocol::api::edges::{Edge, EdgeQueue};
+use tokio::sync::OnceCell;
 
 use super::Context;
 
 /// Returns all edges with their policies, their transport settings and the depth of their queues. The queue of an edge is
 /// named `CALLER.CALLEE`.
 pub(super) async fn edge_list(context: &Context) -> Vec<Edge> {
+    edge_list_with(context, &OnceCell::new()).await
+}
+
+/// Like [`edge_list`], for a caller that needs the queues too. Their engines are asked only once.
+pub(super) async fn edge_list_with(context: &Context, queues: &OnceCell<QueueListing>) -> Vec<Edge> {
     let mut edges = context.edges.snapshot();
     context.policies.describe(&mut edges);
     let current = context.placement.status().actual;
@@ -18,7 +25,7 @@ pub(super) async fn edge_list(context: &Context) -> Vec<Edge> {
     if edges.iter().all(|edge| edge.transport != Transport::Queue) {
         return edges;
     }
-    let listing = context.queues.sample().await;
+    let listing = queues.get_or_init(|| context.queues.sample()).await;
     for edge in edges.iter_mut().filter(|edge| edge.transport == Transport::Queue) {
         let name = edge.caller.queue_to(edge.callee.as_str());
         let queue = listing.queues.iter().find(|queue| queue.name.as_str() == name);

@@ -12,14 +12,22 @@ use super::Context;
 
 /// Maximum number of periods.
 const REPORTS_MAX: usize = 8;
-/// Minimum time for which a report is reused.
+/// Minimum time for which a report is reused although foreign traces have changed.
 const REUSE_MIN: Duration = Duration::from_secs(1);
-/// A report is reused this many times as long as it took, so that polling needs only a small part of a core.
+/// Such a report is reused this many times as long as it took, so that polling needs only a small part of a core.
 const REUSE_FACTOR: u32 = 10;
 
-/// Reports by their period, each with the time at which it expires. One is computed at a time.
+/// Reports by their period. One is computed at a time.
 #[derive(Default)]
-pub(super) struct ForeignEdgeCache(Mutex<Lru<ForeignEdgesQuery, (Instant, ForeignEdges), REPORTS_MAX>>);
+pub(super) struct ForeignEdgeCache(Mutex<Lru<ForeignEdgesQuery, Entry, REPORTS_MAX>>);
+
+struct Entry {
+    report: ForeignEdges,
+    /// Version of the foreign traces. The report is valid for as long as they have it.
+    version: u64,
+    /// Time until which the report is also used for later versions.
+    expires: Instant,
+}
 
 impl ForeignEdgeCache {
     /// Returns the report of a period, without the edges that the router counts.
@@ -37,13 +45,21 @@ impl ForeignEdgeCache {
         }
         let mut reports = self.0.lock().await;
         let started = Instant::now();
-        let fresh = reports.get(&query).filter(|(expires, _)| started < *expires);
-        if let Some((_, report)) = fresh {
+        let version = context.traces.foreign_version();
+        let fresh = reports
+            .get(&query)
+            .filter(|entry| entry.version == version || started < entry.expires);
+        if let Some(Entry { report, .. }) = fresh {
             return Ok(without_counted(report.clone(), context));
         }
         let report = context.traces.foreign_edges(query).await?;
         let expires = Instant::now() + REUSE_MIN.max(started.elapsed() * REUSE_FACTOR);
-        reports.insert(query, (expires, report.clone()), 1);
+        let entry = Entry {
+            report: report.clone(),
+            version,
+            expires,
+        };
+        reports.insert(query, entry, 1);
         Ok(without_counted(report, context))
     }
 

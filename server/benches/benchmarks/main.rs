@@ -78,7 +78,7 @@ fn main() -> ExitCode {
         }
         "sql" => sql::rows(&executor),
         "traces" => traces::rows(&executor),
-        "ui" => ui::rows(&executor),
+        "ui" => ui::rows(&executor, words.get(1).map_or("", String::as_str)),
         "wire" => wire::rows(&executor),
         other => {
             println!(

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use cleave_core::cpu_clock;
 use common::procfs::{self, ProcessStat};
 
 /// A running server. Dropping it stops the process.
@@ -61,13 +62,20 @@ impl Process {
 
     /// Changes the placement of the shop, and waits until it is applied.
     pub fn place(&self, placement: &str) {
-        let placed = Command::new(program("cleave"))
-            .args(["place", placement, "--server", self.url("Cleave")])
+        self.command(&["place", placement]);
+    }
+
+    /// Runs a command of `cleave` for this node.
+    pub fn command(&self, arguments: &[&str]) {
+        let ended = Command::new(program("cleave"))
+            .args(arguments)
+            .args(["--server", self.url("Cleave")])
             .stdout(Stdio::null())
             .status();
         assert!(
-            placed.is_ok_and(|status| status.success()),
-            "the handlers are placed"
+            ended.is_ok_and(|status| status.success()),
+            "`cleave {}` failed",
+            arguments.join(" ")
         );
     }
 
@@ -106,15 +114,21 @@ impl Process {
         )
     }
 
-    /// Returns the CPU time of its threads and of those of its child processes so far.
+    /// Returns its CPU time and that of its running child processes so far.
     pub fn cpu_ns(&self) -> f64 {
-        self.sum_of_threads(|thread| {
-            let line = std::fs::read_to_string(thread.join("schedstat")).ok()?;
-            line.split(' ').next()?.parse().ok()
-        })
+        self.ids().filter_map(cpu_clock::process_seconds).sum::<f64>() * 1e9
     }
 
-    /// Returns how often these threads have gone to sleep so far.
+    /// Returns its process ID and those of its children.
+    fn ids(&self) -> impl Iterator<Item = u32> {
+        let own = self.child.id();
+        ProcessStat::read_all()
+            .into_iter()
+            .filter(move |(id, process)| *id == own || process.parent == own)
+            .map(|(id, _)| id)
+    }
+
+    /// Returns how often the threads of these processes have gone to sleep so far.
     pub fn wake_ups(&self) -> f64 {
         self.sum_of_threads(|thread| {
             let status = thread.join("status");
@@ -125,11 +139,8 @@ impl Process {
     }
 
     fn sum_of_threads(&self, read: impl Fn(&Path) -> Option<f64>) -> f64 {
-        let own = self.child.id();
-        ProcessStat::read_all()
-            .into_iter()
-            .filter(|(id, process)| *id == own || process.parent == own)
-            .filter_map(|(id, _)| std::fs::read_dir(format!("/proc/{id}/task")).ok())
+        self.ids()
+            .filter_map(|id| std::fs::read_dir(format!("/proc/{id}/task")).ok())
             .flat_map(Iterator::flatten)
             .filter_map(|thread| read(&thread.path()))
             .sum()

@@ -8,6 +8,7 @@ mod gossip;
 mod page_load;
 mod seed;
 mod tail;
+mod watching;
 
 use std::path::Path;
 
@@ -43,8 +44,15 @@ struct Harness<'a> {
     tasks: Tasks,
 }
 
-/// Runs all benchmarks of `ui`.
-pub fn rows(executor: &Runtime) -> Vec<Row> {
+/// Runs the benchmarks of `ui`, and returns the rows whose names begin with `only`.
+pub fn rows(executor: &Runtime, only: &str) -> Vec<Row> {
+    let mut rows = if only.starts_with("watch") { Vec::new() } else { browser_rows(executor) };
+    rows.retain(|row| row.name.starts_with(only));
+    rows.extend(executor.block_on(watching::rows(only)));
+    rows
+}
+
+fn browser_rows(executor: &Runtime) -> Vec<Row> {
     let directory = tempfile::tempdir().expect("a directory for home");
     std::fs::write(directory.path().join("cleave.toml"), RULES).expect("home's rules");
     copy_components(directory.path());

@@ -42,11 +42,6 @@ impl ProcessStat {
         !matches!(self.state, 'Z' | 'X')
     }
 
-    /// Returns the CPU time of the process in seconds. The resolution is 10 ms.
-    pub fn cpu_seconds(&self) -> f64 {
-        seconds(self.ticks)
-    }
-
     /// Parses a line in the format of `proc_pid_stat(5)`.
     fn parse(line: &str) -> Option<Self> {
         // Field 2, the command, may contain spaces and parentheses. The last parenthesis closes it, and field 3 follows.
@@ -86,7 +81,15 @@ pub fn seconds(ticks: u64) -> f64 {
     ticks as f64 / TICKS_PER_SECOND
 }
 
-/// Returns the resident memory of a process in bytes. A zombie has none.
+/// Returns the memory of a process in bytes, as all pages, commands and reports show it: its proportional set size (PSS).
+/// A page that several processes share is divided among them, so the memory of processes can be added.
+///
+/// The kernel visits every page for it, which takes milliseconds.
+pub fn memory_bytes(process: impl Display) -> Option<u64> {
+    field_bytes(&format!("/proc/{process}/smaps_rollup"), "Pss")
+}
+
+/// Returns the resident set size (RSS) of a process in bytes, in which shared pages count fully. A zombie has none.
 pub fn resident_bytes(process: impl Display) -> Option<u64> {
     field_bytes(&format!("/proc/{process}/status"), "VmRSS")
 }
@@ -121,7 +124,7 @@ mod tests {
             ended_children_ticks: 50,
         };
         assert_eq!(ProcessStat::parse(line), Some(stat));
-        assert_eq!(stat.cpu_seconds(), 3.0);
+        assert_eq!(seconds(stat.ticks), 3.0);
     }
 
     #[test]

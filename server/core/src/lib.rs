@@ -11,14 +11,17 @@
 //! - [`clock`] alone reads the wall clock. Times of a node go back only if the system clock was set back by more than a
 //!   second, and then once.
 //! - [`shutdown`]: every task of a node starts here. A panic ends only its own task.
+//! - [`api_cpu`]: the CPU time of the web UI and the API never decreases, and nothing counts twice.
 //! - [`console`]: writing to standard error never waits and never fails.
 //! - [`atomic_file`]: a reader sees either the old or the new content.
 //! - [`text`]: an ambiguous encoding is refused, never guessed.
 
+pub mod api_cpu;
 pub mod atomic_file;
 pub mod clock;
 pub mod connector;
 pub mod console;
+pub mod cpu_clock;
 pub mod dispatch;
 pub mod faults;
 pub mod histogram;

@@ -16,11 +16,14 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
+use crate::api_cpu;
+
 /// The tasks of one part of a node. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct Tasks {
     token: CancellationToken,
     running: Arc<TaskCounters>,
+    is_for_api: bool,
 }
 
 impl Tasks {
@@ -34,7 +37,17 @@ impl Tasks {
     pub fn child(&self) -> Self {
         Self {
             token: self.token.child_token(),
+            is_for_api: self.is_for_api,
             ..Self::default()
+        }
+    }
+
+    /// Returns the same group for tasks whose CPU time is that of the web UI and the API, not of the application.
+    #[must_use]
+    pub fn for_api(&self) -> Self {
+        Self {
+            is_for_api: true,
+            ..self.clone()
         }
     }
 
@@ -56,6 +69,7 @@ impl Tasks {
         task: BoxFuture<'static, T>,
     ) -> JoinHandle<Option<T>> {
         let guard = TaskGuard::new(self.running.counter(name));
+        let task = if self.is_for_api { api_cpu::count(task).boxed() } else { task };
         tokio::spawn(AssertUnwindSafe(task).catch_unwind().map(move |outcome| {
             if outcome.is_err() {
                 tracing::error!(task.name = name, "task `{name}` panicked");

@@ -240,13 +240,19 @@ impl Db {
     /// Returns a handle with a read-only pool of its own, so that its readers do not wait for others.
     #[must_use]
     pub fn with_own_readers(&self) -> Self {
-        let options = self.readers.connect_options();
+        self.with_readers((*self.readers.connect_options()).clone())
+    }
+
+    /// Like [`Self::with_own_readers`]. Each reader has a thread, which gets its name from `name` when it starts.
+    #[must_use]
+    pub fn with_named_readers(&self, name: fn() -> String) -> Self {
+        let options = (*self.readers.connect_options()).clone();
+        self.with_readers(options.thread_name(move |_| name()))
+    }
+
+    fn with_readers(&self, options: SqliteConnectOptions) -> Self {
         Self {
-            readers: self
-                .readers
-                .options()
-                .clone()
-                .connect_lazy_with((*options).clone()),
+            readers: self.readers.options().clone().connect_lazy_with(options),
             ..self.clone()
         }
     }

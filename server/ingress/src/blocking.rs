@@ -1,12 +1,14 @@
 //! Runs slow work on blocking threads, away from the threads that serve calls.
 
+use cleave_core::api_cpu;
+
 use super::error::Failure;
 
 /// Runs `work` and returns its result. A panic becomes an internal error.
 pub async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = tokio::task::spawn_blocking(api_cpu::inherit(work)).await;
     done.map_err(|error| Failure::internal(&error))
 }
 

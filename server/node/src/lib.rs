@@ -38,6 +38,7 @@ mod origin;
 mod otlp;
 mod placement_events;
 pub mod policies;
+mod process_monitor;
 mod queue_consumers;
 mod queued_edges;
 mod services;

@@ -8,7 +8,6 @@ mod replies;
 mod usage;
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,10 +15,10 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use cleave_core::api_cpu;
 use cleave_core::clock::Clock;
 use cleave_placement::{Child, ChildEvent, Children, NodeEvent, NodeManager, NodeSpec};
 use cleave_transport::{CertificateAuthority, ControlMessage, PeerTransport};
-use common::procfs::{self, ProcessStat};
 use parking_lot::Mutex;
 use protocol::api::attention::Concern;
 use protocol::api::event_log::EventKind;
@@ -37,6 +36,7 @@ use super::event_log::EventLog;
 use super::local_node::{LocalNode, served_by};
 use crate::cluster::machines::MachineRegistry;
 use crate::cluster::{ClusterConfig, node_ports};
+use crate::process_monitor::ProcessMonitor;
 
 /// Timeout for a child's reply to a control message.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -86,6 +86,7 @@ pub(super) struct NodeRegistry {
     /// The last routes that all running nodes were asked to apply, after their replies.
     pub(super) published: watch::Sender<Arc<Routes>>,
     usage: usage::UsageHistory,
+    monitor: Arc<ProcessMonitor>,
 }
 
 impl NodeRegistry {
@@ -124,6 +125,7 @@ impl NodeRegistry {
             changes: watch::Sender::new(0),
             published: watch::Sender::default(),
             usage: usage::UsageHistory::default(),
+            monitor: Arc::default(),
         };
         let nodes = Arc::new(nodes);
         let tasks = &nodes.local_node.tasks;
@@ -289,7 +291,9 @@ impl NodeRegistry {
     /// Returns the nodes for the API, home first.
     pub(super) fn list(&self, handlers_of_home: Vec<HandlerName>) -> Vec<Node> {
         let (sent, received) = self.quic().transferred_bytes();
-        let (cpu_seconds, resident_bytes) = process_usage("self");
+        // Read first, so that the time of the process includes all of it.
+        let api_cpu_time = api_cpu::total();
+        let usage = self.monitor.usage(NodeName::home(), std::process::id());
         let home = Node {
             name: NodeName::home(),
             state: NodeState::Ready,
@@ -298,8 +302,11 @@ impl NodeRegistry {
             incarnation: 1,
             handlers: handlers_of_home,
             started_unix_ms: self.started_unix_ms,
-            cpu_seconds,
-            resident_bytes,
+            cpu_seconds: usage.cpu_seconds,
+            api_cpu_seconds: Some(api_cpu_time.as_secs_f64()),
+            load_tests_cpu_seconds: Some(api_cpu::ended_load_tests().as_secs_f64()),
+            memory_bytes: usage.memory_bytes,
+            resident_bytes: usage.resident_bytes,
             network_bytes_sent: sent,
             network_bytes_received: received,
             certificate: Some(self.own_certificate_dates()),
@@ -308,11 +315,11 @@ impl NodeRegistry {
         let children = self.child_states.lock();
         let children = children.iter().filter_map(|(name, entry)| {
             let status = entry.child.as_ref()?.status();
-            let (cpu_seconds, resident_bytes) = match name.machine() {
-                None => status.pid.map(process_usage),
+            let usage = match name.machine() {
+                None => status.pid.map(|pid| self.monitor.usage(name.clone(), pid)),
                 Some(_) => self.machines.as_ref().and_then(|machines| machines.usage(name)),
-            }
-            .unwrap_or_default();
+            };
+            let usage = usage.as_ref();
             Some(Node {
                 name: name.clone(),
                 state: if status.pid.is_none() { NodeState::Down } else { entry.state },
@@ -321,8 +328,11 @@ impl NodeRegistry {
                 incarnation: u64::from(start_of(status.incarnation)),
                 handlers: entry.handlers.clone(),
                 started_unix_ms: status.started_unix_ms,
-                cpu_seconds,
-                resident_bytes,
+                cpu_seconds: usage.map_or(0.0, |usage| usage.cpu_seconds),
+                api_cpu_seconds: None,
+                load_tests_cpu_seconds: None,
+                memory_bytes: usage.and_then(|usage| usage.memory_bytes),
+                resident_bytes: usage.map_or(0, |usage| usage.resident_bytes),
                 network_bytes_sent: entry.stats.network_bytes_sent,
                 network_bytes_received: entry.stats.network_bytes_received,
                 certificate: Some(self.certificate_dates(entry.certificate_issued_unix_ms)),
@@ -523,13 +533,4 @@ impl NodeManager for NodeRegistry {
         }
         self.update_children(|children| children.remove(&node));
     }
-}
-
-/// Returns the CPU time in seconds and the resident memory in bytes. They are 0 if the process has ended.
-fn process_usage(process: impl Display) -> (f64, u64) {
-    let stat = ProcessStat::read(&process);
-    (
-        stat.map_or(0.0, |stat| stat.cpu_seconds()),
-        procfs::resident_bytes(&process).unwrap_or_default(),
-    )
 }

@@ -223,7 +223,10 @@ pub struct ProcessUsage {
     pub node: NodeName,
     /// CPU time since its start.
     pub cpu_seconds: f64,
-    /// Resident memory.
+    /// Memory as the proportional set size (PSS). Older agents do not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
+    /// Resident set size (RSS).
     pub resident_bytes: u64,
 }
 

@@ -34,6 +34,7 @@ mod shop;
 mod text;
 mod trace;
 mod traces;
+mod watching;
 
 use std::path::{Path, PathBuf};
 
@@ -100,7 +101,7 @@ async fn detects_console_errors_and_overflow() {
 /// Scenario: a user buys something in the shop, reads the trace in Cleave and switches to Apart. The trace of a second
 /// purchase then spans several processes.
 #[test]
-#[ignore = "needs browser; slow"]
+#[ignore = "needs browser"]
 fn a_purchase_is_followed_together_and_apart() {
     let home = Home::shop().start();
     let (shop, ui) = (format!("http://{}/", home.ingress.address()), home.url());

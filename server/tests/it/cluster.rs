@@ -68,6 +68,7 @@ fn shop_runs_on_three_hosts_over_ipv6() {
     let report = cleave(&[&load[..], &short].concat()).json();
     let measured = &report["placements"]["apart"];
     assert_eq!(measured["other_machines"], 2, "{report}");
+    assert!(measured["memory_bytes"].is_number(), "{report}");
     assert!(measured["cpu_seconds_per_request"].is_number(), "{report}");
 }
 

@@ -21,7 +21,7 @@ fn wait_for_edge_cost(home: &Home, transport: Transport) -> EdgeCost {
         let costs: EdgeCosts = home.api.get("/api/v1/edges/bill");
         let found = edge(&costs, "frontend", "currency").filter(|edge| edge.transport == transport);
         match found {
-            Some(edge) if edge.sample.as_ref().is_some_and(|sample| sample.calls >= 5) => Ok(edge.clone()),
+            Some(edge) if edge.sufficient_sample().is_some() => Ok(edge.clone()),
             other => Err(format!("{other:?}")),
         }
     })

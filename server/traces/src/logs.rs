@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use cleave_core::api_cpu;
 use cleave_core::shutdown::Tasks;
 use cleave_db::{self as db, Db, Synchronous, group_commit};
 use protocol::api::logs::{LINES_MAX, LogPage, LogQuery, SEARCH_BYTES_MAX};
@@ -69,6 +70,7 @@ impl Logs {
         tasks: &Tasks,
     ) -> Result<Self, db::Error> {
         let (db, writer) = Db::open(path, store::MIGRATIONS, Synchronous::Normal).await?;
+        let db = db.with_named_readers(api_cpu::thread_name);
         let stats = Arc::new(Stats::default());
         let (batches, waiting) = mpsc::channel(BATCHES_QUEUED_MAX);
         tasks.spawn("log-batches", collect(lines, batches, tasks.token()));

@@ -308,7 +308,7 @@ impl Live {
             for node in nodes {
                 let [cpu, memory] = usage.entry(node.name.clone()).or_default();
                 cpu.push(shares.get(&node.name).copied().unwrap_or_default());
-                memory.push(node.resident_bytes as f64);
+                memory.push(node.memory_bytes.unwrap_or_default() as f64);
             }
         });
         self.cpu.set(shares);

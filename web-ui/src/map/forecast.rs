@@ -93,7 +93,9 @@ impl Forecast {
                 .sample
                 .as_ref()
                 .is_none_or(|sample| sample.awaited_per_request > 0.0),
-            before_ns: sample_in(edge, &self.before).map(|sample| sample.overhead_p50_ns),
+            before_ns: sample_in(edge, &self.before)
+                .filter(|sample| sample.is_sufficient())
+                .map(|sample| sample.overhead_p50_ns),
             predicted: costs.find(|cost| cost.transport == transport)?.clone(),
         })
     }

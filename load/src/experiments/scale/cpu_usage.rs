@@ -1,11 +1,11 @@
-//! `CpuUsage`: CPU time of each process during a closed loop, from `/proc`.
+//! `CpuUsage`: CPU time of each process during a closed loop, from the kernel.
 //!
 //! The API is not asked for it, because its answers are late when the server is busy.
 
 use std::time::Instant;
 
 use anyhow::bail;
-use common::procfs::ProcessStat;
+use cleave_core::cpu_clock;
 use load_generator::stop::Stop;
 use protocol::api::nodes::Node;
 use tokio::time::sleep_until;
@@ -30,6 +30,14 @@ impl CpuUsage {
     /// Returns the seconds of all processes of the server.
     pub(super) fn total(&self) -> f64 {
         self.processes.iter().map(|process| process.1).sum()
+    }
+
+    /// Subtracts the time that home has used for the web UI and the API.
+    pub(super) fn without_api(mut self, api_seconds: f64) -> Self {
+        if let Some((_, seconds)) = self.processes.iter_mut().find(|(name, _)| name == HOME) {
+            *seconds = (*seconds - api_seconds).max(0.0);
+        }
+        self
     }
 
     /// Returns the difference to an earlier reading of the same processes.
@@ -74,15 +82,15 @@ impl NodeProcesses {
     fn read(&self) -> anyhow::Result<CpuUsage> {
         let mut processes = Vec::with_capacity(self.0.len());
         for (name, pid) in &self.0 {
-            let Some(stat) = ProcessStat::read(pid) else {
+            let Some(seconds) = cpu_clock::process_seconds(*pid) else {
                 bail!(
                     "the process {pid} of `{name}` is not in /proc; it ended, or it runs on another machine, where \
                      `cleave load` must run too"
                 );
             };
-            processes.push((name.clone(), stat.cpu_seconds()));
+            processes.push((name.clone(), seconds));
         }
-        let generator = ProcessStat::read("self").map_or(0.0, |stat| stat.cpu_seconds());
+        let generator = cpu_clock::process_seconds(std::process::id()).unwrap_or_default();
         Ok(CpuUsage { processes, generator })
     }
 }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use axum::Json;
 use bytes::Bytes;
+use cleave_core::api_cpu;
 use cleave_core::dispatch::{Call, Dispatch};
 use cleave_core::json;
 use cleave_core::telemetry::{redact_error, unsampled_context};
@@ -52,7 +53,10 @@ pub(super) async fn measure(
     let running = Arc::clone(&app.measuring).try_lock_owned().map_err(is_busy)?;
     let deadline = Instant::now() + TIMEOUT;
     let (path, payload) = match request.protocol {
-        CallProtocol::Rpc => return repeat_rpc(&app, &function, args, deadline).await.map(Json),
+        CallProtocol::Rpc => {
+            let calls = repeat_rpc(&app, &function, args, deadline);
+            return api_cpu::exclude(calls).await.map(Json);
+        }
         protocol => encode(&app, &function.path, protocol, (&named, &args))?,
     };
     let call = IngressCall {
@@ -65,7 +69,7 @@ pub(super) async fn measure(
     // On a thread of its own, the client and the server wake each other as two processes do.
     let thread = WorkerThread::spawn(0, move || async move {
         let _running = running;
-        tokio::time::timeout_at(deadline.into(), call.measure(&ingress)).await?
+        tokio::time::timeout_at(deadline.into(), api_cpu::count(call.measure(&ingress))).await?
     });
     let failed = |error| Failure::bad_gateway(format!("a call of `{}` failed: {error}", function.path));
     thread.map_err(failed)?.join().await.map(Json).map_err(failed)

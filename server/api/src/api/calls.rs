@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::Request;
+use cleave_core::api_cpu;
 use cleave_core::dispatch::{Call, Dispatch};
 use cleave_core::json;
 use cleave_core::telemetry::{OpenSpan, redact_error, redact_json};
@@ -95,7 +96,7 @@ async fn dispatch_call(
     if let Some(span) = &span {
         call.trace = span.context();
     }
-    let reply = context.router.dispatch(call).await;
+    let reply = api_cpu::exclude(async { context.router.dispatch(call).await }).await;
     if let Some(span) = &mut span {
         span.span_mut().status = match &reply {
             Ok(reply) if reply.is_err => SpanStatus::Err,

@@ -20,7 +20,7 @@ use super::{AppState, JsonResult};
 use crate::Context;
 use crate::edge_list::edge_list;
 
-/// Time for which a report is reused. Computing it reads some thousand spans.
+/// Time for which a report is reused. The next one reads only the traces that are new.
 const CACHE_TTL: Duration = Duration::from_secs(2);
 /// Maximum time to wait for the newest spans. If the store is slower, the report goes without them.
 const WRITER_TIMEOUT: Duration = Duration::from_secs(1);

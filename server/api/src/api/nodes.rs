@@ -13,6 +13,7 @@ use super::extract::{EmptyBody, JsonBody, PathParam};
 use super::{AppState, single_page};
 
 pub(super) async fn list(app: AppState) -> Json<Page<Node>> {
+    app.home.measure_memory().await;
     single_page(app.home.nodes())
 }
 

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_core::shutdown::Tasks;
+use cleave_storage::queue::QueueListing;
 use futures_util::future::{join, join_all};
 use protocol::api::events::Event;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OnceCell, Semaphore, watch};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::Context;
-use crate::edge_list::edge_list;
+use crate::edge_list::edge_list_with;
 
 /// Maximum number of concurrent event streams.
 pub(super) const STREAMS_MAX: usize = 64;
@@ -156,7 +157,8 @@ impl Hub {
     }
 
     async fn refresh(&self, kinds: &[SnapshotKind]) {
-        let events = join_all(kinds.iter().map(|kind| self.sample(*kind))).await;
+        let queues = OnceCell::new();
+        let events = join_all(kinds.iter().map(|kind| self.sample(*kind, &queues))).await;
         for (kind, event) in kinds.iter().zip(events) {
             let name = event.name();
             let data = to_json(&event);
@@ -175,15 +177,18 @@ impl Hub {
         }
     }
 
-    async fn sample(&self, kind: SnapshotKind) -> Event {
+    async fn sample(&self, kind: SnapshotKind, queues: &OnceCell<QueueListing>) -> Event {
         let context = &self.context;
         match kind {
             SnapshotKind::Status => Event::Status(Box::new(context.home.status())),
             SnapshotKind::Handlers => Event::Handlers(context.home.handlers()),
             SnapshotKind::Nodes => Event::Nodes(context.home.nodes()),
             SnapshotKind::Placement => Event::Placement(Box::new(context.placement.status())),
-            SnapshotKind::Queues => Event::Queues(context.queues.sample().await.queues),
-            SnapshotKind::Edges => Event::Edges(edge_list(context).await),
+            SnapshotKind::Queues => {
+                let listing = queues.get_or_init(|| context.queues.sample()).await;
+                Event::Queues(listing.queues.clone())
+            }
+            SnapshotKind::Edges => Event::Edges(edge_list_with(context, queues).await),
             SnapshotKind::Faults => Event::Faults(context.home.faults()),
         }
     }

@@ -11,7 +11,7 @@ use cleave_ingress::error::Failure;
 use futures_util::stream::{Stream, unfold};
 use protocol::api::events::Event;
 use protocol::api::traces::TraceSummary;
-use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{OwnedSemaphorePermit, broadcast, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -20,10 +20,13 @@ use super::hub::{Hub, STREAMS_MAX, SnapshotKind, Snapshots, to_json};
 
 /// Interval between keep-alive comments on an idle stream.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(15);
-/// Minimum time between two events with traces, and maximum number of traces in one event. That is fast enough for
-/// people, and the page updates many rows at once instead of one by one.
-const TRACES_EVERY: Duration = Duration::from_millis(100);
+/// Shortest and longest pause after an event with traces. Each event wakes the node, so the pause is short only while
+/// the events would otherwise be full.
+const TRACES_PAUSE_MIN: Duration = Duration::from_millis(100);
+const TRACES_PAUSE_MAX: Duration = Duration::from_millis(500);
+/// Maximum number of traces in one event, and the number at which the pause aims.
 const TRACES_MAX: usize = 100;
+const TRACES_USUAL: u32 = 25;
 
 /// Handles `GET events`.
 pub(crate) async fn stream(
@@ -43,7 +46,8 @@ pub(crate) async fn stream(
         seen_versions: [0; SnapshotKind::ALL.len()],
         pending: VecDeque::new(),
         traces: Vec::new(),
-        next_traces_at: Instant::now(),
+        traces_pause: TRACES_PAUSE_MIN,
+        paused_until: None,
         _permit: permit,
     };
     subscriber.queue_snapshots();
@@ -62,7 +66,9 @@ struct Subscriber {
     seen_versions: [u64; SnapshotKind::ALL.len()],
     pending: VecDeque<Sent>,
     traces: Vec<TraceSummary>,
-    next_traces_at: Instant,
+    traces_pause: Duration,
+    /// End of the pause after the last traces. Until then, new ones wait in their channel and wake nobody.
+    paused_until: Option<Instant>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -75,6 +81,7 @@ impl Subscriber {
             if let Some(event) = self.pending.pop_front() {
                 return Some(event);
             }
+            let pause = tokio::time::sleep_until(self.paused_until.unwrap_or_else(Instant::now));
             tokio::select! {
                 biased;
                 () = self.token.cancelled() => return None,
@@ -82,18 +89,38 @@ impl Subscriber {
                     changed.ok()?;
                     self.queue_snapshots();
                 }
-                batch = self.trace_updates.recv() => match batch {
-                    Ok(batch) => self.merge_traces(&batch),
+                batch = self.trace_updates.recv(), if self.paused_until.is_none() => match batch {
+                    Ok(batch) => {
+                        self.merge_traces(&batch);
+                        self.queue_traces();
+                    }
                     Err(RecvError::Lagged(_)) => self.push(&Event::Lagged),
                     Err(RecvError::Closed) => return None,
                 },
-                () = tokio::time::sleep_until(self.next_traces_at), if !self.traces.is_empty() => {
-                    let traces = std::mem::take(&mut self.traces);
-                    self.push(&Event::Traces(traces));
-                    self.next_traces_at = Instant::now() + TRACES_EVERY;
-                }
+                () = pause, if self.paused_until.is_some() => self.queue_traces(),
             }
         }
+    }
+
+    /// Queues the traces that have arrived, and begins a pause if there are any.
+    fn queue_traces(&mut self) {
+        loop {
+            match self.trace_updates.try_recv() {
+                Ok(batch) => self.merge_traces(&batch),
+                Err(TryRecvError::Lagged(_)) => self.push(&Event::Lagged),
+                Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+            }
+        }
+
+        let traces = std::mem::take(&mut self.traces);
+        if traces.is_empty() {
+            self.paused_until = None;
+            return;
+        }
+
+        self.traces_pause = next_pause(self.traces_pause, traces.len() as u32);
+        self.paused_until = Some(Instant::now() + self.traces_pause);
+        self.push(&Event::Traces(traces));
     }
 
     fn push(&mut self, event: &Event) {
@@ -119,5 +146,22 @@ impl Subscriber {
         self.traces.extend_from_slice(batch);
         let excess = self.traces.len().saturating_sub(TRACES_MAX);
         self.traces.drain(..excess);
+    }
+}
+
+/// Returns the pause after an event with at least one trace.
+fn next_pause(last: Duration, traces: u32) -> Duration {
+    (last * TRACES_USUAL / traces).clamp(TRACES_PAUSE_MIN, TRACES_PAUSE_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_is_short_only_for_many_traces() {
+        let next_ms = |last_ms, traces| next_pause(Duration::from_millis(last_ms), traces).as_millis();
+        assert_eq!([next_ms(100, 1), next_ms(500, 5)], [500, 500]);
+        assert_eq!([next_ms(500, 100), next_ms(125, 100)], [125, 100]);
     }
 }

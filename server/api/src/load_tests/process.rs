@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use cleave_core::api_cpu;
 use cleave_placement::NodeCommand;
 use protocol::api::load_tests::{LoadProgress, LoadTest, LoadTestState, SECONDS_MAX};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -93,9 +94,18 @@ pub(super) async fn follow(
         interrupt(id);
         tokio::time::sleep(stop_max).await;
     };
-    tokio::select! {
+    let ended = tokio::select! {
         ended = read_to_end(&mut child, update) => ended,
         () = overdue => Err("it did not stop in time and was killed; check the placement".to_owned()),
+    };
+    // Only a process that is about to be killed still has its id.
+    record_cpu_time(&child);
+    ended
+}
+
+fn record_cpu_time(child: &Child) {
+    if let Some(pid) = child.id() {
+        api_cpu::add_ended_load_test(pid);
     }
 }
 
@@ -121,6 +131,7 @@ async fn read_to_end(
             Err(_) => {}
         }
     }
+    record_cpu_time(child);
     let status = child.wait().await.map_err(|error| error.to_string())?;
     Ok((status, message))
 }
@@ -128,6 +139,7 @@ async fn read_to_end(
 pub(super) fn apply(test: &mut LoadTest, progress: &LoadProgress) {
     match progress {
         LoadProgress::Phase(phase) => test.phase.clone_from(phase),
+        LoadProgress::Notice(notice) => test.notices.push(notice.clone()),
         LoadProgress::Second(second) => {
             if test.seconds.len() == SECONDS_MAX {
                 test.seconds.remove(0);

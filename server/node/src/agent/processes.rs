@@ -14,7 +14,6 @@ use bytes::Bytes;
 use cleave_core::shutdown::Tasks;
 use cleave_placement::children::{LocalStarter, NodeProcess, ProcessStarter};
 use cleave_runtime as runtime;
-use common::procfs::{self, ProcessStat};
 use parking_lot::Mutex;
 use protocol::control::NodeBootstrap;
 use protocol::machine::{MachineReply, MachineRequest, ProcessKey, ProcessUsage};
@@ -24,6 +23,7 @@ use tokio::sync::watch;
 use super::components::ComponentReceiver;
 use super::internal;
 use super::watchdog::Watchdog;
+use crate::process_monitor::ProcessMonitor;
 
 /// Longest wait for the end of a process. Home then asks again.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -51,6 +51,7 @@ pub(crate) struct Processes {
     settings: AgentSettings,
     components: ComponentReceiver,
     watchdog: Watchdog,
+    monitor: ProcessMonitor,
     table: Arc<Mutex<ProcessTable>>,
 }
 
@@ -86,6 +87,7 @@ impl Processes {
             components: ComponentReceiver::open(&settings.code)?,
             settings,
             watchdog: Watchdog::new(),
+            monitor: ProcessMonitor::default(),
             table: Arc::default(),
         });
         let watching = Arc::clone(&processes).end_without_home();
@@ -152,11 +154,12 @@ impl Processes {
             .map(|((node, _), process)| (node.clone(), process.pid))
             .collect();
         drop(table);
-        let usage = processes.into_iter().map(|(node, pid)| ProcessUsage {
-            node,
-            cpu_seconds: ProcessStat::read(pid).map_or(0.0, |stat| stat.cpu_seconds()),
-            resident_bytes: procfs::resident_bytes(pid).unwrap_or_default(),
-        });
+
+        self.monitor
+            .measure(&processes.iter().map(|(_, pid)| *pid).collect());
+        let usage = processes
+            .into_iter()
+            .map(|(node, pid)| self.monitor.usage(node, pid));
         usage.collect()
     }
 

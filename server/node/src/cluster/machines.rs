@@ -27,7 +27,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use protocol::api::machines::{Machine, MachineState};
 use protocol::control::{Control, NodeBootstrap};
-use protocol::machine::{MachineReply, MachineRequest};
+use protocol::machine::{MachineReply, MachineRequest, ProcessUsage};
 use protocol::{MachineName, NodeName};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -177,8 +177,8 @@ impl MachineRegistry {
         }
     }
 
-    /// Returns the CPU time in seconds and the resident memory in bytes of a node on another machine.
-    pub(crate) fn usage(&self, node: &NodeName) -> Option<(f64, u64)> {
+    /// Returns the CPU time and the memory of a node on another machine.
+    pub(crate) fn usage(&self, node: &NodeName) -> Option<ProcessUsage> {
         self.link(&node.machine()?).ok()?.usage(node)
     }
 

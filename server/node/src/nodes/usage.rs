@@ -1,9 +1,10 @@
 //! `UsageHistory`: CPU usage and memory of every node over the last minutes, for charts.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_core::api_cpu;
 use parking_lot::Mutex;
 use protocol::NodeName;
 use protocol::api::nodes::{Node, NodeUsage, UsageHistory as History};
@@ -21,8 +22,16 @@ const SAMPLES_MAX: usize = 120;
 struct Samples {
     incarnation: u64,
     cpu_seconds: f64,
-    /// CPU usage as a share of one core, and resident memory in bytes, oldest first.
-    values: VecDeque<(f64, u64)>,
+    /// Oldest first.
+    values: VecDeque<Sample>,
+}
+
+#[derive(Debug)]
+struct Sample {
+    /// CPU usage as a share of one core.
+    cpu: f64,
+    memory_bytes: u64,
+    resident_bytes: u64,
 }
 
 /// Samples of all nodes.
@@ -48,7 +57,11 @@ impl UsageHistory {
             if samples.values.len() == SAMPLES_MAX {
                 samples.values.pop_front();
             }
-            samples.values.push_back((share, node.resident_bytes));
+            samples.values.push_back(Sample {
+                cpu: share,
+                memory_bytes: node.memory_bytes.unwrap_or_default(),
+                resident_bytes: node.resident_bytes,
+            });
         }
     }
 
@@ -56,8 +69,13 @@ impl UsageHistory {
         let history = self.0.lock();
         let node = |(name, samples): (&NodeName, &Samples)| NodeUsage {
             name: name.clone(),
-            cpu: samples.values.iter().map(|(cpu, _)| *cpu).collect(),
-            resident_bytes: samples.values.iter().map(|(_, memory)| *memory).collect(),
+            cpu: samples.values.iter().map(|sample| sample.cpu).collect(),
+            memory_bytes: samples.values.iter().map(|sample| sample.memory_bytes).collect(),
+            resident_bytes: samples
+                .values
+                .iter()
+                .map(|sample| sample.resident_bytes)
+                .collect(),
         };
         History {
             interval_ms: INTERVAL.as_millis() as u64,
@@ -72,12 +90,26 @@ impl NodeRegistry {
         self.usage.snapshot()
     }
 
+    /// Updates the memory of the nodes on this machine.
+    pub(crate) async fn measure_memory(&self) {
+        let mut pids = BTreeSet::from([std::process::id()]);
+        for (name, entry) in self.child_states.lock().iter() {
+            let local = entry.child.as_ref().filter(|_| name.machine().is_none());
+            pids.extend(local.and_then(|child| child.status().pid));
+        }
+
+        let monitor = Arc::clone(&self.monitor);
+        // After a failure, the last readings stay.
+        let _ = tokio::task::spawn_blocking(api_cpu::inherit(move || monitor.measure(&pids))).await;
+    }
+
     /// Samples the usage of all nodes until the task is cancelled.
     pub(crate) async fn sample_usage(self: Arc<Self>) {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut before = ticks.tick().await;
         loop {
+            self.measure_memory().await;
             self.usage.add(
                 &self.list(Vec::new()),
                 before.elapsed().max(Duration::from_millis(1)),
@@ -104,6 +136,9 @@ mod tests {
             handlers: Vec::new(),
             started_unix_ms: 0,
             cpu_seconds,
+            api_cpu_seconds: None,
+            load_tests_cpu_seconds: None,
+            memory_bytes: Some(16),
             resident_bytes: 64,
             network_bytes_sent: 0,
             network_bytes_received: 0,
@@ -122,6 +157,7 @@ mod tests {
         let found = history.snapshot();
         assert_eq!(found.nodes.len(), 1, "`ad` is gone");
         assert_eq!(found.nodes[0].cpu, [0.0, 0.5, 0.25]);
+        assert_eq!(found.nodes[0].memory_bytes, [16; 3]);
         assert_eq!(found.nodes[0].resident_bytes, [64; 3]);
         for _ in 0..SAMPLES_MAX {
             history.add(&[node("cart", 2, 0.25)], second);

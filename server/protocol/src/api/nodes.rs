@@ -51,7 +51,10 @@ pub struct NodeUsage {
     pub name: NodeName,
     /// CPU usage as a share of one core.
     pub cpu: Vec<f64>,
-    /// Resident memory of the process.
+    /// Memory of the process (PSS), or 0 while it was not known.
+    #[serde(default)]
+    pub memory_bytes: Vec<u64>,
+    /// Resident set size (RSS) of the process.
     pub resident_bytes: Vec<u64>,
 }
 
@@ -74,7 +77,17 @@ pub struct Node {
     pub started_unix_ms: u64,
     /// CPU time of the process.
     pub cpu_seconds: f64,
-    /// Resident memory of the process.
+    /// Part of `cpu_seconds` that was used for the web UI and the API, without calls of handlers. Only home has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub api_cpu_seconds: Option<f64>,
+    /// CPU time of the ended load tests that the node ran as child processes. Only home has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load_tests_cpu_seconds: Option<f64>,
+    /// Memory of the process as its proportional set size (PSS): a shared page is divided among its processes. Absent if
+    /// it is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
+    /// Resident set size (RSS) of the process. Shared pages count fully, so do not add it up over nodes.
     pub resident_bytes: u64,
     /// Bytes sent to other nodes: UDP payload for QUIC, stream data for other transports.
     #[serde(rename = "quic_bytes_sent")]

@@ -5,6 +5,7 @@
 //! source: calls of the edge itself, calls of other edges, or the benchmark. The caller chooses the stored requests.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use cleave_core::telemetry::fields;
 use cleave_core::telemetry::percentiles::{median, percentile, stage_percentiles};
@@ -39,9 +40,9 @@ pub struct Request {
     /// True for the delivery of a message. Its calls count, but as a part of the request that sent the message.
     pub is_continuation: bool,
     /// Client spans.
-    pub calls: Vec<Span>,
+    pub calls: Arc<[Span]>,
     /// Spans on its critical path. The delivery of a message has none.
-    pub awaited: BTreeSet<SpanId>,
+    pub awaited: Arc<BTreeSet<SpanId>>,
 }
 
 /// A stored call along an edge.
@@ -94,7 +95,7 @@ fn calls_by_edge<'a>(edges: &[Edge], requests: &'a [Request]) -> Vec<CallsByTran
     let indexes: HashMap<(&str, &HandlerName), usize> = order.into_iter().map(key).collect();
     let mut by_edge = vec![CallsByTransport::new(); edges.len()];
     for (request, stored) in requests.iter().enumerate() {
-        for span in &stored.calls {
+        for span in stored.calls.iter() {
             let key = span
                 .text_attribute(fields::EDGE)
                 .map(|name| &**name)
@@ -200,7 +201,16 @@ fn edge_costs(
         Transport::Queue | Transport::External => Vec::new(),
         _ => TransportChoice::ALL
             .into_iter()
-            .map(|transport| transport_cost(transport, by_transport, index, medians, sample.as_ref()))
+            .map(|transport| {
+                transport_cost(
+                    transport,
+                    edge.transport,
+                    by_transport,
+                    index,
+                    medians,
+                    sample.as_ref(),
+                )
+            })
             .collect(),
     };
     EdgeCost {
@@ -269,6 +279,7 @@ fn sample(calls: &[StoredCall<'_>], durations: &[u64]) -> CostSample {
 
 fn transport_cost(
     choice: TransportChoice,
+    current: Transport,
     by_transport: &CallsByTransport<'_>,
     edge: usize,
     medians: &Medians,
@@ -276,12 +287,26 @@ fn transport_cost(
 ) -> TransportCost {
     let transport = choice.transport();
     let own = calls_over(by_transport, transport);
+    let sample = sample.filter(|sample| sample.is_sufficient());
+    // A split only adds work to a call. Other edges can cost less even when split, because their values are smaller.
+    let is_split = transport.is_between_nodes() && !current.is_between_nodes();
+    let unsplit_ns = sample
+        .filter(|_| is_split)
+        .map_or(0, |sample| sample.overhead_p50_ns);
+    let others =
+        median_of_other_edges(edge, medians.get(&transport)).filter(|(median, _)| *median >= unsplit_ns);
+
     let (overhead_ns, basis, calls) = if own.len() >= OWN_CALLS_MIN {
         (overhead_percentile(own, 500), EstimateSource::Edge, own.len())
-    } else if let Some((median, calls)) = median_of_other_edges(edge, medians.get(&transport)) {
+    } else if let Some((median, calls)) = others {
         (median, EstimateSource::Edges, calls)
     } else {
-        (benchmark_estimate(choice, sample), EstimateSource::Benchmark, 0)
+        let local_ns = sample.map_or(0, copy_ns).max(unsplit_ns);
+        (
+            benchmark_round_trip_ns(choice) + local_ns,
+            EstimateSource::Benchmark,
+            0,
+        )
     };
     let request_ns = sample.map_or(0, |sample| {
         let difference = overhead_ns as f64 - sample.overhead_p50_ns as f64;
@@ -305,19 +330,19 @@ fn median_of_other_edges(edge: usize, medians: Option<&Vec<(usize, u64, usize)>>
     (!others.is_empty()).then(|| (median(&mut overheads), calls))
 }
 
-/// Returns the benchmark's round trip plus the time to copy this edge's values out of and into both handlers, which is
-/// the same on any transport.
-fn benchmark_estimate(choice: TransportChoice, sample: Option<&CostSample>) -> u64 {
+fn benchmark_round_trip_ns(choice: TransportChoice) -> u64 {
     let benchmark = BENCHMARK_ROUND_TRIP_NS
         .iter()
         .find(|(transport, _)| *transport == choice);
-    let codec_ns = sample.map_or(0, |sample| {
-        let CallerStages {
-            lift, lower, callee, ..
-        } = sample.p50;
-        lift + callee.decode + callee.encode + lower
-    });
-    benchmark.map_or(0, |(_, ns)| *ns) + codec_ns
+    benchmark.map_or(0, |(_, ns)| *ns)
+}
+
+/// Returns the time to copy an edge's values out of and into both handlers, which is the same on any transport.
+fn copy_ns(sample: &CostSample) -> u64 {
+    let CallerStages {
+        lift, lower, callee, ..
+    } = sample.p50;
+    lift + callee.decode + callee.encode + lower
 }
 
 /// Returns a percentile of the overhead, given in thousandths.

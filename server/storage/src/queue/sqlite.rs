@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cleave_core::api_cpu;
 use cleave_core::clock::Clock;
 use cleave_core::dispatch::boxed_in_place;
 use cleave_core::shutdown::Tasks;
@@ -65,6 +66,8 @@ pub struct SqliteEngine {
     db: Db,
     /// The same file with readers for searches, which can take long. Nothing else waits for them.
     searches: Db,
+    /// The same file with readers for the lists of the API. Their CPU time is not the application's.
+    lists: Db,
     ops: mpsc::Sender<Op>,
     shared: Arc<Shared>,
     guarantee: Arc<Guarantee>,
@@ -101,7 +104,8 @@ impl SqliteEngine {
             group_commit::run(writer, batch_writer, receiver, closing.clone()),
         );
         let engine = Self {
-            searches: db.with_own_readers(),
+            searches: db.with_named_readers(api_cpu::thread_name),
+            lists: db.with_named_readers(api_cpu::thread_name),
             db,
             ops,
             shared,
@@ -321,7 +325,7 @@ impl Engine for SqliteEngine {
 
     fn status(&self) -> BoxFuture<'_, Result<HashMap<QueueName, QueueStatus>>> {
         Box::pin(async move {
-            let status = store::status(self.db.readers()).await;
+            let status = store::status(self.lists.readers()).await;
             status.map_err(|error| self.read_error(error))
         })
     }
@@ -410,7 +414,7 @@ impl Engine for SqliteEngine {
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             // The readers close first, so that the writer can remove the write-ahead log.
-            tokio::join!(self.db.close(), self.searches.close());
+            tokio::join!(self.db.close(), self.searches.close(), self.lists.close());
             self.closing.cancel();
             let writer = self.writer.lock().take();
             if let Some(writer) = writer {

@@ -44,7 +44,10 @@ const MAY_DIFFER: &[(&str, &[&str])] = &[
         "/nodes",
         &[
             "/items/address",
+            "/items/api_cpu_seconds",
             "/items/cpu",
+            "/items/load_tests_cpu_seconds",
+            "/items/memory_bytes",
             "/items/papers",
             "/items/pid",
             "/items/resident_bytes",

@@ -25,6 +25,8 @@ const BLOCKS_MERGED: usize = 16;
 pub(super) struct ActiveTrace {
     pub(super) id: i64,
     pub(super) summary: Option<Summary>,
+    /// False if it is known to have no span of another program.
+    pub(super) may_be_foreign: bool,
     ids: IdSet,
     missing_spans: MissingSpans,
     /// Handlers and edges of the trace that are already in the table `parts`.

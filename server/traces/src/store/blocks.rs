@@ -1,6 +1,7 @@
 //! Queries for the blocks of a trace.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use cleave_db::{Connection, SqlError};
 use futures_util::TryStreamExt;
@@ -18,6 +19,13 @@ use crate::view::tree::Tree;
 
 const TRACE_ROW_ID: &str = "SELECT id FROM traces WHERE trace_id = ?";
 const HEADS: &str = "SELECT id, head FROM blocks WHERE id >= ? AND id < ? ORDER BY id";
+
+static BLOCKS_READ: AtomicU64 = AtomicU64::new(0);
+
+/// Returns the number of blocks of spans that this process has read for searches and views.
+pub fn blocks_read() -> u64 {
+    BLOCKS_READ.load(Ordering::Relaxed)
+}
 
 /// Returns the row id of a trace.
 pub(crate) async fn trace_row_id(
@@ -59,6 +67,7 @@ pub(crate) async fn read_heads(
         .bind(block_id(trace + 1, 0))
         .fetch(connection);
     while let Some(row) = rows.try_next().await? {
+        BLOCKS_READ.fetch_add(1, Ordering::Relaxed);
         let id: i64 = row.try_get(0)?;
         let head = Head::read(row.try_get(1)?).map_err(|damage| corrupt_block(id, &damage))?;
         show(block_number(id), &head);
@@ -80,6 +89,7 @@ pub(crate) async fn read_blocks(
     .bind(serde_json::Value::from(ids).to_string())
     .fetch(connection);
     while let Some(row) = rows.try_next().await? {
+        BLOCKS_READ.fetch_add(1, Ordering::Relaxed);
         let id: i64 = row.try_get(0)?;
         let fault = |damage| corrupt_block(id, &damage);
         let head = Head::read(row.try_get(1)?).map_err(fault)?;
@@ -145,6 +155,7 @@ pub(crate) async fn read_blocks_of_traces(
         .bind(serde_json::Value::from(traces).to_string())
         .fetch_all(connection)
         .await?;
+    BLOCKS_READ.fetch_add(rows.len() as u64, Ordering::Relaxed);
     let mut blocks: HashMap<i64, Vec<StoredBlock>> = HashMap::new();
     for (trace, id, head, details) in rows {
         blocks
@@ -183,6 +194,7 @@ pub(super) fn load_active_trace(
 ) -> Result<ActiveTrace, SqlError> {
     let ingress = strings.id(INGRESS).unwrap_or_default();
     let mut open = ActiveTrace::new(trace);
+    open.may_be_foreign = true;
     load_heads(connection, trace, |number, head| {
         for at in 0..head.len() {
             open.add(&SpanFacts::from_head(head, at, ingress));

@@ -4,7 +4,7 @@ use cleave_db::{Connection, SqlError};
 use protocol::Span;
 use sqlx::sqlite::SqliteConnection;
 
-use super::row::trace_id;
+use super::versions::TraceVersion;
 use crate::numbers::saturating_i64;
 use crate::otlp::is_foreign;
 
@@ -14,7 +14,7 @@ const LATE_NS: u64 = 60_000_000_000;
 /// What a batch tells about the origin of a trace.
 pub(super) struct Origin {
     trace: i64,
-    has_foreign: bool,
+    pub(super) has_foreign: bool,
     /// Time of the batch if it has a late span, otherwise 0.
     received_ns: u64,
 }
@@ -50,6 +50,14 @@ pub(super) fn mark(connection: &Connection, origins: &[Origin]) -> Result<(), Sq
     )
 }
 
+/// Returns true if a trace up to this row id has spans of other programs.
+pub(super) fn exists_up_to(connection: &Connection, last: i64) -> Result<bool, SqlError> {
+    connection.value(
+        "SELECT coalesce(max(has_foreign), 0) FROM traces WHERE id <= ?",
+        [last],
+    )
+}
+
 /// Returns the number of foreign traces that started in a period, with their first and their last start.
 pub(crate) async fn count(
     connection: &mut SqliteConnection,
@@ -67,16 +75,16 @@ pub(crate) async fn count(
     Ok((count.unsigned_abs(), starts))
 }
 
-/// Returns row id, trace id and number of spans of foreign traces that started in a period. Every beginning of the list
-/// is an even sample, which changes little when traces are added.
+/// Returns foreign traces that started in a period. Every beginning of the list is an even sample, which changes little
+/// when traces are added.
 pub(crate) async fn sample(
     connection: &mut SqliteConnection,
     (from_ns, to_ns): (i64, i64),
     limit: u32,
-) -> Result<Vec<(i64, protocol::TraceId, usize)>, sqlx::Error> {
+) -> Result<Vec<TraceVersion>, sqlx::Error> {
     // Fibonacci hashing. Taking every n-th trace would miss operations that clients send in turn.
-    let rows: Vec<(i64, Vec<u8>, u32)> = sqlx::query_as(
-        "SELECT t.id, t.trace_id, t.spans FROM (\
+    let rows = sqlx::query(
+        "SELECT t.id, t.trace_id, t.spans, t.root_span FROM (\
          SELECT id, id % 2147483648 * 2654435769 % 4294967296 AS place FROM traces \
          WHERE has_foreign = 1 AND start_at >= ? AND start_at < ? ORDER BY place LIMIT ?\
          ) s CROSS JOIN traces t ON t.id = s.id ORDER BY s.place",
@@ -86,6 +94,5 @@ pub(crate) async fn sample(
     .bind(limit)
     .fetch_all(connection)
     .await?;
-    let convert = |(id, bytes, spans): (i64, Vec<u8>, u32)| Ok((id, trace_id(&bytes)?, spans as usize));
-    rows.into_iter().map(convert).collect()
+    rows.iter().map(TraceVersion::from_row).collect()
 }

@@ -115,3 +115,22 @@ async fn handlers_and_services_of_the_same_name_are_different_ends() {
     assert_eq!(serde_json::to_value(&report.services).unwrap(), ends);
     assert_eq!(report.edges.len(), 1);
 }
+
+#[tokio::test]
+async fn version_changes_only_with_foreign_traces() {
+    let changes = async |harness: &Harness, span| {
+        let before = harness.traces.foreign_version();
+        harness.store(vec![span]).await;
+        harness.traces.foreign_version() != before
+    };
+    let harness = Harness::new().await;
+    assert!(changes(&harness, foreign(1, 1, None, "api")).await);
+    assert!(!changes(&harness, span(2, 1, None)).await);
+    assert!(
+        changes(&harness, span(1, 2, Some(1))).await,
+        "a handler joins the trace"
+    );
+
+    let harness = harness.reopen(Retention::default().bytes).await;
+    assert!(changes(&harness, span(1, 3, Some(1))).await);
+}

@@ -8,6 +8,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use cleave_core::api_cpu;
 use protocol::api::rows::{CallDetail, Overview, OverviewQuery, PathShare, Rows, RowsQuery, TraceHead};
 use protocol::api::traces::{LinkedTrace, SPANS_MAX, SpanRow, TraceDetail, TraceSummary};
 use protocol::format::short_name;
@@ -215,7 +216,7 @@ impl Traces {
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = tokio::task::spawn_blocking(api_cpu::inherit(work)).await;
     done.map_err(|error| Error::BlockingTask(error.to_string()))
 }
 

@@ -1,10 +1,12 @@
 //! The edges of foreign services, summed from stored traces. Nothing is counted when spans arrive, so the edges exist
-//! for any period and after a restart.
+//! for any period and after a restart. The sums of each trace are kept for the next report.
 //!
 //! `service_calls` finds the calls. Those between handlers are left out, because the router counts all of them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use cleave_core::telemetry::percentiles::percentile;
 use protocol::api::foreign_edges::{
@@ -12,10 +14,14 @@ use protocol::api::foreign_edges::{
 };
 use protocol::{HandlerName, Span};
 
+use super::analysis_cache::AnalysisCache;
 use super::detail::run_blocking;
-use super::foreign_traces::ForeignTraces;
+use super::foreign_traces::{ForeignSample, unpack};
 use crate::otlp::printable_name;
-use crate::service_calls::{Name, Names, Party, PartyKind, ServiceCall, SpanFacts, TraceCalls};
+use crate::service_calls::{Names, Party, PartyKind, ServiceCall, SpanFacts, TraceCalls};
+use crate::store::StringTable;
+use crate::store::blocks::StoredBlock;
+use crate::store::versions::TraceVersion;
 use crate::{Error, Traces};
 
 /// Maximum number of traces that are read, and of their spans.
@@ -24,29 +30,42 @@ const SPANS_MAX: usize = 60_000;
 /// Maximum number of edges, and of services without one.
 const EDGES_MAX: usize = 2_000;
 
+/// The sums of single traces, with room for those of two reports.
+pub(crate) type ForeignSumCache = AnalysisCache<Sums, { 2 * SPANS_MAX }>;
+
 impl Traces {
     /// Returns the foreign services in the stored traces of a period, with their edges.
     pub async fn foreign_edges(&self, query: ForeignEdgesQuery) -> Result<ForeignEdges, Error> {
-        let traces = self
-            .foreign_traces(query.since, query.until, TRACES_MAX, SPANS_MAX)
+        let sample = self
+            .foreign_sample(query.since, query.until, TRACES_MAX, SPANS_MAX)
             .await?;
-        run_blocking(move || report(&traces)).await
+        let traces = self
+            .0
+            .foreign_sums
+            .get(&self.0, &sample.traces, sum_trace)
+            .await?;
+        run_blocking(move || report(&sample, &traces)).await
+    }
+
+    /// Returns a number that stays the same only while no trace with foreign spans is added, changed or deleted.
+    pub fn foreign_version(&self) -> u64 {
+        self.0.foreign_version.load(Ordering::Acquire)
     }
 }
 
+type Name = Arc<str>;
 type End = (Name, EdgeEndKind);
 
-/// Sums of the traces so far.
-#[derive(Default)]
-struct Sums {
-    names: Names,
+/// Sums of one trace or of several.
+#[derive(Debug, Default)]
+pub(crate) struct Sums {
     services: BTreeSet<Name>,
     /// The external callee under which handlers call a service.
     known_as: HashMap<Name, HandlerName>,
     edges: BTreeMap<(End, End), EdgeSums>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct EdgeSums {
     durations_ns: Vec<u64>,
     overheads_ns: Vec<u64>,
@@ -57,11 +76,21 @@ struct EdgeSums {
     requests_overhead_ns: f64,
 }
 
-fn report(read: &ForeignTraces) -> ForeignEdges {
+fn sum_trace(
+    trace: &TraceVersion,
+    blocks: &[StoredBlock],
+    strings: &StringTable,
+) -> Result<Sums, sqlx::Error> {
     let mut sums = Sums::default();
-    read.traces.iter().for_each(|spans| sums.add_trace(spans));
+    sums.add_trace(&unpack(trace.trace_id, blocks, strings)?);
+    Ok(sums)
+}
+
+fn report(sample: &ForeignSample, traces: &[Arc<Sums>]) -> ForeignEdges {
+    let mut sums = Sums::default();
+    traces.iter().for_each(|trace| sums.merge(trace));
     let describe = |(name, kind): End| EdgeEnd {
-        name: printable_name(sums.names.text(name)),
+        name: printable_name(&name),
         kind,
         known_as: sums
             .known_as
@@ -80,7 +109,7 @@ fn report(read: &ForeignTraces) -> ForeignEdges {
     edges.sort_by(|a, b| (&a.caller, &a.callee).cmp(&(&b.caller, &b.callee)));
     let senders = sums.services.iter().take(EDGES_MAX);
     let mut services: BTreeSet<EdgeEnd> = senders
-        .map(|name| describe((*name, EdgeEndKind::Service)))
+        .map(|name| describe((Arc::clone(name), EdgeEndKind::Service)))
         .collect();
     services.extend(
         edges
@@ -88,9 +117,9 @@ fn report(read: &ForeignTraces) -> ForeignEdges {
             .flat_map(|edge| [edge.caller.clone(), edge.callee.clone()]),
     );
     ForeignEdges {
-        traces_stored: read.stored,
-        traces_read: read.traces.len() as u64,
-        range: read.range,
+        traces_stored: sample.stored,
+        traces_read: traces.len() as u64,
+        range: sample.range,
         services: services.into_iter().collect(),
         edges,
         edges_omitted,
@@ -98,16 +127,25 @@ fn report(read: &ForeignTraces) -> ForeignEdges {
 }
 
 impl Sums {
+    fn merge(&mut self, other: &Self) {
+        self.services.extend(other.services.iter().cloned());
+        self.known_as.extend(other.known_as.clone());
+        for (edge, sums) in &other.edges {
+            self.edges.entry(edge.clone()).or_default().merge(sums);
+        }
+    }
+
     fn add_trace(&mut self, spans: &[Span]) {
+        let mut names = Names::default();
         let facts: Vec<SpanFacts> = spans
             .iter()
-            .map(|span| SpanFacts::new(span, &mut self.names))
+            .map(|span| SpanFacts::new(span, &mut names))
             .collect();
         self.services.extend(
             facts
                 .iter()
                 .filter(|span| span.is_foreign)
-                .map(|span| span.service),
+                .map(|span| names.text(span.service).into()),
         );
         let found = TraceCalls::find(&facts);
         let mut by_edge: BTreeMap<(End, End), Vec<&ServiceCall>> = BTreeMap::new();
@@ -123,9 +161,13 @@ impl Sums {
             let external =
                 from.and_then(|index| spans[index].peer.as_ref().filter(|_| spans[index].is_external()));
             if let Some(external) = external.filter(|peer| peer.as_service().is_some()) {
-                self.known_as.insert(call.callee.name, external.clone());
+                self.known_as
+                    .insert(names.text(call.callee.name).into(), external.clone());
             }
-            let edge = (end(call.caller, from_foreign), end(call.callee, to_foreign));
+            let edge = (
+                end(call.caller, from_foreign, &names),
+                end(call.callee, to_foreign, &names),
+            );
             by_edge.entry(edge).or_default().push(call);
         }
         // The longest span, because the first start and the last end can be from different clocks.
@@ -140,17 +182,26 @@ impl Sums {
 }
 
 /// Returns an end of an edge. `is_foreign` describes its span, if it has one.
-fn end(party: Party, is_foreign: Option<bool>) -> End {
+fn end(party: Party, is_foreign: Option<bool>, names: &Names) -> End {
     let kind = match party.kind {
         PartyKind::Database => EdgeEndKind::Database,
         PartyKind::Broker => EdgeEndKind::Broker,
         PartyKind::Service if is_foreign == Some(false) => EdgeEndKind::Handler,
         PartyKind::Service | PartyKind::Address => EdgeEndKind::Service,
     };
-    (party.name, kind)
+    (names.text(party.name).into(), kind)
 }
 
 impl EdgeSums {
+    fn merge(&mut self, other: &Self) {
+        self.durations_ns.extend(&other.durations_ns);
+        self.overheads_ns.extend(&other.overheads_ns);
+        self.errors += other.errors;
+        self.traces += other.traces;
+        self.requests_ns += other.requests_ns;
+        self.requests_overhead_ns += other.requests_overhead_ns;
+    }
+
     /// Adds the calls of one trace.
     fn add(&mut self, calls: &[&ServiceCall], facts: &[SpanFacts], request_ns: u64) {
         self.traces += 1;

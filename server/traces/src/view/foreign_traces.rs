@@ -8,6 +8,7 @@ use super::detail::run_blocking;
 use crate::numbers::ms_to_ns;
 use crate::store::block::NameResolver;
 use crate::store::blocks::{self, StoredBlock};
+use crate::store::versions::TraceVersion;
 use crate::store::{StringTable, foreign};
 use crate::{Error, Traces};
 
@@ -22,6 +23,13 @@ pub struct ForeignTraces {
     pub traces: Vec<Vec<Span>>,
 }
 
+/// Like [`ForeignTraces`], before any span is read.
+pub(super) struct ForeignSample {
+    pub(super) stored: u64,
+    pub(super) range: Option<TimeRange>,
+    pub(super) traces: Vec<TraceVersion>,
+}
+
 impl Traces {
     /// Reads foreign traces that started in a period, given in ms since the Unix epoch, up to a number of traces and of
     /// spans.
@@ -32,6 +40,40 @@ impl Traces {
         traces_max: u32,
         spans_max: usize,
     ) -> Result<ForeignTraces, Error> {
+        let ForeignSample {
+            stored,
+            range,
+            traces,
+        } = self
+            .foreign_sample(since_ms, until_ms, traces_max, spans_max)
+            .await?;
+        let fault = |error| self.0.db.error(error);
+        let ids: Vec<i64> = traces.iter().map(|trace| trace.id).collect();
+        let blocks = blocks::read_blocks_of_traces(&mut *self.0.reader().await?, &ids, true).await;
+        let mut blocks = blocks.map_err(fault)?;
+
+        let strings = std::sync::Arc::clone(&self.0.strings);
+        let traces = run_blocking(move || {
+            // A trace without blocks was deleted in the meantime.
+            let spans =
+                |trace: &TraceVersion| Some(unpack(trace.trace_id, &blocks.remove(&trace.id)?, &strings));
+            traces.iter().filter_map(spans).collect::<Result<Vec<_>, _>>()
+        });
+        Ok(ForeignTraces {
+            stored,
+            range,
+            traces: traces.await?.map_err(fault)?,
+        })
+    }
+
+    /// Selects the traces for [`Self::foreign_traces`].
+    pub(super) async fn foreign_sample(
+        &self,
+        since_ms: Option<u64>,
+        until_ms: Option<u64>,
+        traces_max: u32,
+        spans_max: usize,
+    ) -> Result<ForeignSample, Error> {
         let period = (since_ms.map_or(0, ms_to_ns), until_ms.map_or(i64::MAX, ms_to_ns));
         let fault = |error| self.0.db.error(error);
         let mut connection = self.0.reader().await?;
@@ -42,33 +84,21 @@ impl Traces {
             .map_err(fault)?;
         // Filling the rest with small traces would prefer them.
         let mut total = 0;
-        sample.retain(|(_, _, spans)| {
+        sample.retain(|TraceVersion { spans, .. }| {
             *spans <= spans_max && {
                 total += *spans;
                 total <= spans_max
             }
         });
-        let ids: Vec<i64> = sample.iter().map(|(id, ..)| *id).collect();
-        let blocks = blocks::read_blocks_of_traces(&mut moment, &ids, true).await;
-        let mut blocks = blocks.map_err(fault)?;
-        drop(moment);
-        drop(connection);
-        let strings = std::sync::Arc::clone(&self.0.strings);
-        let traces = run_blocking(move || {
-            let spans = |(id, trace_id, _): (i64, TraceId, usize)| {
-                unpack(trace_id, &blocks.remove(&id).unwrap_or_default(), &strings)
-            };
-            sample.into_iter().map(spans).collect::<Result<Vec<_>, _>>()
-        });
-        Ok(ForeignTraces {
+        Ok(ForeignSample {
             stored,
             range: starts.map(|(first, last)| TimeRange::around(first).union(TimeRange::around(last))),
-            traces: traces.await?.map_err(fault)?,
+            traces: sample,
         })
     }
 }
 
-fn unpack(
+pub(super) fn unpack(
     trace_id: TraceId,
     blocks: &[StoredBlock],
     strings: &StringTable,

@@ -9,10 +9,10 @@ use protocol::api::history::{EdgeHistory, History};
 use protocol::api::traces::{TraceQuery, TraceSummary};
 
 use super::hold::Hold;
-use crate::activity::{Activity, Subject, response_codes, typical_traces};
-use crate::app::api;
-use crate::app::live::{FetchState, fetch_repeatedly, store_result};
+use crate::activity::{Activity, Subject, prepend, response_codes, typical_traces};
+use crate::app::live::{FetchState, fetch_into, fetch_on_connect, fetch_repeatedly, live};
 use crate::app::optional::OptionalSignal;
+use crate::app::{api, while_shown};
 use crate::edge_id::EdgeId;
 use crate::format;
 use crate::map::history::curve;
@@ -24,7 +24,9 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Returns the charts and lists.
 pub fn activity(subject: Subject) -> AnyView {
-    charts_and_lists(subject.trace_query(), move |edge| subject.includes(edge))
+    charts_and_lists(subject.clone(), subject.trace_query(), move |edge| {
+        subject.includes(edge)
+    })
 }
 
 /// Returns the charts of the last hour, and lists of traces that started between two times, in ms since the Unix epoch.
@@ -34,32 +36,68 @@ pub fn activity_of_edge(id: EdgeId, (from, to): (Option<u64>, Option<u64>)) -> A
         to,
         ..id.trace_query()
     };
-    charts_and_lists(query, move |edge| EdgeId::from(edge) == id)
+    let subject = Subject::Edge(id.caller.clone(), id.callee.clone());
+    charts_and_lists(subject, query, move |edge| EdgeId::from(edge) == id)
 }
 
-fn charts_and_lists(
-    mut query: TraceQuery,
-    includes: impl Fn(&EdgeHistory) -> bool + Send + Sync + 'static,
-) -> AnyView {
-    let history: RwSignal<FetchState<History>> = RwSignal::new(FetchState::Loading);
-    let traces: RwSignal<Vec<TraceSummary>> = RwSignal::new(Vec::new());
-    let all_traces = Route::Traces(query.clone()).path();
-    query.limit = Some(TRACES);
-    let path = StoredValue::new(endpoints::TRACES.with_all(&trace_parameters(&query)));
-    let hold = Hold::new();
+/// Returns the newest traces of a search. It is repeated only for as many traces as the event stream has announced since.
+fn follow_traces(subject: Subject, query: TraceQuery, hold: Hold) -> RwSignal<Vec<TraceSummary>> {
+    let traces = RwSignal::new(Vec::new());
+    let unread = StoredValue::new(0);
+    let period_ms = query.from.unwrap_or(0)..query.to.unwrap_or(u64::MAX);
+    let query = StoredValue::new(query);
+
     let read = move || {
-        let Some(path) = path.try_get_value() else { return };
+        let announced: u32 = unread.try_get_value().unwrap_or_default();
+        let Some(mut query) = query.try_get_value().filter(|_| announced > 0) else {
+            return;
+        };
+        query.limit = Some(announced.min(TRACES));
+        let path = endpoints::TRACES.with_all(&trace_parameters(&query));
         spawn_local(async move {
-            store_result(history, api::fetch(&endpoints::EDGE_HISTORY).await);
             // Without an answer, the previous traces stay. They also stay while the user chooses one.
             if let Ok(page) = api::fetch(&path).await
                 && hold.is_held.try_get_untracked() == Some(false)
             {
-                traces.set(page.items);
+                unread.update_value(|unread| *unread = unread.saturating_sub(announced));
+                traces.update(|known| prepend(known, page.items, TRACES as usize));
             }
         });
     };
-    fetch_repeatedly(read, REFRESH_INTERVAL);
+    fetch_on_connect(move || {
+        unread.set_value(TRACES);
+        read();
+    });
+    while_shown::repeat(REFRESH_INTERVAL, read);
+
+    let new_traces = live().new_traces;
+    Effect::new(move |previous: Option<()>| {
+        let may_match = |trace: &&TraceSummary| {
+            subject.may_be_in(trace) && period_ms.contains(&(trace.start_unix_ns / 1_000_000))
+        };
+        let count = new_traces.with(|traces| traces.iter().filter(may_match).count());
+        // Traces of earlier events are part of the first response.
+        if previous.is_some() {
+            unread.update_value(|unread| *unread = unread.saturating_add(count as u32));
+        }
+    });
+    traces
+}
+
+fn charts_and_lists(
+    subject: Subject,
+    query: TraceQuery,
+    includes: impl Fn(&EdgeHistory) -> bool + Send + Sync + 'static,
+) -> AnyView {
+    let history: RwSignal<FetchState<History>> = RwSignal::new(FetchState::Loading);
+    fetch_repeatedly(
+        move || fetch_into(history, endpoints::EDGE_HISTORY),
+        REFRESH_INTERVAL,
+    );
+    let all_traces = Route::Traces(query.clone()).path();
+    let hold = Hold::new();
+    let traces = follow_traces(subject, query, hold);
+
     let charts = move || {
         let activity = history
             .map(|history| Activity::new(history, &includes))

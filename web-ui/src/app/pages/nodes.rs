@@ -44,7 +44,7 @@ fn fill_charts(live: Live) {
         };
         live.usage.update(|usage| {
             for node in history.nodes {
-                let memory: Vec<f64> = node.resident_bytes.iter().map(|bytes| *bytes as f64).collect();
+                let memory: Vec<f64> = node.memory_bytes.iter().map(|bytes| *bytes as f64).collect();
                 let known = usage.entry(node.name).or_default();
                 if known[0].len() < node.cpu.len() {
                     *known = [Series::new(&node.cpu), Series::new(&memory)];
@@ -61,8 +61,10 @@ fn totals(live: Live) -> AnyView {
         format::percent(total, 1.0)
     };
     let memory = move || {
-        live.nodes
-            .with(|nodes| format::size(nodes.items().iter().map(|node| node.resident_bytes).sum()))
+        live.nodes.with(|nodes| {
+            let running = nodes.items().iter().filter(|node| node.pid != 0);
+            memory_text(running.map(|node| node.memory_bytes).sum())
+        })
     };
     view! {
         <div class="figures" data-totals="">
@@ -71,6 +73,17 @@ fn totals(live: Live) -> AnyView {
         </div>
     }
     .into_any()
+}
+
+fn memory_text(bytes: Option<u64>) -> String {
+    bytes.map_or_else(|| "–".to_owned(), format::size)
+}
+
+fn cpu_time_text(node: &Node) -> String {
+    match node.api_cpu_seconds {
+        Some(api) => format!("{:.1} s (UI and API: {api:.1} s)", node.cpu_seconds),
+        None => format!("{:.1} s", node.cpu_seconds),
+    }
 }
 
 fn headline(list: &[Node]) -> String {
@@ -117,13 +130,13 @@ fn card(live: Live, name: NodeName) -> AnyView {
             {move || node.and_then(last_error)}
             <div class="node-charts">
                 {chart(live, &name, 0, "CPU", cpu)}
-                {chart(live, &name, 1, "memory", text(|node| format::size(node.resident_bytes)))}
+                {chart(live, &name, 1, "memory", text(|node| memory_text(node.memory_bytes)))}
             </div>
             <dl class="facts">
                 {fact("pid", |node| if node.pid == 0 { "–".to_owned() } else { node.pid.to_string() })}
                 {fact("up", uptime)}
                 {fact("starts", |node| format::count(node.incarnation))}
-                {fact("total CPU time", |node| format!("{:.1} s", node.cpu_seconds))}
+                {fact("total CPU time", cpu_time_text)}
                 {fact("sent, received", |node| format!("{}, {}", format::size(node.network_bytes_sent), format::size(node.network_bytes_received)))}
                 {fact("address", |node| node.address.clone().unwrap_or_else(|| "–".to_owned()))}
                 {fact("certificate", certificate_text)}

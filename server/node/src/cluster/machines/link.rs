@@ -15,7 +15,9 @@ use cleave_core::telemetry::unsampled_context;
 use parking_lot::Mutex;
 use protocol::api::event_log::EventKind;
 use protocol::api::machines::{Machine, MachineState};
-use protocol::machine::{ComponentPart, Function, MachineReply, MachineRequest, MachineStatus, handler};
+use protocol::machine::{
+    ComponentPart, Function, MachineReply, MachineRequest, MachineStatus, ProcessUsage, handler,
+};
 use protocol::{CallError, ErrorCode, HandlerName, MachineName, NodeName};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -312,12 +314,11 @@ impl MachineLink {
         self.state.lock().samples.best()
     }
 
-    /// Returns the CPU time in seconds and the resident memory in bytes of a node.
-    pub(super) fn usage(&self, node: &NodeName) -> Option<(f64, u64)> {
+    /// Returns the CPU time and the memory of a node.
+    pub(super) fn usage(&self, node: &NodeName) -> Option<ProcessUsage> {
         let state = self.state.lock();
         let processes = &state.status.as_ref()?.processes;
-        let process = processes.iter().find(|process| process.node == *node)?;
-        Some((process.cpu_seconds, process.resident_bytes))
+        processes.iter().find(|process| process.node == *node).cloned()
     }
 
     /// Describes the machine for the API.

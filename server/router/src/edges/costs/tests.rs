@@ -50,11 +50,11 @@ fn request(duration_ns: u64, mut calls: Vec<Span>) -> Request {
         call.span_id = SpanId(id);
     }
     Request {
-        awaited: calls.iter().map(|call| call.span_id).collect(),
+        awaited: Arc::new(calls.iter().map(|call| call.span_id).collect()),
         start_unix_ns: calls.first().map_or(0, |call| call.start_unix_ns),
         duration_ns,
         is_continuation: false,
-        calls,
+        calls: calls.into(),
     }
 }
 
@@ -89,17 +89,17 @@ fn only_calls_on_the_critical_path_are_a_cost() {
         call(CART, Transport::Direct, (1_400, 60, 40)),
     ];
     let mut request = request(1_000, spans);
-    request.awaited.remove(&SpanId(0));
+    Arc::make_mut(&mut request.awaited).remove(&SpanId(0));
     let costs = |request: &Request| {
         let edges = edges_with_calls(&[("cart", Transport::Direct)]);
-        cost_report(edges, std::slice::from_ref(request), 0)
+        cost_report(edges, &vec![request.clone(); 5], 0)
     };
     let report = costs(&request);
-    assert_eq!((report.requests, report.calls), (1, 3));
+    assert_eq!((report.requests, report.calls), (5, 15));
     let edge = &report.edges[0];
     assert_eq!((edge.call_bytes, edge.reply_bytes), (30, 70));
     let sample = edge.sample.as_ref().unwrap();
-    assert_eq!((sample.calls, sample.requests), (3, 1));
+    assert_eq!((sample.calls, sample.requests), (15, 5));
     // The request waits for two calls of 100 ns, each with 40 ns of overhead.
     assert_eq!((sample.share, sample.overhead_share), (0.2, 0.08));
     assert_eq!((sample.overhead_p50_ns, sample.p50.callee.run), (40, 60));
@@ -110,7 +110,7 @@ fn only_calls_on_the_critical_path_are_a_cost() {
     let quic = edge.transport_costs.last().unwrap();
     assert_eq!(quic.request_ns, 2 * (quic.overhead_ns as i64 - 40));
 
-    request.awaited.clear();
+    request.awaited = Arc::default();
     let edge = &costs(&request).edges[0];
     let sample = edge.sample.as_ref().unwrap();
     assert_eq!((sample.overhead_p50_ns, sample.overhead_share), (40, 0.0));
@@ -126,7 +126,7 @@ fn cost_prefers_own_calls_then_other_edges_then_benchmark() {
         .chain(six_calls(CATALOG, Transport::Quic, 9_000))
         .collect();
     let edges = edges_with_calls(&[("cart", Transport::Direct), ("catalog", Transport::Quic)]);
-    let report = cost_report(edges, &[request(100_000, spans)], 0);
+    let report = cost_report(edges, &vec![request(100_000, spans); 5], 0);
     let cost = |edge: usize, transport: TransportChoice| {
         let result = report.edges[edge]
             .transport_costs
@@ -137,18 +137,18 @@ fn cost_prefers_own_calls_then_other_edges_then_benchmark() {
     let own = cost(0, TransportChoice::Direct);
     assert_eq!(
         (own.overhead_ns, own.request_ns, own.basis, own.calls),
-        (40, 0, EstimateSource::Edge, 6)
+        (40, 0, EstimateSource::Edge, 30)
     );
     let others = cost(0, TransportChoice::Quic);
     assert_eq!(
         (others.overhead_ns, others.basis, others.calls),
-        (9_000, EstimateSource::Edges, 6)
+        (9_000, EstimateSource::Edges, 30)
     );
     assert_eq!(others.request_ns, 6 * (9_000 - 40));
     let benchmark = cost(0, TransportChoice::Uds);
     assert_eq!(
         (benchmark.overhead_ns, benchmark.basis, benchmark.calls),
-        (52_725, EstimateSource::Benchmark, 0)
+        (52_740, EstimateSource::Benchmark, 0)
     );
     // The second edge has its own calls from the time when it used this transport.
     let earlier = cost(1, TransportChoice::Direct);
@@ -292,4 +292,17 @@ fn statements_have_their_time_and_no_overhead() {
     );
     assert_eq!((sample.request_overhead_ns, edge.transport_costs.len()), (0, 0));
     assert_eq!(report.handlers.len(), 1, "a database is no handler");
+}
+
+#[test]
+fn split_needs_enough_requests_and_is_never_estimated_as_faster() {
+    // In one process, the calls of the cart cost more than those of the catalog and of the benchmark between two.
+    let split_ns = |requests| {
+        let mut calls = vec![call(CART, Transport::Direct, (1, 60, 900_000)); 6];
+        calls.push(call(CATALOG, Transport::Quic, (1, 60, 9_000)));
+        let edges = edges_with_calls(&[("cart", Transport::Direct), ("catalog", Transport::Quic)]);
+        let report = cost_report(edges, &vec![request(9_000_000, calls); requests], 0);
+        report.edges[0].transport_costs.last().unwrap().request_ns
+    };
+    assert_eq!([1, 4, 5].map(split_ns), [0, 0, 6 * 145_000]);
 }

@@ -27,7 +27,7 @@ impl SqliteEngine {
         let mut ids = self.id_range(selection).await?;
         ids.end = ids.end.min(before.unwrap_or(MessageId::MAX));
         let found = self.find(selection, ids, limit.min(ROWS_MAX)).await?;
-        store::messages(self.db.readers(), &found, PAGE_BODY_BYTES_MAX)
+        store::messages(self.lists.readers(), &found, PAGE_BODY_BYTES_MAX)
             .await
             .map_err(|error| self.read_error(error))
     }
@@ -38,7 +38,7 @@ impl SqliteEngine {
         queue: &QueueName,
         id: MessageId,
     ) -> Result<Option<StoredMessage>> {
-        let pool = self.db.readers();
+        let pool = self.lists.readers();
         let found = store::messages(pool, &[id], i64::MAX).await;
         let mut found = found.map_err(|error| self.read_error(error))?;
         let Some(mut stored) = found.pop().filter(|stored| stored.message.queue == *queue) else {
@@ -70,7 +70,7 @@ impl SqliteEngine {
             ..Selection::all(selection.queue.clone())
         } == *selection;
         let count = if is_simple {
-            store::count_state(self.db.readers(), &selection.queue, selection.state).await
+            store::count_state(self.lists.readers(), &selection.queue, selection.state).await
         } else {
             let ids = self.id_range(selection).await?;
             store::count(self.searches.readers(), &Scope::new(selection, ids)).await
@@ -139,7 +139,7 @@ impl SqliteEngine {
         let Some(time_ms) = time_ms else {
             return Ok(default);
         };
-        store::ids_since(self.db.readers(), time_ms)
+        store::ids_since(self.lists.readers(), time_ms)
             .await
             .map_err(|error| self.read_error(error))
     }

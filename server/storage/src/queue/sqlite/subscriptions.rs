@@ -50,7 +50,7 @@ pub(super) fn create(connection: &Connection, options: &EngineOptions, now_ms: i
 impl SqliteEngine {
     /// Returns the state of all topics that are in the configuration or still have messages.
     pub(super) async fn topic_status(&self) -> Result<Vec<TopicStatus>> {
-        let pool = self.db.readers();
+        let pool = self.lists.readers();
         let read = tokio::try_join!(store::read_topics(pool), store::read_cursors(pool));
         let (topics, cursors) = read.map_err(|error| self.read_error(error))?;
         let options = &self.shared.options;

@@ -109,7 +109,7 @@ fn transport_costs(edge: &EdgeCost) -> AnyView {
         .iter()
         .map(|cost| {
             let now = cost.transport.transport() == edge.transport;
-            let request = match (&edge.sample, now) {
+            let request = match (edge.sufficient_sample(), now) {
                 (_, true) => "now".to_owned(),
                 (Some(_), false) => format!("≈ {}", edge_costs::signed(cost.request_ns)),
                 (None, false) => "–".to_owned(),

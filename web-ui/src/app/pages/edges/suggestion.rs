@@ -1,7 +1,7 @@
 //! The split or merge that would change the transport of an edge, with its predicted effect.
 
 use leptos::prelude::*;
-use protocol::api::edge_costs::EdgeCost;
+use protocol::api::edge_costs::{EdgeCost, SAMPLE_REQUESTS_MIN};
 
 use crate::app::optional::OptionalSignal;
 use crate::map::Move;
@@ -41,7 +41,7 @@ fn suggested_effect(edge: &EdgeCost) -> Option<(String, String)> {
     let predicted = edge_costs::suggested_change(edge)?.predicted;
     let transport = predicted.transport.as_str();
     let basis = edge_costs::prediction_basis(&predicted);
-    Some(match edge.sample {
+    Some(match edge.sufficient_sample() {
         Some(_) => {
             let text = format!("≈ {}", edge_costs::signed(predicted.request_ns));
             let title = format!("{transport}: {text} per request, {basis}");
@@ -50,7 +50,8 @@ fn suggested_effect(edge: &EdgeCost) -> Option<(String, String)> {
         None => {
             let overhead = format::duration(predicted.overhead_ns);
             let title = format!(
-                "{transport}: {overhead} of overhead per call, {basis}. The present one is not measured."
+                "{transport}: {overhead} of overhead per call, {basis}. \
+                 The effect on a request is known after {SAMPLE_REQUESTS_MIN} requests in this placement."
             );
             ("unknown".to_owned(), title)
         }

@@ -10,13 +10,15 @@ use protocol::api::endpoint::Endpoint;
 use protocol::api::endpoints;
 
 use crate::app::components::{confirm, prose};
-use crate::app::live::{FetchState, LiveList, fetch_items_into, fetch_repeatedly};
+use crate::app::live::{FetchState, LiveList, fetch_items_into, fetch_on_connect};
 use crate::app::optional::{ListSignal, OptionalSignal};
-use crate::app::{api, shell};
+use crate::app::{api, shell, while_shown};
 use crate::{format, headlines};
 
 /// Nodes report their counts equally often.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval while no canary runs.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The shares that the user can choose, besides the current one.
 const SHARES: [f64; 7] = [0.0, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0];
 
@@ -35,7 +37,15 @@ impl Canaries {
     /// Follows them until the page is closed.
     pub fn poll() -> Self {
         let canaries = Self(RwSignal::new(FetchState::Loading));
-        fetch_repeatedly(move || canaries.fetch(), POLL_INTERVAL);
+        fetch_on_connect(move || canaries.fetch());
+
+        let interval = Memo::new(move |_| {
+            let running = canaries
+                .0
+                .find_item(|canary| canary.state == CanaryState::Running);
+            if running.is_some() { POLL_INTERVAL } else { IDLE_POLL_INTERVAL }
+        });
+        Effect::new(move |_| while_shown::repeat(interval.get(), move || canaries.fetch()));
         canaries
     }
 

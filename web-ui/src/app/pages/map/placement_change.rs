@@ -69,6 +69,13 @@ impl ChangeState {
             error: RwSignal::new(None),
         }
     }
+
+    /// Returns true while the user chooses a move, or sees its outcome.
+    pub fn is_active(self) -> bool {
+        self.drag.with(Option::is_some)
+            || self.menu.with(Option::is_some)
+            || self.pending.with(Option::is_some)
+    }
 }
 
 /// Returns the effects of a move, and the placement after it. Returns `None` if it names an unknown handler.

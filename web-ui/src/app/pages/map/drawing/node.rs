@@ -86,7 +86,9 @@ fn usage_text(view: MapState, node: &Node) -> String {
     if label != "ready" {
         return label.to_owned();
     }
-    let memory = format!("{} MB", node.resident_bytes / 1_000_000);
+    let memory = node
+        .memory_bytes
+        .map_or_else(|| "–".to_owned(), |bytes| format!("{:.0} MB", bytes as f64 / 1e6));
     let cpu = view.live.cpu.with(|cpu| cpu.get(&node.name).copied());
     match cpu {
         Some(cpu) => format!("{} · {memory}", format::percent(cpu, 1.0)),
