@@ -1,15 +1,18 @@
 //! Decides whether two sides differ, for comparisons of placements, baselines, knees and sets of traces. Pure.
 //!
 //! - An observation is a round, or a part of a run. Requests are none, because neighbouring ones resemble each other.
-//! - An interval describes the measured run. It comes only from the variation between its observations, and is never
-//!   changed to fit a verdict. How much another run would differ is not known here.
-//! - A verdict needs more evidence than an interval if a report asks several questions.
+//! - An interval describes the measured run. How much another run would differ is not known here.
+//! - The verdict is read from the interval, so the two cannot disagree: a side is slower if the interval excludes 0.
+//! - If a report asks several questions, excluding 0 needs more evidence than excluding any other value.
 
 mod estimate;
+mod evidence;
 mod student;
 
 pub use estimate::{Estimate, OBSERVATIONS_MIN, mean, standard_deviation};
 pub use protocol::api::diff::Verdict;
+
+use evidence::{Evidence, Scale};
 
 /// Largest change that counts as none, as a share of the base's value.
 pub const MARGIN: f64 = 0.05;
@@ -20,9 +23,8 @@ const RISKS: [f64; 3] = [0.05, 0.0294, 0.0221];
 pub const LOOKS_MAX: usize = RISKS.len();
 /// Probability with which a run finds a change that it "could detect".
 const POWER: f64 = 0.8;
-/// Largest factor with which a round counts for a verdict. So a round that is far slower than the other slow ones is no
-/// evidence against them.
-const FACTOR_MAX: f64 = 4.0;
+/// Ratio of two times that equal sides do not reach by chance with their whole interval, however many rows a report has.
+const OBVIOUS_FACTOR: f64 = 2.0;
 
 /// The evidence that a verdict needs.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -40,7 +42,7 @@ pub struct Test {
 pub struct Difference {
     pub base: f64,
     pub other: f64,
-    /// Ends of the 95 % interval of other − base. `None` if there are too few observations.
+    /// Ends of the 95 % interval of other − base, never below −base. `None` if there are too few observations.
     pub interval: Option<(f64, f64)>,
     /// Ends of the 95 % interval of other ÷ base. `None` also if a side has no time.
     pub ratio_interval: Option<(f64, f64)>,
@@ -55,18 +57,6 @@ pub struct Difference {
 pub struct Series {
     pub value: f64,
     pub parts: Vec<f64>,
-}
-
-/// What the observations say about a difference.
-#[derive(Debug, Clone, Copy)]
-struct Evidence {
-    difference: Estimate,
-    /// Logarithm of other ÷ base. The speed of the machine cancels in it.
-    log_ratio: Estimate,
-    /// The same, as far as it shows which side is slower.
-    direction: Estimate,
-    /// Probability that the rounds of equal sides agree as well on the slower one (sign test).
-    agreement: f64,
 }
 
 impl Test {
@@ -97,46 +87,68 @@ impl Difference {
         let mut sorted = rounds.to_vec();
         sorted.sort_by(|a, b| (a.1 - a.0).total_cmp(&(b.1 - b.0)));
         let (bases, others): (Vec<f64>, Vec<f64>) = estimate::trimmed(&sorted).iter().copied().unzip();
-        let of = |value: fn(f64, f64) -> f64| {
-            Estimate::trimmed_mean(rounds.iter().map(|(base, other)| value(*base, *other)).collect())
-        };
-        let is_unanimous = rounds.iter().all(|(base, other)| other > base)
-            || rounds.iter().all(|(base, other)| other < base);
+        let (base, other) = (mean(&bases), mean(&others));
+
+        let scale = Scale::for_shorter_time(base.min(other));
+        let differences = Vec::from_iter(sorted.iter().map(|(base, other)| other - base));
+        let log_ratios = rounds.iter().map(|(base, other)| log(*other) - log(*base));
         let evidence = || {
             Some(Evidence {
-                difference: of(|base, other| other - base)?,
-                log_ratio: of(|base, other| log(other) - log(base))?,
-                direction: of(|base, other| {
-                    (log(other) - log(base)).clamp(-FACTOR_MAX.ln(), FACTOR_MAX.ln())
-                })?,
-                agreement: if is_unanimous { 2.0 * 0.5f64.powi(rounds.len() as i32) } else { 1.0 },
+                scale,
+                difference: Estimate::trimmed_mean(
+                    differences.iter().map(|value| scale.apply(*value)).collect(),
+                )?,
+                log_ratio: Estimate::trimmed_mean(log_ratios.collect())?,
+                rounds: differences,
             })
         };
-        Self::judge((mean(&bases), mean(&others)), evidence(), test)
+        Self::judge((base, other), evidence(), test)
     }
 
     /// Compares a metric that is calculated from sums over the rounds. `values` returns those of (base, other) without
     /// the given round.
     pub fn of_sums(rounds: usize, test: Test, values: impl Fn(Option<usize>) -> (f64, f64)) -> Self {
-        let of = |scale: fn(f64) -> f64| {
-            Estimate::jackknife(rounds, |omitted| {
-                let (base, other) = values(omitted);
-                scale(other) - scale(base)
+        let (base, other) = values(None);
+        let scale = Scale::for_shorter_time(base.min(other));
+        let of = |statistic: &dyn Fn((f64, f64)) -> f64| {
+            Estimate::jackknife(rounds, |omitted| statistic(values(omitted)))
+        };
+
+        let evidence = || {
+            Some(Evidence {
+                scale,
+                difference: of(&|(base, other)| scale.apply(other - base))?,
+                log_ratio: of(&|(base, other)| log(other) - log(base))?,
+                rounds: Vec::new(),
             })
         };
-        Self::judge(values(None), Evidence::on_both_scales(of), test)
+        Self::judge((base, other), evidence(), test)
     }
 
     /// Compares two runs that were measured at different times, so that their parts have no pairs.
     pub fn of_series(base: &Series, other: &Series, test: Test) -> Self {
-        let of = |scale: fn(f64) -> f64| {
-            let [base, other] = [base, other].map(|series| {
-                let parts: Vec<f64> = series.parts.iter().copied().map(scale).collect();
-                Estimate::of_parts(scale(series.value), &parts)
-            });
-            Some(other?.minus(base?))
+        let has_logarithms = base.parts.iter().chain(&other.parts).all(|part| *part > 0.0);
+        let scale = if has_logarithms {
+            Scale::for_shorter_time(base.value.min(other.value))
+        } else {
+            Scale::Linear
         };
-        Self::judge((base.value, other.value), Evidence::on_both_scales(of), test)
+        let longer = base.value.max(other.value);
+        let on_scale = |series: &Series| match scale {
+            Scale::Linear => series.estimate(|time| time),
+            // One percent of the shorter side moves the difference less than one percent of the longer side.
+            Scale::Logarithmic { .. } => series.estimate(|time| log(time) * series.value / longer),
+        };
+
+        let evidence = || {
+            Some(Evidence {
+                scale,
+                difference: on_scale(other)?.minus(on_scale(base)?),
+                log_ratio: other.estimate(log)?.minus(base.estimate(log)?),
+                rounds: Vec::new(),
+            })
+        };
+        Self::judge((base.value, other.value), evidence(), test)
     }
 
     /// Returns the values of (base, other) without an interval.
@@ -155,50 +167,59 @@ impl Difference {
         let Some(evidence) = evidence else {
             return Self::undecided((base, other));
         };
-        let log_ratio = log(other) - log(base);
-        let half = evidence.log_ratio.half_width(test.risk());
-        let low = (log_ratio - half).exp();
-        let high = (log_ratio + half).exp();
-        let within = (high - 1.0).max(1.0 - low);
-        let risk = test.verdict_risk();
-        let direction = evidence.direction;
-        let is_clear = direction.value * log_ratio > 0.0
-            && (direction.value.abs() > direction.half_width(risk) || evidence.agreement <= risk);
+
+        let (mut low, mut high) = evidence.interval(other - base, test.risk());
+        let (strict_low, strict_high) = evidence.interval(other - base, test.verdict_risk());
+        let is_obvious = low.max(-high) > (OBVIOUS_FACTOR - 1.0) * base.min(other);
+        if (strict_low..=strict_high).contains(&0.0) && !is_obvious {
+            (low, high) = (low.min(0.0), high.max(0.0));
+        }
+        low = low.max(-base);
+
+        let within = high.max(-low) / base.max(f64::MIN_POSITIVE);
         let (verdict, resolution) = if within <= test.margin {
             (Verdict::Same, Some(within))
-        } else if is_clear && (other - base).abs() > test.margin * base {
-            (
-                if other > base { Verdict::Longer } else { Verdict::Shorter },
-                None,
-            )
+        } else if low > 0.0 {
+            (Verdict::Longer, None)
+        } else if high < 0.0 {
+            (Verdict::Shorter, None)
         } else {
-            let noise = evidence.log_ratio;
-            let detectable = noise.half_width(risk) + noise.half_width(2.0 * (1.0 - POWER));
-            let detectable = Some(detectable.exp_m1().max(test.margin));
-            (Verdict::Undecided, detectable.filter(|share| share.is_finite()))
+            (Verdict::Undecided, detectable(evidence.log_ratio, test))
         };
+
+        // A large ratio also has the error of its base. Near 1, the ratio is the difference in another unit.
+        let factor = evidence.log_ratio.half_width(test.risk()).exp();
+        let own = other / base / factor..=other / base * factor;
+        let ratio_interval = if verdict.has_winner() && !own.contains(&1.0) {
+            own.into_inner()
+        } else {
+            (1.0 + low / base, 1.0 + high / base)
+        };
+
         Self {
             base,
             other,
-            interval: Some(evidence.difference.interval(test.risk())),
-            ratio_interval: (low > 0.0 && high.is_finite() && base.min(other) > 0.0).then_some((low, high)),
+            interval: Some((low, high)),
+            ratio_interval: Some(ratio_interval)
+                .filter(|(_, high)| high.is_finite() && base.min(other) > 0.0),
             verdict,
             resolution,
         }
     }
 }
 
-impl Evidence {
-    /// `estimate` returns other − base after a function is applied to both.
-    fn on_both_scales(estimate: impl Fn(fn(f64) -> f64) -> Option<Estimate>) -> Option<Self> {
-        let log_ratio = estimate(log)?;
-        Some(Self {
-            difference: estimate(std::convert::identity)?,
-            log_ratio,
-            direction: log_ratio,
-            agreement: 1.0,
-        })
+impl Series {
+    /// Estimates a function of the metric.
+    fn estimate(&self, function: impl Fn(f64) -> f64) -> Option<Estimate> {
+        let parts = Vec::from_iter(self.parts.iter().copied().map(&function));
+        Estimate::of_parts(function(self.value), &parts)
     }
+}
+
+/// Returns the smallest change, as a share, that a run with this noise usually finds.
+fn detectable(log_ratio: Estimate, test: Test) -> Option<f64> {
+    let log_change = log_ratio.half_width(test.verdict_risk()) + log_ratio.half_width(2.0 * (1.0 - POWER));
+    Some(log_change.exp_m1().max(test.margin)).filter(|share| share.is_finite())
 }
 
 /// Returns a finite logarithm, also for a time that was too short to measure.

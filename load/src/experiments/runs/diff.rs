@@ -185,6 +185,7 @@ fn metrics(run: &PlacementResult, earlier: &[&PlacementResult], test: Test) -> V
         let mut diff = MetricDiff::of_series(*metric, &metric.read(run)?, &earlier, test)?;
         if run.is_shedding() && diff.verdict == Verdict::Shorter {
             (diff.change, diff.verdict) = (Change::None, Verdict::Undecided);
+            diff.interval = diff.interval.map(including_0);
         }
         Some(diff)
     });
@@ -207,7 +208,7 @@ impl MetricDiff {
             .map(|part| part - pattern.value + value)
             .collect();
         let Difference {
-            interval,
+            mut interval,
             mut verdict,
             mut resolution,
             ..
@@ -216,7 +217,9 @@ impl MetricDiff {
         let usual = next.map(|next| next.half_width(test.verdict_risk()) / value);
         if verdict.has_winner() && usual.is_some_and(|usual| (run.value / value - 1.0).abs() <= usual) {
             (verdict, resolution) = (Verdict::Undecided, usual);
+            interval = interval.map(including_0);
         }
+        let is_tolerated = (run.value - value).abs() <= test.margin * value;
         Some(Self {
             metric,
             baseline: value,
@@ -227,7 +230,7 @@ impl MetricDiff {
                 .map(|deviation| deviation / value),
             verdict,
             resolution,
-            change: verdict.into(),
+            change: if is_tolerated { Change::None } else { verdict.into() },
         })
     }
 
@@ -241,16 +244,23 @@ impl MetricDiff {
             chance if more.value < -chance => Verdict::Shorter,
             _ => Verdict::Undecided,
         };
+        let (low, high) = more.interval(test.risk());
+        let interval = (low.max(-before.value), high.min(1.0 - before.value));
         Self {
             metric: Metric::Errors,
             baseline: before.value,
             run: now.value,
-            interval: Some(more.interval(test.risk())),
+            interval: Some(if verdict.has_winner() { interval } else { including_0(interval) }),
             verdict,
             change: verdict.into(),
             ..Self::default()
         }
     }
+}
+
+/// Extends the interval of a difference that could also be none, for a reason that the runs themselves do not show.
+fn including_0((low, high): (f64, f64)) -> (f64, f64) {
+    (low.min(0.0), high.max(0.0))
 }
 
 impl From<Verdict> for Change {

@@ -291,6 +291,7 @@ impl ThroughputRatio {
             ratio: difference.base / difference.other,
             interval: difference
                 .ratio_interval
+                .filter(|(low, _)| *low > 0.0)
                 .map(|(low, high)| (1.0 / high, 1.0 / low)),
             answer: match difference.verdict {
                 Verdict::Shorter => "higher",

@@ -42,7 +42,8 @@ impl MetricDiff {
     /// Returns true if a regression above the tolerance is neither found nor excluded.
     pub fn is_open(&self, tolerance: Option<f64>) -> bool {
         let is_possible = |share: f64| self.interval.is_none_or(|(_, high)| high > share * self.baseline);
-        self.verdict == Verdict::Undecided
+        self.change == Change::None
+            && matches!(self.verdict, Verdict::Undecided | Verdict::Longer)
             && self.metric != Metric::Errors
             && tolerance.is_some_and(is_possible)
     }
@@ -53,6 +54,12 @@ impl MetricDiff {
             (Change::Regression, _) => "regression".to_owned(),
             (Change::Improvement, _) => "improvement".to_owned(),
             (Change::None, Metric::Errors) => "no clear change".to_owned(),
+            (Change::None, _) if self.verdict.has_winner() => {
+                format!(
+                    "{}, though not clearly beyond the tolerance",
+                    self.verdict.describe(None)
+                )
+            }
             (Change::None, _) => self.verdict.describe(self.resolution),
         }
     }

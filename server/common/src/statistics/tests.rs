@@ -1,6 +1,7 @@
 //! Verdicts on given rounds. The package `load` simulates whole comparisons.
 
 use super::*;
+use crate::splitmix64::{INCREMENT, mix, to_unit_f64};
 
 fn of_others(base: f64, others: &[f64], questions: usize) -> Difference {
     let rounds: Vec<(f64, f64)> = others.iter().map(|other| (base, *other)).collect();
@@ -38,6 +39,7 @@ fn side_that_is_slower_in_every_round_takes_longer() {
     ] {
         let found = of_others(5.0, &others, questions);
         assert_eq!(found.verdict, Verdict::Longer, "{others:?}");
+        assert!(found.interval.unwrap().0 > 0.0, "{found:?}");
     }
 }
 
@@ -45,20 +47,81 @@ fn side_that_is_slower_in_every_round_takes_longer() {
 fn drift_of_both_sides_does_not_widen_the_interval() {
     let rounds = [3.0, 9.0, 4.0, 30.0, 5.0, 12.0].map(|base| (base, base + 200.0));
     let found = Difference::of_rounds(&rounds, Test::new(1));
-    assert_eq!(found.interval, Some((200.0, 200.0)));
+    let (low, high) = found.interval.unwrap();
+    assert!(low > 199.999 && high < 200.001, "{found:?}");
     assert_eq!(found.other - found.base, 200.0);
 }
 
 #[test]
-fn more_questions_change_the_verdict_but_not_the_interval() {
+fn more_questions_need_more_evidence_to_exclude_0() {
     let others = [104.0, 107.0, 109.0, 111.0, 113.0, 116.0];
     let [one, many] = [1, 100].map(|questions| of_others(100.0, &others, questions));
     assert_eq!((one.verdict, many.verdict), (Verdict::Longer, Verdict::Undecided));
-    assert_eq!(
-        (one.interval, one.ratio_interval),
-        (many.interval, many.ratio_interval)
-    );
-    assert!(many.interval.unwrap().0 > 0.0);
+    assert_eq!(many.interval, Some((0.0, one.interval.unwrap().1)));
+}
+
+#[test]
+fn no_interval_contradicts_its_verdict_or_implies_a_negative_time() {
+    let mut state = 1u64;
+    let mut uniform = || {
+        state = state.wrapping_add(INCREMENT);
+        to_unit_f64(mix(state))
+    };
+    let mut verdicts = Vec::new();
+    for case in 0..1_500 {
+        let count = 6 + case % 7;
+        let test = Test::new([1, 6, 40][case % 3]);
+        let [base, other] = [1.0, [1.0, 1.1, 0.02, 2.0, 300.0][case % 5]].map(|size| {
+            let spread = 6.0 * uniform().powi(4);
+            let parts =
+                Vec::from_iter((0..count).map(|_| (1e3 * size * (spread * (uniform() - 0.7)).exp()).floor()));
+            Series {
+                value: mean(&parts),
+                parts,
+            }
+        });
+        let rounds = Vec::from_iter(base.parts.iter().copied().zip(other.parts.iter().copied()));
+        let means = |omitted| {
+            let kept = (0..count).filter(|round| Some(*round) != omitted);
+            let (bases, others): (Vec<f64>, Vec<f64>) = kept.map(|round| rounds[round]).unzip();
+            (mean(&bases), mean(&others))
+        };
+
+        for found in [
+            Difference::of_rounds(&rounds, test),
+            Difference::of_sums(count, test, means),
+            Difference::of_series(&base, &other, test),
+        ] {
+            assert_consistent(found);
+            verdicts.push(found.verdict);
+        }
+    }
+
+    for verdict in [
+        Verdict::Longer,
+        Verdict::Shorter,
+        Verdict::Same,
+        Verdict::Undecided,
+    ] {
+        assert!(verdicts.contains(&verdict), "no case is {verdict:?}");
+    }
+}
+
+fn assert_consistent(found: Difference) {
+    let (low, high) = found.interval.unwrap();
+    assert!((low..=high).contains(&(found.other - found.base)), "{found:?}");
+    assert!(found.base + low >= 0.0 && high.is_finite(), "{found:?}");
+
+    let ratios = found.ratio_interval.map(|(low, high)| (low - 1.0, high - 1.0));
+    for (low, high) in [(low / found.base, high / found.base)].into_iter().chain(ratios) {
+        let agrees = match found.verdict {
+            Verdict::Longer => low > 0.0,
+            Verdict::Shorter => high < 0.0,
+            Verdict::Same => high.max(-low) <= MARGIN,
+            Verdict::Undecided => low <= 0.0 && high >= 0.0,
+        };
+        assert!(agrees, "{found:?}");
+    }
 }
 
 #[test]
