@@ -1,8 +1,11 @@
 //! Formats numbers for people, identically in text, HTML and progress output.
 
+mod measured;
+
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 pub use load_generator::progress::measured_duration;
+pub use measured::MeasuredChange;
 pub use protocol::format::{count, duration, duration_f64, noun, plural, significant, size, size_f64};
 
 /// Formats a round duration in ns for the mark of an axis: `1 ms`, not `1.00 ms`.

@@ -37,6 +37,7 @@ mod place;
 mod placement_summary;
 mod policy;
 mod predict;
+mod progress_line;
 mod project;
 mod proto;
 mod queue;

@@ -47,16 +47,6 @@ pub fn is_shop(handlers: &[Handler]) -> bool {
     imports.any(|import| import.interface.unversioned() == "shop:checkout/checkout")
 }
 
-/// Returns a scenario that requests one path.
-pub fn scenario_for(path: &str) -> String {
-    // A string of JSON is one of TOML too.
-    let quoted = |text: String| serde_json::Value::from(text).to_string();
-    let path = format!("/{}", path.trim().trim_start_matches('/'));
-    let name = quoted(format!("GET {path}"));
-    let path = quoted(path);
-    format!("[[operations]]\nname = {name}\nsteps = [{{ method = \"GET\", path = {path} }}]\n")
-}
-
 /// Returns the path of a page that the ingress has served.
 pub fn served_path(trace: &TraceSummary) -> Option<&str> {
     let is_page = trace.http_status == Some(200) && !is_static_file(&trace.name);
@@ -90,6 +80,8 @@ pub fn split_of(current: &Placement) -> (Placement, Placement) {
 
 #[cfg(test)]
 mod tests {
+    use protocol::api::load_tests::scenario_for_path;
+
     use super::*;
 
     #[test]
@@ -98,12 +90,7 @@ mod tests {
             command: request.command("127.0.0.1:1", "127.0.0.1:2"),
             ..LoadTest::default()
         };
-        assert!(is_traffic(&running(traffic(Some(scenario_for("/"))))));
+        assert!(is_traffic(&running(traffic(Some(scenario_for_path("/"))))));
         assert!(!is_traffic(&running(LoadTestRequest::default())));
-    }
-
-    #[test]
-    fn typed_path_stays_one_string() {
-        assert!(scenario_for(" a\"b ").contains(r#"path = "/a\"b" }"#));
     }
 }

@@ -14,6 +14,8 @@ use crate::recorder::{Sample, Times, is_timed, nanos};
 pub enum Event {
     /// Start of a phase, with its description.
     Phase(String),
+    /// Sentences that the user should read before the report, also if no progress is shown.
+    Notice(String),
     /// Stats of the last second.
     Second(Second),
 }
@@ -53,7 +55,7 @@ impl Second {
 impl fmt::Display for Event {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Phase(text) => out.write_str(text),
+            Self::Phase(text) | Self::Notice(text) => out.write_str(text),
             Self::Second(second) => {
                 let warmup = if second.is_warmup { " (warm-up)" } else { "" };
                 write!(

@@ -19,6 +19,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use protocol::api::START_ID_HEADER;
+use protocol::api::handlers::HandlerStats;
 use protocol::api::placement::{Mode, Placement};
 use protocol::{TraceId, Transport};
 use serde_json::json;
@@ -50,6 +51,8 @@ pub struct Behaviour {
     pub never_settles: bool,
     /// True if the API has a trace of each request.
     pub has_traces: bool,
+    /// Number of requests after each change of the placement that count as cold starts.
+    pub cold_requests: u64,
     /// Names of the deployed handlers.
     pub handlers: Vec<&'static str>,
 }
@@ -98,6 +101,8 @@ pub struct State {
     /// Largest number of concurrent shop requests.
     pub in_flight_max: AtomicUsize,
     quic_bytes: AtomicU64,
+    requests_in_placement: AtomicU64,
+    cold_starts: AtomicU64,
     started: Instant,
     /// Start of each shop request on the server's clock, and the mode then. The index is the id of its trace, minus 1.
     traces: Mutex<Vec<(u64, Mode)>>,
@@ -129,6 +134,8 @@ impl TestServer {
             in_flight: AtomicUsize::new(0),
             in_flight_max: AtomicUsize::new(0),
             quic_bytes: AtomicU64::new(0),
+            requests_in_placement: AtomicU64::new(0),
+            cold_starts: AtomicU64::new(0),
             started: Instant::now(),
             traces: Mutex::default(),
         });
@@ -195,6 +202,9 @@ impl State {
             return Some(self.redirect_to_trace());
         }
         let number = self.requests.fetch_add(1, Ordering::SeqCst) + 1;
+        if self.requests_in_placement.fetch_add(1, Ordering::SeqCst) < self.behaviour.cold_requests {
+            self.cold_starts.fetch_add(1, Ordering::SeqCst);
+        }
         let trace_id = {
             let mut traces = self.traces.lock();
             traces.push((self.now_unix_ms(), self.mode()));
@@ -292,6 +302,9 @@ impl State {
             (&Method::GET, "/api/v1/edges/bill") => {
                 json!({ "now_unix_ms": self.now_unix_ms(), "requests": 0, "calls": 0, "edges": [] })
             }
+            (&Method::GET, "/api/v1/handlers") if self.behaviour.cold_requests > 0 => {
+                json!({ "items": [self.cold_handler()] })
+            }
             (&Method::GET, "/api/v1/handlers") => json!({ "items": [] }),
             // One message for each request that waits for its response.
             (&Method::GET, "/api/v1/queues") => json!({ "items": [{
@@ -323,6 +336,7 @@ impl State {
             }
             (&Method::PUT, "/api/v1/placement") => {
                 let placement: Placement = serde_json::from_slice(body).unwrap();
+                self.requests_in_placement.store(0, Ordering::SeqCst);
                 self.puts.lock().push(placement.mode);
                 let mut current = self.placement.lock();
                 *current = (current.0 + 1, placement);
@@ -367,6 +381,17 @@ impl State {
             .take(number("limit=") as usize)
             .map(|index| detail(index).summary);
         json!({ "items": found.collect::<Vec<_>>() })
+    }
+
+    fn cold_handler(&self) -> serde_json::Value {
+        let stats = HandlerStats {
+            instances_cold: self.cold_starts.load(Ordering::SeqCst),
+            ..HandlerStats::default()
+        };
+        json!({
+            "name": "frontend", "state": "serving", "version": "1", "size_bytes": 1, "compile_ms": 1, "http": true,
+            "exports": [], "imports": [], "nodes": [], "figures": stats, "warnings": [],
+        })
     }
 
     fn home(&self) -> serde_json::Value {

@@ -146,7 +146,8 @@ async fn discover(work: &Workload, discovery: &Discovery) -> anyhow::Result<Vec<
     if work.scenario.source == SHOP {
         bail!(
             "the default requests are for the demo shop, but the target is another application: {reason}\n\
-             Name its requests with `--scenario FILE`. `cleave load scenario --from RECORDING` writes that file from a \
+             Name its requests: one path with `--target /PATH` or `--target URL/PATH`, or several with `--scenario FILE` or \
+             in a `scenario.toml` beside `cleave.toml`. `cleave load scenario --from RECORDING` writes that file from a \
              HAR file of a browser or from `curl` commands."
         );
     }

@@ -250,6 +250,25 @@ impl Scenario {
         })
     }
 
+    /// Returns the scenario without the pauses of its operations.
+    #[must_use]
+    pub fn without_pauses(mut self) -> Self {
+        for step in self
+            .operations
+            .iter_mut()
+            .flat_map(|operation| &mut operation.steps)
+        {
+            step.pause = None;
+        }
+        self
+    }
+
+    /// Returns how often the operation with this index arrives per second.
+    pub fn arrivals_per_s(&self, operation: usize, requests_per_s: f64) -> f64 {
+        let weights: f64 = self.weights().into_iter().map(f64::from).sum();
+        requests_per_s / self.mean_steps() * f64::from(self.operations[operation].weight) / weights
+    }
+
     /// Returns the names of the operations.
     pub fn operation_names(&self) -> Vec<String> {
         self.operations

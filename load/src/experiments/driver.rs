@@ -183,7 +183,7 @@ impl<'d> Driver<'d> {
     }
 
     /// Returns a report with everything but the results of the sides.
-    pub fn report(self, plan: RunPlan, totals: &[PlacementTotals]) -> Report {
+    pub fn report(&self, plan: RunPlan, totals: &[PlacementTotals]) -> Report {
         let options = self.options;
         Report {
             schema: SCHEMA,
@@ -191,12 +191,12 @@ impl<'d> Driver<'d> {
             target: options.target.clone(),
             arrivals: options.arrivals,
             seed: options.seed,
-            machine: self.machine,
+            machine: self.machine.clone(),
             plan: Some(plan),
             generator: Generator::assess(totals, self.threads, options.users),
-            sampling: self.sampling,
+            sampling: self.sampling.clone(),
             interrupted: self.stop.is_stopped(),
-            notes: self.notes,
+            notes: self.notes.clone(),
             ..Report::default()
         }
     }

@@ -30,24 +30,17 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 const WEIGHTS: f64 = 10_000.0;
 /// Largest share of the operations that use no moved handler.
 const OTHERS_MAX: f64 = 0.2;
-/// Range of the default rate, in requests per second.
-const RATES: (f64, f64) = (5.0, 50.0);
-/// Average number of requests in progress at the default rate. So they seldom wait for each other.
-const IN_FLIGHT: f64 = 0.5;
 
 /// What the trials of one operation showed.
 #[derive(Debug, Clone, Default)]
 struct Trial {
     /// Handlers in its traces, and in those of its messages. Empty if it had no trace.
     handlers: BTreeSet<HandlerName>,
-    /// Shortest time of all its requests together, in ns.
-    duration_ns: Option<u64>,
 }
 
 impl Focus {
-    /// Finds the operations that use the moved handlers. Also returns a rate at which requests seldom wait for each
-    /// other. Fails if there is no such operation.
-    pub async fn find(options: &Options, sides: &[Side]) -> anyhow::Result<(Self, f64)> {
+    /// Finds the operations that use the moved handlers. Fails if there is no such operation.
+    pub async fn find(options: &Options, sides: &[Side]) -> anyhow::Result<Self> {
         let api = Api::new(&options.server);
         let deployed = api.placement().await.context("read the placement")?.handlers;
         api.check_target(&options.target).await?;
@@ -63,8 +56,14 @@ impl Focus {
                 names.join(" or ")
             );
         }
-        let rate_per_s = default_rate(&focus.apply(&options.scenario), &trials);
-        Ok((focus, rate_per_s))
+        Ok(focus)
+    }
+
+    /// Gives most of the mix to the operation with this index, if the time is too short to measure all.
+    pub(super) fn concentrate_on(&mut self, operation: usize) {
+        let others = self.weights.iter().sum::<u32>() - self.weights[operation];
+        let weight = (f64::from(others) * (1.0 - OTHERS_MAX) / OTHERS_MAX).round() as u32;
+        self.weights[operation] = self.weights[operation].max(weight);
     }
 
     /// Gives equal weights to the operations that use the handlers, so that rare ones get an answer too.
@@ -162,21 +161,7 @@ impl Trial {
         // The callee of a queued call is known before its consumer has run.
         let handlers = spans.flat_map(|row| [Some(&row.span.handler), row.span.peer.as_ref()]);
         self.handlers.extend(handlers.flatten().cloned());
-        let duration_ns: u64 = requests.iter().map(|trace| trace.summary.duration_ns).sum();
-        self.duration_ns = Some(self.duration_ns.map_or(duration_ns, |ns| ns.min(duration_ns)));
     }
-}
-
-/// Returns the rate at which [`IN_FLIGHT`] requests are in progress on average, within [`RATES`].
-fn default_rate(scenario: &Scenario, trials: &[Trial]) -> f64 {
-    let mut requests = 0.0;
-    let mut seconds = 0.0;
-    for (operation, trial) in scenario.operations.iter().zip(trials) {
-        let weight = f64::from(operation.weight);
-        requests += weight * operation.steps.len() as f64;
-        seconds += weight * trial.duration_ns.unwrap_or_default() as f64 / 1e9;
-    }
-    (IN_FLIGHT * requests / seconds).clamp(RATES.0, RATES.1).round()
 }
 
 #[cfg(test)]
@@ -188,10 +173,9 @@ mod tests {
     }
 
     /// Returns trials of the shop's operations, whose weights are 1, 2, 10, 2, 3 and 1.
-    fn trials(handlers: [&[&str]; 6], duration_ns: u64) -> [Trial; 6] {
+    fn trials(handlers: [&[&str]; 6]) -> [Trial; 6] {
         handlers.map(|handlers| Trial {
             handlers: names(handlers).into_iter().collect(),
-            duration_ns: Some(duration_ns),
         })
     }
 
@@ -200,7 +184,7 @@ mod tests {
         let web = &["web"][..];
         let cart = &["web", "cart"][..];
         let order = &["web", "cart", "checkout"][..];
-        let trials = trials([web, web, web, cart, cart, order], 1);
+        let trials = trials([web, web, web, cart, cart, order]);
         let focus = |handler| Focus::new(&Scenario::shop(), names(&[handler]), &trials);
         assert_eq!(focus("checkout").operations, ["check out"]);
         assert_eq!(focus("checkout").weights, [111, 222, 1111, 222, 333, 8000]);
@@ -212,17 +196,17 @@ mod tests {
     #[test]
     fn operation_without_a_trace_is_measured() {
         let web = &["web"][..];
-        let trials = trials([web, &[], web, web, web, web], 1);
+        let trials = trials([web, &[], web, web, web, web]);
         let focus = Focus::new(&Scenario::shop(), names(&["cart"]), &trials);
         assert_eq!(focus.operations, ["set currency"]);
         assert_eq!(focus.untraced, focus.operations);
     }
 
     #[test]
-    fn slow_applications_get_a_lower_rate() {
-        // 19 operations have 22 requests.
-        let rate = |ms: u64| default_rate(&Scenario::shop(), &trials([&[]; 6], ms * 1_000_000));
-        assert_eq!([0, 1, 22, 2_000].map(rate), [50.0, 50.0, 26.0, 5.0]);
+    fn one_operation_can_get_most_of_the_mix() {
+        let mut focus = Focus::new(&Scenario::shop(), names(&["web"]), &trials([&["web"]; 6]));
+        focus.concentrate_on(5);
+        assert_eq!(focus.weights, [1667, 1667, 1667, 1667, 1667, 4 * 5 * 1667]);
     }
 
     #[test]

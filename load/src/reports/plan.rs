@@ -3,7 +3,11 @@
 //! Part of the report's JSON. Secret values of the scenario are replaced, so a report can be published. The schedule
 //! itself is not stored: it follows from the seed, and its hash shows if another version creates a different one.
 
+use std::ops::Range;
+use std::time::Duration;
+
 use common::splitmix64::mix;
+use load_generator::recorder::nanos;
 use load_model::scenario::Scenario;
 use load_model::schedule::{Arrivals, Peak, Schedule};
 use protocol::InvalidInput;
@@ -11,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::node::placement::Side;
 use crate::reports::focus::Focus;
-use crate::statistics::rounds::schedule_seed;
+use crate::statistics::rounds::{RoundPlan, schedule_seed};
 
 /// Number of arrivals of each schedule that the hash covers. Later ones follow from the same random numbers.
 const ARRIVALS_HASHED: usize = 10_000;
@@ -88,10 +92,50 @@ pub struct ComparisonPlan {
     pub rounds: usize,
     /// Recorded time of a block at each load.
     pub block_ns: u64,
-    /// Warm-up after a placement change.
+    /// If set, `rounds` and `block_ns` are those of the first load, and the other loads are measured after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub higher_loads: Option<HigherLoadsPlan>,
+    /// Shortest warm-up after a placement change.
     pub switch_warmup_ns: u64,
     /// Warm-up after a change of the load.
     pub block_warmup_ns: u64,
+}
+
+/// Rounds of the loads that follow the first answer of a comparison.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HigherLoadsPlan {
+    pub rounds: usize,
+    /// Recorded time of a block at each load.
+    pub block_ns: u64,
+}
+
+/// Loads that are measured in the same rounds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Stage {
+    /// Indexes of the loads.
+    pub(crate) loads: Range<usize>,
+    pub(crate) layout: RoundPlan,
+}
+
+impl ComparisonPlan {
+    /// Returns the stages in the order in which they run.
+    pub(crate) fn stages(&self) -> Vec<Stage> {
+        let stage = |loads, rounds, block_ns| Stage {
+            loads,
+            layout: RoundPlan {
+                rounds,
+                looks: 1,
+                block: Duration::from_nanos(block_ns),
+            },
+        };
+        match self.higher_loads {
+            None => vec![stage(0..self.loads.len(), self.rounds, self.block_ns)],
+            Some(higher) => vec![
+                stage(0..1, self.rounds, self.block_ns),
+                stage(1..self.loads.len(), higher.rounds, higher.block_ns),
+            ],
+        }
+    }
 }
 
 /// A load to measure.
@@ -181,13 +225,19 @@ pub(crate) fn schedule_hash(
         Measurement::Single(single) => {
             hash_part(0, scenario, seed, single.rate_per_s, single.duration_ns, None)
         }
-        Measurement::Comparison(comparison) => (0..comparison.rounds).fold(0, |hash, round| {
-            let loads = comparison.loads.iter().enumerate();
-            loads.fold(hash, |hash, (load, Load { rate_per_s, .. })| {
-                let seed = schedule_seed(seed, round, load);
-                hash_part(hash, scenario, seed, *rate_per_s, comparison.block_ns, None)
-            })
-        }),
+        Measurement::Comparison(comparison) => {
+            let mut hash = 0;
+            for Stage { loads, layout } in comparison.stages() {
+                for round in 0..layout.rounds {
+                    for load in loads.clone() {
+                        let seed = schedule_seed(seed, round, load);
+                        let rate_per_s = comparison.loads[load].rate_per_s;
+                        hash = hash_part(hash, scenario, seed, rate_per_s, nanos(layout.block), None);
+                    }
+                }
+            }
+            hash
+        }
         Measurement::Peak(plan) => {
             let sides = plan.scenarios(scenario).unwrap_or_default();
             let length_ns = plan.duration_ns();

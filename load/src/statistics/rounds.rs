@@ -3,7 +3,7 @@
 //! A round runs every side once with the same schedule. Rounds alternate in direction (ABBA). Slow drift, such as a
 //! machine that warms up, then affects both sides equally.
 //!
-//! A comparison looks at its result after each third of the longest plan, and ends if that is precise enough. Its
+//! A comparison looks at its result after every six rounds, and ends if that is precise enough. Its
 //! intervals allow for these looks.
 
 use std::time::Duration;
@@ -16,8 +16,14 @@ use crate::statistics::totals::BlockTotals;
 
 /// Share of the time limit for measuring the capacities.
 const CAPACITY_SHARE: f64 = 0.2;
-/// Smallest number of requests for which a block is worth its placement change.
-const BLOCK_REQUESTS_MIN: f64 = 15.0;
+/// Share of itself within which a difference must be known, so that a comparison ends early.
+pub const PRECISION: f64 = 0.1;
+/// The same for the first answer of a comparison that goes on with capacities and higher loads.
+pub const PRECISION_OF_FIRST_ANSWER: f64 = 0.25;
+/// Average number of times that the main operation runs in a block. With fewer, some blocks would have none.
+const BLOCK_SAMPLES_MIN: f64 = 5.0;
+/// Longest block that a comparison chooses beyond its time limit, to get these samples.
+const BLOCK_FOR_SAMPLES_MAX: Duration = Duration::from_secs(10);
 /// Time to start the threads of a block, and to read the usage of the server.
 const BLOCK_START: Duration = Duration::from_millis(60);
 /// Shortest time in which a capacity is measured, or a rate is tried.
@@ -101,17 +107,21 @@ pub(crate) fn compare_quantile(
 pub struct RoundPlan {
     /// Largest number of rounds.
     pub rounds: usize,
-    /// Number of evenly spaced times at which the comparison may end. The last is after all rounds.
+    /// Number of times at which the comparison may end. The last is after all rounds.
     pub looks: usize,
     /// Recorded time of a block at each load, without its warm-up.
     pub block: Duration,
 }
 
-impl RoundPlan {
-    /// Returns true if the comparison may end because of its result after so many rounds.
-    pub fn is_look(self, rounds: usize) -> bool {
-        rounds.is_multiple_of(self.rounds / self.looks)
-    }
+/// What decides how many rounds a comparison can run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RoundBudget {
+    /// Time for all rounds.
+    pub left: Duration,
+    /// Time of a round's placement changes, with their warm-ups.
+    pub switches: Duration,
+    /// Number of blocks in a round: one for each side at each load.
+    pub blocks: u32,
 }
 
 /// Time settings of a comparison.
@@ -123,7 +133,7 @@ pub struct ComparisonTiming {
     pub capacity: Duration,
     /// Measured time of a rate that the search for a knee tries.
     pub probe: Duration,
-    /// Warm-up of a block that follows a placement change.
+    /// Shortest warm-up of a block that follows a placement change.
     pub switch_warmup: Duration,
     /// Warm-up after a change of the load.
     pub block_warmup: Duration,
@@ -164,36 +174,42 @@ impl ComparisonTiming {
         }
     }
 
-    /// Returns the time of some rounds without their recorded parts. `switch` is the duration of a placement change. A
-    /// round may need one more than it has blocks, because each block starts with new child processes.
-    pub fn overhead(&self, rounds: usize, switch: Duration, sides: usize, loads: usize) -> Duration {
-        let warmup = self.switch_warmup.max(self.block_warmup)
-            + self.block_warmup * (loads as u32 - 1)
-            + BLOCK_START * loads as u32;
-        ((switch + warmup) * sides as u32 + switch / 2) * rounds as u32
+    /// Returns the time of one round whose blocks record so long.
+    pub fn round_time(&self, budget: RoundBudget, block: Duration) -> Duration {
+        budget.switches + (BLOCK_START + self.block_warmup + block) * budget.blocks
     }
 
-    /// Returns the plan with the most looks whose blocks in the time `left` have [`Self::block_min`], and enough requests
-    /// at each rate. If the time is too short for one look, the plan needs more.
-    pub fn layout(&self, left: Duration, switch: Duration, sides: usize, rates_per_s: &[f64]) -> RoundPlan {
-        let loads = rates_per_s.len();
-        let is_enough = |block: Duration| {
-            block >= self.block_min
-                && rates_per_s
-                    .iter()
-                    .all(|rate| rate * block.as_secs_f64() >= BLOCK_REQUESTS_MIN)
-        };
-        let block_of = |looks: usize| {
-            let rounds = looks * self.look_rounds;
-            left.saturating_sub(self.overhead(rounds, switch, sides, loads)) / (rounds * sides * loads) as u32
-        };
-        let mut looks = (1..=self.looks_max).rev();
-        let looks = looks.find(|looks| is_enough(block_of(*looks))).unwrap_or(1);
+    /// Returns true if the time is enough for an interval of an operation that arrives so often.
+    pub fn has_time_for(&self, budget: RoundBudget, operations_per_s: f64) -> bool {
+        let longest = self.longest_block(budget, self.look_rounds).max(self.block_min);
+        longest.as_secs_f64() * operations_per_s >= BLOCK_SAMPLES_MIN
+    }
+
+    /// Returns as many rounds as fit, with blocks that have enough samples of an operation that arrives so often. If
+    /// the time is too short for one look, the plan needs more.
+    pub fn layout(&self, budget: RoundBudget, operations_per_s: f64) -> RoundPlan {
+        let rounds_max = self.looks_max * self.look_rounds;
+        let limit = self
+            .longest_block(budget, self.look_rounds)
+            .max(BLOCK_FOR_SAMPLES_MAX);
+        let for_samples =
+            Duration::from_secs_f64(limit.as_secs_f64().min(BLOCK_SAMPLES_MIN / operations_per_s));
+        let block = self
+            .longest_block(budget, rounds_max)
+            .max(for_samples)
+            .max(self.block_min);
+
+        let fitting = budget.left.as_nanos() / self.round_time(budget, block).as_nanos();
+        let rounds = (fitting as usize).clamp(self.look_rounds, rounds_max);
         RoundPlan {
-            rounds: looks * self.look_rounds,
-            looks,
-            block: block_of(looks).max(self.block_min),
+            rounds,
+            looks: rounds.div_ceil(self.look_rounds),
+            block,
         }
+    }
+
+    fn longest_block(&self, budget: RoundBudget, rounds: usize) -> Duration {
+        (budget.left / rounds as u32).saturating_sub(self.round_time(budget, Duration::ZERO)) / budget.blocks
     }
 }
 
@@ -243,25 +259,42 @@ mod tests {
         }
     }
 
+    fn budget(seconds: u64) -> RoundBudget {
+        RoundBudget {
+            left: Duration::from_secs(seconds),
+            switches: Duration::from_millis(1_480),
+            blocks: 2,
+        }
+    }
+
     #[test]
     fn layout_fits_the_time_limit() {
+        // A round with the shortest blocks takes 3 s.
         let timing = ComparisonTiming::default();
-        let switch = Duration::from_millis(500);
-        let layout =
-            |seconds, loads| timing.layout(Duration::from_secs(seconds), switch, 2, &vec![50.0; loads]);
-        for (seconds, loads, rounds) in [(20, 1, 6), (42, 1, 12), (83, 1, 18), (83, 3, 12), (900, 1, 18)] {
-            let found = layout(seconds, loads);
-            assert_eq!((found.rounds, found.looks), (rounds, rounds / 6), "{seconds} s");
-            let recorded = found.block * (2 * rounds * loads) as u32;
-            let spent = recorded + timing.overhead(rounds, switch, 2, loads);
-            assert!((seconds as f64 - spent.as_secs_f64()).abs() < 0.001, "{spent:?}");
+        for (seconds, rounds, looks) in [(18, 6, 1), (30, 10, 2), (42, 14, 3), (900, 18, 3)] {
+            let found = timing.layout(budget(seconds), 50.0);
+            assert_eq!((found.rounds, found.looks), (rounds, looks), "{seconds} s");
+            let spent = timing.round_time(budget(seconds), found.block) * rounds as u32;
+            assert_eq!(spent, Duration::from_secs(seconds));
         }
-        let looks = (1..=18).filter(|rounds| layout(83, 1).is_look(*rounds));
-        assert_eq!(looks.collect::<Vec<_>>(), [6, 12, 18]);
-        assert_eq!((layout(5, 1).rounds, layout(5, 1).block), (6, timing.block_min));
-        assert_eq!(
-            timing.layout(Duration::from_secs(83), switch, 2, &[5.0]).rounds,
-            6
-        );
+    }
+
+    #[test]
+    fn samples_come_before_rounds_and_before_the_time_limit() {
+        let timing = ComparisonTiming::default();
+        for (seconds, per_s, rounds, block_ms, has_time) in [
+            (42, 2.5, 7, 2_000, true),
+            (42, 1.0, 6, 5_000, false),
+            (42, 1e-30, 6, 10_000, false),
+            (1, 50.0, 6, 600, true),
+        ] {
+            let found = timing.layout(budget(seconds), per_s);
+            assert_eq!(
+                (found.rounds, found.block.as_millis()),
+                (rounds, block_ms),
+                "{per_s}"
+            );
+            assert_eq!(timing.has_time_for(budget(seconds), per_s), has_time, "{per_s}");
+        }
     }
 }

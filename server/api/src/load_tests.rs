@@ -100,11 +100,12 @@ impl LoadTests {
         tasks: Tasks,
     ) -> Self {
         let directory = Store::default_directory().unwrap_or_else(|| data.join(RUNS_FOLDER));
+        let scenario = project.join(SCENARIO_FILE);
         Self {
             target,
             api,
             input: data.join(INPUT_FOLDER),
-            scenario: project.join(SCENARIO_FILE),
+            scenario: std::path::absolute(&scenario).unwrap_or(scenario),
             store: Store::new(&directory),
             directory,
             clock,
@@ -125,8 +126,10 @@ impl LoadTests {
         let piped = stored.scenario.take();
         input::prepare(&stored, &self.input)?;
         let needs_scenario = request.scenario.is_none() && !request.predict && request.repeat.is_none();
-        let scenario = (needs_scenario && self.has_scenario())
-            .then(|| format!("--scenario={}", self.scenario.display()));
+        let scenario = self
+            .scenario_file()
+            .filter(|_| needs_scenario)
+            .map(|file| format!("--scenario={}", file.display()));
         let mut command = request.command(&self.target.to_string(), &self.api.to_string());
         command.extend(scenario.iter().map(|option| format!(" {}", shell_word(option))));
         let test = LoadTest {
@@ -145,10 +148,9 @@ impl LoadTests {
         arguments.extend(stored.options(&format!("{}/", self.input.display())));
         arguments.extend(piped.is_some().then(|| "--untrusted-scenario".to_owned()));
         let remedy = needs_scenario.then(|| {
-            let file = std::path::absolute(&self.scenario).unwrap_or_else(|_| self.scenario.clone());
             format!(
                 "\nTests that the web UI starts without a scenario use the file `{}`.",
-                file.display()
+                self.scenario.display()
             )
         });
         arguments.extend(scenario);
@@ -160,7 +162,7 @@ impl LoadTests {
                 change(&mut current.test);
             }
         };
-        self.tasks.spawn("load-test", async move {
+        self.tasks.for_api().spawn("load-test", async move {
             process::run(&arguments, piped, remedy.as_deref(), &report, stop, update).await
         });
         Ok(test)
@@ -182,9 +184,9 @@ impl LoadTests {
         options
     }
 
-    /// Returns true if the project has a scenario for requests without one.
-    pub fn has_scenario(&self) -> bool {
-        self.scenario.is_file()
+    /// Returns the scenario of the project, if it has one.
+    pub fn scenario_file(&self) -> Option<&Path> {
+        self.scenario.is_file().then_some(&self.scenario)
     }
 
     /// Returns the report of the last test, if it has ended and is no stored run. Blocks on files.

@@ -137,6 +137,7 @@ fn compare(executor: &Runtime, shop: &Process, block: Duration, seed: u64) -> Re
         focus: None,
         rounds: ROUNDS,
         block_ns: block.as_nanos() as u64,
+        higher_loads: None,
         switch_warmup_ns: timing.switch_warmup.as_nanos() as u64,
         block_warmup_ns: timing.block_warmup.as_nanos() as u64,
     };

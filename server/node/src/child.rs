@@ -3,6 +3,7 @@
 //! Home sends its identity on stdin, and its handlers and routes over the network. The process exits when stdin closes,
 //! so that no child outlives home.
 
+mod metrics_timer;
 mod outbox;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -28,11 +29,11 @@ use tokio::sync::mpsc;
 use super::local_dispatch::LocalDispatch;
 use super::local_node::LocalNode;
 use crate::cluster::CONNECTIONS_MAX;
+use metrics_timer::MetricsTimer;
 use outbox::Outbox;
 
 /// Number of worker threads. Two are enough: a child runs few handlers and shares the machine with other nodes.
 const WORKER_THREADS: usize = 2;
-const STATS_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time for calls in flight when home drains this node.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
 
@@ -125,7 +126,7 @@ impl ChildContext {
         mut inbox: mpsc::Receiver<(NodeName, Control)>,
         home_gone: impl Future<Output = ()>,
     ) {
-        let mut stats_timer = tokio::time::interval(STATS_INTERVAL);
+        let mut metrics_timer = MetricsTimer::new();
         tokio::pin!(home_gone);
         loop {
             tokio::select! {
@@ -136,7 +137,7 @@ impl ChildContext {
                     Some((_, message)) => self.handle(message).await,
                     None => return,
                 },
-                _ = stats_timer.tick() => self.send_metrics().await,
+                () = metrics_timer.due(cleave_runtime::next_cold_start()) => self.send_metrics().await,
                 batches = finished.due_batches() => {
                     for batch in batches {
                         self.send(batch).await;

@@ -8,8 +8,16 @@ use cleave_core::histogram::Histogram;
 use parking_lot::Mutex;
 use protocol::control::{InstanceEnds, InstanceMetrics};
 use protocol::{CallError, ErrorCode};
+use tokio::sync::Notify;
 
 use crate::host::open_files::OpenFiles;
+
+static COLD_START: Notify = Notify::const_new();
+
+/// Waits until any handler of this process has had a cold start since the last return. For one task. Cancel-safe.
+pub async fn next_cold_start() {
+    COLD_START.notified().await;
+}
 
 /// The reason why an instance was dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,12 +87,16 @@ impl InstanceStats {
     /// Counts an instance that is about to be created. `is_cold` is true if a call waits for it.
     pub(super) fn count_made(&self, is_cold: bool) {
         self.created.fetch_add(1, Ordering::Relaxed);
-        self.cold_starts.fetch_add(u64::from(is_cold), Ordering::Relaxed);
+        if is_cold {
+            self.cold_starts.fetch_add(1, Ordering::Relaxed);
+            COLD_START.notify_one();
+        }
     }
 
     /// Counts a call that waits for the start of the application in an instance that was created in advance.
     pub(super) fn count_late_start(&self) {
         self.cold_starts.fetch_add(1, Ordering::Relaxed);
+        COLD_START.notify_one();
     }
 
     /// Records the duration of an instance's start.

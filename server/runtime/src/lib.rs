@@ -57,6 +57,7 @@ mod scheduling;
 mod serve;
 mod settings;
 mod shared;
+mod start_gate;
 mod store_state;
 mod ticker;
 mod trial_start;
@@ -92,6 +93,7 @@ use files::Sections;
 use files::unpacked::{Unpacked, is_unpacked};
 pub use grants::HandlerPolicy;
 use instance_stats::InstanceStats;
+pub use instance_stats::next_cold_start;
 use markers::{Marker, Markers};
 use store_state::StoreState;
 

@@ -14,6 +14,7 @@ mod once;
 mod peak;
 mod progress;
 mod repeat;
+mod requests;
 mod runs;
 mod saving;
 mod scale;
@@ -39,14 +40,14 @@ use load::reports::report::Report;
 use load::reports::threshold::Threshold;
 use load::statistics::knee::Slo;
 use load_generator::open_loop::USERS_MAX;
-use load_generator::progress::Sink;
+use load_generator::progress::{Event, Sink};
 use load_model::scenario::Scenario;
 use load_model::schedule::Arrivals;
 use protocol::{InvalidInput, invalid};
 
 use self::arg_values::side;
 
-pub(super) use self::arg_values::{measured_time, rate, time, url};
+pub(super) use self::arg_values::{measured_time, rate, time};
 use self::checks::CheckArgs;
 use self::demo_shop::{DemoShop, ShopArgs};
 use self::faults::FaultArgs;
@@ -55,11 +56,11 @@ use self::measure::measure;
 use self::peak::PeakArgs;
 use self::progress::ProgressFormat;
 use self::repeat::RepeatArgs;
+pub(super) use self::requests::Requests;
 use self::runs::RunsCommand;
 use self::saving::SavingArgs;
-pub(super) use self::scenario_file::read_scenario;
 use self::split::SplitArgs;
-pub(super) use self::target::default_target;
+pub(super) use self::target::{TargetArg, default_target};
 pub(super) use self::write_document::document_text;
 use self::write_document::write_document;
 use super::client;
@@ -67,8 +68,6 @@ use super::error::{Error, failed};
 use super::help::short_help_has;
 use super::output::{self, eprint_line};
 
-/// Default requests per second.
-const RATE: f64 = 100.0;
 /// Largest number of loads in a comparison. More would leave too little time for each.
 const RATES_MAX: usize = 8;
 
@@ -97,7 +96,7 @@ EXAMPLES:
   cleave load --scenario scenario.toml --once                try it, and see requests and responses
   cleave load repeat last                                    send the identical requests again
   cleave load --baseline main.json --junit load.xml          fail if the target became slower
-  cleave load --target http://HOST:8080    measure any HTTP server
+  cleave load --target http://HOST:8080/PATH                 measure any HTTP server
 
 EXIT CODES: 0 ok · 1 failed · 2 usage · 3 a threshold was missed · 4 the generator was the bottleneck ·
 5 worse than the baseline · 6 --verify found differences"
@@ -106,11 +105,15 @@ pub struct LoadArgs {
     #[command(subcommand)]
     command: Option<LoadCommand>,
 
-    /// URL that receives the requests.
+    /// URL that receives the requests, or one path to request.
     ///
-    /// [default: the ingress of the node]
-    #[arg(long, value_name = "URL", value_parser = url)]
-    target: Option<String>,
+    /// With a path, such as `/cart` or `http://HOST/cart`, only that is requested [default: the ingress of the node]
+    #[arg(long, value_name = "URL")]
+    target: Option<TargetArg>,
+
+    /// Scheme, host and port that receive the requests.
+    #[arg(skip)]
+    origin: Option<String>,
 
     #[command(flatten)]
     shop: ShopArgs,
@@ -121,7 +124,8 @@ pub struct LoadArgs {
 
     /// File with the requests to send.
     ///
-    /// `cleave load scenario` creates one [default: the demo shop's mix]
+    /// `cleave load scenario` creates one [default: the path in --target, the project's `scenario.toml`, or the
+    /// demo shop's mix]
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
 
@@ -136,19 +140,20 @@ pub struct LoadArgs {
 
     /// Requests per second.
     ///
-    /// Several only in a comparison [default: 100; with --split, up to 50; with --compare, 25, 50 and 75 % of the
-    /// smallest capacity]
+    /// Several only in a comparison [default: 100, or less for a slow target; with --split, up to 50; with
+    /// --compare, up to 100, and then 25, 50 and 75 % of the smallest capacity]
     #[arg(long, value_name = "R,…", value_delimiter = ',', value_parser = rate)]
     rate: Vec<f64>,
 
     /// Time to measure.
     ///
     /// With --peak, length of the peak; in a comparison, time limit of the whole run, unless six rounds need longer
-    /// [default: 30s; with --compare, 112s; with --split, 45s; with --find-knee, 300s]
+    /// [default: 30s; with --compare, 90s; with --split, 45s; with --find-knee, 300s]
     #[arg(long, value_name = "D", value_parser = measured_time)]
     duration: Option<Duration>,
 
-    /// Warm-up time, not measured [default: 3s]; in a comparison, after each change of placement [default: 300ms]
+    /// Warm-up time, not measured [default: 3s]; in a comparison, the shortest one after a change of placement, which
+    /// goes on until cold starts have ceased [default: 300ms]
     #[arg(long, value_name = "D", value_parser = time)]
     warmup: Option<Duration>,
 
@@ -170,9 +175,9 @@ pub struct LoadArgs {
 
     /// Compare placements, such as `together,apart`.
     ///
-    /// Each is compared with the first. It is `together`, `apart`, or a file with a [placement] section. Transport
-    /// options can follow: a transport (`+codec`, `+uds`, `+tcp`, `+quic`, `+fastest`), delay (`+2ms`), jitter
-    /// (`+~500us`), packet loss (`+1%`) and bandwidth (`+100Mbit/s`)
+    /// Each is compared with the first. It is `together` (or `monolith`), `apart` (or `split`), or a file with a
+    /// [placement] section. Transport options can follow: a transport (`+codec`, `+uds`, `+tcp`, `+quic`, `+fastest`),
+    /// delay (`+2ms`), jitter (`+~500us`), packet loss (`+1%`) and bandwidth (`+100Mbit/s`)
     #[arg(long, value_name = "A,B,…", value_delimiter = ',', num_args = 1.., value_parser = side)]
     compare: Vec<Side>,
 
@@ -230,7 +235,7 @@ struct ResultArgs {
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 
-    /// Progress on standard error: `auto` is text on a terminal, `text` the same anywhere, `json` one object per line, `none` nothing
+    /// Progress on standard error: `auto` is text on a terminal and only notices elsewhere, `text` a line for each second anywhere, `json` one object per line, `none` nothing
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t)]
     progress: ProgressFormat,
 
@@ -284,9 +289,13 @@ pub async fn run(args: LoadArgs) -> ExitCode {
 }
 
 async fn execute(mut args: LoadArgs) -> Result<ExitCode, Error> {
+    let mut choice = None;
     let scenario = match args.command.take() {
-        None if args.untrusted_scenario => scenario_file::read_untrusted()?,
-        None => read_scenario(args.scenario.as_deref())?,
+        None => {
+            let requests = args.choose_requests().await?;
+            choice = Some(requests.describe());
+            requests.scenario
+        }
         Some(LoadCommand::Repeat(repeat)) => repeat.apply(&mut args)?,
         Some(LoadCommand::Scenario(command)) => return command.run().map(|()| ExitCode::SUCCESS),
         Some(LoadCommand::Runs(command)) => return command.run().map(|()| ExitCode::SUCCESS),
@@ -294,9 +303,13 @@ async fn execute(mut args: LoadArgs) -> Result<ExitCode, Error> {
     args.peak.check(&scenario)?;
     let baseline = args.adopt_baseline(&scenario)?;
     args.check(&scenario)?;
+    if let Some(choice) = choice {
+        args.sink()(&Event::Notice(choice));
+    }
+
     let shop = if args.shop.demo { Some(DemoShop::start().await?) } else { None };
     if let Some(shop) = &shop {
-        args.target = Some(shop.shop.clone());
+        args.origin = Some(shop.shop.clone());
         args.server.clone_from(&shop.api);
     }
     // The error is printed first, because the shop may take long to stop.
@@ -378,7 +391,11 @@ impl LoadArgs {
     }
 
     fn sink(&self) -> Sink {
-        self.results.progress.sink(self.is_json_shown())
+        if self.is_comparison() {
+            self.results.progress.compact_sink(self.is_json_shown())
+        } else {
+            self.results.progress.sink(self.is_json_shown())
+        }
     }
 
     fn is_comparison(&self) -> bool {
@@ -386,7 +403,17 @@ impl LoadArgs {
     }
 
     fn target(&self) -> String {
-        self.target.clone().expect("`resolve` has set the target")
+        self.origin.clone().expect("`resolve` has set the target")
+    }
+
+    async fn choose_requests(&mut self) -> Result<Requests, InvalidInput> {
+        let target = self.target.take().unwrap_or_default();
+        self.origin.clone_from(&target.origin);
+        if self.untrusted_scenario {
+            return Requests::from_standard_input();
+        }
+        let server = Some(self.server.as_str()).filter(|_| !self.shop.demo);
+        Requests::choose(self.scenario.as_deref(), &target, server).await
     }
 
     /// Sets what depends on the running node: the target, and the placements that `--split` compares.
@@ -396,8 +423,8 @@ impl LoadArgs {
             check_sides("--compare", &self.compare)?;
             self.check_thresholds(scenario)?;
         }
-        if self.target.is_none() {
-            self.target = Some(default_target(&self.server).await?);
+        if self.origin.is_none() {
+            self.origin = Some(default_target(&self.server).await?);
         }
         Ok(())
     }

@@ -15,8 +15,10 @@ use cleave_node::config;
 use load::experiments::run::{Options, USERS};
 use load::node::placement::requested_placement;
 use load::reports::document::Document;
+use load_generator::progress::Event;
 use load_generator::progress::Sink;
 use load_generator::stop;
+use load_model::scenario::Scenario;
 use load_model::schedule::Arrivals;
 use load_predict::{Load, Places, Predict, Traffic};
 use protocol::HandlerName;
@@ -28,8 +30,8 @@ use super::client;
 use super::error::{Error, failed, usage};
 use super::help::short_help_has;
 use super::load::{
-    default_target, document_text, interruptible, measured_time, progress_sink, rate, read_scenario, time,
-    url,
+    Requests, TargetArg, default_target, document_text, interruptible, measured_time, progress_sink, rate,
+    time,
 };
 use super::output::{print, print_json_text, write_file};
 use super::split::{Deployment, is_alone};
@@ -166,11 +168,11 @@ pub struct PredictArgs {
     #[arg(long, value_name = "D", default_value = "4s", requires = "run", value_parser = time)]
     warmup: Duration,
 
-    /// With --run: URL that receives the requests [default: the ingress of the node]
-    #[arg(long, value_name = "URL", requires = "run", value_parser = url)]
-    target: Option<String>,
+    /// With --run: URL that receives the requests, or one path to request [default: the ingress of the node]
+    #[arg(long, value_name = "URL", requires = "run")]
+    target: Option<TargetArg>,
 
-    /// With --run: scenario file [default: the example shop's mix]
+    /// With --run: scenario file [default: as in `cleave load`]
     #[arg(long, value_name = "FILE", requires = "run")]
     scenario: Option<PathBuf>,
 
@@ -243,10 +245,19 @@ pub(super) async fn run(args: &PredictArgs) -> Result<(), Error> {
 }
 
 async fn predict_placement(args: &PredictArgs, mut predict: Predict) -> Result<(), Error> {
-    if args.run && args.target.is_none() {
-        predict.options.target = default_target(&args.remote.server).await?;
-    }
     let sink = progress_sink(args.remote.json);
+    if args.run {
+        let server = args.remote.server.as_str();
+        let target = args.target.clone().unwrap_or_default();
+        let requests = Requests::choose(args.scenario.as_deref(), &target, Some(server)).await?;
+        sink(&Event::Notice(requests.describe()));
+        predict.options.scenario = requests.scenario;
+        predict.options.target = match target.origin {
+            Some(origin) => origin,
+            None => default_target(server).await?,
+        };
+    }
+
     let report = interruptible(async |stop| load_predict::run(&predict, stop, &sink).await).await?;
     show(args, &report.to_document(), || print_json_text(&report.to_json()))
 }
@@ -305,13 +316,13 @@ fn other_placement(args: &PredictArgs, deployment: &Deployment) -> Result<Predic
 }
 
 fn prediction(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Error> {
-    let scenario = read_scenario(args.scenario.as_deref())?;
     let (current, target) = places(args, deployment)?;
     Ok(Predict {
         options: Options {
-            target: args.target.clone().unwrap_or_default(),
+            // Only `--run` sends requests, and it sets the target and the scenario.
+            target: String::new(),
             server: client::for_server(&args.remote.server),
-            scenario,
+            scenario: Scenario::shop(),
             arrivals: Arrivals::Poisson,
             users: USERS,
             adds_users: true,

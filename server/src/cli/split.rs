@@ -6,7 +6,7 @@ use cleave_placement::plan::{CHILDREN_MAX, members, plan};
 use protocol::api::endpoints;
 use protocol::api::handlers::Handler;
 use protocol::api::placement::{Mode, Placement};
-use protocol::{HandlerName, InvalidInput, NodeName, invalid};
+use protocol::{HandlerName, InvalidInput, NodeName};
 
 use super::client::Client;
 use super::error::Error;
@@ -87,6 +87,22 @@ impl Deployment {
         })
     }
 
+    /// Returns the placement with which the split of these handlers is compared.
+    pub(super) fn without_split(&self, handlers: &[HandlerName]) -> Result<Placement, InvalidInput> {
+        let mut placement = self.placement.clone();
+        let nodes = self.nodes(&placement)?;
+        // Groups that leave nobody else at home are a complete split too.
+        let has_company = |handler: &HandlerName| {
+            let node = nodes.get(handler);
+            let mut others = nodes.iter().filter(|(other, _)| !handlers.contains(other));
+            others.any(|(_, of_other)| Some(of_other) == node || *of_other == NodeName::home())
+        };
+        if !handlers.iter().any(has_company) {
+            placement.groups.clear();
+        }
+        Ok(merge(placement, handlers))
+    }
+
     /// Gives each of these handlers a process of its own. Fails if one is unknown or cannot be split off.
     pub(super) fn split(
         &self,
@@ -114,12 +130,11 @@ pub(super) fn is_alone(placement: &Placement, handler: &HandlerName) -> bool {
     }
 }
 
-/// Moves those of the handlers home that have a process of their own.
-pub(super) fn merge(mut placement: Placement, handlers: &[HandlerName]) -> Result<Placement, InvalidInput> {
-    if placement.mode == Mode::Apart {
-        return Err(invalid!(
-            "every handler already has a process of its own; run `cleave place together` first"
-        ));
+/// Returns the placement without the split of these handlers: those with a process of their own move home. If every
+/// handler has one, all do, because a handler that is alone at home would still be split off.
+fn merge(mut placement: Placement, handlers: &[HandlerName]) -> Placement {
+    if placement.mode != Mode::Groups {
+        placement.groups.clear();
     }
     placement
         .groups
@@ -127,7 +142,7 @@ pub(super) fn merge(mut placement: Placement, handlers: &[HandlerName]) -> Resul
     if placement.groups.is_empty() {
         placement.mode = Mode::Together;
     }
-    Ok(placement)
+    placement
 }
 
 fn split(placement: Placement, handlers: &[HandlerName]) -> Placement {
@@ -184,12 +199,14 @@ mod tests {
     #[test]
     fn merge_undoes_a_split() {
         let cart = names(&["cart"]);
-        assert_eq!(merge(groups(&[&["cart"]]), &cart), Ok(Placement::default()));
-        assert_eq!(
-            merge(groups(&[&["cart"], &["ad"]]), &cart),
-            Ok(groups(&[&["ad"]]))
-        );
+        assert_eq!(merge(groups(&[&["cart"]]), &cart), Placement::default());
+        assert_eq!(merge(groups(&[&["cart"], &["ad"]]), &cart), groups(&[&["ad"]]));
         let pair = groups(&[&["cart", "checkout"]]);
-        assert_eq!(merge(pair.clone(), &cart), Ok(pair));
+        assert_eq!(merge(pair.clone(), &cart), pair);
+        let apart = Placement {
+            mode: Mode::Apart,
+            ..pair
+        };
+        assert_eq!(merge(apart, &cart), Placement::default());
     }
 }

@@ -1,4 +1,4 @@
-//! Measures the capacity of each side of a comparison, from which its loads follow.
+//! Measures the capacity of each side of a comparison, from which its higher loads follow.
 
 use anyhow::bail;
 
@@ -11,7 +11,7 @@ impl Run<'_> {
         let timing = self.compare.timing;
         let sides = 0..self.compare.sides.len();
         for side in sides.clone().chain(sides.rev()) {
-            if !self.apply_side(side).await? {
+            if !self.apply_side(side, None).await? {
                 break;
             }
             let name = &self.compare.sides[side].name;
@@ -35,6 +35,9 @@ impl Run<'_> {
                 );
             }
             self.capacities[side].add_capacity(&outcome, timing.capacity.as_secs_f64(), self.driver.threads);
+            for totals in &mut self.totals {
+                totals[side].capacity = self.capacities[side].capacity;
+            }
         }
         let capacities = self.capacities.iter().filter_map(|totals| totals.capacity);
         let smallest = capacities

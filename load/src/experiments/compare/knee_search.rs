@@ -21,7 +21,7 @@ impl Run<'_> {
         // Only a complete search decides what is measured.
         let mut found = Vec::new();
         for side in 0..self.compare.sides.len() {
-            if !self.apply_side(side).await? {
+            if !self.apply_side(side, None).await? {
                 return Ok(levels::for_capacity(smallest));
             }
             let name = &self.compare.sides[side].name;

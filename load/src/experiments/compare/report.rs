@@ -1,78 +1,138 @@
 //! Evaluates the rounds of a comparison: whether its answer is precise, and its report.
 
 use common::statistics::Test;
+use load_generator::progress::Event;
 use load_generator::recorder::nanos;
+use load_model::scenario::Scenario;
 
 use super::Run;
 use super::caveats::caveats;
-use crate::experiments::run::check_thresholds;
+use crate::experiments::run::{Options, check_thresholds};
 use crate::node::edges;
-use crate::reports::plan::{ComparisonPlan, Load, Measurement, RunPlan};
+use crate::reports::plan::{ComparisonPlan, HigherLoadsPlan, Load, Measurement, RunPlan, Stage};
 use crate::reports::report::levels::{self, Level};
-use crate::reports::report::{Comparison, PlacementResult, Report};
-use crate::statistics::rounds::RoundPlan;
+use crate::reports::report::{ComparedOperation, Comparison, PlacementResult, Report};
+use crate::statistics::rounds::{PRECISION, PRECISION_OF_FIRST_ANSWER};
 
 impl Run<'_> {
     /// Returns the operations that the answer is about.
-    fn asked_operations(&self) -> &[String] {
-        self.compare
-            .focus
+    pub(super) fn asked_operations(&self) -> &[String] {
+        self.focus
             .as_ref()
             .map_or(&self.operations, |focus| &focus.operations)
     }
 
-    /// Returns true if each of these operations has an answer that further rounds would not improve much.
-    pub(super) fn is_precise(&self, layout: RoundPlan) -> bool {
-        let comparisons = &self.levels(layout)[self.detailed_load()].comparisons;
-        comparisons.iter().all(|comparison| {
-            let mut asked = self.asked_operations().iter();
-            asked.all(|name| {
-                comparison
-                    .operation(name)
-                    .is_some_and(|compared| compared.metric.is_precise())
-            })
+    /// Returns true if the main operation has run often enough for an interval.
+    pub(super) fn has_enough_samples(&self) -> bool {
+        let Some(main) = self.main_operation else {
+            return true;
+        };
+        let rounds_min = self.compare.timing.look_rounds;
+        self.totals[0].iter().all(|totals| {
+            let counts = || totals.blocks.iter().map(|block| block.operations[main].count());
+            counts().sum::<u64>() >= Comparison::OPERATIONS_MIN
+                && counts().filter(|count| *count > 0).count() >= rounds_min
         })
     }
 
+    /// Returns true if further rounds would not improve the headline of any comparison much.
+    pub(super) fn is_precise(&self) -> bool {
+        let share = if self.compare.has_first_answer() {
+            PRECISION_OF_FIRST_ANSWER
+        } else {
+            PRECISION
+        };
+        self.levels()[self.detailed_load()]
+            .comparisons
+            .iter()
+            .all(|comparison| {
+                let ranked = comparison.ranked(|name| self.asked_operations().contains(name));
+                // An open answer could still turn out to be the largest change.
+                let size = |operation: &&&ComparedOperation| {
+                    (operation.metric.other - operation.metric.base).abs() as u64
+                };
+                let leading = [ranked.first(), ranked.iter().max_by_key(size)];
+                leading
+                    .iter()
+                    .all(|operation| operation.is_some_and(|operation| operation.metric.is_precise(share)))
+            })
+    }
+
+    /// Tells the user what the rounds so far have found.
+    pub(super) fn announce_answer(&self) {
+        let report = self.report();
+        let notices = report.latency_answers().into_iter().chain([
+            "Capacities and higher loads follow. If you stop now, the report has what is measured so far."
+                .to_owned(),
+        ]);
+        for notice in notices {
+            (self.driver.sink)(&Event::Notice(notice));
+        }
+    }
+
+    fn stage_of(&self, load: usize) -> &Stage {
+        let mut stages = self.stages.iter();
+        stages
+            .find(|stage| stage.loads.contains(&load))
+            .expect("each load is added with its stage")
+    }
+
     /// Compares the placements at each load, and their operations at the one that the report describes in detail.
-    fn levels(&self, layout: RoundPlan) -> Vec<Level> {
-        let test = |questions: usize| Test {
-            looks: layout.looks,
+    fn levels(&self) -> Vec<Level> {
+        let test = |load: usize, questions: usize| Test {
+            looks: self.stage_of(load).layout.looks,
             ..Test::new(questions * (self.compare.sides.len() - 1))
         };
         let loads = self.shared_loads();
         let asked = self.asked_operations().len();
-        // The operations are the answer, so the other metrics take no evidence from them.
-        let of_metrics = test(loads.len() * Comparison::METRICS + asked);
-        let levels = loads.iter().zip(&self.totals);
-        let mut levels = Vec::from_iter(levels.map(|(load, totals)| Level::new(*load, totals, of_metrics)));
+        let mut levels = Vec::from_iter(loads.iter().enumerate().map(|(index, load)| {
+            // A later stage changes no earlier answer. The operations are the answer, so the other metrics take no
+            // evidence from them.
+            let so_far = self.stage_of(index).loads.end.min(loads.len());
+            Level::new(
+                *load,
+                &self.totals[index],
+                test(index, so_far * Comparison::METRICS + asked),
+            )
+        }));
+
         let detailed = self.detailed_load();
         let totals = &self.totals[detailed];
         let level = &mut levels[detailed];
-        // The answer of a focus is also given if the run is spoiled, with a warning.
-        if !level.limited || self.compare.focus.is_some() {
+        // The answer of a focus, and a first one, are also given if the run is spoiled, with a warning.
+        if !level.limited || self.focus.is_some() || self.compare.has_first_answer() {
             for (comparison, other) in level.comparisons.iter_mut().zip(&totals[1..]) {
-                comparison.compare_operations(&totals[0], other, &self.operations, test(asked));
+                comparison.compare_operations(&totals[0], other, &self.operations, test(detailed, asked));
             }
         }
         levels
     }
 
     /// Describes the comparison, so that it can be repeated.
-    fn plan(&self, layout: RoundPlan) -> RunPlan {
+    fn plan(&self) -> RunPlan {
+        let layout = self.stage_of(0).layout;
         let rate_limit = |held: &f64| held.is_finite().then_some(*held);
         let comparison = ComparisonPlan {
             sides: self.compare.sides.clone(),
-            focus: self.compare.focus.clone(),
+            focus: self.focus.clone(),
             loads: self.loads.clone(),
             rate_limits: self.held.iter().map(rate_limit).collect(),
             slo: self.compare.slo.as_ref().map(ToString::to_string),
             rounds: layout.rounds,
             block_ns: nanos(layout.block),
+            higher_loads: self.stages.get(1).map(|Stage { layout, .. }| HigherLoadsPlan {
+                rounds: layout.rounds,
+                block_ns: nanos(layout.block),
+            }),
             switch_warmup_ns: nanos(self.compare.timing.switch_warmup),
             block_warmup_ns: nanos(self.compare.timing.block_warmup),
         };
-        RunPlan::new(self.driver.options, Measurement::Comparison(comparison))
+        // The weights can have changed since the start.
+        let options = Options {
+            scenario: Scenario::clone(&self.driver.work.scenario),
+            ..self.driver.options.clone()
+        };
+        RunPlan::new(&options, Measurement::Comparison(comparison))
     }
 
     /// Returns the loads at which all sides were measured. They are the lowest ones.
@@ -85,7 +145,11 @@ impl Run<'_> {
     /// Returns the index of the load that the report describes in detail.
     fn detailed_load(&self) -> usize {
         let shared = &self.totals[..self.shared_loads().len()];
-        levels::detailed(shared.iter().map(Vec::as_slice))
+        // A stopped run has loads without a round.
+        let measured = shared
+            .iter()
+            .take_while(|totals| totals.iter().all(|side| !side.blocks.is_empty()));
+        levels::detailed(measured.map(Vec::as_slice))
     }
 
     /// Reads the calls between handlers at the load that the report describes in detail. Restoring the placement took
@@ -115,10 +179,10 @@ impl Run<'_> {
         }
     }
 
-    pub(super) fn report(self, layout: RoundPlan) -> Report {
+    pub(super) fn report(&self) -> Report {
         let options = self.driver.options;
-        let plan = self.plan(layout);
-        let levels = self.levels(layout);
+        let plan = self.plan();
+        let levels = self.levels();
         let knee = self.compare.slo.as_ref().map(|slo| self.knees(slo));
         let detailed = self.detailed_load();
         let totals = &self.totals[detailed];
@@ -130,7 +194,7 @@ impl Run<'_> {
         let mut report = Report {
             rate_per_s: levels[detailed].rate_per_s,
             rounds: complete,
-            block_seconds: layout.block.as_secs_f64(),
+            block_seconds: self.stage_of(detailed).layout.block.as_secs_f64(),
             placements: totals
                 .iter()
                 .map(|totals| PlacementResult::new(totals, &self.operations))
@@ -140,7 +204,7 @@ impl Run<'_> {
             knee,
             ..self.driver.report(plan, totals)
         };
-        let limits = self.generator_limits.into_iter().flatten();
+        let limits = self.generator_limits.iter().flatten();
         report.notes.extend(
             limits.map(|reason| format!("the load generator limited the search for the knee of {reason}")),
         );

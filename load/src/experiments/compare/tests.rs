@@ -78,6 +78,15 @@ fn no_progress() -> Sink {
     Arc::new(|_| {})
 }
 
+fn recorded_progress() -> (Sink, Arc<Mutex<String>>) {
+    let text = Arc::new(Mutex::new(String::new()));
+    let recorded = Arc::clone(&text);
+    (
+        Arc::new(move |event| recorded.lock().push_str(&event.to_string())),
+        text,
+    )
+}
+
 fn check_calls(together: &PlacementResult, apart: &PlacementResult) {
     // Traces belong to the placement that was active when their requests started.
     let calls = [together, apart].map(|placement| placement.calls.as_ref().unwrap().edges[0].overhead_ns);
@@ -108,13 +117,7 @@ async fn finds_known_difference_and_restores_placement() {
     let mut compare = compare(&fake);
     compare.options.users = 40;
     let (_handle, stop) = stop::channel();
-    let phases = Arc::new(Mutex::new(Vec::new()));
-    let recorded_phases = Arc::clone(&phases);
-    let sink: Sink = Arc::new(move |event| {
-        if let Event::Phase(text) = event {
-            recorded_phases.lock().push(text.clone());
-        }
-    });
+    let (sink, progress) = recorded_progress();
     let report = run_with(&compare, &stop, &sink).await.unwrap();
 
     let [together, apart] = report.placements.as_slice() else {
@@ -131,18 +134,17 @@ async fn finds_known_difference_and_restores_placement() {
         capacity <= most && together.capacity_per_s.unwrap() > capacity,
         "{capacity}"
     );
-    let shares: Vec<f64> = report
-        .levels
-        .iter()
-        .map(|level| level.rate_per_s / capacity)
-        .collect();
-    for (share, expected) in shares.iter().zip([0.25, 0.5, 0.75]) {
-        assert!((share / expected - 1.0).abs() < 0.06, "{shares:?}");
+    assert_eq!(report.levels.last().unwrap().share_of_capacity, Some(0.75));
+    for level in &report.levels[1..] {
+        let expected = level.share_of_capacity.unwrap() * capacity;
+        assert!((level.rate_per_s / expected - 1.0).abs() < 0.06, "{level:?}");
     }
+    // The 16 users of the trial get at most 114 responses per second.
+    assert!(report.levels[0].rate_per_s <= 30.0);
     let lowest = report.levels.iter().find(|level| !level.limited).unwrap();
-    assert_eq!((report.levels.len(), report.rate_per_s), (3, lowest.rate_per_s));
+    assert_eq!(report.rate_per_s, lowest.rate_per_s);
     assert_eq!(report.comparisons, lowest.comparisons);
-    assert_eq!(report.rounds, 6);
+    assert!((6..=6 + EXTRA_ROUNDS_MAX).contains(&report.rounds));
     assert_eq!(
         together.requests, apart.requests,
         "both sides run the same schedules"
@@ -167,11 +169,20 @@ async fn finds_known_difference_and_restores_placement() {
 
     let puts = fake.puts();
     assert_eq!(fake.state.puts.lock().last(), Some(&Mode::Together), "{puts:?}");
-    // Two for the capacity, and one for each of the six blocks: they start with new processes.
+    // One for the trial, two for the capacity, and one for each block of both stages: they start with new processes.
     let starts = puts.iter().filter(|mode| **mode == Mode::Apart).count();
-    assert_eq!(starts, 8, "{puts:?}");
+    let Measurement::Comparison(plan) = report.plan.unwrap().measurement else {
+        panic!("not a comparison");
+    };
+    assert_eq!(
+        starts,
+        3 + plan.rounds + plan.higher_loads.unwrap().rounds,
+        "{puts:?}"
+    );
     assert!(puts.windows(2).all(|pair| pair[0] != pair[1]), "{puts:?}");
-    assert!(phases.lock().iter().any(|phase| phase.contains("capacity")));
+    let progress = progress.lock();
+    let (before_capacities, _) = progress.split_once(": capacity").unwrap();
+    assert!(before_capacities.contains("takes longer: "), "{progress}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -188,17 +199,92 @@ async fn precise_answer_ends_the_comparison_at_its_first_look() {
     compare.options.scenario =
         Scenario::parse("[[operations]]\nname = \"cart\"\nsteps = [{ path = \"/cart\" }]").unwrap();
     (compare.options.users, compare.rates_per_s) = (USERS, vec![40.0]);
-    compare.budget = Duration::from_secs(45);
-    let labels = Arc::new(Mutex::new(String::new()));
-    let recorded = Arc::clone(&labels);
-    let sink: Sink = Arc::new(move |event| recorded.lock().push_str(&event.to_string()));
+    compare.budget = Duration::from_secs(50);
+    let (sink, labels) = recorded_progress();
     let report = run_with(&compare, &stop, &sink).await.unwrap();
-    assert!(labels.lock().contains("up to 18 rounds"), "{labels:?}");
+    assert!(labels.lock().contains("6 to 1"), "{labels:?}");
     assert_eq!(report.rounds, 6, "{:?}", report.comparisons);
     let Measurement::Comparison(plan) = report.plan.unwrap().measurement else {
         panic!("not a comparison");
     };
     assert_eq!(plan.rounds, 6, "a repetition sends the same requests");
+}
+
+/// Compares two placements for one round. After each change, so many requests meet a cold start.
+async fn with_cold_requests(cold_requests: u64) -> Report {
+    let fake = TestServer::start(Behaviour {
+        cold_requests,
+        ..Behaviour::default()
+    })
+    .await;
+    let (_handle, stop) = stop::channel();
+    let mut compare = compare(&fake);
+    compare.rates_per_s = vec![60.0];
+    compare.timing.look_rounds = 1;
+    run_with(&compare, &stop, &no_progress()).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn warm_up_lasts_until_cold_starts_have_ceased() {
+    let report = with_cold_requests(60).await;
+    for placement in &report.placements {
+        assert!(placement.requests > 0);
+        assert_eq!(placement.cold_starts, Some(0), "{}", placement.name);
+    }
+    assert!(!report.to_document().to_text().contains("reached its limit"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn endless_cold_starts_are_named() {
+    let text = with_cold_requests(u64::MAX).await.to_document().to_text();
+    assert!(text.contains("The warm-up of apart reached its limit"), "{text}");
+    assert!(text.contains("Warning: The times include cold starts"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn short_time_is_spent_on_the_operation_that_changes_most() {
+    let fake = TestServer::start(Behaviour {
+        apart: MS(150),
+        ..Behaviour::default()
+    })
+    .await;
+    let (_handle, stop) = stop::channel();
+    let mut compare = compare(&fake);
+    let operation = |name: &str, steps: usize| {
+        format!(
+            "[[operations]]\nname = '{name}'\nsteps = [{}]\n",
+            "{ path = '/cart' },".repeat(steps)
+        )
+    };
+    let text = [
+        operation("a", 1),
+        operation("long", 3),
+        operation("b", 1),
+        operation("c", 1),
+    ];
+    compare.options.scenario = Scenario::parse(&text.concat()).unwrap();
+    compare.options.users = USERS;
+    compare.rates_per_s = vec![40.0];
+    compare.focus = Some(Focus {
+        operations: compare.options.scenario.operation_names(),
+        weights: vec![1; 4],
+        ..Focus::default()
+    });
+
+    let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
+    assert_eq!(report.focus().unwrap().weights, [1, 12, 1, 1]);
+    let long = &report.comparisons[0].operation("long").unwrap().metric;
+    assert!((4e8..6e8).contains(&long.difference.unwrap()), "{long:?}");
+
+    // A repetition checks that it would send the same requests before it sees the stop.
+    let (handle, stopped) = stop::channel();
+    handle.stop();
+    report
+        .plan
+        .unwrap()
+        .repeat(compare.options, &stopped, &no_progress())
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -253,8 +339,8 @@ async fn repeated_comparison_sends_the_same_requests() {
     let fake = TestServer::start(slower_apart()).await;
     let (_handle, stop) = stop::channel();
     let mut compare = compare(&fake);
-    compare.rates_per_s = vec![60.0];
     compare.timing.block_min = MS(50);
+    compare.timing.look_rounds = 2;
     let first = run_with(&compare, &stop, &no_progress()).await.unwrap();
     let read = Report::from_json(first.to_json().as_bytes()).unwrap();
     let plan = read.plan.expect("every report has a plan");
@@ -263,9 +349,10 @@ async fn repeated_comparison_sends_the_same_requests() {
     let mut damaged = plan.clone();
     assert_eq!(second.plan, Some(plan));
     let requests = |report: &Report| {
-        let placements = report.placements.iter();
+        let placements = report.levels.iter().flat_map(|level| &level.placements);
         placements.map(|placement| placement.requests).collect::<Vec<_>>()
     };
+    assert!(first.levels.len() > 1, "it has higher loads");
     assert_eq!(requests(&second), requests(&first));
 
     let Measurement::Comparison(comparison) = &mut damaged.measurement else {

@@ -12,7 +12,7 @@ use load_model::secrets;
 use crate::experiments::compare::{self, Compare};
 use crate::experiments::peak;
 use crate::experiments::run::{self, Options};
-use crate::reports::plan::{ComparisonPlan, Load, Measurement, RunPlan, schedule_hash};
+use crate::reports::plan::{ComparisonPlan, Load, Measurement, RunPlan, Stage, schedule_hash};
 use crate::reports::report::Report;
 use crate::reports::report::levels;
 use crate::reports::threshold::Threshold;
@@ -103,11 +103,13 @@ impl RunPlan {
                     let mut limits = comparison.rate_limits.iter().flatten();
                     limits.all(|limit| levels::is_measured(load, *limit))
                 };
+                let is_valid_stage = |Stage { layout, .. }: &Stage| {
+                    !layout.block.is_zero() && (1..=ROUNDS_MAX).contains(&layout.rounds)
+                };
                 comparison.sides.len() >= 2
                     && comparison.rate_limits.len() == comparison.sides.len()
-                    && comparison.block_ns > 0
                     && (1..=LOADS_MAX).contains(&comparison.loads.len())
-                    && (1..=ROUNDS_MAX).contains(&comparison.rounds)
+                    && comparison.stages().iter().all(is_valid_stage)
                     && comparison.loads.iter().all(|load| is_valid_rate(load.rate_per_s))
                     && comparison.loads.first().is_some_and(is_shared)
             }

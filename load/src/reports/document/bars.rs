@@ -40,7 +40,7 @@ pub struct Bar {
 pub struct BarPart {
     pub label: String,
     pub ns: f64,
-    /// Change of the number of remote calls. `None` for a part that is no single edge.
+    /// Change of the number of remote calls. `None` for a part that names no edges.
     pub remote_calls: Option<f64>,
 }
 

@@ -33,8 +33,13 @@ pub(super) fn render(document: &Document) -> String {
     let gaps = lists.iter().filter(|list| !list.is_empty()).count();
     let mut room = HEIGHT - head.len() - gaps - 1;
     let mut shown = [0; 3];
-    for _turn in 0..HEIGHT {
-        for (list, count) in lists.iter().zip(&mut shown) {
+    for turn in 0..HEIGHT {
+        let mut order = Vec::from_iter(lists.iter().zip(&mut shown));
+        // Memory and capacity, which the second sentence usually has, matter more than a second operation.
+        if turn == 1 {
+            order.reverse();
+        }
+        for (list, count) in order {
             if let Some(item) = list.get(*count).filter(|item| item.len() <= room) {
                 room -= item.len();
                 *count += 1;
@@ -58,7 +63,7 @@ pub(super) fn render(document: &Document) -> String {
 /// Returns the heading with the first rows of a table, and each further row. A few rows stay together, because they may
 /// be the parts of a sum.
 fn section_items(section: &Section) -> Vec<Item> {
-    const TOGETHER: usize = 6;
+    const TOGETHER: usize = 7;
     let mut rows = match &section.table {
         Some(table) => text::table_rows(table, WIDTH),
         None => section.paragraphs.iter().map(|text| wrap(text, WIDTH)).collect(),

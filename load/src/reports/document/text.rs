@@ -39,14 +39,18 @@ pub(super) fn render(document: &Document) -> String {
 /// Returns the lines of the title, the warnings and the options that help.
 pub(super) fn head(document: &Document, width: usize) -> Vec<String> {
     const INDENT: &str = "  ";
-    // An interval stays in one piece.
-    let mut lines = match document.title.split_once(" (") {
-        Some((answer, rest))
-            if document.title.width() > width && answer.width().max(rest.width()) < width =>
-        {
-            vec![answer.to_owned(), format!("({rest}")]
-        }
-        _ => wrap(&document.title, width),
+    // The numbers of an answer begin a line, and its interval stays in one piece.
+    let title = &document.title;
+    let mut lines = match title
+        .split_once(": ")
+        .filter(|_| title.width() > width && title.contains(" ("))
+    {
+        Some((answer, numbers)) => [
+            wrap(&format!("{answer}:"), width),
+            wrap_before_parenthesis(numbers, width),
+        ]
+        .concat(),
+        None => wrap_before_parenthesis(title, width),
     };
     for text in &document.warnings {
         let parts = wrap(&format!("Warning: {text}"), width - INDENT.len());
@@ -57,6 +61,15 @@ pub(super) fn head(document: &Document, width: usize) -> Vec<String> {
         lines.push(format!("Options that help: {}", document.options.join(", ")));
     }
     lines
+}
+
+fn wrap_before_parenthesis(text: &str, width: usize) -> Vec<String> {
+    match text.split_once(" (") {
+        Some((start, rest)) if text.width() > width && start.width().max(rest.width()) < width => {
+            vec![start.to_owned(), format!("({rest}")]
+        }
+        _ => wrap(text, width),
+    }
 }
 
 /// Ends each line. Control characters of foreign text could change the terminal.

@@ -4,9 +4,11 @@ use common::statistics::Verdict;
 use protocol::api::load_tests::{OperationAnswer, OperationChange};
 
 use super::{ComparedMetric, ComparedOperation, Comparison, PlacementResult, Report, edges};
-use crate::format;
+use crate::format::{self, MeasuredChange};
 use crate::reports::document::{Bar, BarGroup};
 use crate::statistics::distribution::has_quantile;
+
+const TOO_FEW: &str = "too few samples";
 
 /// Returns the answers of all comparisons. There are none without a focus.
 pub(super) fn all(report: &Report) -> Vec<OperationAnswer> {
@@ -30,6 +32,10 @@ fn answer(comparison: &Comparison, operation: &str) -> OperationAnswer {
             },
             format!("{}.", clause(&subject, metric)),
         ),
+        None if metric.is_some_and(is_withdrawn) => (
+            OperationChange::Unknown,
+            format!("{subject} has no valid measurement."),
+        ),
         None => (
             OperationChange::Unknown,
             format!("{subject} ran too seldom for an answer."),
@@ -46,61 +52,61 @@ fn answer(comparison: &Comparison, operation: &str) -> OperationAnswer {
     }
 }
 
-/// Says how the time of `subject` changes, with the measured value and its interval.
+/// Says how the time of `subject` changes: both times, their ratio, and the difference with its interval.
 pub(super) fn clause(subject: &str, metric: &ComparedMetric) -> String {
-    let (low, high) = metric.interval.unwrap_or_default();
-    let difference = metric.other - metric.base;
-    let range = |low: f64, high: f64| {
-        format!(
-            "95 % interval {}",
-            format::range(&format::duration_f64(low), &format::duration_f64(high))
-        )
+    let verdict = match metric.verdict {
+        Verdict::Longer => format!("{subject} takes longer"),
+        Verdict::Shorter => format!("{subject} takes less time"),
+        Verdict::Same => format!(
+            "the time of {subject} is {}",
+            Verdict::Same.describe(metric.resolution)
+        ),
+        Verdict::Undecided => format!("it is not decided whether {subject} takes longer"),
     };
-    let size = format::duration_f64(difference.abs());
-    let measured = format!("{}, {}", format::signed_duration(difference), range(low, high));
-    match (metric.verdict, metric.resolution) {
-        (Verdict::Longer, _) if low > 0.0 => format!("{subject} takes {size} longer ({})", range(low, high)),
-        (Verdict::Shorter, _) if high < 0.0 => {
-            format!("{subject} takes {size} less ({})", range(-high, -low))
-        }
-        (Verdict::Longer, _) => format!("{subject} takes longer, by an uncertain amount ({measured})"),
-        (Verdict::Shorter, _) => format!("{subject} takes less time, by an uncertain amount ({measured})"),
-        (Verdict::Same, within) => format!("the time of {subject} is {}", Verdict::Same.describe(within)),
-        _ => format!("it is not decided whether {subject} takes longer ({measured})"),
-    }
+    let Some(measured) = measured(metric) else {
+        let [base, other] = [metric.base, metric.other].map(format::duration_f64);
+        return format!("{verdict}: {other} instead of {base}");
+    };
+
+    let relative = measured.relative().filter(|_| metric.verdict.has_winner());
+    let relative = relative.map(|text| format!(", {text}")).unwrap_or_default();
+    format!(
+        "{verdict}: {}{relative} ({} with 95 % confidence)",
+        measured.times(),
+        measured.difference()
+    )
 }
 
 /// Says the same as [`clause`] in a few words.
 pub(super) fn change(metric: &ComparedMetric) -> String {
-    match metric.interval.filter(|_| metric.verdict.has_winner()) {
-        Some((low, high)) => format!(
-            "{} ± {}",
-            format::signed_duration((metric.other - metric.base) * metric.unit_ns()),
-            format::duration_f64((high - low) / 2.0 * metric.unit_ns())
-        ),
-        None => metric.verdict.describe(metric.resolution),
+    match measured(metric) {
+        Some(measured) if metric.verdict.has_winner() => measured.difference(),
+        _ if is_withdrawn(metric) => "not valid".to_owned(),
+        _ if metric.interval.is_none() => TOO_FEW.to_owned(),
+        _ => metric.verdict.describe(metric.resolution),
     }
 }
 
-/// Returns the operations that the answer is about and that have an interval. Clear differences come first, then open
-/// ones, the largest of each first.
+/// Returns the times with their interval. That of a stored run can contradict its verdict, and is then left out.
+fn measured(metric: &ComparedMetric) -> Option<MeasuredChange> {
+    let (low, high) = metric.interval?;
+    let agrees = metric.verdict == Verdict::Same || metric.verdict.has_winner() == (low > 0.0 || high < 0.0);
+    agrees.then(|| MeasuredChange {
+        base_ns: metric.base * metric.unit_ns(),
+        other_ns: metric.other * metric.unit_ns(),
+        low_ns: low.max(-metric.base) * metric.unit_ns(),
+        high_ns: high * metric.unit_ns(),
+    })
+}
+
+/// Returns true if there were enough samples, but they say nothing about the placements.
+fn is_withdrawn(metric: &ComparedMetric) -> bool {
+    metric.difference.is_some() && metric.interval.is_none()
+}
+
+/// Returns the operations that the answer is about and that have an interval, the one of the headline first.
 pub(super) fn ranked<'r>(report: &Report, comparison: &'r Comparison) -> Vec<&'r ComparedOperation> {
-    let is_asked = |operation: &&ComparedOperation| {
-        operation.metric.interval.is_some()
-            && report
-                .focus()
-                .is_none_or(|focus| focus.operations.contains(&operation.name))
-    };
-    let mut operations: Vec<&ComparedOperation> = comparison.operations.iter().filter(is_asked).collect();
-    operations.sort_by_key(|ComparedOperation { metric, .. }| {
-        std::cmp::Reverse(match metric.verdict {
-            Verdict::Longer | Verdict::Shorter => (2, (metric.other - metric.base).abs() as u64),
-            Verdict::Undecided => (1, (metric.other - metric.base).abs() as u64),
-            // So the first of these has a bound that is true for all.
-            Verdict::Same => (0, (metric.resolution.unwrap_or_default() * 1e6) as u64),
-        })
-    });
-    operations
+    comparison.ranked(|name| report.focus().is_none_or(|focus| focus.operations.contains(name)))
 }
 
 /// Returns the median of each operation in each placement. Without a comparison, returns its median and its p99.
@@ -144,8 +150,7 @@ fn compared_bars(report: &Report, operation: &str) -> Option<BarGroup> {
         bars.push(Bar {
             label: other.name.clone(),
             ns: other_ns,
-            change: (metric.filter(|metric| metric.interval.is_some()))
-                .map_or_else(|| "too few samples".to_owned(), change),
+            change: metric.map_or_else(|| TOO_FEW.to_owned(), change),
             interval_ns: metric
                 .and_then(|metric| metric.interval)
                 .map(|(low, high)| (base_ns + low, base_ns + high)),

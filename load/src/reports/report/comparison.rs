@@ -7,10 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::statistics::rounds;
 use crate::statistics::totals::{BlockTotals, PlacementTotals, pairs};
 
-/// Smallest number of operations per placement whose median is compared.
-const OPERATIONS_MIN: u64 = 20;
-/// Half the width of an interval, as a share of its difference, that needs no further rounds.
-const PRECISION: f64 = 0.1;
 /// Largest number of rounds that is recommended. If more are needed, the difference is too small to matter.
 const ROUNDS_ADVISED_MAX: f64 = 1000.0;
 /// Quantity of the CPU time.
@@ -75,6 +71,8 @@ pub struct ComparedMetric {
 
 impl Comparison {
     const QUANTILES: [(&str, f64); 3] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99)];
+    /// Smallest number of operations per placement whose median is compared.
+    pub const OPERATIONS_MIN: u64 = 20;
     /// Number of metrics that are compared at each load: the quantiles and the CPU time.
     pub const METRICS: usize = Self::QUANTILES.len() + 1;
 
@@ -123,7 +121,7 @@ impl Comparison {
                 .map(|(base, other)| [base, other].map(|block| block.operations[index].count()));
             let count: u64 = counts.map(|[base, other]| base.min(other)).sum();
             let difference = rounds::compare_quantile(&pairs, |block| &block.operations[index], 0.5, test);
-            (count >= OPERATIONS_MIN).then(|| ComparedOperation {
+            (count >= Self::OPERATIONS_MIN).then(|| ComparedOperation {
                 name: name.clone(),
                 metric: self.metric_of("p50", difference, pairs.len()),
                 earlier_differences: Vec::new(),
@@ -135,11 +133,13 @@ impl Comparison {
         }
     }
 
-    /// Replaces all verdicts by "not decided", because the measurement is not valid.
+    /// Replaces all verdicts by "not decided" and removes their intervals, because the measurement is not valid.
     pub fn withdraw_verdicts(&mut self) {
         for metric in self.metrics_mut() {
             metric.answer = UNDECIDED.to_owned();
             metric.verdict = Verdict::Undecided;
+            metric.interval = None;
+            metric.ratio = None;
             metric.resolution = None;
             metric.rounds_needed = None;
         }
@@ -172,6 +172,23 @@ impl Comparison {
     /// Returns the comparison of one operation, if it ran often enough.
     pub fn operation(&self, name: &str) -> Option<&ComparedOperation> {
         self.operations.iter().find(|compared| compared.name == name)
+    }
+
+    /// Returns those of the operations that have an interval. Clear differences come first, then open ones, the largest
+    /// of each first. The headline is about the first one.
+    pub fn ranked(&self, is_asked: impl Fn(&String) -> bool) -> Vec<&ComparedOperation> {
+        let has_answer =
+            |operation: &&ComparedOperation| operation.metric.interval.is_some() && is_asked(&operation.name);
+        let mut operations = Vec::from_iter(self.operations.iter().filter(has_answer));
+        operations.sort_by_key(|ComparedOperation { metric, .. }| {
+            std::cmp::Reverse(match metric.verdict {
+                Verdict::Longer | Verdict::Shorter => (2, (metric.other - metric.base).abs() as u64),
+                Verdict::Undecided => (1, (metric.other - metric.base).abs() as u64),
+                // So the first of these has a bound that is true for all.
+                Verdict::Same => (0, (metric.resolution.unwrap_or_default() * 1e6) as u64),
+            })
+        });
+        operations
     }
 
     fn metric_of(&self, quantity: &str, difference: Difference, rounds: usize) -> ComparedMetric {
@@ -214,10 +231,11 @@ impl ComparedMetric {
         if self.quantity == CPU { 1e9 } else { 1.0 }
     }
 
-    /// Returns true if more rounds would not improve the answer much.
-    pub fn is_precise(&self) -> bool {
+    /// Returns true if there is a verdict, and a difference is known within this share of itself.
+    pub fn is_precise(&self, share: f64) -> bool {
+        let difference = self.other - self.base;
         let is_narrow =
-            |(low, high): (f64, f64)| (high - low) / 2.0 <= PRECISION * (self.other - self.base).abs();
+            |(low, high): (f64, f64)| (high - difference).max(difference - low) <= share * difference.abs();
         self.verdict == Verdict::Same || (self.verdict.has_winner() && self.interval.is_some_and(is_narrow))
     }
 }

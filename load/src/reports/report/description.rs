@@ -23,6 +23,22 @@ impl Report {
         summary
     }
 
+    /// Returns the sentence about the latency of each compared placement, and then the warnings.
+    pub(crate) fn latency_answers(&self) -> Vec<String> {
+        let mut warnings = self.warnings();
+        // Thresholds can be about what is not measured yet.
+        warnings.retain(|warning| warning.kind != LoadWarningKind::ThresholdMissed);
+        let answers = summary::sentences(self).into_iter().take(self.comparisons.len());
+        answers
+            .map(|answer| headline(answer, &warnings))
+            .chain(
+                warnings
+                    .iter()
+                    .map(|warning| format!("Warning: {}", warning.text)),
+            )
+            .collect()
+    }
+
     fn short_summary(&self) -> LoadSummary {
         let mut sentences = summary::sentences(self).into_iter();
         let warnings = self.warnings();

@@ -1,6 +1,6 @@
 //! Cost of the calls between handlers, from the traces of the run. Only time that a request waits for is a cost.
 
-use std::collections::BTreeMap;
+mod rows;
 
 use common::statistics::Verdict;
 
@@ -9,11 +9,8 @@ use crate::format;
 use crate::reports::document::{BarPart, Cell, Section, Table, Tone};
 use crate::statistics::traced_calls::AwaitedCalls;
 
-/// Number of edges in the answer, those that cost most.
+/// Number of edges in the answer of a plain run, those that cost most.
 pub(super) const COSTLIEST: usize = 3;
-/// Smallest share of the added time for which an edge is named.
-const SHARE_MIN: f64 = 0.02;
-const OTHER_EDGES: &str = "other edges";
 /// The time that no edge explains: the work of handlers and databases, and waiting for an instance or a CPU.
 const REMAINDER: &str = "in handlers and waiting";
 
@@ -38,34 +35,14 @@ pub(super) fn added(report: &Report, comparison: &Comparison, operation: &str) -
     let Some((metric, (base, other))) = metric.zip(critical_paths(report, comparison, operation)) else {
         return Vec::new();
     };
-    let mut edges: BTreeMap<String, (f64, f64)> = BTreeMap::new();
-    for (sign, path) in [(-1.0, base), (1.0, other)] {
-        for calls in path {
-            let (ns, remote_calls) = edges.entry(name(&calls.caller, &calls.callee)).or_default();
-            *ns += sign * calls.overhead_ns;
-            *remote_calls += sign * calls.remote_calls;
-        }
-    }
-    let part = |label: &str, ns, remote_calls| BarPart {
-        label: label.to_owned(),
-        ns,
-        remote_calls,
-    };
-    let mut parts = Vec::from_iter(
-        edges
-            .iter()
-            .map(|(edge, (ns, calls))| part(edge, *ns, Some(*calls))),
-    );
-    parts.sort_by(|a, b| b.ns.total_cmp(&a.ns));
+
     let total_ns = metric.other - metric.base;
-    let named = parts
-        .iter()
-        .take(COSTLIEST)
-        .filter(|part| part.ns >= SHARE_MIN * total_ns);
-    let others = parts.split_off(named.count());
-    let sum = |parts: &[BarPart]| parts.iter().map(|part| part.ns).sum::<f64>();
-    parts.extend((!others.is_empty()).then(|| part(OTHER_EDGES, sum(&others), None)));
-    parts.push(part(REMAINDER, total_ns - sum(&parts), None));
+    let mut parts = rows::of_added_time(base, other, total_ns);
+    parts.push(BarPart {
+        label: REMAINDER.to_owned(),
+        ns: total_ns - parts.iter().map(|part| part.ns).sum::<f64>(),
+        remote_calls: None,
+    });
     parts
 }
 

@@ -11,7 +11,7 @@ use crate::statistics::bottleneck::Generator;
 use crate::statistics::knee;
 use crate::statistics::totals::PlacementTotals;
 
-/// Loads of a comparison without given rates, as shares of the smallest capacity.
+/// Higher loads of a comparison without given rates, as shares of the smallest capacity.
 pub const SHARES: [f64; 3] = [0.25, 0.5, 0.75];
 /// Lowest rate of a comparison, in requests per second.
 const RATE_MIN: f64 = 1.0;

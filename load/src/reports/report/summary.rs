@@ -110,7 +110,8 @@ fn cost(report: &Report, comparison: &Comparison, subject: &str) -> String {
         .filter(|p50| p50.interval.is_some() && report.focus().is_none());
     let latency = match (ranked.first(), median) {
         (Some(first), _) if first.metric.verdict == Verdict::Same && ranked.len() > 1 => {
-            answers::clause("each compared operation", &first.metric)
+            let clause = answers::clause(&format!("\"{}\"", first.name), &first.metric);
+            format!("no compared operation changes, and {clause}")
         }
         (Some(first), median)
             if first.metric.verdict.has_winner() || median.is_none_or(|p50| !p50.verdict.has_winner()) =>

@@ -132,7 +132,7 @@ fn apart() -> PlacementResult {
     apart.latency_ns = latency(2_500_000);
     apart.cpu_seconds_per_request = Some(0.0031);
     apart.bytes_per_request = Some(5120.0);
-    apart.cold_starts = Some(11);
+    apart.cold_starts = Some(9);
     apart.memory_bytes = Some(310 << 20);
     apart.processes = Some(11);
     apart.cores.server = Some(0.47);

@@ -10,9 +10,11 @@ use crate::format;
 use crate::node::machine::Machine;
 
 /// Share of the machine's CPU time from which on other processes disturb a run.
-const OTHERS_MAX: f64 = 0.4;
+pub(crate) const OTHERS_MAX: f64 = 0.4;
 /// Largest share of failed requests without a warning.
 const ERRORS_MAX: f64 = 0.01;
+/// Largest number of cold starts per request without a warning.
+const COLD_STARTS_MAX: f64 = 0.01;
 
 impl Report {
     /// Returns the warnings about the load that the report describes in detail.
@@ -59,6 +61,9 @@ impl Report {
             if let Some(text) = errors(placement) {
                 warn(Kind::Errors, needs_headroom, text);
             }
+        }
+        if let Some(text) = cold_starts(&self.placements).filter(|_| !self.comparisons.is_empty()) {
+            warn(Kind::ColdStarts, false, text);
         }
         warnings
     }
@@ -123,6 +128,17 @@ fn overload(report: &Report, placement: &PlacementResult) -> Option<String> {
         "In {}, {reason}{users}. Use a lower rate.",
         placement.name
     ))
+}
+
+/// Names the placements in which more than a few requests waited for a new instance.
+fn cold_starts(placements: &[PlacementResult]) -> Option<String> {
+    let counts = Vec::from_iter(placements.iter().filter_map(|placement| {
+        let most = COLD_STARTS_MAX * placement.requests as f64;
+        let starts = placement.cold_starts.filter(|starts| *starts as f64 > most)?;
+        let [starts, requests] = [starts, placement.requests].map(format::count);
+        Some(format!("{starts} in {requests} requests to {}", placement.name))
+    }));
+    (!counts.is_empty()).then(|| format!("The times include cold starts: {}.", format::list(&counts)))
 }
 
 /// Describes the failed requests of a placement, if there are more than a few.

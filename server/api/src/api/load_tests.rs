@@ -21,9 +21,11 @@ const REPORT_CONTENT_SECURITY: &str =
 
 pub(super) async fn current(app: AppState) -> Json<LoadTestStatus> {
     let tests = &app.load_tests;
+    let file = tests.scenario_file();
     Json(LoadTestStatus {
         test: tests.current(),
-        has_scenario: tests.has_scenario(),
+        has_scenario: file.is_some(),
+        scenario_file: file.map(|file| file.display().to_string()),
     })
 }
 

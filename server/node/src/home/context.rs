@@ -30,6 +30,14 @@ impl Home {
 
     /// Returns the shared state of the API.
     pub(super) fn api_context(self: &Arc<Self>) -> Arc<cleave_api::Context> {
+        // A demo starts in any folder, whose scenario is that of another application.
+        let is_demo = !self.config.lab_handlers.is_empty();
+        let project = if is_demo {
+            self.data.clone()
+        } else {
+            self.config.resolve_path(Path::new(""))
+        };
+
         Arc::new(cleave_api::Context {
             policies: Arc::clone(&self.policies) as _,
             router: Arc::clone(&self.local_node.router),
@@ -38,7 +46,7 @@ impl Home {
             traces: self.stores.traces.clone(),
             load_tests: LoadTests::new(
                 &self.data,
-                &self.config.resolve_path(Path::new("")),
+                &project,
                 self.addresses.ingress,
                 self.addresses.ui,
                 self.clock.clone(),

@@ -114,6 +114,9 @@ pub struct LoadTestStatus {
     /// True if there is a `scenario.toml` beside the node's `cleave.toml`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_scenario: bool,
+    /// Absolute path of that file on the node's machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scenario_file: Option<String>,
 }
 
 /// A load test that this node started.
@@ -126,6 +129,9 @@ pub struct LoadTest {
     pub started_unix_ms: u64,
     /// Description of the current phase.
     pub phase: String,
+    /// What the test has announced so far: the requests that it sends, warnings, and a first answer.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
     /// Results of the last [`SECONDS_MAX`] seconds, oldest first.
     pub seconds: Vec<LoadTestSecond>,
     /// Number of the stored run.
@@ -199,6 +205,8 @@ pub enum LoadWarningKind {
     /// A fault was injected into a handler.
     Fault,
     ThresholdMissed,
+    /// In a comparison, there was more than one cold start for 100 requests.
+    ColdStarts,
 }
 
 impl LoadWarningKind {
@@ -211,6 +219,7 @@ impl LoadWarningKind {
             Self::Errors => "errors",
             Self::Fault => "fault",
             Self::ThresholdMissed => "threshold missed",
+            Self::ColdStarts => "cold starts",
         }
     }
 }
@@ -253,6 +262,8 @@ pub enum OperationChange {
 pub enum LoadProgress {
     /// Start of a phase, with its description.
     Phase(String),
+    /// Sentences that the user should read before the report.
+    Notice(String),
     /// Results of the last second.
     Second(LoadTestSecond),
     /// Number under which the run is stored.
@@ -268,6 +279,17 @@ const VARIANT: &str = "-variant";
 /// Default addresses of `cleave load`.
 const TARGET: &str = "127.0.0.1:8080";
 const SERVER: &str = "127.0.0.1:7070";
+
+/// Returns a scenario that requests one path.
+pub fn scenario_for_path(path: &str) -> String {
+    // A string of JSON is one of TOML too.
+    let quoted = |text: String| serde_json::Value::from(text).to_string();
+    let path = format!("/{}", path.trim().trim_start_matches('/'));
+    // Names are stored, and a query can have a token.
+    let name = quoted(format!("GET {}", path.split('?').next().unwrap_or_default()));
+    let template = quoted(path.replace('{', "{{").replace('}', "}}"));
+    format!("[[operations]]\nname = {name}\nsteps = [{{ method = \"GET\", path = {template} }}]\n")
+}
 
 impl ComparedPlacement {
     /// Names a placement by what it is.
@@ -458,6 +480,13 @@ mod tests {
                 ..Placement::default()
             },
         }
+    }
+
+    #[test]
+    fn typed_path_stays_text() {
+        let scenario = scenario_for_path(" a\"b?key={c} ");
+        assert!(scenario.contains(r#"path = "/a\"b?key={{c}}" }"#), "{scenario}");
+        assert!(scenario.contains(r#"name = "GET /a\"b""#), "{scenario}");
     }
 
     #[test]

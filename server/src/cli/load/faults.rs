@@ -9,7 +9,7 @@ use load_model::scenario::Scenario;
 use protocol::HandlerName;
 
 use super::write_document::write_document;
-use super::{LoadArgs, RATE, interruptible, options};
+use super::{LoadArgs, interruptible, options};
 use crate::cli::error::{Error, usage};
 use crate::cli::one_of;
 
@@ -54,8 +54,7 @@ impl FaultArgs {
 
 /// Injects the faults and writes the report.
 pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> Result<ExitCode, Error> {
-    let rate_per_s = args.rate.first().copied().unwrap_or(RATE);
-    if rate_per_s > RATE_MAX {
+    if args.rate.iter().any(|rate| *rate > RATE_MAX) {
         return Err(usage!("--faults needs a --rate of at most {RATE_MAX}"));
     }
     let fault_time = args.duration.unwrap_or(FAULT_TIME);
@@ -66,17 +65,21 @@ pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> Result<ExitCode,
     let mut kinds = args.faults.faults.clone();
     kinds.sort_unstable();
     kinds.dedup();
-    let plan = FaultPlan {
-        options: options(args, scenario),
-        rate_per_s,
-        handlers: args.faults.fault_handlers.clone(),
-        kinds,
-        fault_time,
-        visitor_timeout: VISITOR_TIMEOUT,
-        compares_policies: args.compare_policies,
-    };
-    let sink = args.sink();
-    let report = interruptible(async |stop| load::experiments::faults::run(&plan, stop, &sink).await).await?;
+
+    let options = options(args, scenario);
+    let report = interruptible(async |stop| {
+        let plan = FaultPlan {
+            rate_per_s: args.single_rate(&options, stop).await?,
+            options,
+            handlers: args.faults.fault_handlers.clone(),
+            kinds,
+            fault_time,
+            visitor_timeout: VISITOR_TIMEOUT,
+            compares_policies: args.compare_policies,
+        };
+        load::experiments::faults::run(&plan, stop, &args.sink()).await
+    })
+    .await?;
     write_document(args, &report.to_document(), &report.to_json())?;
     Ok(ExitCode::SUCCESS)
 }

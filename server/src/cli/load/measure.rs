@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use load::experiments::compare::Compare;
+use load::experiments::preflight;
 use load::experiments::run::{Options, active_faults};
 use load::experiments::runs::calls;
 use load::reports::plan::Measurement;
 use load::reports::report::Report;
 use load::statistics::rounds::ComparisonTiming;
 use load_generator::open_loop::USERS_MAX;
-use load_generator::progress::Event;
 use load_generator::stop::Stop;
 use load_model::scenario::{Operation, Scenario};
 
-use super::{LoadArgs, RATE, options};
+use super::{LoadArgs, options};
 use crate::cli::client;
 use crate::cli::output::eprint_line;
 
@@ -23,17 +23,24 @@ use crate::cli::output::eprint_line;
 const DURATION: Duration = Duration::from_secs(30);
 /// Default warm-up of one placement.
 const WARMUP: Duration = Duration::from_secs(3);
-/// Default time limit of a comparison. With start, last responses and restored placement it takes less than two
-/// minutes.
-const COMPARE_DURATION: Duration = Duration::from_secs(112);
+/// Default time limit of a comparison.
+const COMPARE_DURATION: Duration = Duration::from_secs(90);
 /// Default time limit of a comparison that answers one question, at one load.
 const FOCUS_DURATION: Duration = Duration::from_secs(45);
 /// Default time limit of a search for knees, which measures more loads.
 const KNEE_DURATION: Duration = Duration::from_secs(300);
 
 impl LoadArgs {
+    /// Returns the rate of a run that has only one: that of `--rate`, or one that suits the target.
+    pub(super) async fn single_rate(&self, options: &Options, stop: &Stop) -> anyhow::Result<f64> {
+        match self.rate.first() {
+            Some(rate) => Ok(*rate),
+            None => preflight::suitable_rate(options, stop, &self.sink()).await,
+        }
+    }
+
     /// Removes the pauses for an experiment of short blocks. A block would end before its later steps are sent.
-    pub(super) fn with_usable_pauses(&self, mut scenario: Scenario) -> Scenario {
+    pub(super) fn with_usable_pauses(&self, scenario: Scenario) -> Scenario {
         let repeated = self.repeated.as_ref().map(|plan| &plan.measurement);
         let has_blocks = self.is_comparison()
             || matches!(repeated, Some(Measurement::Comparison(_)))
@@ -42,11 +49,7 @@ impl LoadArgs {
             || self.faults.is_requested();
         if has_blocks && scenario.steps().any(|step| step.pause.is_some()) {
             eprint_line("not in effect: `pause` of the scenario, because this experiment has short blocks");
-            scenario
-                .operations
-                .iter_mut()
-                .flat_map(|operation| &mut operation.steps)
-                .for_each(|step| step.pause = None);
+            return scenario.without_pauses();
         }
         scenario
     }
@@ -78,11 +81,13 @@ pub(super) async fn measure(args: &LoadArgs, scenario: Scenario, stop: &Stop) ->
 
 async fn send_load(args: &LoadArgs, mut options: Options, stop: &Stop) -> anyhow::Result<Report> {
     let sink = args.sink();
+    preflight::warn_of_busy_machine(&options, &sink).await;
+
     if let Some(plan) = &args.repeated {
         return plan.repeat(options, stop, &sink).await;
     }
     if args.compare.is_empty() {
-        let rate = args.rate.first().copied().unwrap_or(RATE);
+        let rate = args.single_rate(&options, stop).await?;
         // The last step of an operation gets its rate only after all pauses.
         let pauses = options.scenario.operations.iter().map(Operation::pauses_max);
         let warmup = args
@@ -116,7 +121,6 @@ async fn send_load(args: &LoadArgs, mut options: Options, stop: &Stop) -> anyhow
         focus: None,
         repeated: None,
     };
-    sink(&Event::Phase(compare.describe_length(args.split.has_focus())));
     if args.split.has_focus() {
         compare.focus_on_moved_handlers(stop, &sink).await?;
     }

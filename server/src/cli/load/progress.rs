@@ -4,10 +4,12 @@ use std::io::IsTerminal;
 use std::sync::Arc;
 
 use clap::ValueEnum;
-use load_generator::progress::{Event, Sink};
+use load_generator::progress::{Event, Sink, measured_duration};
+use parking_lot::Mutex;
 use protocol::api::load_tests::{LoadProgress, LoadTestSecond};
 
 use crate::cli::output::eprint_line;
+use crate::cli::progress_line::ProgressLine;
 
 /// The format of the progress.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -22,13 +24,39 @@ pub(super) enum ProgressFormat {
 impl ProgressFormat {
     /// Returns the receiver of progress events. `is_quiet` is true if the report goes to a script.
     pub(super) fn sink(self, is_quiet: bool) -> Sink {
-        let is_watched = !is_quiet && std::io::stderr().is_terminal();
         match self {
             Self::None => Arc::new(|_| {}),
-            Self::Auto if !is_watched => Arc::new(|_| {}),
+            Self::Auto if is_quiet => Arc::new(|_| {}),
+            Self::Auto if !std::io::stderr().is_terminal() => Arc::new(|event| {
+                if let Event::Notice(text) = event {
+                    eprint_line(text);
+                }
+            }),
             Self::Auto | Self::Text => Arc::new(|event| eprint_line(&event.to_string())),
             Self::Json => Arc::new(|event| print(&to_api(event))),
         }
+    }
+
+    /// Like [`Self::sink`], but a terminal gets one line of progress. So notices stay in sight during many short blocks.
+    pub(super) fn compact_sink(self, is_quiet: bool) -> Sink {
+        if self != Self::Auto || is_quiet || !std::io::stderr().is_terminal() {
+            return self.sink(is_quiet);
+        }
+
+        let line = Mutex::new(ProgressLine::new(true));
+        Arc::new(move |event| match event {
+            Event::Notice(text) => {
+                line.lock().show("");
+                eprint_line(text);
+            }
+            Event::Phase(text) => line.lock().show(text),
+            Event::Second(second) => line.lock().show(&format!(
+                "{}: p50 {}, errors {}",
+                second.label,
+                measured_duration(second.p50_ns),
+                second.errors
+            )),
+        })
     }
 
     /// Returns true if a program reads the progress.
@@ -52,6 +80,7 @@ fn print(progress: &LoadProgress) {
 fn to_api(event: &Event) -> LoadProgress {
     match event {
         Event::Phase(text) => LoadProgress::Phase(text.clone()),
+        Event::Notice(text) => LoadProgress::Notice(text.clone()),
         Event::Second(second) => LoadProgress::Second(LoadTestSecond {
             label: second.label.clone(),
             is_warmup: second.is_warmup,

@@ -7,7 +7,8 @@ use load_model::scenario::Scenario;
 
 use super::arg_values::url;
 use super::demo_shop::ShopArgs;
-use super::{LoadArgs, ResultArgs, read_scenario};
+use super::scenario_file::read_scenario;
+use super::{LoadArgs, ResultArgs};
 use crate::cli::client;
 use crate::cli::error::{Error, failed};
 use crate::cli::help::short_help_has;
@@ -55,7 +56,7 @@ impl RepeatArgs {
         let report = self.results.saving.folder.find(&self.run)?;
         let fail = |reason: &str| failed!("cannot repeat `{}`: {reason}", self.run);
         let plan = report.plan.ok_or_else(|| fail("its report has no `plan`"))?;
-        let file = self.scenario.as_deref().map(|path| read_scenario(Some(path)));
+        let file = self.scenario.as_deref().map(read_scenario);
         let scenario = plan
             .scenario(file.transpose().map_err(Error::failed)?)
             .map_err(|error| fail(&format!("{error:#}")))?;
@@ -64,10 +65,10 @@ impl RepeatArgs {
         if !plan.demo {
             // Another node has another ingress.
             let is_same_node = self.server.as_ref().is_none_or(|server| *server == plan.server);
-            args.target = is_same_node.then(|| plan.target.clone());
+            args.origin = is_same_node.then(|| plan.target.clone());
             args.server.clone_from(&plan.server);
         }
-        args.target = self.target.or_else(|| args.target.take());
+        args.origin = self.target.or_else(|| args.origin.take());
         if let Some(server) = self.server {
             args.server = server;
         }

@@ -15,11 +15,8 @@ use crate::cli::output::eprint_line;
 /// Largest CSV file or body of a scenario.
 const INPUT_BYTES_MAX: u64 = 16 << 20;
 
-/// Reads a scenario file. Without a path, returns the mix of the demo shop.
-pub(crate) fn read_scenario(path: Option<&Path>) -> Result<Scenario, InvalidInput> {
-    let Some(path) = path else {
-        return Ok(Scenario::shop());
-    };
+/// Reads a scenario file.
+pub(super) fn read_scenario(path: &Path) -> Result<Scenario, InvalidInput> {
     let text = read_text(path, CONFIG_BYTES_MAX)
         .map_err(|error| invalid!("cannot read the scenario `{}`: {error}", path.display()))?;
     let folder = Folder(path.parent().unwrap_or(path));

@@ -7,7 +7,7 @@ use protocol::api::load_tests::ComparedPlacement;
 
 use crate::cli::client;
 use crate::cli::error::{Error, usage};
-use crate::cli::split::{self, Deployment};
+use crate::cli::split::Deployment;
 
 /// Arguments that make a comparison answer one question.
 #[derive(Debug, Args)]
@@ -41,12 +41,12 @@ impl SplitArgs {
     }
 
     /// Returns the placements to compare: the given ones, and the first of them with the split. Without any, the first
-    /// is the current one, in which handlers that are split already run at home.
+    /// is the current one without that split.
     pub(super) async fn sides(&self, server: &str, given: &[Side]) -> Result<Vec<Side>, Error> {
         let deployment = Deployment::read(&client::for_server(server)).await?;
         let base = match given.first() {
             Some(first) => first.placement.clone(),
-            None => split::merge(deployment.placement.clone(), &self.split)?,
+            None => deployment.without_split(&self.split)?,
         };
         let other = deployment.split(base.clone(), &self.split)?;
         if let Some(first) = given.first().filter(|_| other == base) {

@@ -1,15 +1,48 @@
-//! The default of `--target`: the ingress of the node.
+//! The value of `--target`, and its default: the ingress of the node.
 
 use std::net::SocketAddr;
+use std::str::FromStr;
 
 use load_generator::client::Target;
 use protocol::api::endpoints;
 
+use super::arg_values::url;
 use crate::cli::client::{self, LOCAL_SERVER};
 use crate::cli::error::{Error, failed};
 
 /// Target if no node is named and none runs.
 const WITHOUT_NODE: &str = "http://127.0.0.1:8080";
+
+/// The value of `--target`: a server, a path, or both.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct TargetArg {
+    /// Scheme, host and port.
+    pub(crate) origin: Option<String>,
+    /// Path and query.
+    pub(crate) path: Option<String>,
+}
+
+impl FromStr for TargetArg {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        // No client sends the fragment.
+        let text = text.split('#').next().unwrap_or_default();
+        if text.starts_with('/') {
+            return Ok(Self {
+                origin: None,
+                path: Some(text.to_owned()),
+            });
+        }
+
+        let host = text.find("://").map_or(0, |at| at + "://".len());
+        let (origin, path) = text.split_at(text[host..].find(['/', '?']).map_or(text.len(), |at| host + at));
+        Ok(Self {
+            origin: Some(url(origin)?),
+            path: (!path.is_empty()).then(|| path.to_owned()),
+        })
+    }
+}
 
 /// Returns the URL of a node's ingress.
 pub(crate) async fn default_target(server: &str) -> Result<String, Error> {
@@ -33,5 +66,31 @@ pub(crate) async fn default_target(server: &str) -> Result<String, Error> {
         _ => Err(failed!(
             "the ingress of the node at {server} is not reachable at {url} from here; pass its URL with --target"
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn target_has_a_server_or_a_path_or_both() {
+        for (text, origin, path) in [
+            ("http://a:1", Some("http://a:1"), None),
+            ("https://[::1]:2/", Some("https://[::1]:2"), Some("/")),
+            (
+                "http://a/b ü?to=http://c/#top",
+                Some("http://a"),
+                Some("/b ü?to=http://c/"),
+            ),
+            ("http://a?b=/c", Some("http://a"), Some("?b=/c")),
+            ("/b?to=http://c", None, Some("/b?to=http://c")),
+        ] {
+            let found: TargetArg = text.parse().unwrap();
+            assert_eq!((found.origin.as_deref(), found.path.as_deref()), (origin, path));
+        }
+        for text in ["", "a:1/b", "ftp://a/b", "http://user@a/b"] {
+            assert!(text.parse::<TargetArg>().is_err(), "{text}");
+        }
     }
 }

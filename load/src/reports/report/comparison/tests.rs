@@ -4,7 +4,7 @@ use common::splitmix64::{INCREMENT, mix, to_unit_f64};
 
 use super::*;
 use crate::statistics::distribution::Distribution;
-use crate::statistics::rounds::RoundPlan;
+use crate::statistics::rounds::{PRECISION, PRECISION_OF_FIRST_ANSWER, RoundPlan};
 
 /// Median time of the base on a machine of usual speed.
 const BASE_NS: f64 = 3e6;
@@ -61,6 +61,7 @@ impl World {
     fn compare(
         self,
         looks: usize,
+        precision: f64,
         totals: &mut [PlacementTotals; 2],
         noise: &mut Noise,
     ) -> (ComparedMetric, usize) {
@@ -92,11 +93,11 @@ impl World {
                     cpu_seconds: None,
                 });
             }
-            if plan.is_look(round + 1) {
+            if (round + 1).is_multiple_of(6) {
                 let mut comparison = Comparison::default();
                 comparison.compare_operations(&totals[0], &totals[1], &["page".to_owned()], test);
                 let metric = comparison.operations.remove(0).metric;
-                if metric.is_precise() || round + 1 == plan.rounds {
+                if metric.is_precise(precision) || round + 1 == plan.rounds {
                     return (metric, round + 1);
                 }
             }
@@ -115,7 +116,8 @@ fn simulate(
     let mut noise = Noise(seed);
     let run = |index: usize| {
         let world = world(&mut noise);
-        let (metric, rounds) = world.compare(1 + index % 3, &mut totals, &mut noise);
+        let precision = [PRECISION, PRECISION_OF_FIRST_ANSWER][index % 2];
+        let (metric, rounds) = world.compare(1 + index % 3, precision, &mut totals, &mut noise);
         (world, metric, rounds)
     };
     (0..count).map(run).collect()

@@ -19,18 +19,19 @@ fn one_screen_has_the_whole_answer() {
         placement.calls.as_mut().unwrap().delivery_ns = [("email".to_owned(), ns)].into();
     }
     let expected = "\
-Split into 11 processes, \"index\" takes 1.50 ms longer
-(95 % interval 750 µs to 2.25 ms).
+Split into 11 processes, \"index\" takes longer:
+2.5 ms instead of 1.0 ms, 2.5 times as long
+(+1.5 ± 0.8 ms with 95 % confidence).
 
 index  together ████████████                   1.00 ms
-       apart    ██████████████████████████████ 2.50 ms  +1.50 ms ± 750 µs
+       apart    ██████████████████████████████ 2.50 ms  +1.5 ± 0.8 ms
 
 What apart adds to \"index\"
 frontend → catalog       +900 µs  60 %  2 remote calls
 frontend → cart          +450 µs  30 %  2 remote calls
 in handlers and waiting  +150 µs  10 %
 
-CPU time per request: 1.00 ms → 3.00 ms (+2.00 ms ± 1.00 ms).
+CPU time per request: 1.00 ms → 3.00 ms (+2.0 ± 1.0 ms).
 Memory: 67.1 MB → 325 MB. Capacity: 800 → 300 requests/s.
 In apart, \"index\" waits for 4 remote calls in sequence, so each millisecond of
 network round trip adds 4 ms.
@@ -52,13 +53,14 @@ fn each_verdict_has_its_words() {
         (
             0.5,
             "apart better",
-            "\"index\" takes 1.00 ms less (95 % interval 500 µs to 1.50 ms).",
+            "\"index\" takes less time: 1.0 ms instead of 2.0 ms, 50 % less (-1.0 ± 0.5 ms with 95 % confidence).",
         ),
         // The median of all requests has a verdict.
         (
             1.3,
             "inconclusive",
-            "the median request takes 1.50 ms longer (95 % interval 750 µs to 2.25 ms).",
+            "the median request takes longer: 2.5 ms instead of 1.0 ms, 2.5 times as long (+1.5 ± 0.8 ms \
+             with 95 % confidence).",
         ),
     ] {
         assert_eq!(title(ratio, answer), format!("Split into 11 processes, {words}"));
@@ -68,15 +70,16 @@ fn each_verdict_has_its_words() {
     assert!(
         same.summary()
             .title
-            .ends_with("the time of \"index\" is the same within 4 %.")
+            .contains("the time of \"index\" is the same within 4 %: 2.0")
     );
     let mut open = with_index(compared_metric("p50", 2e6, 1.3, "inconclusive"));
     open.comparisons[0].differences.clear();
-    let words = "it is not decided whether \"index\" takes longer (+600 µs, 95 % interval 0 ns to 900 µs).";
+    let words = "not decided whether \"index\" takes longer: 2.6 ms instead of 2.0 ms (0 to +900 µs with 95 % confidence).";
     assert!(open.summary().title.ends_with(words), "{}", open.summary().title);
     assert!(open.to_document().to_screen().contains("a longer --duration"));
     open.comparisons[0].operations.clear();
     assert!(open.summary().title.contains("not enough valid measurements"));
+    // A stored run can have such an interval.
     let uncertain = with_index(ComparedMetric {
         interval: Some((-1e8, 7e8)),
         ..compared_metric("p50", 5e6, 61.0, "together better")
@@ -85,7 +88,7 @@ fn each_verdict_has_its_words() {
         uncertain
             .summary()
             .title
-            .contains("takes longer, by an uncertain amount (+300 ms")
+            .ends_with("takes longer: 305 ms instead of 5.00 ms.")
     );
     open.comparisons.clear();
     open.placements.truncate(1);
@@ -107,7 +110,8 @@ fn parts_add_up_to_the_measured_difference() {
         ("frontend → a", 8e5),
         ("frontend → b", 5e5),
         ("frontend → c", 4e5),
-        ("other edges", 98e3),
+        ("frontend → d", 1e5),
+        ("other edges", -2e3),
         ("in handlers and waiting", -298e3),
     ];
     assert_eq!(found, expected);

@@ -117,12 +117,24 @@ pub fn card(test: CurrentTest) -> AnyView {
             <section class="card" aria-label="Current load test" data-load=format!("{state:?}").to_lowercase()>
                 <div class="card-head"><h2>{heading(state)}</h2>{stop_button}</div>
                 {move || ending.get().map(outcome)}
+                {notices(test)}
                 <p class="soft small" role="status">{move || test.map(phase)}</p>
                 <div class="activity-charts">{move || test.map(|test| charts(&test.seconds))}</div>
             </section>
         })
     })
     .into_any()
+}
+
+/// Returns what a running measurement has announced: its requests, warnings, and a first answer.
+pub fn notices(test: CurrentTest) -> AnyView {
+    let notices = Memo::new(move |_| {
+        test.and_then(|test| {
+            (test.state == LoadTestState::Running && is_measurement(test)).then(|| test.notices.clone())
+        })
+    });
+    let paragraph = |text: String| view! { <p class="small load-notice">{prose::with_code(&text)}</p> };
+    (move || notices.get().into_iter().flatten().map(paragraph).collect_view()).into_any()
 }
 
 fn heading(state: LoadTestState) -> &'static str {

@@ -234,7 +234,7 @@ impl FirstSteps {
             if self.serves_http.get() {
                 view! {
                 <button class=self.class(3) data-action="see-cost" disabled=move || self.is_busy() || self.traffic.needs_path.get().is_none() on:click=measure>"See the cost"</button>
-                <p class="small soft">"About 45 s of load, together and split. " <a href="/load">"More\u{a0}tests"</a></p>
+                <p class="small soft">"Usually 20 to 45 s, together and split. " <a href="/load">"More\u{a0}tests"</a></p>
             }
             .into_any()
             } else {

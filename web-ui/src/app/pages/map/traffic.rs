@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::api::endpoints;
-use protocol::api::load_tests::{ComparedPlacement, LoadTestRequest, LoadTestState};
+use protocol::api::load_tests::{ComparedPlacement, LoadTestRequest, LoadTestState, scenario_for_path};
 use protocol::api::placement::Placement;
 
 use crate::app::api;
@@ -16,7 +16,7 @@ use crate::app::live::Live;
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
 use crate::app::pages::load::progress::{self, CurrentTest, is_running};
-use crate::first_steps::{is_shop, is_traffic, scenario_for};
+use crate::first_steps::{is_shop, is_traffic};
 use crate::route::Route;
 
 /// Measurement of a placement change.
@@ -153,7 +153,7 @@ impl Traffic {
     pub fn scenario(self) -> Option<String> {
         let typed = Some(self.typed_path().get_untracked()).filter(|path| !path.trim().is_empty());
         let path = typed.unwrap_or_else(|| self.served_path.get_untracked());
-        self.needs_path.get_untracked()?.then(|| scenario_for(&path))
+        self.needs_path.get_untracked()?.then(|| scenario_for_path(&path))
     }
 
     /// Measures the difference between two placements, in place of the last change.
@@ -248,6 +248,7 @@ impl Traffic {
                 };
                 let text = view! {
                     <p class="small"><span class="pulse" aria-hidden="true"></span>{format!(" Comparing {names}. ")}<span class="soft">{phase}</span></p>
+                    {progress::notices(self.test)}
                 };
                 (text.into_any(), progress::stop_button())
             }
