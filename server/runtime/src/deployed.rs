@@ -174,14 +174,15 @@ impl Deployed {
         let is_shared = artifact.engine == EngineKind::Concurrent;
         let has_proxy = artifact.http && !is_shared;
         let proxy = has_proxy.then(|| ProxyIndices::new(&pre)).transpose()?;
+        let starts_late = link_context.markers.has(&artifact.hash, Marker::LateStart);
         let pool = InstancePool::new(
             name.clone(),
             policy.limits,
+            starts_late,
             Arc::clone(&stats),
             Arc::clone(link_context.prewarm_needed),
             shedding,
         );
-        let starts_late = link_context.markers.has(&artifact.hash, Marker::LateStart);
         if link_context.markers.has(&artifact.hash, Marker::SingleUse) {
             pool.set_single_use();
         }

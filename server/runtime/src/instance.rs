@@ -179,6 +179,10 @@ impl Instance {
         self.uses
     }
 
+    pub(super) fn cpu_permit(&self) -> &Arc<CpuPermit> {
+        &self.cpu_permit
+    }
+
     /// Returns the reason why the instance must be replaced after the call that has just ended.
     pub(super) fn check_leaks(&mut self, starts_late: bool) -> Option<TerminationReason> {
         let guest = self.store.data_mut();

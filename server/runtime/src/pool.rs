@@ -8,6 +8,8 @@
 //!   Otherwise it stays, because the start of an interpreter costs as much as hundreds of calls.
 //! - An instance that is idle for [`IDLE_FOR_MAX`] is dropped, which frees its memory after a peak.
 //! - The instances of a `fresh` handler never return to the pool.
+//! - If the application starts in the first call of an instance, the [`StartGate`] decides which calls start one. Such
+//!   instances may be idle for longer.
 //!
 //! The pool has no timer of its own; the runtime's maintenance task checks all pools.
 
@@ -26,12 +28,15 @@ use super::deployed::Deployed;
 use super::instance::Instance;
 use super::instance_stats::{InstanceStats, TerminationReason};
 use super::prewarm::PrewarmTarget;
+use super::start_gate::{Admission, Start, StartGate, Supply};
 use super::wait_queue::{NoPlace, WaitQueue};
 
 /// The maximum number of idle instances: enough for two busy cores and a chain of calls through the same handler.
 const IDLE_MAX: usize = 32;
 /// The time for which an idle instance is kept, from the first check that finds it idle.
 pub const IDLE_FOR_MAX: Duration = Duration::from_secs(30);
+/// The same if instances start late. A steady load needs its last instances only now and then, and would start them again.
+pub(super) const LATE_START_IDLE_FOR_MAX: Duration = Duration::from_secs(300);
 
 /// The instances of one version of a handler.
 pub(super) struct InstancePool {
@@ -52,6 +57,8 @@ pub(super) struct InstancePool {
     cold_starts: AtomicU32,
     stats: Arc<InstanceStats>,
     prewarm_target: PrewarmTarget,
+    /// Only for instances that start late and are reused.
+    start_gate: Option<Box<StartGate>>,
 }
 
 struct IdleInstance {
@@ -65,6 +72,7 @@ impl InstancePool {
     pub(super) fn new(
         handler: HandlerName,
         limits: Limits,
+        starts_late: bool,
         stats: Arc<InstanceStats>,
         prewarm_needed: Arc<Notify>,
         shedding: &Arc<Shedding>,
@@ -72,12 +80,14 @@ impl InstancePool {
         stats.has_outgrown.store(false, Ordering::Relaxed);
         let limit = limits.instances_max.min(limits.calls_max);
         let waiting_max = (limits.calls_max - limit) as usize;
+        let policy = limits.policy.unwrap_or_default();
         Self {
+            start_gate: (starts_late && policy != InstancePolicy::Fresh).then(Box::default),
             permits: WaitQueue::new(&handler, limits, shedding, limit as usize, waiting_max),
             cold_starts: AtomicU32::new(0),
             prewarm_target: PrewarmTarget::new(limits, prewarm_needed),
             handler,
-            policy: limits.policy.unwrap_or_default(),
+            policy,
             is_single_use: AtomicBool::new(false),
             has_warned: AtomicBool::new(false),
             limit,
@@ -92,11 +102,16 @@ impl InstancePool {
         &self.stats
     }
 
-    /// Takes a permit if one is free, with a warm instance if there is one.
+    /// Takes a permit unless the call must wait, with a warm instance if there is one.
     pub(super) fn try_check_out(deployed: &Arc<Deployed>) -> Option<Checkout> {
         let pool = &deployed.pool;
-        // `Checkout` returns the permit when it is dropped.
-        pool.permits.try_take().then(|| pool.take_idle(deployed))
+        let mut checkout = pool.permits.try_take().then(|| Checkout::new(deployed))?;
+        match &pool.start_gate {
+            None => checkout.take_idle(),
+            Some(gate) if gate.waiting() > 0 => return None,
+            Some(_) => checkout.set_instance(pool.take_started()?),
+        }
+        Some(checkout)
     }
 
     /// Waits for a permit, and takes a warm instance if there is one.
@@ -104,23 +119,63 @@ impl InstancePool {
         deployed: &Arc<Deployed>,
         deadline: Instant,
     ) -> Result<Checkout, CallError> {
-        if let Some(checkout) = Self::try_check_out(deployed) {
-            return Ok(checkout);
+        match Self::try_check_out(deployed) {
+            Some(checkout) => Ok(checkout),
+            None => Box::pin(Self::wait_and_check_out(deployed, deadline)).await,
         }
-        let has_data_folder = deployed.policy.grants.data_folder.is_some();
-        Box::pin(deployed.pool.wait(deadline, has_data_folder)).await?;
-        Ok(deployed.pool.take_idle(deployed))
     }
 
-    fn take_idle(&self, deployed: &Arc<Deployed>) -> Checkout {
-        let warm = self.idle().pop();
-        if deployed.starts_late && warm.as_ref().is_some_and(|idle| idle.instance.uses() == 0) {
-            self.stats.count_late_start();
+    async fn wait_and_check_out(deployed: &Arc<Deployed>, deadline: Instant) -> Result<Checkout, CallError> {
+        let pool = &deployed.pool;
+        pool.wait(deadline, deployed.policy.grants.data_folder.is_some())
+            .await?;
+        let mut checkout = Checkout::new(deployed);
+        let Some(gate) = &pool.start_gate else {
+            checkout.take_idle();
+            return Ok(checkout);
+        };
+
+        let admitted = gate.admit(deadline, || pool.supply());
+        match tokio::time::timeout_at(deadline.into(), admitted).await {
+            Ok(Admission::Started(instance)) => checkout.set_instance(instance),
+            Ok(Admission::MustStart(start)) => checkout.begin_start(start),
+            Err(_) => return Err(pool.still_starting()),
         }
-        Checkout {
-            deployed: Arc::clone(deployed),
-            instance: warm.map_or(CheckedOut::Empty, |idle| CheckedOut::Instance(idle.instance)),
+        Ok(checkout)
+    }
+
+    /// Takes an idle instance that has served a call.
+    fn take_started(&self) -> Option<Instance> {
+        let mut idle = self.idle();
+        let position = idle.iter().rposition(|idle| idle.instance.uses() > 0)?;
+        Some(idle.remove(position).instance)
+    }
+
+    fn supply(&self) -> Supply<Instance> {
+        // Counted first, because a call returns its instance before its permit.
+        let busy = self.busy();
+        match self.take_started() {
+            Some(instance) => Supply::Free(instance),
+            None if busy > 0 => Supply::Busy,
+            None => Supply::Empty,
         }
+    }
+
+    /// Returns the number of instances that run a call. The calls at the gate have a permit, but no instance.
+    fn busy(&self) -> usize {
+        let at_gate = self.start_gate.as_ref().map_or(0, |gate| gate.waiting());
+        (self.limit as usize).saturating_sub(self.permits.free() + at_gate)
+    }
+
+    fn still_starting(&self) -> CallError {
+        CallError::new(
+            ErrorCode::Deadline,
+            format!(
+                "the instances of `{}` were starting or busy until the deadline; import less at its start, or give \
+                 the call more time",
+                self.handler
+            ),
+        )
     }
 
     async fn wait(&self, deadline: Instant, has_data_folder: bool) -> Result<(), CallError> {
@@ -215,14 +270,18 @@ impl InstancePool {
     pub(super) fn update_demand(&self) {
         self.prewarm_target
             .update_demand(self.cold_starts.swap(0, Ordering::Relaxed));
+        if let Some(gate) = &self.start_gate {
+            gate.decay_shortage();
+        }
     }
 
-    /// Drops instances that were idle for [`IDLE_FOR_MAX`], except the minimum that is kept warm.
+    /// Drops instances that were idle for too long, except the minimum that is kept warm.
     pub(super) fn drop_idle(&self, now: Instant) {
+        let idle_for_max = if self.start_gate.is_some() { LATE_START_IDLE_FOR_MAX } else { IDLE_FOR_MAX };
         let mut idle = self.idle();
         let spare = idle.len().saturating_sub(self.prewarm_target.min_idle());
         let is_old = |seen: Option<Instant>| {
-            seen.is_some_and(|seen| now.saturating_duration_since(seen) >= IDLE_FOR_MAX)
+            seen.is_some_and(|seen| now.saturating_duration_since(seen) >= idle_for_max)
         };
         let keep_from = idle.partition_point(|idle| is_old(idle.idle_since)).min(spare);
         let dropped: Vec<_> = idle.drain(..keep_from).collect();
@@ -249,7 +308,7 @@ impl InstancePool {
 
     pub(super) fn instance_stats(&self) -> InstanceMetrics {
         let idle = self.idle().len() as u64;
-        let busy = u64::from(self.limit).saturating_sub(self.permits.free() as u64);
+        let busy = self.busy() as u64;
         InstanceMetrics {
             idle,
             busy,
@@ -269,6 +328,8 @@ impl Drop for InstancePool {
 pub(super) struct Checkout {
     deployed: Arc<Deployed>,
     instance: CheckedOut,
+    /// Set if the gate has let this call start an instance.
+    start: Option<Arc<Start>>,
 }
 
 enum CheckedOut {
@@ -281,6 +342,35 @@ enum CheckedOut {
 }
 
 impl Checkout {
+    /// Takes over a permit of the version's pool, and returns it when it is dropped.
+    fn new(deployed: &Arc<Deployed>) -> Self {
+        Self {
+            deployed: Arc::clone(deployed),
+            instance: CheckedOut::Empty,
+            start: None,
+        }
+    }
+
+    /// Takes the instance that was used last, if one is idle.
+    fn take_idle(&mut self) {
+        let pool = &self.deployed.pool;
+        let Some(idle) = pool.idle().pop() else { return };
+        if self.deployed.starts_late && idle.instance.uses() == 0 {
+            pool.stats.count_late_start();
+        }
+        self.instance = CheckedOut::Instance(idle.instance);
+    }
+
+    /// Prepares a first call, in a prewarmed instance if there is one.
+    fn begin_start(&mut self, start: Arc<Start>) {
+        self.take_idle();
+        if let CheckedOut::Instance(instance) = &self.instance {
+            start.watch(instance.cpu_permit());
+        }
+        // A started instance may have become free just now.
+        self.start = (self.uses() == 0).then_some(start);
+    }
+
     /// Returns the version and the instance, if there is one.
     pub(super) fn parts(&mut self) -> (&Arc<Deployed>, Option<&mut Instance>) {
         let instance = match &mut self.instance {
@@ -306,8 +396,11 @@ impl Checkout {
         self.instance = CheckedOut::Starting;
     }
 
-    /// Sets the created instance.
+    /// Sets the instance of the call.
     pub(super) fn set_instance(&mut self, instance: Instance) {
+        if let Some(start) = &self.start {
+            start.watch(instance.cpu_permit());
+        }
         self.instance = CheckedOut::Instance(instance);
     }
 
@@ -315,6 +408,11 @@ impl Checkout {
     pub(super) fn check_in(mut self) {
         if let CheckedOut::Instance(instance) = &self.instance {
             instance.note_first_call(&self.deployed);
+            if let (Some(start), Some(gate)) = (&self.start, &self.deployed.pool.start_gate)
+                && instance.uses() == 1
+            {
+                gate.record_success(start);
+            }
         }
         if let CheckedOut::Instance(instance) = std::mem::replace(&mut self.instance, CheckedOut::Empty)
             && let Some(end) = self.deployed.pool.try_reuse(instance, self.deployed.starts_late)
@@ -393,6 +491,11 @@ impl Drop for Checkout {
             });
         } else {
             self.deployed.pool.permits.give_back();
+        }
+
+        if let Some(gate) = &self.deployed.pool.start_gate {
+            self.start = None;
+            gate.notify_call_ended();
         }
     }
 }

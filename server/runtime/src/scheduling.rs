@@ -31,13 +31,16 @@ pub(super) const FIRST_TICKS: u64 = 2;
 pub(super) struct CpuPermits(OnceLock<Arc<Semaphore>>);
 
 impl CpuPermits {
-    /// Returns the semaphore, with one permit less than there are worker threads. Must be called on the async runtime.
+    /// Returns the semaphore. Must be called on the async runtime.
     fn semaphore(&self) -> Arc<Semaphore> {
-        let cpu_permits = self.0.get_or_init(|| {
-            let threads = tokio::runtime::Handle::current().metrics().num_workers();
-            Arc::new(Semaphore::new(threads.saturating_sub(1).max(1)))
-        });
+        let cpu_permits = self.0.get_or_init(|| Arc::new(Semaphore::new(Self::count())));
         Arc::clone(cpu_permits)
+    }
+
+    /// Returns the number of permits: one less than there are worker threads. Must be called on the async runtime.
+    pub(super) fn count() -> usize {
+        let threads = tokio::runtime::Handle::current().metrics().num_workers();
+        threads.saturating_sub(1).max(1)
     }
 }
 
@@ -127,6 +130,8 @@ impl LoadScore {
 pub(super) struct CpuPermit {
     /// The number of slices of the active call, without the first.
     slices: AtomicU32,
+    /// The same for all calls of the instance. It wraps around.
+    total_slices: AtomicU32,
     /// True while the guest has yielded and waits for a permit to continue.
     is_preempted: AtomicBool,
     /// Allows a call without a permit to skip the lock.
@@ -140,6 +145,16 @@ impl CpuPermit {
     /// Returns true if the guest would use another slice when it is polled.
     pub(super) fn is_preempted(&self) -> bool {
         self.is_preempted.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if the guest runs with a permit, or waits for one to continue.
+    pub(super) fn is_in_use(&self) -> bool {
+        self.has_permit.load(Ordering::Relaxed) || self.is_preempted()
+    }
+
+    /// Returns the number of ticks at which the instance has yielded its thread.
+    pub(super) fn total_slices(&self) -> u32 {
+        self.total_slices.load(Ordering::Relaxed)
     }
 
     pub(super) fn set_turn(&self, turn: Option<Place>) {
@@ -172,6 +187,7 @@ pub(super) fn yield_slice(
     cpu_permits: &Arc<CpuPermits>,
     load_score: &LoadScore,
 ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    cpu_permit.total_slices.fetch_add(1, Ordering::Relaxed);
     let slices = cpu_permit.slices.fetch_add(1, Ordering::Relaxed) + 1;
     if slices <= FREE_SLICES && !load_score.is_long() {
         return Box::pin(tokio::task::yield_now());

@@ -2,6 +2,7 @@
 
 mod blobs;
 mod bound_functions;
+mod bursts;
 pub(crate) mod guests;
 mod http_exchanges;
 mod keyvalue;
