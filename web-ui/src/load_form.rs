@@ -105,11 +105,11 @@ fn plain(mode: Mode) -> Placement {
 /// Parses a placement with transport options, such as `apart+2ms`.
 fn placement(text: &str, current: &Placement) -> Result<ComparedPlacement, String> {
     let mut parts = text.split('+').map(str::trim);
-    let base = match parts.next() {
-        Some("together") => plain(Mode::Together),
-        Some("apart") => plain(Mode::Apart),
-        Some("current") => current.clone(),
-        _ => return Err(format!("“{text}” must begin with together, apart or current.")),
+    let word = parts.next().unwrap_or_default();
+    let base = match Mode::from_argument(word, false) {
+        Some(mode) => plain(mode),
+        None if word == "current" => current.clone(),
+        None => return Err(format!("“{text}” must begin with together, apart or current.")),
     };
     let options = parts
         .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part)
@@ -181,7 +181,7 @@ mod tests {
         check(
             "placements",
             &[
-                ("placements", "together, apart+uds+2ms"),
+                ("placements", "monolith, split+uds+2ms"),
                 ("rate", "5, 10"),
                 ("focus", "on"),
             ],

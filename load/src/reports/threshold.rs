@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
+use protocol::api::placement::Mode;
 use protocol::{InvalidInput, invalid, suggest};
 
 use crate::format;
@@ -173,6 +174,21 @@ impl Metric {
 impl Threshold {
     /// Fails if the threshold names none of these placements and operations, or a metric that no operation has.
     pub fn check_names(&self, placements: &[String], operations: &[String]) -> Result<(), InvalidInput> {
+        let as_written = self.check_exact_names(placements, operations);
+        match self.with_name_of_mode() {
+            Some(renamed) if renamed.check_exact_names(placements, operations).is_ok() => Ok(()),
+            _ => as_written,
+        }
+    }
+
+    /// Returns `apart.p99<1s` for `split.p99<1s`. It applies unless a placement or an operation has the written name.
+    fn with_name_of_mode(&self) -> Option<Self> {
+        let word = self.scope.as_ref()?.split(['.', '+', ' ', ',']).next()?;
+        let name = Some(Mode::name_of(word)).filter(|name| *name != word)?;
+        self.text.replacen(word, name, 1).parse().ok()
+    }
+
+    fn check_exact_names(&self, placements: &[String], operations: &[String]) -> Result<(), InvalidInput> {
         let Some(scope) = self.scope.as_ref().filter(|scope| !placements.contains(scope)) else {
             return Ok(());
         };
@@ -237,7 +253,12 @@ impl Threshold {
             Some(name) => Some(self.check_one(&part(of, of.operation(name)?))),
             None => Some(self.check_one(of)),
         };
-        placements.iter().filter_map(check).collect()
+        let results: Vec<_> = placements.iter().filter_map(check).collect();
+
+        match self.with_name_of_mode() {
+            Some(renamed) if results.is_empty() => renamed.check(placements),
+            _ => results,
+        }
     }
 
     /// Returns the result for a placement that did not run.
@@ -356,6 +377,16 @@ mod tests {
         assert_eq!(held("apart.pay.p95<=30ms", usual), [true]);
         assert_eq!(held("pay.errors<10%", usual), [false, false]);
         assert_eq!(held("pay.p95<20ms", ["pay", "apart"]), [true]);
+        assert_eq!(held("split.pay.p95<=30ms", usual), [true]);
+        assert_eq!(
+            held("monolith+codec.p95<20ms", ["together+codec", "apart"]),
+            [true]
+        );
+        let of_a_file: Threshold = "split.p95<1s".parse().unwrap();
+        assert_eq!(
+            of_a_file.check(&["apart", "split"].map(with_payment))[0].placement,
+            "split"
+        );
         let errors: Threshold = "pay.errors<50%".parse().unwrap();
         assert!(errors.is_of_errors_in("pay") && !errors.is_of_errors_in("apart"));
 
@@ -376,6 +407,7 @@ mod tests {
         for text in [
             "p95<1s",
             "apart.cpu<1s",
+            "split.cpu<1s",
             "check out.p99.9<1s",
             "apart.v1.0.errors<1",
         ] {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::support::Home;
 
 /// A connected agent.
-struct Agent {
+pub(crate) struct Agent {
     child: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
@@ -16,7 +16,7 @@ struct Agent {
 }
 
 impl Agent {
-    fn connect(home: &Home, arguments: &[&str]) -> Self {
+    pub(crate) fn connect(home: &Home, arguments: &[&str]) -> Self {
         let mut child = Command::new(env!("CARGO_BIN_EXE_cleave"))
             .args(["mcp", "--server", &home.url()])
             .args(arguments)
@@ -60,7 +60,7 @@ impl Agent {
     }
 
     /// Calls a tool and returns its text, and true if it failed.
-    fn call(&mut self, tool: &str, arguments: &Value) -> (String, bool) {
+    pub(crate) fn call(&mut self, tool: &str, arguments: &Value) -> (String, bool) {
         let answer = self.request("tools/call", &json!({ "name": tool, "arguments": arguments }));
         let result = &answer["result"];
         let text = result["content"][0]["text"].as_str();

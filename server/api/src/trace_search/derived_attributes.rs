@@ -8,6 +8,7 @@ use cleave_core::telemetry::fields;
 use cleave_traces::otlp::conventions::SYSTEM;
 use cleave_traces::otlp::handler_name_for_service;
 use cleave_traces::{Column, Condition, Field, Literal, Op};
+use protocol::api::placement::Mode;
 use protocol::{HandlerName, Transport};
 
 use super::equals;
@@ -20,7 +21,11 @@ pub(crate) fn attribute_equals(key: &str, value: &str) -> Condition {
         fields::NODE => return text(Column::Node),
         fields::EDGE => return text(Column::Edge),
         fields::PLACEMENT => {
-            return column_is_one_of(Column::Placement, &["together", "apart", "groups"], value);
+            return column_is_one_of(
+                Column::Placement,
+                &Mode::ALL.map(Mode::as_str),
+                Mode::name_of(value),
+            );
         }
         fields::TRANSPORT => {
             return column_is_one_of(Column::Transport, &Transport::ALL.map(Transport::as_str), value);

@@ -46,8 +46,8 @@ pub struct UpArgs {
 /// Arguments that `cleave up`, `cleave demo` and `cleave dev` share.
 #[derive(Debug, Clone, Args)]
 pub struct NodeArgs {
-    /// Handlers that share a process: `together`, `apart`, or a file with a [placement] section. Transport options can
-    /// follow, e.g. `apart+uds+2ms`
+    /// Handlers that share a process: `together` (or `monolith`), `apart` (or `split`), or a file with a [placement]
+    /// section. Transport options can follow, e.g. `apart+uds+2ms`
     #[arg(long, value_name = "together|apart|FILE")]
     pub placement: Option<String>,
 

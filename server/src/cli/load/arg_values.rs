@@ -9,6 +9,7 @@ use cleave_node::config::CONFIG_BYTES_MAX;
 use load::node::placement::Side;
 use load_generator::client::Target;
 use protocol::InvalidInput;
+use protocol::api::placement::Mode;
 
 use crate::cli::input::read_text;
 
@@ -58,19 +59,19 @@ pub(super) fn side(text: &str) -> Result<Side, InvalidInput> {
 }
 
 fn base_side(text: &str) -> Result<Side, InvalidInput> {
-    match text {
-        "together" | "apart" => Side::parse(text, &format!("mode = \"{text}\"")),
-        file => {
-            let toml = read_text(file, CONFIG_BYTES_MAX).map_err(|error| match error {
+    match Mode::from_argument(text, Path::new(text).is_file()) {
+        Some(mode) => Side::parse(mode.as_str(), &format!("mode = \"{mode}\"")),
+        None => {
+            let toml = read_text(text, CONFIG_BYTES_MAX).map_err(|error| match error {
                 text::Error::Read(error) => {
                     format!("neither `together` nor `apart`, nor a readable file: {error}")
                 }
                 error => error.to_string(),
             })?;
-            let stem = Path::new(file)
+            let stem = Path::new(text)
                 .file_stem()
                 .and_then(|stem| stem.to_str())
-                .unwrap_or(file);
+                .unwrap_or(text);
             Side::parse(stem, &toml)
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use protocol::api::logs::LINES_MAX;
+use protocol::api::placement::Mode;
 use protocol::{InvalidInput, invalid};
 use rmcp::model::ToolAnnotations;
 use serde_json::{Map, Value, json};
@@ -36,6 +37,8 @@ enum Kind {
     Limit,
     /// One of these words.
     Choice(&'static [&'static str]),
+    /// A word for one of these modes.
+    Placement(&'static [Mode]),
     /// List of names.
     Names,
     /// List of groups, each a list of names.
@@ -156,7 +159,7 @@ pub(super) static ALL: [Tool; 11] = [
         parameters: &[
             optional(
                 "placement",
-                Kind::Choice(&["together", "apart"]),
+                Kind::Placement(&[Mode::Together, Mode::Apart]),
                 "Placement to predict",
             ),
             optional(
@@ -196,8 +199,8 @@ pub(super) static ALL: [Tool; 11] = [
         parameters: &[
             required(
                 "placement",
-                Kind::Choice(&["together", "apart", "groups"]),
-                "One process for all handlers, one for each, or one for each group",
+                Kind::Placement(&Mode::ALL),
+                "One process for all handlers (together, monolith), one for each (apart, split), or one for each group",
             ),
             optional(
                 "groups",
@@ -286,6 +289,10 @@ impl Kind {
             Self::Number => json!({ "type": "number", "minimum": 0 }),
             Self::Limit => json!({ "type": "integer", "minimum": 1, "maximum": LINES_MAX }),
             Self::Choice(words) => json!({ "type": "string", "enum": words }),
+            Self::Placement(modes) => {
+                let words = Mode::WORDS.iter().filter(|(_, mode)| modes.contains(mode));
+                json!({ "type": "string", "enum": Vec::from_iter(words.map(|(word, _)| word)) })
+            }
             Self::Names => names(),
             Self::Groups => json!({ "type": "array", "items": names() }),
             Self::Any => json!({}),

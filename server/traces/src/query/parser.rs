@@ -1,5 +1,7 @@
 //! Recursive-descent parser of the query language, with limited depth.
 
+use protocol::api::placement::Mode;
+
 use super::field::{STATUSES, ValueKind};
 use super::lexer::{Token, tokenize};
 use super::{Condition, Field, Literal, Op, ParseError, QUERY_BYTES_MAX, Query, SetOp};
@@ -249,7 +251,7 @@ impl Parser {
                 Some(Literal::Bool(name == "true"))
             }
             (ValueKind::Keywords(words), Token::Name(word) | Token::Text(word)) => {
-                let word = if word == "failed" { "error" } else { word };
+                let word = if word == "failed" { "error" } else { Mode::name_of(word) };
                 let known = words.iter().find(|known| **known == word);
                 known.map(|known| Literal::Keyword(known))
             }
