@@ -9,6 +9,7 @@ mod message;
 mod quic_floor;
 pub mod services;
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -31,6 +32,9 @@ const FULL: Load = Load {
     requests_per_s: 8_000,
     seconds: 1,
 };
+/// Requests in flight. Without a limit, the generator would add thousands of connections at [`FULL`], and only for the
+/// slower server. That would measure how it refuses an overload.
+const USERS: &str = "64";
 /// Timeout of a start. It takes far less.
 const WATCHDOG: Duration = Duration::from_secs(60);
 /// The home node is idle if it has used no CPU time for this period.
@@ -65,7 +69,7 @@ const CPU_PER_REQUEST: &str = "µs of CPU time per request";
 /// Runs all benchmarks of `shop`.
 pub fn rows() -> Vec<Row> {
     let directory = tempfile::tempdir().expect("a directory for home");
-    let together = [Process::shop(directory.path())];
+    let together = [start_shop(directory.path())];
     let idle_mb = idle_mb(&together[0]);
     let native = [Process::native(
         &mut Command::new(program("shop-native")),
@@ -97,10 +101,18 @@ pub fn rows() -> Vec<Row> {
     rows
 }
 
+/// Starts a shop whose requests wait, as those of the native shops do. A shed request would make the average cheaper.
+/// Shedding stays on, so that its checks are part of the cost.
+fn start_shop(directory: &Path) -> Process {
+    let shop = Process::shop(directory);
+    shop.command(&["policy", "on", "shedding", "--max-wait", "1h"]);
+    shop
+}
+
 /// Compares a second shop, which has one process per handler.
 fn apart_rows(together: &[Process]) -> Vec<Row> {
     let directory = tempfile::tempdir().expect("a directory for home");
-    let apart = [Process::shop(directory.path())];
+    let apart = [start_shop(directory.path())];
     let services = services::start();
     apart[0].place("apart");
     let traced = send(&apart[0], apart[0].url("Cleave"), LOW).calls;
@@ -205,6 +217,7 @@ fn send(server: &Process, api: &str, load: Load) -> PlacementResult {
     // Output and exit code of the load generator do not matter here.
     Command::new(program("cleave"))
         .args(["load", "--target", server.url(LISTENER), "--server", api])
+        .args(["--users", USERS])
         .args(["--rate", &load.requests_per_s.to_string()])
         .args(["--duration", &format!("{}s", load.seconds)])
         .args(["--warmup", "0s", "--seed", "7", "--no-save", "--json"])
