@@ -23,7 +23,7 @@ pub const QUIET: &str = "quiet";
 pub const SLOW: &str = "slow";
 
 /// The programs and rights that a full run needs. They are checked before anything is built.
-const SYSTEM_NEEDS: [&str; 16] = [
+const SYSTEM_NEEDS: [&str; 17] = [
     "redis",
     "postgres",
     "pgbouncer",
@@ -36,6 +36,7 @@ const SYSTEM_NEEDS: [&str; 16] = [
     "delay",
     "dpkg",
     "git",
+    "curl",
     "openssl",
     "python3",
     "node",

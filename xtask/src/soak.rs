@@ -152,7 +152,7 @@ const LABS: SoakTest = SoakTest {
 
 const TUTORIAL: SoakTest = SoakTest {
     name: "tutorial",
-    binary: &["--test", "tutorial"],
+    binary: &["--test", "manual"],
     test: "tutorial_ends",
     variable: "CLEAVE_TUTORIALS",
     count: 1,

@@ -100,11 +100,11 @@ fn shop_text(started: &StartupSummary, cleave: &str, server: &str) -> String {
 {SHOP_LABEL}http://{}
 {CLEAVE_LABEL}{cleave}
 
-Try this:
-  1. Buy something in the shop.
-  2. Open the trace of your checkout: {cleave}/traces
-  3. Press Apart on the map, or run this in another terminal, and buy again. Each handler now has its own process.
+Open Cleave, and press the three buttons of its map:
+  1. Send traffic lets simulated visitors use the shop.
+  2. Split gives each handler a process of its own. In another terminal, that is:
      cleave place apart{server}
+  3. See the cost measures how much longer requests take after the split.
 
 ",
         started.shop_url

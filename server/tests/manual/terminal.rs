@@ -1,13 +1,18 @@
 //! `Terminal`: a shell that keeps its directory and variables between commands, and ends at the first one that fails.
 
 use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process_group};
+
 /// Maximum time for one block of commands, which can install packages or compile three interpreters.
 const TIMEOUT: Duration = Duration::from_secs(900);
 const END: &str = "end of the commands";
+/// The shell survives Ctrl-C. Its process group ends with the test, also if that is killed.
+const SETUP: &str = "trap : INT; (exec >/dev/null 2>&1; while kill -0 $PPID; do sleep 1; done; kill 0) &";
 
 pub struct Terminal {
     shell: Child,
@@ -17,7 +22,7 @@ pub struct Terminal {
 impl Terminal {
     pub fn open() -> Self {
         let mut command = Command::new("sh");
-        command.arg("-e").env_remove("RUST_LOG");
+        command.arg("-e").env_remove("RUST_LOG").process_group(0);
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut shell = command.spawn().expect("there is a shell");
         let output = BufReader::new(shell.stdout.take().expect("it is piped"));
@@ -29,12 +34,25 @@ impl Terminal {
                 .map_while(Result::ok)
                 .for_each(|line| drop(sender.try_send(line)));
         });
-        Self { shell, lines }
+
+        let mut terminal = Self { shell, lines };
+        terminal.run(SETUP);
+        terminal
     }
 
     /// Runs commands and returns what they print, also to standard error.
     pub fn run(&mut self, commands: &str) -> String {
         self.start(commands);
+        self.read_to_end()
+    }
+
+    /// Presses Ctrl-C, and returns what the started commands print until they have succeeded.
+    pub fn interrupt(&mut self) -> String {
+        kill_process_group(Pid::from_child(&self.shell), Signal::INT).expect("the shell runs");
+        self.read_to_end()
+    }
+
+    fn read_to_end(&mut self) -> String {
         let output = self.read_until(|line| line == END);
         output.trim_end_matches(END).trim().to_owned()
     }
@@ -67,7 +85,7 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        let _ = self.shell.kill();
+        let _ = kill_process_group(Pid::from_child(&self.shell), Signal::KILL);
         let _ = self.shell.wait();
     }
 }

@@ -1,0 +1,211 @@
+//! Runs the commands of the first pages in their order, and does what their text asks of the reader in between.
+//!
+//! Other tests run at the same time, so these check that a measurement has an answer, and not its numbers.
+
+use std::fs;
+use std::path::Path;
+use std::time::Instant;
+
+use common::polling::wait_for;
+use serde_json::{Value, json};
+
+use crate::page::{Step, steps};
+use crate::reader::{Reader, unused_address};
+
+const FIRST_HANDLER: &str = "../docs/first-handler.md";
+/// The only commands that do not run. They compile Cleave itself, or run these tests.
+const NOT_RUN: [&str; 3] = [
+    "cargo install --locked --path server",
+    "cargo xtask up",
+    "cargo xtask test",
+];
+/// Stands for the reader's own application.
+const DJANGO_PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/manual/django_project");
+/// The exit code of a complete load test whose generator got too little CPU time.
+const GENERATOR_WAS_LATE: u8 = 4;
+
+#[test]
+#[ignore = "needs python3, curl"]
+fn commands_of_the_readme_work_in_their_order() {
+    follow("../README.md");
+}
+
+#[test]
+#[ignore = "needs curl"]
+fn commands_of_the_demo_work_in_their_order() {
+    let page = "../docs/demo.md";
+    let printed = follow(page);
+
+    let page = fs::read_to_string(page).expect("the page exists");
+    for number in 1..=3 {
+        let (_, step) = page
+            .split_once(&format!("\n{number}. **"))
+            .expect("the page has three steps");
+        let (button, _) = step.split_once("**").expect("a step begins with its button");
+        assert!(
+            printed.contains(&format!("{number}. {button} ")),
+            "the demo does not name `{button}`"
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs python3, curl"]
+fn commands_of_the_first_handler_work_in_their_order() {
+    follow(FIRST_HANDLER);
+}
+
+/// Follows a page, and returns all that its commands have printed.
+fn follow(page: &str) -> String {
+    let mut reader = Reader::new();
+    reader
+        .terminal
+        .run(r#"curl() { command curl --fail --silent --show-error "$@"; }"#);
+
+    for step in steps(&fs::read_to_string(page).expect("the page exists")) {
+        let Step::Run(block, None) = &step else {
+            reader.follow(&step);
+            continue;
+        };
+        let commands = commands(block);
+        if page != FIRST_HANDLER && repeats_first_handler(&commands) {
+            println!("the test of {FIRST_HANDLER} runs {commands:?}");
+            continue;
+        }
+
+        for command in commands {
+            let began = Instant::now();
+            run(&mut reader, &command);
+            println!("`{command}` took {:.0?}", began.elapsed());
+        }
+    }
+
+    reader.stop_node();
+    assert!(!reader.output.is_empty(), "{page} has no commands");
+    reader.output.concat()
+}
+
+/// Returns the commands of a block that must run, without their comments.
+fn commands(block: &str) -> Vec<String> {
+    let block = block.replace("\\\n", "");
+    block
+        .lines()
+        .map(|line| line.split_once("  #").map_or(line, |(command, _)| command).trim())
+        .filter(|command| !command.is_empty() && !NOT_RUN.contains(command))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Returns true for exactly the commands of the first handler, without its requests. A second build would cost minutes.
+fn repeats_first_handler(block: &[String]) -> bool {
+    let mut original = Vec::new();
+    for step in steps(&fs::read_to_string(FIRST_HANDLER).expect("the page exists")) {
+        match step {
+            Step::Run(block, _) => original.extend(commands(&block)),
+            Step::Write { .. } => return false,
+            Step::Excerpt { .. } => {}
+        }
+    }
+
+    original.retain(|command| !command.starts_with("curl "));
+    original == block
+}
+
+/// Runs a command with what it presupposes.
+fn run(reader: &mut Reader, command: &str) {
+    match Vec::from_iter(command.split_whitespace()).as_slice() {
+        ["cleave", "record", .., "runserver"] => record_django(reader, command),
+        ["cleave", "load", "--split" | "--compare", ..] => measure(reader, command),
+        ["cleave", "predict", "--traces", "traces/", ..] => {
+            write_traces(&reader.directory().join("traces"));
+            reader.run(command, None);
+        }
+        ["cleave", "trace", "show", "ID"] => {
+            let id = visit_home_page(reader);
+            reader.run(&command.replace("ID", &id), None);
+        }
+        _ => reader.follow(&Step::Run(command.to_owned(), None)),
+    }
+}
+
+/// Runs a comparison, which must measure each placement and restore the one that it found.
+fn measure(reader: &mut Reader, command: &str) {
+    let before = ask(reader, "cleave place");
+    reader.run(&format!("{command} || [ $? = {GENERATOR_WAS_LATE} ]"), None);
+    assert_eq!(ask(reader, "cleave place")["desired"], before["desired"]);
+
+    let report = ask(reader, "cleave load show last");
+    let placements = report["placements"].as_object().expect("the run is stored");
+    assert!(placements.len() >= 2, "{placements:?}");
+    for (name, placement) in placements {
+        // A busy machine can shed some requests. A wrong scenario fails most of them.
+        let [requests, errors] = ["requests", "errors"].map(|key| placement[key].as_u64().expect("a count"));
+        assert!(2 * errors < requests, "{name}: {}", placement["errors_by_kind"]);
+    }
+}
+
+/// Returns the JSON of a command that is not on the page.
+fn ask(reader: &mut Reader, command: &str) -> Value {
+    reader
+        .terminal
+        .run(&format!("{command} --json >\"$HERE/answer.json\""));
+    let answer = fs::read(reader.folder.path().join("answer.json")).expect("the command has run");
+    serde_json::from_slice(&answer).expect("it prints JSON")
+}
+
+/// Sends a request, and returns the id of the newest trace.
+fn visit_home_page(reader: &mut Reader) -> String {
+    reader.run("curl --output /dev/null http://127.0.0.1:8080/", None);
+    wait_for("a trace", || {
+        let traces = ask(reader, "cleave trace ls");
+        let id = traces["items"][0]["trace_id"].as_str();
+        id.map(str::to_owned).ok_or_else(|| traces.to_string())
+    })
+}
+
+/// Runs the command in a Django project, uses the application, and presses Ctrl-C.
+fn record_django(reader: &mut Reader, command: &str) {
+    let address = unused_address();
+    let mut terminal = reader.open_terminal();
+    terminal.run(&format!(
+        "cp -R '{DJANGO_PROJECT}' .; cd django_project
+        python3 -m venv .venv; . .venv/bin/activate
+        pip install --quiet --no-compile -r requirements.txt
+        export PYTHONUNBUFFERED=1"
+    ));
+
+    terminal.start(&format!("{command} {address}"));
+    terminal.read_until(|line| line.starts_with("Quit the server"));
+    reader.run(&format!("curl 'http://{address}/?visit=[1-40]'"), None);
+
+    let report = terminal.interrupt();
+    assert!(
+        report.contains("Splitting off") && report.contains("prices"),
+        "{report}"
+    );
+}
+
+/// Writes traces in Zipkin's format, in which `search` calls `geo`.
+fn write_traces(folder: &Path) {
+    let mut spans = Vec::new();
+    for trace in 1..=40_u64 {
+        // Each span is within the one before it.
+        for (depth, (service, kind)) in
+            (1..).zip([("search", "SERVER"), ("search", "CLIENT"), ("geo", "SERVER")])
+        {
+            spans.push(json!({
+                "traceId": format!("{trace:032x}"),
+                "id": format!("{depth:016x}"),
+                "parentId": (depth > 1).then(|| format!("{:016x}", depth - 1)),
+                "name": "nearby",
+                "kind": kind,
+                "localEndpoint": { "serviceName": service },
+                "timestamp": (1_700_000_000 + trace) * 1_000_000 + depth * 500,
+                "duration": 8_000 - depth * 1_000,
+            }));
+        }
+    }
+
+    fs::create_dir_all(folder).expect("a directory");
+    fs::write(folder.join("zipkin.json"), json!(spans).to_string()).expect("a file");
+}
