@@ -116,7 +116,7 @@ impl Shop {
         // Hidden pages ask for less.
         page.wait_until(
             "a visible page",
-            "!document.hidden && !!document.querySelector('h1')",
+            "!document.hidden && !!document.querySelector('h1, h2')",
         )
         .await;
         page

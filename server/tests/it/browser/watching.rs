@@ -65,7 +65,7 @@ fn open_pages_read_only_new_traces() {
         let mut costly = Vec::new();
         for path in paths {
             page.goto(&format!("{}{path}", home.url())).await;
-            page.wait_for("h1").await;
+            page.wait_for("h1, h2").await;
             tokio::time::sleep(REUSE).await;
             page.wait_until("the first answers", "isQuiet()").await;
 
