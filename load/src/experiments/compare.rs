@@ -2,7 +2,7 @@
 //!
 //! Tries each side, and then runs open-loop blocks in ABBA order, at given rates or at a low one that suits the slowest
 //! side. A block starts when its placement is applied and warm. The rounds end when their answer is precise, or at the
-//! time limit. Without rates or a focus, that answer is announced, and capacities and higher loads follow.
+//! time limit. Without rates or a focus, a first answer is announced early, and capacities and higher loads follow.
 //! The original placement is always restored at the end, also after an error.
 
 mod bare_round_trip;
@@ -38,8 +38,6 @@ use crate::statistics::totals::PlacementTotals;
 
 /// Time reserved for the last responses, the restore and the report.
 const RESERVE: Duration = Duration::from_secs(4);
-/// Share of the time limit for the first answer, if capacities and higher loads follow.
-const FIRST_ANSWER_SHARE: f64 = 0.45;
 /// Number of rounds in which statements are counted. Each reading waits for a report of every node.
 const COUNTED_ROUNDS: usize = 2;
 /// Number of rounds beyond the plan that make up for those in which the main operation happened to be rare.
@@ -64,6 +62,8 @@ pub struct Compare {
     pub timing: ComparisonTiming,
     /// What the comparison spends its time on. The scenario of the options has its weights.
     pub focus: Option<Focus>,
+    /// The focus of the run with which this one will be compared. Both must send the same mix.
+    pub baseline_focus: Option<Focus>,
     /// Loads and rounds of an earlier comparison. Without them, they follow from trials and the time limit.
     pub repeated: Option<ComparisonPlan>,
 }
@@ -82,7 +82,14 @@ impl Compare {
         ));
         let began = Instant::now();
         let found = stop.or_stopped(Focus::find(&self.options, &self.sides)).await;
-        let focus = found.context("stopped before the first measurement")??;
+        let mut focus = found.context("stopped before the first measurement")??;
+
+        let is_same = |earlier: &&Focus| {
+            earlier.operations == focus.operations && earlier.weights.len() == focus.weights.len()
+        };
+        if let Some(earlier) = self.baseline_focus.as_ref().filter(is_same) {
+            focus.weights.clone_from(&earlier.weights);
+        }
         self.options.scenario = focus.apply(&self.options.scenario);
         self.focus = Some(focus);
         self.budget = self.budget.saturating_sub(began.elapsed());
@@ -104,7 +111,9 @@ pub async fn run(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<
         driver,
         placements: PlacementSwitch::new(&compare.sides, found),
         focus: compare.focus.clone(),
+        owes_first_answer: compare.has_first_answer(),
         main_operation: None,
+        rare_and_slow: Vec::new(),
         warm_ups: vec![WarmUp::new(compare); sides],
         loads: Vec::new(),
         stages: Vec::new(),
@@ -148,8 +157,11 @@ struct Run<'c> {
     placements: PlacementSwitch,
     /// The focus with the weights that the rounds use.
     focus: Option<Focus>,
-    /// Index of the operation for whose samples the first stage is planned.
+    owes_first_answer: bool,
+    /// Index of the operation that changed most in the trial, among those that can get enough samples.
     main_operation: Option<usize>,
+    /// Indexes of the operations that would make each warm-up long, although hardly any block has them.
+    rare_and_slow: Vec<usize>,
     /// How each side is warmed up.
     warm_ups: Vec<WarmUp>,
     loads: Vec<Load>,
@@ -174,8 +186,7 @@ impl Run<'_> {
         let compare = self.compare;
         let end = began + compare.budget.saturating_sub(RESERVE);
         if compare.has_first_answer() {
-            let answer_due = began + compare.budget.mul_f64(FIRST_ANSWER_SHARE);
-            return self.answer_and_go_on(answer_due, end).await;
+            return self.answer_and_go_on(began + (end - began) / 2, end).await;
         }
 
         let is_searching = compare.slo.is_some() && compare.repeated.is_none();
@@ -206,7 +217,6 @@ impl Run<'_> {
         if self.driver.stop.is_stopped() {
             return Ok(());
         }
-        self.announce_answer();
 
         let mut loads = levels::for_capacity(self.measure_capacities().await?);
         loads.retain(|load| load.rate_per_s > self.loads[0].rate_per_s);
@@ -235,10 +245,13 @@ impl Run<'_> {
             }
 
             let is_over = rounds >= stage.layout.rounds || Instant::now() + round_began.elapsed() > end;
+            let is_look = rounds % look_rounds == 0;
+            if self.owes_first_answer && rounds >= look_rounds && (is_look || is_over) {
+                self.owes_first_answer = !self.announce_answer(is_over || self.is_precise());
+            }
+
             let may_end = !is_repeated && rounds >= look_rounds && (index > 0 || self.has_enough_samples());
-            if rounds == rounds_max
-                || (may_end && (is_over || (rounds % look_rounds == 0 && self.is_precise())))
-            {
+            if rounds == rounds_max || (may_end && (is_over || (is_look && self.is_precise()))) {
                 self.stages[index].layout.rounds = rounds;
                 break;
             }
@@ -262,6 +275,9 @@ impl Run<'_> {
         // The warm-up has another mix, so its statements must not count.
         let is_counted = stage.loads.start == 0 && block.round < COUNTED_ROUNDS;
         let mut counter = QueryCounter::start(self.driver.meter.api().filter(|_| is_counted)).await;
+        // The first list of new nodes makes home measure their memory, which would disturb the block.
+        let _ = self.driver.api.nodes().await;
+
         for load in measured {
             let rate_per_s = self.loads[load].rate_per_s;
             let label = format!(

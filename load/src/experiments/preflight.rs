@@ -6,9 +6,10 @@ use load_generator::client::Target;
 use load_generator::meter::Meter;
 use load_generator::progress::{Event, Sink};
 use load_generator::stop::Stop;
+use load_model::scenario::{Source, Variable};
 
 use crate::experiments::run::{Options, prepare};
-use crate::experiments::trial::{Trial, usual_rate};
+use crate::experiments::trial::{Speed, Trial, usual_rate};
 use crate::node::api::Api;
 use crate::node::process::MachineTime;
 use crate::node::server_stats::StatsReader;
@@ -44,16 +45,26 @@ pub async fn warn_of_busy_machine(options: &Options, sink: &Sink) {
 
 /// Returns [`RATE`], or at most half of the target's throughput if that rate would overload it.
 pub async fn suitable_rate(options: &Options, stop: &Stop, sink: &Sink) -> anyhow::Result<f64> {
-    // A check must not become easier when the target becomes slower.
-    if !options.thresholds.is_empty() {
+    // A check must not become easier when the target becomes slower. And a trial would use up values of a sequence,
+    // so that a repetition would send others.
+    let is_sequence =
+        |variable: &Variable| matches!(variable.source, Source::Counter(_) | Source::Row(Some(_)));
+    if !options.thresholds.is_empty() || options.scenario.variables.iter().any(is_sequence) {
         return Ok(RATE);
     }
 
     sink(&Event::Phase("choosing a rate".to_owned()));
     let work = prepare(options).await?.work;
+    work.set_up(options.users, stop, sink).await?;
+
     let mut trial = Trial::new(&work, options.seed);
-    let speed = stop.or_stopped(trial.speed(RATE, options.users)).await.flatten();
-    let Some(speed) = speed.filter(|speed| speed.is_saturated && speed.per_s < RATE) else {
+    let is_too_slow = |speed: &Speed| speed.is_saturated && speed.per_s < RATE;
+    let confirmed = async {
+        trial.speed(RATE, options.users).await.filter(is_too_slow)?;
+        trial.keep_busy(options.users).await;
+        trial.speed(RATE, options.users).await.filter(is_too_slow)
+    };
+    let Some(speed) = stop.or_stopped(confirmed).await.flatten() else {
         return Ok(RATE);
     };
 

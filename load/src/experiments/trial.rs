@@ -22,6 +22,8 @@ const TIMING_MAX: Duration = Duration::from_secs(2);
 const USERS_FACTOR: usize = 4;
 /// Factor by which a step must raise the throughput. Otherwise requests wait for each other.
 const GAIN_MIN: f64 = 1.5;
+/// Time in which a saturated target may start more instances.
+const BUSY_TIME: Duration = Duration::from_secs(2);
 /// Time after which no further step begins.
 const STEPS_MAX: Duration = Duration::from_secs(10);
 
@@ -124,6 +126,15 @@ impl Trial {
             speed.per_s = speed.per_s.max(per_s);
         }
         Some(speed)
+    }
+
+    /// Keeps a few users busy for a while. A handler with a slow start gets further instances only after a lasting
+    /// shortage, and looks saturated until then.
+    pub(super) async fn keep_busy(&mut self, users_max: usize) {
+        let deadline = Instant::now() + BUSY_TIME;
+        while Instant::now() < deadline {
+            self.time_operations(users_max.min(USERS_FACTOR)).await;
+        }
     }
 
     /// Returns for each operation the median time until all users have completed it, or `None` if it failed.

@@ -69,6 +69,16 @@ impl StatsReader {
         Self::default()
     }
 
+    /// Returns the memory that home has measured for the nodes on its machine.
+    async fn reported_memory(&self) -> Option<Memory> {
+        let mut nodes = self.api.as_ref()?.nodes().await.ok()?;
+        nodes.retain(|node| node.pid != 0 && node.name.machine().is_none());
+        Some(Memory {
+            bytes: nodes.iter().map(|node| node.memory_bytes).sum::<Option<u64>>()?,
+            processes: nodes.len(),
+        })
+    }
+
     /// Returns the API, if there is one.
     pub fn api(&self) -> Option<&Api> {
         self.api.as_ref()
@@ -111,7 +121,11 @@ impl Meter for StatsReader {
     /// Reads everything, memory last because that needs CPU time.
     async fn read_at_end(&mut self) -> ServerStats {
         let mut reading = self.read().await;
-        let local = self.home.and_then(process::memory);
+        let local = match self.home.map(process::memory) {
+            // Only the user of a process may read its memory.
+            Some(None) => self.reported_memory().await,
+            memory => memory.flatten(),
+        };
         let remote = || reading.remote_nodes.iter().flatten();
         let remote_bytes: Option<u64> = remote().map(|(_, usage)| usage.memory_bytes).sum();
         reading.memory = local.zip(remote_bytes).map(|(local, remote_bytes)| Memory {

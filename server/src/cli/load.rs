@@ -35,6 +35,7 @@ use load::experiments::run::{Options, USERS};
 use load::experiments::runs::diff::Baseline;
 use load::node::placement::Side;
 use load::reports::diff::RunDiff;
+use load::reports::focus::Focus;
 use load::reports::plan::RunPlan;
 use load::reports::report::Report;
 use load::reports::threshold::Threshold;
@@ -141,7 +142,7 @@ pub struct LoadArgs {
     /// Requests per second.
     ///
     /// Several only in a comparison [default: 100, or less for a slow target; with --split, up to 50; with
-    /// --compare, up to 100, and then 25, 50 and 75 % of the smallest capacity]
+    /// --compare, up to 50, and then 25, 50 and 75 % of the smallest capacity]
     #[arg(long, value_name = "R,…", value_delimiter = ',', value_parser = rate)]
     rate: Vec<f64>,
 
@@ -208,6 +209,10 @@ pub struct LoadArgs {
 
     #[command(flatten)]
     results: ResultArgs,
+
+    /// What the baseline has spent its time on.
+    #[arg(skip)]
+    baseline_focus: Option<Focus>,
 
     /// Run to repeat.
     #[arg(skip)]

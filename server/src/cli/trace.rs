@@ -16,7 +16,6 @@ use cleave_traces::otlp::service_slug;
 use protocol::api::endpoints;
 use protocol::api::events::Event;
 use protocol::api::logs::LINES_MAX;
-use protocol::api::search::SearchCoverage;
 use protocol::api::traces::{TracePage, TraceQuery, TraceSort, TraceSummary};
 use protocol::format::noun;
 use protocol::{EdgePattern, HandlerName, TraceId};
@@ -207,7 +206,7 @@ async fn recent(args: &ListArgs) -> Result<(), Error> {
     if args.remote.json {
         return print_json(&found);
     }
-    if found.page.items.is_empty() && found.summary.coverage == SearchCoverage::Complete {
+    if found.is_nothing() {
         return print("no traces found: none yet, none that match, or sampling is off\n");
     }
 

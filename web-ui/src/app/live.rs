@@ -44,6 +44,8 @@ type CpuSeconds = BTreeMap<(NodeName, u64), f64>;
 thread_local! {
     /// True after the first request for the lists.
     static HAS_FETCHED: Cell<bool> = const { Cell::new(false) };
+    /// True while snapshots and traces are dropped.
+    static IS_PAUSED: Cell<bool> = const { Cell::new(false) };
     /// The newest large snapshots by name, while they are held back.
     static HELD: RefCell<Option<BTreeMap<String, JsString>>> = const { RefCell::new(None) };
     /// Number of events and requests for each kind of snapshot, by the name of its event.
@@ -216,6 +218,9 @@ impl Live {
     /// Receives the newest snapshots at once, and then all events for as long as the page is open.
     fn subscribe(self) {
         let callback = Closure::<dyn Fn(String, JsString, f64)>::new(move |name: String, data, unix_ms| {
+            if IS_PAUSED.get() && !matches!(name.as_str(), "open" | "lagged" | "error" | "faults") {
+                return;
+            }
             let is_large = matches!(name.as_str(), "handlers" | "edges" | "queues");
             if is_large && HELD.with_borrow(Option::is_some) {
                 HELD.with_borrow_mut(|held| held.get_or_insert_default().insert(name, data));
@@ -240,6 +245,13 @@ impl Live {
         }
         for (name, data) in HELD.take().into_iter().flatten() {
             self.receive(&name, &escape_bidi(data.into()), js_sys::Date::now());
+        }
+    }
+
+    /// Stops or resumes the updates of the page. A browser that redraws it takes CPU time from a measurement on its machine.
+    pub fn pause(self, is_paused: bool) {
+        if IS_PAUSED.replace(is_paused) && !is_paused {
+            self.fetch_all();
         }
     }
 

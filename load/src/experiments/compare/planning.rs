@@ -9,18 +9,17 @@ use load_generator::progress::Event;
 use load_generator::workload::Workload;
 
 use super::{COUNTED_ROUNDS, Run};
-use crate::experiments::preflight::RATE;
 use crate::experiments::trial::{Speed, Trial, usual_rate};
 use crate::format;
 use crate::node::query_counter::QueryCounter;
 use crate::reports::plan::{ComparisonPlan, Load, Stage};
-use crate::reports::report::levels;
+use crate::reports::report::{Comparison, levels};
 use crate::statistics::rounds::{ComparisonTiming, RoundBudget, RoundPlan};
 
-/// Highest rate that a comparison with a focus chooses. Its mix has no rare operation that would need more.
-const RATE_OF_FOCUS: f64 = 50.0;
+/// Highest rate that a comparison chooses. A higher one would give more samples, but their waiting varies more.
+const RATE_MAX: f64 = 50.0;
 /// Largest share of the slowest side's throughput that a chosen rate uses. So requests seldom wait for each other.
-const UTILIZATION_MAX: f64 = 1.0 / 3.0;
+const UTILIZATION_MAX: f64 = 0.25;
 /// Largest number of users of a trial. Each can leave an instance behind, whose memory would count.
 const TRIAL_USERS_MAX: usize = 16;
 
@@ -38,9 +37,7 @@ impl Run<'_> {
     /// Tries each side, and plans a stage whose blocks have enough samples of the operation that matters most.
     pub(super) async fn plan_for_main_operation(&mut self, end: Instant) -> anyhow::Result<()> {
         let given = &self.compare.rates_per_s;
-        let rate_max = given
-            .is_empty()
-            .then(|| if self.focus.is_some() { RATE_OF_FOCUS } else { RATE });
+        let rate_max = given.is_empty().then_some(RATE_MAX);
         let speeds = self.try_sides(rate_max).await?;
         let chosen = |speeds: &[Speed]| {
             let limits = speeds.iter().map(|speed| speed.per_s * UTILIZATION_MAX);
@@ -62,14 +59,24 @@ impl Run<'_> {
             candidates.truncate(1);
         }
 
-        // If the time is too short for each of them, the most frequent one exceeds it least.
+        // The most frequent operation gives a first answer soonest, and exceeds a time that is too short least.
         let per_s = |operation: &usize| self.arrivals_per_s(*operation, &loads);
-        let affordable = candidates
-            .iter()
-            .find(|operation| timing.has_time_for(budget, per_s(operation)));
-        let main = affordable.or_else(|| candidates.iter().max_by(|a, b| per_s(a).total_cmp(&per_s(b))));
-        let layout = timing.layout(budget, main.map_or(f64::INFINITY, per_s));
+        let affordable = candidates.iter().find(|operation| {
+            !self.compare.has_first_answer() && timing.has_time_for(budget, per_s(operation))
+        });
+        let pacing = affordable.or_else(|| candidates.iter().max_by(|a, b| per_s(a).total_cmp(&per_s(b))));
+        let layout = timing.layout(budget, pacing.map_or(f64::INFINITY, per_s));
 
+        let samples =
+            |operation: &usize| per_s(operation) * (layout.block * layout.rounds as u32).as_secs_f64();
+        let main = candidates
+            .iter()
+            .find(|operation| samples(operation) >= Comparison::OPERATIONS_MIN as f64);
+        let is_rare_and_slow = |operation: &usize| {
+            let mut times = speeds.iter().filter_map(|speed| speed.operations[*operation]);
+            samples(operation) < 1.0 && times.any(|time| time > layout.block)
+        };
+        self.rare_and_slow = (0..self.operations.len()).filter(is_rare_and_slow).collect();
         self.main_operation = main.copied();
         self.add_stage(loads, layout, budget);
         Ok(())
@@ -136,9 +143,12 @@ impl Run<'_> {
     }
 
     /// Gives most of the mix to one operation, and returns the speeds with that mix. Returns `None` without a focus,
-    /// because the weights are then those of the user.
+    /// because the weights are then those of the user, and with a baseline.
     fn concentrate_on(&mut self, operation: usize, speeds: &[Speed]) -> Option<Vec<Speed>> {
-        let focus = self.focus.as_mut()?;
+        let focus = self
+            .focus
+            .as_mut()
+            .filter(|_| self.compare.baseline_focus.is_none())?;
         focus.concentrate_on(operation);
         let scenario = Arc::new(focus.apply(&self.driver.work.scenario));
         let speeds = speeds.iter().map(|speed| speed.with_mix(&scenario)).collect();

@@ -37,11 +37,6 @@ impl Run<'_> {
 
     /// Returns true if further rounds would not improve the headline of any comparison much.
     pub(super) fn is_precise(&self) -> bool {
-        let share = if self.compare.has_first_answer() {
-            PRECISION_OF_FIRST_ANSWER
-        } else {
-            PRECISION
-        };
         self.levels()[self.detailed_load()]
             .comparisons
             .iter()
@@ -52,22 +47,32 @@ impl Run<'_> {
                     (operation.metric.other - operation.metric.base).abs() as u64
                 };
                 let leading = [ranked.first(), ranked.iter().max_by_key(size)];
-                leading
-                    .iter()
-                    .all(|operation| operation.is_some_and(|operation| operation.metric.is_precise(share)))
+                leading.iter().all(|operation| {
+                    operation.is_some_and(|operation| operation.metric.is_precise(PRECISION))
+                })
             })
     }
 
-    /// Tells the user what the rounds so far have found.
-    pub(super) fn announce_answer(&self) {
-        let report = self.report();
-        let notices = report.latency_answers().into_iter().chain([
-            "Capacities and higher loads follow. If you stop now, the report has what is measured so far."
-                .to_owned(),
-        ]);
-        for notice in notices {
+    /// Tells the user the largest change that is known well enough. If `is_due`, tells what there is. Returns false if it
+    /// has told nothing.
+    pub(super) fn announce_answer(&self, is_due: bool) -> bool {
+        let is_known = |ComparedOperation { metric, .. }: &ComparedOperation| {
+            metric.verdict.has_winner() && metric.is_precise(PRECISION_OF_FIRST_ANSWER)
+        };
+        let mut report = self.report();
+        for comparison in &mut report.comparisons {
+            if comparison.operations.iter().any(is_known) {
+                comparison.operations.retain(is_known);
+            } else if !is_due {
+                return false;
+            }
+        }
+
+        let outlook = "This is a first answer. Rare operations, capacities and higher loads follow, unless you stop now.";
+        for notice in report.latency_answers().into_iter().chain([outlook.to_owned()]) {
             (self.driver.sink)(&Event::Notice(notice));
         }
+        true
     }
 
     fn stage_of(&self, load: usize) -> &Stage {

@@ -46,6 +46,7 @@ fn compare(fake: &TestServer) -> Compare {
             looks_max: 3,
         },
         focus: None,
+        baseline_focus: None,
         repeated: None,
     }
 }
@@ -341,6 +342,8 @@ async fn repeated_comparison_sends_the_same_requests() {
     let mut compare = compare(&fake);
     compare.timing.block_min = MS(50);
     compare.timing.look_rounds = 2;
+    // With these users, the capacity is far above the first rate, also on a busy machine.
+    compare.options.users = USERS;
     let first = run_with(&compare, &stop, &no_progress()).await.unwrap();
     let read = Report::from_json(first.to_json().as_bytes()).unwrap();
     let plan = read.plan.expect("every report has a plan");

@@ -20,6 +20,10 @@ const SPARE_PASSES: usize = 8;
 /// Smallest number of users of a burst.
 const BURST: usize = 4;
 const BURST_OF_KNEE: usize = 16;
+/// Average number of requests in progress from which one instance of a handler can be too few.
+const OVERLAP_MIN: f64 = 0.75;
+/// Length of a pass at the rate of the blocks.
+const SUSTAINED_PASS: Duration = Duration::from_secs(1);
 /// Time in which child nodes report a cold start.
 const REPORT_TIME: Duration = Duration::from_millis(40);
 /// Time in which the traces of a burst are stored, if they are sampled.
@@ -68,6 +72,9 @@ impl Run<'_> {
         let applied = Instant::now();
         stop.or_stopped(self.send_bursts(side, rate_per_s.unwrap_or_default()))
             .await;
+        if let Some(rate_per_s) = rate_per_s.filter(|_| is_switch) {
+            self.sustain(side, rate_per_s, applied + TIME_MAX).await?;
+        }
 
         if is_switch {
             let timing = self.compare.timing;
@@ -88,8 +95,10 @@ impl Run<'_> {
         let users = self.warm_ups[side]
             .users(rate_per_s)
             .min(self.driver.options.users);
-        let count = self.operations.len();
-        let operations = Vec::from_iter((0..count).cycle().take(count.max(users)));
+        let warmed = (0..self.operations.len()).filter(|operation| !self.rare_and_slow.contains(operation));
+        // Two users send each operation at once, because it may be the only one that uses some handler.
+        let twice = warmed.flat_map(|operation| [operation; 2]);
+        let operations = Vec::from_iter(twice.clone().cycle().take(twice.count().max(users)));
         let has_children = self.placements.has_children();
 
         let mut trial = Trial::new(&self.driver.work, self.driver.options.seed);
@@ -117,6 +126,24 @@ impl Run<'_> {
         if !self.driver.notes.contains(&note) {
             self.driver.notes.push(note);
         }
+    }
+
+    /// Sends the rate of the blocks until a pass has no cold start, if requests usually overlap at that rate. A handler
+    /// with a slow start gets further instances only after a lasting shortage, which no burst causes.
+    async fn sustain(&self, side: usize, rate_per_s: f64, deadline: Instant) -> anyhow::Result<()> {
+        let warm_up = &self.warm_ups[side];
+        if rate_per_s * warm_up.request_seconds < OVERLAP_MIN || warm_up.is_endless {
+            return Ok(());
+        }
+
+        while Instant::now() < deadline && !self.driver.stop.is_stopped() {
+            let before = self.cold_starts().await;
+            self.send_unrecorded(rate_per_s, SUSTAINED_PASS).await?;
+            if self.cold_starts().await == before {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Counts the cold starts that can cease. Those of a handler whose instances answer only once are its steady state.

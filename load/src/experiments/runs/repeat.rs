@@ -136,6 +136,7 @@ impl ComparisonPlan {
                 ..ComparisonTiming::default()
             },
             focus: self.focus.clone(),
+            baseline_focus: None,
             repeated: Some(self.clone()),
         })
     }

@@ -109,7 +109,6 @@ pub(super) fn html(groups: &[BarGroup], out: &mut String) {
     let ends = all(groups).map(|bar| bar.interval_ns.map_or(bar.ns, |(_, high)| high.min(1.5 * bar.ns)));
     let longest = ends.fold(1.0, f64::max);
     let percent = |ns: f64| (ns / longest * 100.0).clamp(0.0, 100.0);
-    let mut edges: Vec<&str> = Vec::new();
     out.push_str("<section class=\"card bars\" aria-label=\"Time of each operation\">\n");
     for group in groups {
         let _ = writeln!(out, "<h2>{}</h2>", escape(&group.label));
@@ -118,9 +117,9 @@ pub(super) fn html(groups: &[BarGroup], out: &mut String) {
             let positive_ns: f64 = bar.parts.iter().map(|part| part.ns.max(0.0)).sum();
             let mut pieces = format!("<i style=\"width:{:.2}%\"></i>", percent(bar.ns - added_ns));
             let mut legend = String::new();
-            for part in &bar.parts {
+            for (index, part) in bar.parts.iter().enumerate() {
                 let class = match part.remote_calls {
-                    Some(_) => format!("edge-{}", position(&mut edges, &part.label) % COLOURS),
+                    Some(_) => format!("edge-{}", index % COLOURS),
                     None => "rest".to_owned(),
                 };
                 // A negative part has no length, so the others share the added time.
@@ -154,12 +153,4 @@ pub(super) fn html(groups: &[BarGroup], out: &mut String) {
         }
     }
     out.push_str("</section>\n");
-}
-
-/// Returns the position of an edge among those that have a colour, and adds it if it is new.
-fn position<'e>(edges: &mut Vec<&'e str>, edge: &'e str) -> usize {
-    edges.iter().position(|known| *known == edge).unwrap_or_else(|| {
-        edges.push(edge);
-        edges.len() - 1
-    })
 }

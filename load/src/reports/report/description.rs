@@ -26,8 +26,13 @@ impl Report {
     /// Returns the sentence about the latency of each compared placement, and then the warnings.
     pub(crate) fn latency_answers(&self) -> Vec<String> {
         let mut warnings = self.warnings();
-        // Thresholds can be about what is not measured yet.
-        warnings.retain(|warning| warning.kind != LoadWarningKind::ThresholdMissed);
+        // These need capacities and calls, which are not measured yet.
+        warnings.retain(|warning| {
+            !matches!(
+                warning.kind,
+                LoadWarningKind::ThresholdMissed | LoadWarningKind::ColdStarts
+            )
+        });
         let answers = summary::sentences(self).into_iter().take(self.comparisons.len());
         answers
             .map(|answer| headline(answer, &warnings))

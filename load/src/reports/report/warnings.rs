@@ -13,7 +13,7 @@ use crate::node::machine::Machine;
 pub(crate) const OTHERS_MAX: f64 = 0.4;
 /// Largest share of failed requests without a warning.
 const ERRORS_MAX: f64 = 0.01;
-/// Largest number of cold starts per request without a warning.
+/// Largest number of cold starts per call without a warning.
 const COLD_STARTS_MAX: f64 = 0.01;
 
 impl Report {
@@ -130,10 +130,12 @@ fn overload(report: &Report, placement: &PlacementResult) -> Option<String> {
     ))
 }
 
-/// Names the placements in which more than a few requests waited for a new instance.
+/// Names the placements in which more than a few calls waited for a new instance.
 fn cold_starts(placements: &[PlacementResult]) -> Option<String> {
     let counts = Vec::from_iter(placements.iter().filter_map(|placement| {
-        let most = COLD_STARTS_MAX * placement.requests as f64;
+        let edges = placement.calls.iter().flat_map(|calls| &calls.edges);
+        let calls_per_request = edges.map(|edge| edge.calls_per_request).sum::<f64>().max(1.0);
+        let most = COLD_STARTS_MAX * calls_per_request * placement.requests as f64;
         let starts = placement.cold_starts.filter(|starts| *starts as f64 > most)?;
         let [starts, requests] = [starts, placement.requests].map(format::count);
         Some(format!("{starts} in {requests} requests to {}", placement.name))

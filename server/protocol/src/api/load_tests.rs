@@ -205,7 +205,7 @@ pub enum LoadWarningKind {
     /// A fault was injected into a handler.
     Fault,
     ThresholdMissed,
-    /// In a comparison, there was more than one cold start for 100 requests.
+    /// In a comparison, there was more than one cold start for 100 calls.
     ColdStarts,
 }
 

@@ -144,6 +144,7 @@ impl LoadArgs {
         .map_err(|error| error.to_string())?;
         let newest = baseline.newest();
         if self.repeated.is_none() {
+            self.baseline_focus = newest.focus().cloned();
             // The option has 32 bits, so a seed of a foreign file may not fit.
             self.seed = self.seed.or_else(|| u32::try_from(newest.seed).ok());
             if self.rate.is_empty() {

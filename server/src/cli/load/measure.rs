@@ -119,6 +119,7 @@ async fn send_load(args: &LoadArgs, mut options: Options, stop: &Stop) -> anyhow
         budget,
         timing,
         focus: None,
+        baseline_focus: args.baseline_focus.clone(),
         repeated: None,
     };
     if args.split.has_focus() {

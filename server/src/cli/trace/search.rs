@@ -21,7 +21,9 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
 pub(super) struct Found {
     #[serde(flatten)]
     pub(super) page: TracePage,
-    pub(super) summary: SearchSummary,
+    /// Absent if the node is too old to count a search.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    summary: Option<SearchSummary>,
 }
 
 pub(super) async fn run(client: &Client, query: TraceQuery, limit: u32) -> Result<Found, Error> {
@@ -32,7 +34,13 @@ pub(super) async fn run(client: &Client, query: TraceQuery, limit: u32) -> Resul
     let endpoint = endpoints::SEARCH.query(&(HeatmapQuery::default(), first_page));
 
     let began = Instant::now();
-    let mut result = client.fetch(&endpoint).await?;
+    let mut result = match client.fetch(&endpoint).await {
+        Err(cleave_client::Error::Refused(problem)) if problem.status == 404 => {
+            let page = pagination::list(client, query, limit).await?;
+            return Ok(Found { page, summary: None });
+        }
+        result => result?,
+    };
     while result.summary.coverage == SearchCoverage::Searching && began.elapsed() < SEARCH_TIME_MAX {
         result = client.fetch(&endpoint).await?;
     }
@@ -44,23 +52,32 @@ pub(super) async fn run(client: &Client, query: TraceQuery, limit: u32) -> Resul
     }
     Ok(Found {
         page: result.page,
-        summary: result.summary,
+        summary: Some(result.summary),
     })
 }
 
 impl Found {
+    /// Returns true if no stored trace matches.
+    pub(super) fn is_nothing(&self) -> bool {
+        let is_complete = |summary: &SearchSummary| summary.coverage == SearchCoverage::Complete;
+        self.page.items.is_empty() && self.summary.as_ref().is_none_or(is_complete)
+    }
+
     /// Returns the text below the list.
     pub(super) fn footer(&self) -> String {
-        let mut text = self.summary.sentence(|ms| time(ms.cast_signed()));
+        let Some(summary) = &self.summary else {
+            return String::new();
+        };
+        let mut text = summary.sentence(|ms| time(ms.cast_signed()));
         let mut starts = self
             .page
             .items
             .iter()
             .map(|trace| trace.start_unix_ns / 1_000_000);
-        if starts.any(|ms| ms < self.summary.first_unix_ms) {
+        if starts.any(|ms| ms < summary.first_unix_ms) {
             text.push_str(" The list has some of them.");
         }
-        if self.summary.coverage == SearchCoverage::Searching {
+        if summary.coverage == SearchCoverage::Searching {
             text.push_str(" Repeat the command to continue, or narrow the search.");
         }
 

@@ -215,7 +215,8 @@ fn push_derived_attributes(attributes: &mut Vec<KeyValue>, span: &Span) {
 /// Returns the code of a failure, or the HTTP status if the handler itself answered with a failure.
 fn error_type(span: &Span, code: ErrorCode) -> String {
     match span.int_attribute(fields::HTTP_RESPONSE_STATUS_CODE) {
-        Some(status) if code == ErrorCode::Application => status.to_string(),
+        // Stored spans can have `Internal` for such an answer.
+        Some(status) if matches!(code, ErrorCode::Application | ErrorCode::Internal) => status.to_string(),
         _ => code.as_str().to_owned(),
     }
 }

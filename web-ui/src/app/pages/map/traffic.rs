@@ -116,6 +116,14 @@ pub fn card(live: Live, traffic: Traffic) -> AnyView {
     });
     traffic.follow_test();
     let is_offered = Memo::new(move |_| traffic.change.placements.is_some());
+    Effect::new(move |_| {
+        live.pause(
+            is_offered.get()
+                && matches!(traffic.change.measurement.get(), Measurement::Running(_))
+                && traffic.test.with(is_running),
+        );
+    });
+    on_cleanup(move || live.pause(false));
     let state = move || match traffic.change.measurement.get() {
         Measurement::Offered | Measurement::Failed(_) => "offered",
         Measurement::Waiting | Measurement::Requested | Measurement::Running(_) => "running",
@@ -247,7 +255,7 @@ impl Traffic {
                         .with(|test| test.as_ref().filter(|_| is_running(test)).map(progress::phase))
                 };
                 let text = view! {
-                    <p class="small"><span class="pulse" aria-hidden="true"></span>{format!(" Comparing {names}. ")}<span class="soft">{phase}</span></p>
+                    <p class="small">{format!("Comparing {names}, with the map paused. ")}<span class="soft">{phase}</span></p>
                     {progress::notices(self.test)}
                 };
                 (text.into_any(), progress::stop_button())
