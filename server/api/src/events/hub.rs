@@ -17,7 +17,8 @@ use crate::edge_list::edge_list_with;
 
 /// Maximum number of concurrent event streams.
 pub(super) const STREAMS_MAX: usize = 64;
-/// Interval between snapshots of all kinds.
+/// Interval between snapshots. Edges are part of every second one only: they cost the most, and
+/// their rates are averages over ten seconds.
 const SNAPSHOT_EVERY: Duration = Duration::from_secs(1);
 /// Minimum time between two snapshots after changes. Under load, the metrics change all the time.
 const CHANGE_DEBOUNCE: Duration = Duration::from_millis(250);
@@ -114,10 +115,11 @@ impl Hub {
     async fn follow_engines(&self) {
         let mut second = tokio::time::interval(SNAPSHOT_EVERY);
         second.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
+        let turns: [&[SnapshotKind]; 2] = [&SnapshotKind::FROM_ENGINES, &[SnapshotKind::Queues]];
+        for kinds in turns.into_iter().cycle() {
             second.tick().await;
             if self.snapshots.receiver_count() > 0 {
-                self.refresh(&SnapshotKind::FROM_ENGINES).await;
+                self.refresh(kinds).await;
             }
         }
     }
