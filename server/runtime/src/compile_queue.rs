@@ -101,13 +101,14 @@ fn compiler_threads() -> Result<rayon::ThreadPool, rayon::ThreadPoolBuildError> 
 /// Returns the compiler's memory to the system. glibc would keep it for later allocations.
 #[cfg(target_env = "gnu")]
 #[expect(unsafe_code, reason = "glibc has no safe interface for this")]
-fn release_memory() {
+pub fn release_memory() {
     // SAFETY: it has no requirements, and every thread may call it at any time.
     unsafe { libc::malloc_trim(0) };
 }
 
 #[cfg(not(target_env = "gnu"))]
-fn release_memory() {}
+/// Does nothing, because only glibc keeps so much freed memory.
+pub fn release_memory() {}
 
 /// The progress of one compilation.
 #[derive(Debug)]

@@ -120,6 +120,8 @@ impl<'p> Session<'p> {
             if !changes.is_empty() {
                 let before = deployments.served.clone();
                 let has_failed = self.update(&changes, &mut deployments).await?;
+                // The node can run in this process, where the copies of the components would count as its memory.
+                cleave_runtime::release_memory();
                 self.print_handlers(status, &before, &deployments.served).await?;
                 if has_failed {
                     eprint_line("waiting for a change");
