@@ -17,9 +17,10 @@ use crate::edge_list::edge_list_with;
 
 /// Maximum number of concurrent event streams.
 pub(super) const STREAMS_MAX: usize = 64;
-/// Interval between snapshots. Edges are part of every second one only: they cost the most, and
-/// their rates are averages over ten seconds.
+/// Interval between snapshots.
 const SNAPSHOT_EVERY: Duration = Duration::from_secs(1);
+/// The same for handlers, edges and queues. They cost the most, and their rates are averages over longer times.
+const LARGE_SNAPSHOT_EVERY: Duration = Duration::from_secs(2);
 /// Minimum time between two snapshots after changes. Under load, the metrics change all the time.
 const CHANGE_DEBOUNCE: Duration = Duration::from_millis(250);
 
@@ -48,13 +49,8 @@ impl SnapshotKind {
     /// Kinds that wait for the engines of the queues. They have a loop of their own, so that a silent server does not
     /// delay the others.
     const FROM_ENGINES: [Self; 2] = [Self::Queues, Self::Edges];
-    const FROM_MEMORY: [Self; 5] = [
-        Self::Status,
-        Self::Handlers,
-        Self::Nodes,
-        Self::Placement,
-        Self::Faults,
-    ];
+    const SMALL: [Self; 4] = [Self::Status, Self::Nodes, Self::Placement, Self::Faults];
+    const AFTER_CHANGE: [Self; 2] = [Self::Handlers, Self::Placement];
 }
 
 /// Newest snapshot of one kind.
@@ -104,7 +100,8 @@ impl Hub {
     pub(super) async fn subscribe(&self) -> watch::Receiver<Snapshots> {
         let reader = self.snapshots.subscribe();
         self.refresh(&SnapshotKind::FROM_ENGINES).await;
-        self.refresh(&SnapshotKind::FROM_MEMORY).await;
+        self.refresh(&[SnapshotKind::Handlers]).await;
+        self.refresh(&SnapshotKind::SMALL).await;
         reader
     }
 
@@ -113,13 +110,12 @@ impl Hub {
     }
 
     async fn follow_engines(&self) {
-        let mut second = tokio::time::interval(SNAPSHOT_EVERY);
-        second.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let turns: [&[SnapshotKind]; 2] = [&SnapshotKind::FROM_ENGINES, &[SnapshotKind::Queues]];
-        for kinds in turns.into_iter().cycle() {
-            second.tick().await;
+        let mut ticks = tokio::time::interval(LARGE_SNAPSHOT_EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
             if self.snapshots.receiver_count() > 0 {
-                self.refresh(kinds).await;
+                self.refresh(&SnapshotKind::FROM_ENGINES).await;
             }
         }
     }
@@ -127,6 +123,8 @@ impl Hub {
     async fn follow_node(&self) {
         let mut second = tokio::time::interval(SNAPSHOT_EVERY);
         second.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut large = tokio::time::interval(LARGE_SNAPSHOT_EVERY);
+        large.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut home = self.context.home.changes();
         let mut placement = self.context.placement.changes();
         let mut is_home_open = true;
@@ -137,22 +135,23 @@ impl Hub {
                     // Recorded even without subscribers, so that the history is complete.
                     let context = &self.context;
                     context.edges.record_topology(&context.home.nodes(), &context.placement.status());
-                    &SnapshotKind::FROM_MEMORY
+                    &SnapshotKind::SMALL
                 }
+                _ = large.tick() => &[SnapshotKind::Handlers],
                 changed = home.changed(), if is_home_open => {
                     is_home_open = changed.is_ok();
-                    &[SnapshotKind::Handlers, SnapshotKind::Placement]
+                    &SnapshotKind::AFTER_CHANGE
                 }
                 changed = placement.changed(), if is_placement_open => {
                     is_placement_open = changed.is_ok();
-                    &[SnapshotKind::Placement, SnapshotKind::Handlers]
+                    &SnapshotKind::AFTER_CHANGE
                 }
             };
             if self.snapshots.receiver_count() == 0 {
                 continue;
             }
             self.refresh(kinds).await;
-            if kinds != SnapshotKind::FROM_MEMORY {
+            if kinds == SnapshotKind::AFTER_CHANGE {
                 tokio::time::sleep(CHANGE_DEBOUNCE).await;
             }
         }

@@ -1,6 +1,6 @@
 //! Fetches a search. One response has its list, its figures, its heat map and its facets.
 //!
-//! An unfinished search continues at once. After new traces, a refresh runs at most every two seconds, and uses at most
+//! An unfinished search continues at once. After new traces, a refresh runs at most every four seconds, and uses at most
 //! a tenth of the time.
 
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::route::trace_parameters;
 /// Interval between checks whether a refresh is due.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Minimum time between two refreshes, and its minimum ratio to the duration of the last one.
-const REFRESH_INTERVAL_MIN_MS: f64 = 2_000.0;
+const REFRESH_INTERVAL_MIN_MS: f64 = 4_000.0;
 const REFRESH_COST_FACTOR: f64 = 10.0;
 /// Maximum time between two refreshes, so that one slow response does not stop the page.
 const REFRESH_INTERVAL_MAX_MS: f64 = 10_000.0;
