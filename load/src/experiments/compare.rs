@@ -104,6 +104,18 @@ pub async fn run(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<
     }
     let began = Instant::now();
     let (driver, found) = Driver::with_placement(&compare.options, stop, sink).await?;
+    let network = found.transport_options();
+    if !network.is_empty()
+        && compare
+            .sides
+            .iter()
+            .all(|side| side.placement.transport_options().is_empty())
+    {
+        sink(&Event::Notice(format!(
+            "The compared placements do not have the current `+{network}`. Append it to a name to measure with it."
+        )));
+    }
+
     let operations = compare.options.scenario.operation_names();
     let sides = compare.sides.len();
     let mut run = Run {

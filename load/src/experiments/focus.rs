@@ -133,7 +133,7 @@ async fn try_operations(api: &Api, options: &Options) -> anyhow::Result<Vec<Tria
     }
     if sent.is_empty() {
         bail!(
-            "every operation of the scenario `{}` failed; `cleave load --duration 5s` with the same scenario shows the errors",
+            "every operation of the scenario `{}` failed; `cleave load --once` with the same requests shows the errors",
             options.scenario.name
         );
     }

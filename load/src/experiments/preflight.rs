@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use load_generator::client::Target;
+use load_generator::client::{Failure, Target};
 use load_generator::meter::Meter;
 use load_generator::progress::{Event, Sink};
 use load_generator::stop::Stop;
@@ -19,6 +19,8 @@ use crate::reports::report::warnings::OTHERS_MAX;
 pub const RATE: f64 = 100.0;
 /// Time in which the machine is watched. The kernel counts its CPU time in steps of 10 ms.
 const WATCH_TIME: Duration = Duration::from_millis(400);
+/// Time of a request from which a few users keep a saturated target busy for seconds.
+const LONG_REQUEST: Duration = Duration::from_millis(500);
 
 /// Warns if other processes use so much of the target's machine that the run will probably not be reliable.
 pub async fn warn_of_busy_machine(options: &Options, sink: &Sink) {
@@ -57,22 +59,34 @@ pub async fn suitable_rate(options: &Options, stop: &Stop, sink: &Sink) -> anyho
     let work = prepare(options).await?.work;
     work.set_up(options.users, stop, sink).await?;
 
-    let mut trial = Trial::new(&work, options.seed);
-    let is_too_slow = |speed: &Speed| speed.is_saturated && speed.per_s < RATE;
-    let confirmed = async {
-        trial.speed(RATE, options.users).await.filter(is_too_slow)?;
-        trial.keep_busy(options.users).await;
-        trial.speed(RATE, options.users).await.filter(is_too_slow)
-    };
-    let Some(speed) = stop.or_stopped(confirmed).await.flatten() else {
+    let trying = throughput_below_default(Trial::new(&work, options.seed), options.users);
+    let Some(per_s) = stop.or_stopped(trying).await.flatten() else {
         return Ok(RATE);
     };
 
-    let rate_per_s = usual_rate(speed.per_s / 2.0);
+    let rate_per_s = usual_rate(per_s / 2.0);
     sink(&Event::Notice(format!(
         "Rate: {rate_per_s} requests/s, because the target did not reach {RATE} in a short trial. `--rate` sets another."
     )));
     Ok(rate_per_s)
+}
+
+/// Returns the requests per second that a target answers, if they are fewer than [`RATE`].
+async fn throughput_below_default(mut trial: Trial, users: usize) -> Option<f64> {
+    let limit = |speed: Speed| (speed.is_saturated && speed.per_s < RATE).then_some(speed.per_s);
+    let Some(first) = trial.speed(RATE, users).await else {
+        // Other failures leave no backlog, and the report shows them.
+        return (trial.failure == Some(Failure::Timeout)).then_some(0.0);
+    };
+
+    // With long requests, the first trial has kept the target busy for long enough.
+    let is_confirmed = first.request_seconds >= LONG_REQUEST.as_secs_f64();
+    let per_s = limit(first)?;
+    if is_confirmed {
+        return Some(per_s);
+    }
+    trial.keep_busy(users).await;
+    trial.speed(RATE, users).await.map_or(Some(per_s), limit)
 }
 
 #[cfg(test)]
@@ -95,7 +109,7 @@ mod tests {
         let options = Options {
             target: fake.url.clone(),
             server: fake.url.as_str().into(),
-            scenario: Scenario::parse(&scenario_for_path("/cart")).unwrap(),
+            scenario: Scenario::parse(&format!("timeout = '3s'\n{}", scenario_for_path("/cart"))).unwrap(),
             arrivals: Arrivals::Poisson,
             users: USERS,
             adds_users: true,
@@ -115,6 +129,17 @@ mod tests {
         };
         assert!(rate(one_at_a_time.clone(), &[]).await <= 2.0);
         assert_eq!(rate(one_at_a_time, &["p99<1s"]).await, RATE);
+    }
+
+    #[tokio::test]
+    async fn target_whose_requests_time_out_gets_less_than_it_serves() {
+        for seconds in [2, 4] {
+            let behaviour = Behaviour {
+                service_time: Duration::from_secs(seconds),
+                ..Behaviour::default()
+            };
+            assert!(rate(behaviour, &[]).await <= 0.5 / seconds as f64);
+        }
     }
 
     #[tokio::test]

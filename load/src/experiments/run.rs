@@ -92,7 +92,7 @@ pub async fn run(
     let mut driver = Driver::new(options, stop, sink).await?;
     let name = driver.identify_target().await;
     driver.phase(format!(
-        "{name} · {rate_per_s:.0} requests/s for {}",
+        "{name} · {rate_per_s} requests/s for {}",
         humantime::format_duration(duration)
     ));
     // The statements of the setup are not those of the mix.

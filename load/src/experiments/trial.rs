@@ -14,7 +14,7 @@ use load_model::schedule::{Arrival, splitmix64};
 use tokio::task::JoinSet;
 
 /// Rates that a run chooses from, in requests per second. They are few, so that repeated runs get the same one.
-const RATES: [f64; 9] = [1.0, 2.0, 3.0, 5.0, 10.0, 20.0, 30.0, 50.0, 100.0];
+const RATES: [f64; 11] = [0.1, 0.2, 0.5, 1.0, 2.0, 3.0, 5.0, 10.0, 20.0, 30.0, 50.0];
 /// Number of times that each operation is timed, unless that takes longer than [`TIMING_MAX`].
 const REPETITIONS: usize = 3;
 const TIMING_MAX: Duration = Duration::from_secs(2);
@@ -102,7 +102,6 @@ impl Trial {
     /// faster. One user alone would not tell a handler that computes from one that waits. Returns `None` if all
     /// operations fail.
     pub(super) async fn speed(&mut self, wanted_per_s: f64, users_max: usize) -> Option<Speed> {
-        let began = Instant::now();
         let operations = self.time_operations(1).await;
         let request_seconds = seconds_per_request(&self.work.scenario, &operations)?;
         let mut speed = Speed {
@@ -112,6 +111,7 @@ impl Trial {
             is_saturated: false,
         };
 
+        let began = Instant::now();
         let mut users = 1;
         while speed.per_s < wanted_per_s
             && !speed.is_saturated
@@ -146,8 +146,9 @@ impl Trial {
                 let began = Instant::now();
                 let samples = self.burst(&vec![operation; users], users).await;
                 let failures = Vec::from_iter(samples.into_iter().filter_map(|sample| sample.outcome.err()));
-                // A target may fail some of its requests at any load.
-                times.extend((2 * failures.len() <= users).then(|| began.elapsed()));
+                // A target may fail some of its requests at any load, but a timeout means that they wait.
+                let is_complete = 2 * failures.len() <= users && !failures.contains(&Failure::Timeout);
+                times.extend(is_complete.then(|| began.elapsed()));
                 self.failure = failures.into_iter().next().or_else(|| self.failure.take());
             }
         }

@@ -49,7 +49,7 @@ impl Run<'_> {
         let mut loads = levels::for_rates(&chosen(&speeds));
 
         let timing = self.compare.timing;
-        let budget = self.round_budget(loads.len(), end).await;
+        let budget = self.round_budget(&loads, end).await;
         let mut candidates = self.by_change(&speeds);
         if let Some(&first) = candidates.first()
             && !timing.has_time_for(budget, self.arrivals_per_s(first, &loads))
@@ -88,7 +88,7 @@ impl Run<'_> {
             looks_max: 1,
             ..self.compare.timing
         };
-        let budget = self.round_budget(loads.len(), end).await;
+        let budget = self.round_budget(&loads, end).await;
         self.add_stage(loads, timing.layout(budget, f64::INFINITY), budget);
     }
 
@@ -167,15 +167,20 @@ impl Run<'_> {
             .arrivals_per_s(operation, loads[0].rate_per_s)
     }
 
-    async fn round_budget(&self, loads: usize, end: Instant) -> RoundBudget {
+    async fn round_budget(&self, loads: &[Load], end: Instant) -> RoundBudget {
+        let highest = loads.last().map_or(0.0, |load| load.rate_per_s);
         let sides = self.compare.sides.len();
         // Of the two readings around a block, each waits for half of a report interval on average.
         let counted_blocks = if self.stages.is_empty() { COUNTED_ROUNDS * sides } else { 0 };
         let counting = QueryCounter::reading_time(&self.driver.api).await * counted_blocks as u32;
         RoundBudget {
             left: end.saturating_duration_since(Instant::now() + counting),
-            switches: self.warm_ups.iter().map(|warm_up| warm_up.took).sum(),
-            blocks: (sides * loads) as u32,
+            switches: self
+                .warm_ups
+                .iter()
+                .map(|warm_up| warm_up.expected_time(highest))
+                .sum(),
+            blocks: (sides * loads.len()) as u32,
         }
     }
 

@@ -200,10 +200,10 @@ async fn precise_answer_ends_the_comparison_at_its_first_look() {
     compare.options.scenario =
         Scenario::parse("[[operations]]\nname = \"cart\"\nsteps = [{ path = \"/cart\" }]").unwrap();
     (compare.options.users, compare.rates_per_s) = (USERS, vec![40.0]);
-    compare.budget = Duration::from_secs(50);
+    compare.budget = Duration::from_secs(80);
     let (sink, labels) = recorded_progress();
     let report = run_with(&compare, &stop, &sink).await.unwrap();
-    assert!(labels.lock().contains("6 to 1"), "{labels:?}");
+    assert!(labels.lock().contains("requests/s: 6 to "), "{labels:?}");
     assert_eq!(report.rounds, 6, "{:?}", report.comparisons);
     let Measurement::Comparison(plan) = report.plan.unwrap().measurement else {
         panic!("not a comparison");

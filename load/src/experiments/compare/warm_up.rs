@@ -35,8 +35,8 @@ pub(super) struct WarmUp {
     users_min: usize,
     /// Time of an average request, in seconds. 0 while it is unknown.
     pub(super) request_seconds: f64,
-    /// Time of the last change to this side, with its warm-up.
-    pub(super) took: Duration,
+    /// Time of the last change to this side, with its bursts and the shortest warm-up.
+    took: Duration,
     /// True if cold starts did not cease, as with a handler that traps in some of its calls.
     is_endless: bool,
 }
@@ -49,6 +49,21 @@ impl WarmUp {
             took: Duration::ZERO,
             is_endless: false,
         }
+    }
+
+    /// Returns the time that a block at this rate probably needs before and after its recorded part.
+    pub(super) fn expected_time(&self, rate_per_s: f64) -> Duration {
+        let last_response = Duration::from_secs_f64(self.request_seconds);
+        let sustained = if self.overlaps_at(rate_per_s) {
+            SUSTAINED_PASS + last_response
+        } else {
+            Duration::ZERO
+        };
+        self.took + sustained + last_response
+    }
+
+    fn overlaps_at(&self, rate_per_s: f64) -> bool {
+        rate_per_s * self.request_seconds >= OVERLAP_MIN
     }
 
     /// Returns a number of overlapping requests that random arrivals at this rate seldom exceed.
@@ -72,6 +87,7 @@ impl Run<'_> {
         let applied = Instant::now();
         stop.or_stopped(self.send_bursts(side, rate_per_s.unwrap_or_default()))
             .await;
+        let until_sustained = began.elapsed();
         if let Some(rate_per_s) = rate_per_s.filter(|_| is_switch) {
             self.sustain(side, rate_per_s, applied + TIME_MAX).await?;
         }
@@ -81,7 +97,7 @@ impl Run<'_> {
             let rest = timing
                 .switch_warmup
                 .saturating_sub(applied.elapsed() + timing.block_warmup);
-            self.warm_ups[side].took = began.elapsed() + rest;
+            self.warm_ups[side].took = until_sustained + rest;
             if let Some(rate_per_s) = rate_per_s.filter(|_| !rest.is_zero()) {
                 self.send_unrecorded(rate_per_s, rest).await?;
             }
@@ -132,7 +148,7 @@ impl Run<'_> {
     /// with a slow start gets further instances only after a lasting shortage, which no burst causes.
     async fn sustain(&self, side: usize, rate_per_s: f64, deadline: Instant) -> anyhow::Result<()> {
         let warm_up = &self.warm_ups[side];
-        if rate_per_s * warm_up.request_seconds < OVERLAP_MIN || warm_up.is_endless {
+        if !warm_up.overlaps_at(rate_per_s) || warm_up.is_endless {
             return Ok(());
         }
 

@@ -140,10 +140,18 @@ impl RunDiff {
             .tolerance
             .map(|share| format!(" (tolerance {} %)", format::round_number(share * 100.0)));
         let baseline = format!("{}{}", self.baseline, tolerance.unwrap_or_default());
-        let metrics = self.placements.iter().flat_map(|placement| &placement.metrics);
-        let open = metrics.filter(|metric| metric.is_open(self.tolerance));
-        let open =
-            Vec::from_iter(open.map(|metric| format!("{} is {}", metric.metric.label(), metric.answer())));
+        let open = Vec::from_iter(self.placements.iter().flat_map(|placement| {
+            let of = if self.placements.len() > 1 {
+                format!(" of {}", placement.name)
+            } else {
+                String::new()
+            };
+            let open = placement
+                .metrics
+                .iter()
+                .filter(|metric| metric.is_open(self.tolerance));
+            open.map(move |metric| format!("{}{of} is {}", metric.metric.label(), metric.answer()))
+        }));
         let result = match worse.as_slice() {
             [] if open.is_empty() => format!("No regression against {baseline}."),
             [] => format!(

@@ -175,7 +175,12 @@ impl Report {
             format::plural(self.rounds as u64, "round", "rounds")
         };
         let early = if self.interrupted { ", cut short" } else { "" };
-        format!("{length}{early}{} · {} mix", self.at_rate(), self.scenario)
+        let is_single = self
+            .placements
+            .iter()
+            .all(|placement| placement.operations.iter().all(|only| only.name == self.scenario));
+        let mix = if is_single { "" } else { " mix" };
+        format!("{length}{early}{} · {}{mix}", self.at_rate(), self.scenario)
     }
 }
 

@@ -140,7 +140,8 @@ fn cold_starts(placements: &[PlacementResult]) -> Option<String> {
         let [starts, requests] = [starts, placement.requests].map(format::count);
         Some(format!("{starts} in {requests} requests to {}", placement.name))
     }));
-    (!counts.is_empty()).then(|| format!("The times include cold starts: {}.", format::list(&counts)))
+    (!counts.is_empty()).then(|| format!("The times include cold starts: {}. A longer warm-up helps, unless each call gets a new instance, as in a \
+             JavaScript web service.", format::list(&counts)))
 }
 
 /// Describes the failed requests of a placement, if there are more than a few.

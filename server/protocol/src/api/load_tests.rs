@@ -288,7 +288,9 @@ pub fn scenario_for_path(path: &str) -> String {
     // Names are stored, and a query can have a token.
     let name = quoted(format!("GET {}", path.split('?').next().unwrap_or_default()));
     let template = quoted(path.replace('{', "{{").replace('}', "}}"));
-    format!("[[operations]]\nname = {name}\nsteps = [{{ method = \"GET\", path = {template} }}]\n")
+    format!(
+        "name = {name}\n[[operations]]\nname = {name}\nsteps = [{{ method = \"GET\", path = {template} }}]\n"
+    )
 }
 
 impl ComparedPlacement {

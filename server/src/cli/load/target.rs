@@ -25,9 +25,9 @@ pub(crate) struct TargetArg {
 impl FromStr for TargetArg {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(given: &str) -> Result<Self, String> {
         // No client sends the fragment.
-        let text = text.split('#').next().unwrap_or_default();
+        let text = given.split('#').next().unwrap_or_default();
         if text.starts_with('/') {
             return Ok(Self {
                 origin: None,
@@ -37,8 +37,15 @@ impl FromStr for TargetArg {
 
         let host = text.find("://").map_or(0, |at| at + "://".len());
         let (origin, path) = text.split_at(text[host..].find(['/', '?']).map_or(text.len(), |at| host + at));
+        // The password of an argument is hidden only in a message that quotes the whole argument.
+        let origin =
+            url(origin).map_err(|error| error.replace(&format!("`{origin}`"), &format!("`{given}`")))?;
+        if path.starts_with('?') {
+            return Err("a query needs a path; write `/` before the `?`".to_owned());
+        }
+
         Ok(Self {
-            origin: Some(url(origin)?),
+            origin: Some(origin),
             path: (!path.is_empty()).then(|| path.to_owned()),
         })
     }
@@ -83,13 +90,12 @@ mod tests {
                 Some("http://a"),
                 Some("/b ü?to=http://c/"),
             ),
-            ("http://a?b=/c", Some("http://a"), Some("?b=/c")),
             ("/b?to=http://c", None, Some("/b?to=http://c")),
         ] {
             let found: TargetArg = text.parse().unwrap();
             assert_eq!((found.origin.as_deref(), found.path.as_deref()), (origin, path));
         }
-        for text in ["", "a:1/b", "ftp://a/b", "http://user@a/b"] {
+        for text in ["", "a:1/b", "ftp://a/b", "http://user@a/b", "http://a?b=/c"] {
             assert!(text.parse::<TargetArg>().is_err(), "{text}");
         }
     }
