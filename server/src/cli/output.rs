@@ -82,6 +82,17 @@ pub(super) async fn stdout_closed() {
     std::future::pending().await
 }
 
+/// Writes a remark on the output to standard error, unless the reader of that output is gone.
+pub(super) fn eprint_footer(text: &str) {
+    use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+    let stdout = std::io::stdout();
+    let mut watched = [PollFd::new(&stdout, PollFlags::ERR)];
+    if !text.is_empty() && poll(&mut watched, Some(&Timespec::default())) == Ok(0) {
+        eprint_line(text);
+    }
+}
+
 /// Writes a line to standard error. Errors are ignored, because there is no other place to report them.
 pub(super) fn eprint_line(line: &str) {
     let line = format!("{}\n", to_safe(line));

@@ -26,7 +26,8 @@ pub(super) use pagination::parse_time;
 
 use super::error::{ApiError, Error, failed};
 use super::output::{
-    Table, duration, eprint_line, list, or_dash, print, print_json, print_json_line, stdout_closed, time,
+    Table, duration, eprint_footer, eprint_line, list, or_dash, print, print_json, print_json_line,
+    stdout_closed, time,
 };
 use super::{Remote, edge, handler, help};
 
@@ -211,7 +212,7 @@ async fn recent(args: &ListArgs) -> Result<(), Error> {
     }
 
     print(&table(&found.page.items))?;
-    eprint_line(&found.footer());
+    eprint_footer(&found.footer());
     Ok(())
 }
 

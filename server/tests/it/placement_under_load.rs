@@ -252,11 +252,7 @@ fn a_handler_is_scaled_and_a_node_drained_by_command() {
     assert_eq!(home.wait_serving("catalog").nodes.len(), 2);
     let before = home.node("catalog-2");
     let drained = at(&["drain", "catalog-2"]).ok();
-    assert!(
-        drained.stderr.contains("node `catalog-2` is"),
-        "{}",
-        drained.stderr
-    );
+    assert!(drained.stderr.contains("applied after"), "{}", drained.stderr);
     assert!(home.node("catalog-2").incarnation > before.incarnation);
     let json = at(&["scale", "catalog=1", "--json"]).ok().json();
     assert_eq!(json["desired"]["replicas"], json!({"currency": 2}));

@@ -13,13 +13,14 @@ use crate::progress::print_detail;
 use crate::project::Project;
 use crate::python_tool::{NO_PYTHON, PythonTool};
 
-const FOLDERS: [&str; 5] = [
+const FOLDERS: [&str; 4] = [
     "examples/notes",
     "server/templates",
-    "server/tests/manual",
     "server/tracers",
     "xtask/applications",
 ];
+/// Has only Python, and ESLint refuses a folder without its files.
+const PYTHON_FIXTURES: &str = "server/tests/manual";
 const PYTHON_TRACER: &str = "server/tracers/python";
 /// The routes of `cleave new --app`, which need no generated types.
 const PYTHON_APP: &str = "server/templates/python/app/web/src/service.py";
@@ -57,7 +58,7 @@ pub(super) fn python(project: &Project) -> Result<()> {
         "--config",
         "xtask/lint/ruff.toml",
     ]);
-    command::run(ruff.args(FOLDERS))?;
+    command::run(ruff.args(FOLDERS).arg(PYTHON_FIXTURES))?;
     let mut tracer = tool("mypy");
     tracer.args(["--config-file", "xtask/lint/mypy.ini", "--cache-dir"]);
     tracer.arg(project.target.join("python-types/tracer"));
