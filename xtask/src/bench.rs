@@ -103,7 +103,7 @@ Names:
   ui         The pages in a browser: first load, opening, scrolling and searching traces of
              10,000 and a million spans, a comparison, the live tail under load (about three
              minutes). Then the node's CPU time with each page open, compared with none
-             (--only watch; about five minutes; needs `cargo xtask build` first)
+             (--only watch; about ten minutes; needs `cargo xtask build` first)
   wire       A call between two nodes: calls per second of CPU time, compared with gRPC over TLS
              and with plain quinn; round trip, compared with gRPC (about a minute)")]
 pub struct Options {

@@ -2,6 +2,7 @@
 //!
 //! Three shops get the same requests at the same time, so the browser and other programs disturb them equally. Two have a
 //! page open, and they take turns to be the third. The row `watch_nothing` opens no page, and so shows the noise.
+//! Equal shops differ by some percent, so each is first compared with the third while no page is open.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -153,6 +154,8 @@ pub(super) async fn rows(only: &str) -> Vec<Row> {
 
 /// Opens each view in one of the first shops, and compares them with the last shop.
 async fn measure(chromium: &mut Chromium, shops: &[Shop; SHOPS], views: &[&View]) -> Vec<Row> {
+    let closed = cpu_ms_per_s(shops).await;
+
     let mut pages = Vec::new();
     for (shop, view) in shops.iter().zip(views) {
         if let Some(path) = view.path {
@@ -161,24 +164,28 @@ async fn measure(chromium: &mut Chromium, shops: &[Shop; SHOPS], views: &[&View]
     }
     sleep(OPENING).await;
 
-    let read = || shops.each_ref().map(|shop| shop.home.cpu_ns());
-    let before = read();
-    sleep(DURATION).await;
-    let after = read();
+    let open = cpu_ms_per_s(shops).await;
     for page in pages {
         page.close().await;
     }
 
-    let ms_per_s = |shop: usize| (after[shop] - before[shop]) / 1e6 / DURATION.as_secs_f64();
-    let unwatched = ms_per_s(SHOPS - 1);
+    let drift = open[SHOPS - 1] / closed[SHOPS - 1];
     let row = |(shop, view): (usize, &&View)| {
+        let unwatched = closed[shop] * drift;
         let detail = format!(
             "{} ms of CPU time per second with {}, {} ms without a page",
-            format_rounded(ms_per_s(shop)),
+            format_rounded(open[shop]),
             view.path.unwrap_or("no page"),
             format_rounded(unwatched)
         );
-        Row::at_most(view.row, ms_per_s(shop) / unwatched, (1.2, 1.05), &detail)
+        Row::at_most(view.row, open[shop] / unwatched, (1.2, 1.05), &detail)
     };
     views.iter().enumerate().map(row).collect()
+}
+
+/// Measures the CPU time of each shop.
+async fn cpu_ms_per_s(shops: &[Shop; SHOPS]) -> [f64; SHOPS] {
+    let before = shops.each_ref().map(|shop| shop.home.cpu_ns());
+    sleep(DURATION).await;
+    std::array::from_fn(|shop| (shops[shop].home.cpu_ns() - before[shop]) / 1e6 / DURATION.as_secs_f64())
 }
