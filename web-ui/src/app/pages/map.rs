@@ -360,7 +360,7 @@ let placed = history.ready().and_then(|history| {
         let nodes = live
             .nodes
             .with(|nodes| headlines::placement_status(placement, nodes.items()));
-        format!("{nodes} · last 10 s; latencies are up to 10 s older")
+        format!("{nodes} · rates of the last 10 s, latencies of this placement")
     })
 }
 
