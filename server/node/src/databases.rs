@@ -3,44 +3,48 @@
 //! The folder of the migrations is read each time. A server that is down does not keep a node from starting: the first
 //! version is deployed without it, and the migrations run as soon as it answers.
 
+mod accepted;
+mod migrations;
+
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cleave_core::atomic_file;
 use cleave_core::rejection::Rejection;
 use cleave_core::shutdown::Tasks;
-use cleave_sql::migrations::Migrations;
 use cleave_sql::{Error, Probe};
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use protocol::api::attention::Concern;
 use protocol::builtin::settings::DatabaseSettings;
+use protocol::format::shell_word;
 use protocol::{DatabaseName, HandlerName};
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::config::Config;
+use accepted::{Accepted, Component};
+pub(crate) use accepted::{MIGRATED_FOLDER, MIGRATIONS_FILE, Migrated};
+pub(crate) use migrations::Deployment;
 
-/// Time for all new migrations of a database.
-const MIGRATION_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// Maximum number of files that a message names.
+const NAMES_MAX: usize = 20;
 /// Pause before a server that is down is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The databases of all handlers.
 pub(crate) struct Databases {
     databases: BTreeMap<DatabaseName, Arc<Database>>,
-    /// Folder with a file for each handler, which has the hash of its last migrated version.
-    migrated: PathBuf,
+    accepted: Arc<Accepted>,
+    handlers_folder: PathBuf,
     tasks: Tasks,
 }
 
 struct Database {
     settings: DatabaseSettings,
     migrations: Option<PathBuf>,
+    accepted: Arc<Accepted>,
     probe: Probe,
     /// Held during migrations, because SQLite has no lock for them.
     migrating: Mutex<()>,
@@ -54,10 +58,13 @@ struct Database {
 
 impl Databases {
     pub(crate) fn new(config: &Config, data: &Path, settings: Vec<DatabaseSettings>, tasks: Tasks) -> Self {
+        let accepted = Arc::new(if settings.is_empty() { Accepted::default() } else { Accepted::open(data) });
+        let handlers_folder = data.join("handlers");
         let database = |settings: DatabaseSettings| {
             let name = DatabaseName::parse(&settings.name).ok()?;
             let database = Database {
                 migrations: config.migrations_folder(&name),
+                accepted: Arc::clone(&accepted),
                 probe: Probe::new(&settings),
                 settings,
                 migrating: Mutex::default(),
@@ -69,21 +76,32 @@ impl Databases {
         };
         Self {
             databases: settings.into_iter().filter_map(database).collect(),
-            migrated: data.join("migrated"),
+            accepted,
+            handlers_folder: std::path::absolute(&handlers_folder).unwrap_or(handlers_folder),
             tasks,
         }
     }
 
-    /// Checks and migrates databases. `is_replacement` is true if the handler has a version that can go on serving.
-    pub(crate) async fn prepare(
+    pub(crate) fn is_empty(&self) -> bool {
+        self.databases.is_empty()
+    }
+
+    /// Checks databases, and applies the migrations of a deployment. Returns these.
+    pub(crate) async fn deploy(
         &self,
         names: &[DatabaseName],
-        is_replacement: bool,
-    ) -> Result<(), Rejection> {
-        for database in names.iter().filter_map(|name| self.databases.get(name)) {
-            match self.migrate_in_task(database).await {
-                Ok(()) => {}
-                Err(Error::Unreachable(reason)) if !is_replacement || database.migrations.is_none() => {
+        deployment: &Deployment,
+    ) -> Result<Migrated, Rejection> {
+        let mut migrated = Migrated::new();
+        for database in self.named(names) {
+            let own_database = Arc::clone(database);
+            let own_deployment = deployment.clone();
+            let applied = async move { own_database.apply_deployed(&own_deployment).await };
+            match self.migrate_in_task(Box::pin(applied)).await {
+                Ok(checksums) => {
+                    migrated.insert(database.settings.name.clone(), checksums);
+                }
+                Err(Error::Unreachable(reason)) if database.can_wait(deployment) => {
                     self.migrate_later(database, &reason);
                 }
                 Err(error) => {
@@ -96,37 +114,165 @@ impl Databases {
                 }
             }
         }
-        Ok(())
+        Ok(migrated)
     }
 
-    /// Returns the problems of the databases that handlers use, and of their migrations.
-    pub(crate) async fn concerns(&self) -> impl Iterator<Item = Concern> {
-        let concerns = self.databases.values().map(|database| database.concern());
-        join_all(concerns).await.into_iter().flatten()
-    }
-
-    /// Remembers across restarts that the databases were ready for a version of a handler.
-    pub(crate) fn record_migrated(&self, name: &HandlerName, hash: &str) {
-        let file = self.migrated.join(name.as_str());
-        let written =
-            fs::create_dir_all(&self.migrated).and_then(|()| atomic_file::write(&file, hash.as_bytes()));
-        if let Err(error) = written {
-            tracing::warn!("cannot write `{}`: {error}", file.display());
+    /// Prepares databases for an accepted version, which serves even if that fails.
+    pub(crate) async fn resume(&self, names: &[DatabaseName], handler: &HandlerName) {
+        for database in self.named(names) {
+            let own_database = Arc::clone(database);
+            let applied = async move { own_database.apply_accepted().await };
+            match self.migrate_in_task(Box::pin(applied)).await {
+                Ok(()) => {
+                    if let Some(pending) = self
+                        .describe_pending(database, std::slice::from_ref(handler))
+                        .await
+                    {
+                        tracing::warn!(
+                            "migrations of the database `{}`: {pending}",
+                            database.settings.name
+                        );
+                    }
+                }
+                Err(Error::Unreachable(reason)) => self.migrate_later(database, &reason),
+                Err(error) => tracing::warn!(%handler, "`{handler}` serves as before, but {error}"),
+            }
         }
     }
 
-    /// Returns true if this is the last version of a handler for which the databases were ready.
-    pub(crate) fn is_last_migrated(&self, name: &HandlerName, hash: &str) -> bool {
-        fs::read_to_string(self.migrated.join(name.as_str())).is_ok_and(|last| last == hash)
+    /// Stores a component with its migrations. Its later starts apply no others.
+    pub(crate) fn accept(&self, handler: &HandlerName, file_hash: &str, migrated: Migrated) {
+        self.accepted.update(|document| {
+            document
+                .handlers
+                .insert(handler.clone(), Component::File(file_hash.to_owned()));
+            document.databases.extend(migrated);
+        });
+    }
+
+    /// Returns true if this is the last accepted component of a handler.
+    pub(crate) fn is_accepted(&self, handler: &HandlerName, file_hash: &str, version_hash: &str) -> bool {
+        self.accepted.has(handler, file_hash, version_hash)
+    }
+
+    /// Holds the pending migrations for a handler whose version is refused, and names them in the rejection.
+    pub(crate) async fn refuse(
+        &self,
+        names: &[DatabaseName],
+        handler: &HandlerName,
+        rejection: Rejection,
+    ) -> Rejection {
+        let mut held = Vec::new();
+        for database in self.named(names) {
+            // Nothing runs from a folder that cannot be read.
+            held.extend(Box::pin(database.hold_pending(handler)).await.unwrap_or_default());
+        }
+        if held.is_empty() {
+            return rejection;
+        }
+
+        let remedy = format!(
+            "{}; the next deployment of `{handler}` applies what is still pending: {}",
+            rejection.remedy,
+            quoted(&held)
+        );
+        Rejection::new(rejection.reason, remedy)
+    }
+
+    /// Names the migrations that deployments of a handler leave out.
+    pub(crate) fn warnings(&self, names: &[DatabaseName], handler: &HandlerName) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for database in self.named(names) {
+            let Some(folder) = &database.migrations else {
+                continue;
+            };
+            for file in self.accepted.refused(&database.settings.name).into_values() {
+                if file.handler != *handler && folder.join(&file.name).exists() {
+                    warnings.push(format!(
+                        "the migration `{}` waits for `{}`, whose new version was refused",
+                        file.name, file.handler
+                    ));
+                }
+            }
+        }
+        warnings.sort();
+        warnings.dedup();
+        warnings
+    }
+
+    /// Returns the problems of the databases and their migrations. `users` has the handlers of each one.
+    pub(crate) async fn concerns(&self, users: &BTreeMap<DatabaseName, Vec<HandlerName>>) -> Vec<Concern> {
+        let mut concerns = Vec::new();
+        for (name, database) in &self.databases {
+            concerns.push(self.concern(database, users.get(name).map_or(&[], Vec::as_slice)));
+        }
+        join_all(concerns).await.into_iter().flatten().collect()
+    }
+
+    async fn concern(&self, database: &Database, users: &[HandlerName]) -> Option<Concern> {
+        let name = &database.settings.name;
+        if database.is_used.load(Ordering::Relaxed)
+            && let Err(error) = Box::pin(database.probe.run(&database.settings)).await
+        {
+            return Some(Concern::new("database", name, error));
+        }
+        if database.migrating.try_lock().is_err() {
+            let text = "running, or waiting for a lock; see the node's log";
+            return Some(Concern::new("migration", name, text));
+        }
+
+        let failure = database.failure.lock().clone();
+        let text = match (failure, self.describe_pending(database, users).await) {
+            (None, pending) => pending?,
+            (Some(failure), Some(pending)) if failure != pending => format!("{failure}; {pending}"),
+            (Some(failure), _) => format!("{failure}; correct that, then deploy one of its handlers again"),
+        };
+        Some(Concern::new("migration", name, text))
+    }
+
+    /// Names the pending files with the command that applies them, or says why the folder cannot be used.
+    async fn describe_pending(&self, database: &Database, users: &[HandlerName]) -> Option<String> {
+        let first_user = users.first()?;
+        let pending: Vec<String> = match Box::pin(database.pending()).await {
+            Ok(pending) if pending.is_empty() => return None,
+            Ok(pending) => pending.into_values().collect(),
+            Err(error) => return Some(error.to_string()),
+        };
+
+        let component = |handler: &HandlerName| self.handlers_folder.join(format!("{handler}.wasm"));
+        let command = |handler: &HandlerName| {
+            format!(
+                "`cleave deploy {}`",
+                shell_word(&component(handler).to_string_lossy())
+            )
+        };
+        let mut refused = self.accepted.refused(&database.settings.name).into_values();
+        let held = refused.find(|file| pending.contains(&file.name) && component(&file.handler).exists());
+        let files = quoted(&pending);
+        let (verb, them) = if pending.len() == 1 { ("is", "it") } else { ("are", "them") };
+        Some(match held.map(|file| file.handler) {
+            None => format!(
+                "{files} {verb} pending; apply {them} with {}",
+                command(first_user)
+            ),
+            Some(handler) => format!(
+                "{files} {verb} pending, and a version of `{handler}` was refused; deploy a corrected one, remove {them}, \
+                 or apply {them} under the present version with {}",
+                command(&handler)
+            ),
+        })
+    }
+
+    fn named(&self, names: &[DatabaseName]) -> Vec<&Arc<Database>> {
+        names.iter().filter_map(|name| self.databases.get(name)).collect()
     }
 
     /// Migrates in a task, because a file without a transaction must not stop when its deployment is given up.
-    async fn migrate_in_task(&self, database: &Arc<Database>) -> Result<(), Error> {
-        let database = Arc::clone(database);
-        let migrated = self
-            .tasks
-            .token()
-            .run_until_cancelled_owned(async move { database.migrate().await });
+    async fn migrate_in_task<T: Send + 'static>(
+        &self,
+        work: BoxFuture<'static, Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let migrated = self.tasks.token().run_until_cancelled_owned(work);
         let outcome = self.tasks.spawn("migrations", migrated).await;
         outcome.ok().flatten().flatten().unwrap_or_else(|| {
             Err(Error::Misconfigured(
@@ -144,7 +290,7 @@ impl Databases {
         let retry = async move {
             loop {
                 sleep(RETRY_PAUSE).await;
-                match database.migrate().await {
+                match database.apply_accepted().await {
                     Err(Error::Unreachable(_)) => continue,
                     Err(error) => tracing::error!("{error}"),
                     Ok(()) => tracing::info!("the database `{}` is ready", database.settings.name),
@@ -157,51 +303,14 @@ impl Databases {
     }
 }
 
-impl Database {
-    async fn concern(&self) -> Option<Concern> {
-        let name = &self.settings.name;
-        if self.is_used.load(Ordering::Relaxed)
-            && let Err(error) = Box::pin(self.probe.run(&self.settings)).await
-        {
-            return Some(Concern::new("database", name, error));
-        }
-        let text = match self.migrating.try_lock() {
-            Ok(_) => format!(
-                "{}; correct that, then deploy one of its handlers again",
-                self.failure.lock().as_ref()?
-            ),
-            Err(_) => "running, or waiting for a lock; see the node's log".to_owned(),
-        };
-        Some(Concern::new("migration", name, text))
-    }
-
-    async fn migrate(&self) -> Result<(), Error> {
-        let _migrating = self.migrating.lock().await;
-        let outcome = self.apply_folder().await;
-        *self.failure.lock() = match &outcome {
-            // The probe knows if the server has returned.
-            Ok(()) | Err(Error::Unreachable(_)) => None,
-            Err(error) => Some(error.to_string()),
-        };
-        self.is_used.store(true, Ordering::Relaxed);
-        outcome
-    }
-
-    async fn apply_folder(&self) -> Result<(), Error> {
-        let name = &self.settings.name;
-        let folder = self.migrations.clone();
-        let read = spawn_blocking(move || {
-            folder.map_or_else(|| Ok(Migrations::default()), |folder| Migrations::read(&folder))
-        });
-        let read = read.await.unwrap_or_else(|error| Err(error.to_string().into()));
-        let migrations =
-            read.map_err(|reason| Error::Misconfigured(format!("[database.{name}]: {reason}")))?;
-        let applied = timeout(MIGRATION_TIMEOUT, Box::pin(migrations.apply(&self.settings))).await;
-        applied.unwrap_or_else(|_| {
-            Err(Error::Misconfigured(format!(
-                "the migrations of the database `{name}` did not end within {} minutes; end what holds their locks, or apply them by hand",
-                MIGRATION_TIMEOUT.as_secs() / 60
-            )))
-        })
+fn quoted(files: &[String]) -> String {
+    let names: Vec<String> = files
+        .iter()
+        .take(NAMES_MAX)
+        .map(|name| format!("`{name}`"))
+        .collect();
+    match files.len() - names.len() {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
     }
 }

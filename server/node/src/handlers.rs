@@ -31,7 +31,7 @@ use cleave_runtime::load_component::LoadedComponent;
 use cleave_runtime::{HandlerPolicy, Runtime, grants};
 use parking_lot::{Mutex, RwLock};
 use protocol::api::event_log::EventKind;
-use protocol::control::{InstancePolicy, Limits};
+use protocol::control::{InstancePolicy, Limits, ServiceRoute};
 use protocol::{HandlerName, InterfaceName};
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -49,6 +49,9 @@ use public::PublicInterfaces;
 pub(super) struct Version {
     pub(super) accepted: Arc<LoadedComponent>,
     since_unix_ms: u64,
+    /// Hash of the component without its read-only folders, which a refused release can have changed too. Empty on a node
+    /// without databases.
+    file_hash: String,
 }
 
 impl Version {
@@ -338,6 +341,18 @@ impl Handlers {
         table.last_providers.get(&key).cloned()
     }
 
+    /// Binds the active versions and the canaries to the gRPC services, and returns the routes of these.
+    fn bind_services(&self, table: &HandlerTable) -> Vec<ServiceRoute> {
+        let canaries = self.canaries.lock();
+        let active = table
+            .entries
+            .iter()
+            .map(|(name, entry)| (name, entry.version.as_ref()));
+        let versions = active.chain(canaries.iter().map(|(name, release)| (name, release.version())));
+        let components = versions.filter_map(|(name, version)| Some((name, &*version?.accepted)));
+        self.grpc_services.bind(&Vec::from_iter(components))
+    }
+
     /// Returns the input of the placement. `queued_edges` adds the queued edges.
     pub(super) fn inventory(&self) -> Inventory {
         let listed = self.list();
@@ -346,7 +361,7 @@ impl Handlers {
         let mut inventory = Inventory {
             interfaces: table.resolution.interfaces.clone(),
             edge_providers: table.resolution.edge_providers.clone(),
-            services: self.grpc_services.routes(),
+            services: self.bind_services(&table),
             ..Inventory::default()
         };
         let stopped = table.entries.iter().filter(|(_, entry)| entry.is_stopped);

@@ -2,11 +2,15 @@
 //!
 //! They are recorded in the table of sqlx. So a database can also be migrated with its command line.
 
+mod folder;
+mod history;
 mod run;
 mod store;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
 use std::fs::{self, File};
+use std::iter;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
@@ -15,11 +19,14 @@ use protocol::builtin::settings::DatabaseSettings;
 use protocol::{InvalidInput, invalid};
 use sqlx::migrate::{Migration, MigrationType};
 use sqlx::sqlite::SqliteConnectOptions;
-use sqlx::{AssertSqlSafe, ConnectOptions as _, Executor as _, SqlSafeStr as _};
+use sqlx::{
+    AssertSqlSafe, ConnectOptions as _, Executor as _, PgConnection, SqlSafeStr as _, SqliteConnection,
+};
 
 use crate::connection::Connector;
 use crate::postgres::PostgresConnection;
 use crate::{Error, System, sqlite};
+pub use folder::list;
 use run::Run;
 
 /// The table in which sqlx records the applied migrations.
@@ -28,105 +35,130 @@ pub(crate) const MIGRATIONS_TABLE: &str = "_sqlx_migrations";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The first line of a file whose statement cannot run in a transaction.
 const NO_TRANSACTION: &str = "-- no-transaction";
-/// Lines with which other tools begin the part of a file that reverts it.
-const DOWN_MARKERS: [&str; 3] = ["-- migrate:down", "-- +goose Down", "-- +migrate Down"];
 /// Time for which a migration waits for the transactions of handlers in SQLite.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// The checksums of migrations in hexadecimal digits, by their numbers.
+pub type Checksums = BTreeMap<i64, String>;
 
 /// The files of a folder, by their numbers.
 #[derive(Default)]
 pub struct Migrations(BTreeMap<i64, MigrationFile>);
 
-struct MigrationFile {
-    name: String,
-    /// With Unix line ends.
+pub struct MigrationFile {
+    /// Its path within the folder.
+    pub name: String,
+    pub checksum: String,
+    /// The whole file, with Unix line ends.
     migration: Migration,
 }
 
 impl MigrationFile {
-    /// Returns true if a checksum is that of this text. `sqlx migrate` computes it with the line ends that it finds.
-    fn has_checksum(&self, checksum: &[u8]) -> bool {
-        let with_windows_line_ends = || {
+    pub fn number(&self) -> i64 {
+        self.migration.version
+    }
+
+    /// Returns the checksums that this text can have. `sqlx migrate` computes one with the line ends that it finds.
+    fn checksums(&self) -> impl Iterator<Item = String> {
+        let with_windows_line_ends = move || {
             let text = AssertSqlSafe(self.migration.sql.as_str().replace('\n', "\r\n")).into_sql_str();
-            Migration::new(0, "".into(), MigrationType::Simple, text, false)
+            to_hex(&Migration::new(0, "".into(), MigrationType::Simple, text, false).checksum)
         };
-        *self.migration.checksum == *checksum || *with_windows_line_ends().checksum == *checksum
+        iter::once(self.checksum.clone()).chain(iter::once_with(with_windows_line_ends))
     }
 }
 
 impl Migrations {
-    /// Reads the files that end with `.sql`, except those for reverting. The error is a sentence. Blocks.
+    /// Reads the files that [`list`] finds. The error is a sentence. Blocks.
     pub fn read(folder: &Path) -> Result<Self, InvalidInput> {
-        let unreadable = |error| format!("the folder `{}` cannot be read: {error}", folder.display());
         let mut migrations = BTreeMap::new();
-        for entry in fs::read_dir(folder).map_err(unreadable)? {
-            let path = entry.map_err(unreadable)?.path();
-            let name = path
-                .file_name()
-                .unwrap_or_default()
-                .to_string_lossy()
-                .into_owned();
-            let lower = name.to_ascii_lowercase();
-            if !lower.ends_with(".sql") || lower.ends_with(".down.sql") || name.starts_with('.') {
-                continue;
-            }
-            let migration =
-                read_file(&path, &name).map_err(|reason| format!("`{}` {reason}", path.display()))?;
+        for (number, name) in list(folder)? {
+            let migration = read_file(&folder.join(&name), number, folder::description(&name))?;
             let file = MigrationFile {
-                name: name.clone(),
+                name,
+                checksum: to_hex(&migration.checksum),
                 migration,
             };
-            if let Some(other) = migrations.insert(file.migration.version, file) {
-                return Err(invalid!(
-                    "the migrations `{name}` and `{}` have the same number",
-                    other.name
-                ));
-            }
+            migrations.insert(number, file);
         }
         Ok(Self(migrations))
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Returns the files in the order in which they run.
+    pub fn files(&self) -> impl Iterator<Item = &MigrationFile> {
+        self.0.values()
+    }
+
+    pub fn checksums(&self) -> Checksums {
+        self.files()
+            .map(|file| (file.number(), file.checksum.clone()))
+            .collect()
     }
 
     /// Checks that handlers can use the database, and applies the new migrations. Creates a missing SQLite file.
     pub async fn apply(&self, settings: &DatabaseSettings) -> Result<(), Error> {
+        self.apply_only(settings, &self.checksums()).await
+    }
+
+    /// Like [`Self::apply`], but only for some files. Fails if one of them is neither applied nor in the folder.
+    pub async fn apply_only(&self, settings: &DatabaseSettings, wanted: &Checksums) -> Result<(), Error> {
         match Connector::new(settings) {
             Connector::Sqlite => {
                 create_file(Path::new(&settings.address)).map_err(|error| {
                     Error::Misconfigured(format!("`{}` cannot be created: {error}", settings.address))
                 })?;
-                let options = SqliteConnectOptions::new()
-                    .filename(&settings.address)
-                    .busy_timeout(LOCK_WAIT_MAX)
-                    .disable_statement_logging();
-                let mut connection = options
-                    .connect()
-                    .await
-                    .map_err(|error| explain_sqlite(settings, &error))?;
-                let prepared = connection
-                    .execute(AssertSqlSafe(sqlite::store::migration_settings(settings)))
-                    .await;
+                let mut run = sqlite_run(settings).await?;
+                let script = AssertSqlSafe(sqlite::store::migration_settings(settings));
+                let prepared = run.connection.execute(script).await;
                 prepared.map_err(|error| explain_sqlite(settings, &error))?;
-                let run = Run {
-                    connection,
-                    settings,
-                    system: System::Sqlite,
-                };
-                run.apply(self).await
+                run.apply(self, wanted).await
             }
             Connector::Postgres(server) => {
-                let connection = PostgresConnection::open(&server, settings).await?.into_driver();
-                let run = Run {
-                    connection,
-                    settings,
-                    system: System::Postgres,
-                };
-                run.apply(self).await
+                let connection = PostgresConnection::open(&server, settings).await?;
+                postgres_run(connection, settings).apply(self, wanted).await
             }
         }
     }
+}
+
+/// Returns the numbers of the migrations that a database has. Changes nothing, and waits for no migration.
+pub async fn applied(settings: &DatabaseSettings) -> Result<BTreeSet<i64>, Error> {
+    match Connector::new(settings) {
+        Connector::Sqlite if !Path::new(&settings.address).exists() => Ok(BTreeSet::new()),
+        Connector::Sqlite => sqlite_run(settings).await?.applied().await,
+        Connector::Postgres(server) => {
+            let connection = PostgresConnection::open(&server, settings).await?;
+            postgres_run(connection, settings).applied().await
+        }
+    }
+}
+
+async fn sqlite_run(settings: &DatabaseSettings) -> Result<Run<'_, SqliteConnection>, Error> {
+    let options = SqliteConnectOptions::new()
+        .filename(&settings.address)
+        .busy_timeout(LOCK_WAIT_MAX)
+        .disable_statement_logging();
+    let connection = options.connect().await;
+    Ok(Run {
+        connection: connection.map_err(|error| explain_sqlite(settings, &error))?,
+        settings,
+        system: System::Sqlite,
+    })
+}
+
+fn postgres_run(connection: PostgresConnection, settings: &DatabaseSettings) -> Run<'_, PgConnection> {
+    Run {
+        connection: connection.into_driver(),
+        settings,
+        system: System::Postgres,
+    }
+}
+
+fn to_hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
 }
 
 fn explain_sqlite(settings: &DatabaseSettings, error: &sqlx::Error) -> Error {
@@ -139,31 +171,17 @@ fn explain_sqlite(settings: &DatabaseSettings, error: &sqlx::Error) -> Error {
     }
 }
 
-fn read_file(path: &Path, name: &str) -> Result<Migration, InvalidInput> {
-    let (number, description) = name.split_once(['_', '-', '.']).unwrap_or_default();
-    let number = number
-        .strip_prefix('V')
-        .unwrap_or(number)
-        .parse::<u64>()
-        .ok()
-        .and_then(|number| i64::try_from(number).ok());
-    let number = number.ok_or("has no number; name it like `0001_create_orders.sql`")?;
+fn read_file(path: &Path, number: i64, description: &str) -> Result<Migration, InvalidInput> {
     let text = File::open(path)
         .map_err(cleave_core::text::Error::Read)
         .and_then(|file| cleave_core::text::read(file, FILE_BYTES_MAX))
-        .map_err(|error| invalid!("cannot be read: {error}"))?;
-    if let Some(marker) = DOWN_MARKERS.iter().find(|marker| text.contains(**marker)) {
-        return Err(invalid!(
-            "has a part `{marker}`, which would run too; move it to a file that ends with `.down.sql`"
-        ));
-    }
-    let description = description.trim_end_matches(".sql").to_owned().into();
+        .map_err(|error| invalid!("`{}` cannot be read: {error}", path.display()))?;
     // Git can change the line ends of a file, which must not change its checksum.
     let unix_text = AssertSqlSafe(text.replace("\r\n", "\n")).into_sql_str();
     let has_no_transaction = text.starts_with(NO_TRANSACTION);
     Ok(Migration::new(
         number,
-        description,
+        description.to_owned().into(),
         MigrationType::Simple,
         unix_text,
         has_no_transaction,
@@ -172,7 +190,7 @@ fn read_file(path: &Path, name: &str) -> Result<Migration, InvalidInput> {
 
 /// Creates a file that only this user can read. It never opens one that exists, because closing that would release the
 /// locks of this process's connections.
-fn create_file(path: &Path) -> std::io::Result<()> {
+pub(crate) fn create_file(path: &Path) -> std::io::Result<()> {
     if let Some(folder) = path.parent() {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     }

@@ -5,6 +5,7 @@
 mod commits;
 mod description;
 mod lexer;
+mod sections;
 mod tables;
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use protocol::limits::format_size;
 pub(crate) use commits::Commits;
 pub use description::Description;
 use lexer::{Lexer, Token};
+pub(crate) use sections::UpSection;
 
 use crate::migrations::MIGRATIONS_TABLE;
 use crate::{Error, System};

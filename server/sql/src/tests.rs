@@ -1,6 +1,7 @@
 //! Sessions with real SQLite files and a real Postgres server.
 
 mod migrations;
+mod store_id;
 
 use std::time::Duration;
 
@@ -26,7 +27,9 @@ fn settings(address: String) -> DatabaseSettings {
 async fn migrate(settings: &DatabaseSettings, files: &[(&str, &[u8])]) -> Result<(), String> {
     let folder = tempfile::tempdir().expect("there is a temporary folder");
     for (name, text) in files {
-        std::fs::write(folder.path().join(name), text).expect("the folder is writable");
+        let path = folder.path().join(name);
+        std::fs::create_dir_all(path.with_file_name("")).expect("the folder is writable");
+        std::fs::write(path, text).expect("the folder is writable");
     }
     let applied = Migrations::read(folder.path())?.apply(settings).await;
     applied.map_err(|error| error.to_string())
@@ -262,7 +265,7 @@ async fn sqlite_notices_changed_columns_and_a_lost_file() {
     .into_iter()
     .enumerate()
     {
-        let file = format!("1{number}_change.sql");
+        let file = format!("1{number}.sql");
         migrate(database.settings(), &[(&file, change.as_bytes())])
             .await
             .unwrap();

@@ -22,13 +22,18 @@ struct Application {
 
 impl Application {
     fn start(url: Option<String>) -> Self {
+        Self::start_with(url, "")
+    }
+
+    /// `more` begins with further keys of `price`.
+    fn start_with(url: Option<String>, more: &str) -> Self {
         let files = Files::new();
         let migrations = tempfile::tempdir().expect("there is a temporary folder");
         std::fs::write(migrations.path().join("1.sql"), FIRST).expect("the folder is writable");
         let server =
             (url.as_ref()).map_or_else(String::new, |url| format!("url = {url:?}\nprivileged = true"));
         let rules = format!(
-            "[database.app]\nmigrations = {:?}\n{server}\n[handler.price]\ndatabases = [\"app\"]\n\
+            "[database.app]\nmigrations = {:?}\n{server}\n[handler.price]\ndatabases = [\"app\"]\n{more}\n\
              [handler.reader]\ndatabases = [\"app\"]\n",
             migrations.path()
         );
@@ -63,6 +68,21 @@ impl Application {
         let file = self.files.path(file);
         let output = cleave(&["deploy", &file, "--name", "price", "--server", &self.home.url()]);
         output.code == Some(0)
+    }
+
+    fn status(&self) -> String {
+        cleave(&["status", "--server", &self.home.url()]).ok().stdout
+    }
+
+    fn crash(&mut self) {
+        self.home.kill();
+        self.home.restart();
+    }
+
+    /// Runs `backup` or `restore` on the data directory.
+    fn archive(&self, command: &str) {
+        let data = self.home.data().display().to_string();
+        cleave(&[command, &format!("{data}.tar.gz"), "--data", &data, "--force"]).ok();
     }
 
     fn start_canary(&self, file: &str) -> bool {
@@ -101,10 +121,6 @@ fn check_sequence(mut app: Application) {
             applied.push(number);
         }
         assert_eq!(app.applied(), applied, "step {number}");
-        // A start applies the files that it finds, so only one that fails can stay.
-        if fault == 2 {
-            std::fs::remove_file(&migration).expect("the file was written");
-        }
         match random / 6 % 3 {
             0 => drop(app.home.kill()),
             1 => drop(app.home.interrupt()),
@@ -112,16 +128,16 @@ fn check_sequence(mut app: Application) {
         }
         if random / 6 % 3 < 2 {
             app.home.restart();
-            let status = cleave(&["status", "--server", &app.home.url()]).ok().stdout;
+            let status = app.status();
             assert_eq!(
                 status.contains("migration app:"),
-                fault == 1,
+                fault != 0,
                 "step {number}: {status}"
             );
         }
         assert_eq!(ask(&app.home, 1), versions[serving].1, "step {number}");
         assert_eq!(app.applied(), applied, "step {number}");
-        if fault == 1 {
+        if fault != 0 {
             std::fs::remove_file(&migration).expect("the file was written");
             assert!(app.deploy(versions[serving].0), "step {number}");
             assert!(
@@ -186,4 +202,130 @@ fn deployment_of_the_active_version_migrates_only_before_it_answers() {
     std::fs::copy(folder.join("reader.wasm"), folder.join("later.wasm")).unwrap();
     app.home.wait_serving("later");
     assert_eq!(app.applied(), [1, 2]);
+}
+
+#[test]
+fn restore_applies_no_later_file_and_status_names_the_command_that_does() {
+    for has_record in [true, false] {
+        let mut app = Application::start(None);
+        if !has_record {
+            // As in the backups of earlier releases.
+            std::fs::remove_file(app.home.data().join("migrations.json")).unwrap();
+        }
+        app.archive("backup");
+        app.write_migration(2, "");
+        assert!(app.deploy("three"));
+        app.home.kill();
+        app.archive("restore");
+        assert_eq!(app.home.data().join("migrations.json").exists(), has_record);
+        app.home.restart();
+        assert_eq!((ask(&app.home, 1), app.applied()), (1, vec![1]));
+
+        let status = app.status();
+        assert!(status.contains("`2.sql` is pending"), "{status}");
+        let file = status
+            .split('`')
+            .find_map(|part| part.strip_prefix("cleave deploy "));
+        cleave(&["deploy", file.unwrap(), "--server", &app.home.url()]).ok();
+        assert_eq!((ask(&app.home, 1), app.applied()), (1, vec![1, 2]));
+        assert!(!app.status().contains("migration app:"));
+    }
+}
+
+#[test]
+fn start_applies_new_files_only_for_a_new_component() {
+    let assets = tempfile::tempdir().unwrap();
+    let mut app = Application::start_with(None, &format!("files = {{ '/assets' = {:?} }}", assets.path()));
+    app.write_migration(2, "");
+    std::fs::write(assets.path().join("logo.svg"), "new").unwrap();
+    app.home.kill();
+    std::fs::remove_dir_all(app.home.data().join("databases")).unwrap();
+    app.home.restart();
+    assert_eq!(app.applied(), [1]);
+
+    app.home.kill();
+    app.copy("three");
+    app.home.restart();
+    assert_eq!((ask(&app.home, 1), app.applied()), (3, vec![1, 2]));
+}
+
+#[test]
+fn record_of_an_earlier_release_tells_a_start_from_a_deployment() {
+    let mut app = Application::start(None);
+    app.write_migration(2, "");
+    let first = blake3::hash(&std::fs::read(app.files.path("first/price")).unwrap());
+    for (file, applied) in [("first/price", vec![1]), ("three", vec![1, 2])] {
+        app.home.kill();
+        let data = app.home.data();
+        std::fs::remove_file(data.join("migrations.json")).unwrap();
+        std::fs::create_dir(data.join("migrated")).unwrap();
+        std::fs::write(data.join("migrated/price"), first.to_string()).unwrap();
+        app.copy(file);
+        app.home.restart();
+        assert_eq!(app.applied(), applied);
+    }
+}
+
+#[test]
+fn files_of_a_refused_version_wait_for_its_handler() {
+    let mut app = Application::start(None);
+    app.write_migration(2, "");
+    app.copy("signed");
+    app.home.wait_logged("cannot replace the running version");
+    app.copy("first/price");
+    app.home
+        .wait_handler("price", "its former file", |price| price.refused.is_none());
+
+    let reader = app.home.folder().join("reader.wasm").display().to_string();
+    let deploy_reader = || cleave(&["deploy", &reader, "--server", &app.home.url()]);
+    assert!(deploy_reader().ok().stderr.contains("`2.sql` waits for `price`"));
+    app.write_migration(3, "");
+    assert!(deploy_reader().stderr.contains("follows `2.sql`"));
+    assert_eq!(app.applied(), [1]);
+
+    app.copy("signed");
+    app.crash();
+    assert_eq!(app.applied(), [1]);
+    assert!(app.deploy("three"));
+    assert_eq!((ask(&app.home, 1), app.applied()), (3, vec![1, 2, 3]));
+}
+
+#[test]
+fn promotion_applies_no_file_that_came_after_its_canary() {
+    let mut app = Application::start(None);
+    app.write_migration(2, "");
+    assert!(app.start_canary("three"));
+    assert!(!app.status().contains("migration app:"));
+    app.write_migration(3, "");
+    canary(&app.home, &["promote", "price"]).ok();
+    app.crash();
+    assert_eq!((ask(&app.home, 1), app.applied()), (3, vec![1, 2]));
+}
+
+#[test]
+#[ignore = "needs postgres"]
+fn standby_knows_the_accepted_and_the_refused_migrations() {
+    let server = servers::postgres(&[]);
+    let mut app = Application::start_with(Some(server.url()), &crate::failover::store(&server));
+    let rules = std::fs::read_to_string(app.home.rules_file()).unwrap();
+    let mut standby = Home::with(&[]).rules(&rules).stand_by();
+    standby.wait_logged("standing by");
+    app.write_migration(2, "");
+    assert!(!app.deploy("signed"));
+    // A deployment answers when the cluster has all files.
+    cleave(&[
+        "deploy",
+        &app.files.path("first/rates"),
+        "--server",
+        &app.home.url(),
+    ])
+    .ok();
+
+    app.home.interrupt();
+    standby.wait_until_home();
+    std::mem::swap(&mut app.home, &mut standby);
+    app.home.wait_serving("reader");
+    app.home.wait_serving("price");
+    assert_eq!(app.applied(), [1]);
+    assert!(app.status().contains("a version of `price` was refused"));
 }

@@ -17,6 +17,7 @@ use protocol::format::plural;
 use protocol::{FunctionPath, HandlerName, NodeName};
 
 use super::{Entry, HandlerTable, Handlers, Version};
+use crate::databases::Migrated;
 
 /// The running or the last canary of a handler.
 pub(super) struct Release {
@@ -42,11 +43,18 @@ struct Candidate {
     version: Version,
     /// The file, for the promotion.
     file: Bytes,
+    /// The migrations that its start has applied.
+    migrated: Migrated,
     /// True while the file is being deployed.
     is_promoting: bool,
 }
 
 impl Release {
+    /// Returns the new version, while it runs.
+    pub(super) fn version(&self) -> Option<&Version> {
+        self.candidate.as_ref().map(|candidate| &candidate.version)
+    }
+
     fn stats(&self) -> (VersionStats, VersionStats) {
         let [mut stable, mut canary] = self.earlier.clone();
         for report in self.reports.values() {
@@ -196,6 +204,13 @@ impl Handlers {
             candidate.file.clone()
         })?;
         Ok((file, Promotion(self, name.clone())))
+    }
+
+    /// Returns the migrations of a canary that is being promoted with this file. Later ones are not part of it.
+    pub(super) fn migrations_of_promotion(&self, name: &HandlerName, file: &[u8]) -> Option<Migrated> {
+        let canaries = self.canaries.lock();
+        let candidate = canaries.get(name)?.candidate.as_ref()?;
+        (candidate.is_promoting && *candidate.file == *file).then(|| candidate.migrated.clone())
     }
 
     fn change_canary<T>(

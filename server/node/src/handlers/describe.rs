@@ -49,6 +49,9 @@ impl Handlers {
             ..listed
         };
         handler.warnings.extend(self.public.api().notes(name).cloned());
+        handler
+            .warnings
+            .extend(self.databases.warnings(&handler.grants.databases, name));
         let artifact = entry.version.as_ref().map(Version::artifact);
         if let Some(artifact) = artifact {
             handler

@@ -11,7 +11,7 @@ use std::time::Duration;
 use cleave_core::rejection::Rejection;
 use cleave_runtime::compile_queue::CompileProgress;
 use cleave_runtime::folder;
-use cleave_runtime::load_component::ComponentFile;
+use cleave_runtime::load_component::{ComponentFile, read_file};
 use protocol::HandlerName;
 use protocol::api::event_log::EventKind;
 use tokio::task::spawn_blocking;
@@ -70,9 +70,13 @@ impl Handlers {
     /// Loads a file, and activates its version if its callers can use it.
     pub(crate) async fn finish_load(&self, load: FileLoad) {
         let loaded = async {
-            let version = self.load(&load.path, &load.name, Some(&load)).await?;
-            let failure = self.migrate_for_file(&load.name, &load.path, &version).await?;
-            Ok((version, failure))
+            let mut version = self.load(&load.path, &load.name, Some(&load)).await;
+            if self.version(&load.name).is_some() {
+                version = self.hold_if_refused(&load.name, version).await;
+            }
+            let version = version?;
+            let migration = self.migrate_for_file(&load.name, &load.path, &version).await?;
+            Ok((version, migration))
         };
         let loaded = load.replaced.run_until_cancelled(loaded).await;
         if let Some(outcome) = loaded {
@@ -88,6 +92,7 @@ impl Handlers {
         listed: Option<&FileLoad>,
     ) -> Result<Version, Rejection> {
         let file = self.read(path, name).await?;
+        let file_hash = self.hash_file(path).await?;
         let terms = configured_terms(&self.config, name);
         let progress = file.compile_progress();
         let runtime = Arc::clone(&self.runtime);
@@ -109,6 +114,7 @@ impl Handlers {
         Ok(Version {
             accepted: Arc::new(accepted),
             since_unix_ms: self.clock.now_ms(),
+            file_hash,
         })
     }
 
@@ -120,6 +126,16 @@ impl Handlers {
         let wit = self.config.wit_folder(name);
         let read = spawn_blocking(move || ComponentFile::read(&runtime, &path, &folders, wit.as_deref()));
         read.await.unwrap_or_else(|_| Err(unexpected_failure()))
+    }
+
+    async fn hash_file(&self, path: &Path) -> Result<String, Rejection> {
+        if self.databases.is_empty() {
+            return Ok(String::new());
+        }
+        let _permit = self.reads.acquire().await;
+        let path = path.to_owned();
+        let hashed = spawn_blocking(move || read_file(&path).map(|file| blake3::hash(&file).to_string()));
+        hashed.await.unwrap_or_else(|_| Err(unexpected_failure()))
     }
 
     /// Runs a compilation, and notifies subscribers of its progress.
@@ -148,9 +164,8 @@ impl Handlers {
         }
     }
 
-    /// Records the result of a load, unless another load has replaced it. A version comes with the failure of its
-    /// migrations if it serves in spite of that.
-    fn record_load_result(&self, load: &FileLoad, outcome: Result<(Version, Option<Rejection>), Rejection>) {
+    /// Records the result of a load, unless another load has replaced it.
+    fn record_load_result(&self, load: &FileLoad, outcome: Result<(Version, MigrationState), Rejection>) {
         let name = &load.name;
         let mut table = self.table.write();
         let entry = table.entries.get_mut(name);
@@ -165,16 +180,11 @@ impl Handlers {
         match (outcome, &entry.version) {
             // The file is the active version again.
             (Ok((version, _)), Some(serving)) if serving.artifact().hash == version.artifact().hash => {}
-            (Ok((version, _)), Some(_)) => {
-                if !self.config.grants(name).databases.is_empty() {
-                    entry.migration = MigrationState::Waiting;
-                }
+            (Ok((version, migration)), Some(_)) => {
+                entry.migration = migration;
                 entry.pending_version = Some(version);
             }
-            (Ok((version, failure)), None) => {
-                if let Some(failure) = &failure {
-                    tracing::warn!(handler = %name, "`{name}` serves as before, but {failure}");
-                }
+            (Ok((version, _)), None) => {
                 let text = format!("version {} deployed", version.short_hash());
                 self.event_log
                     .record_handler(name, EventKind::HandlerServes, text);

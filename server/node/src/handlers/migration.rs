@@ -1,51 +1,81 @@
 //! The step of a deployment between its checks and the switch: the migration of the handler's databases.
 //!
-//! A version that fails a check changes no database. After a restart, the last migrated version serves even if newer
-//! migrations fail.
+//! A version that fails a check changes no database, and the pending files are held for its handler. The start of an
+//! accepted component is no deployment: it applies no file that came later.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use cleave_core::rejection::Rejection;
 use protocol::HandlerName;
+use protocol::api::attention::Concern;
 
 use super::{Handlers, Version};
+use crate::databases::{Deployment, Migrated};
 
 impl Handlers {
-    /// Checks and migrates the databases of a handler.
-    pub(super) async fn migrate(&self, name: &HandlerName) -> Result<(), Rejection> {
+    /// Checks and migrates the databases of a handler for a version that a user deploys.
+    pub(super) async fn migrate(&self, name: &HandlerName, version: &Version) -> Result<Migrated, Rejection> {
         let databases = self.config.grants(name).databases;
-        let is_replacement = self.version(name).is_some();
-        self.databases.prepare(&databases, is_replacement).await
+        let migrated = self.databases.deploy(&databases, &self.deployment(name)).await;
+        if self.is_accepted(name, version) {
+            return migrated;
+        }
+        self.hold_if_refused(name, migrated).await
     }
 
-    /// Migrates for a loaded file, unless it first has to be checked against the callers of another version. Returns a
-    /// failure that does not keep the version from serving.
+    /// Holds the pending migrations of a handler if a check of its new version has failed.
+    pub(super) async fn hold_if_refused<T>(
+        &self,
+        name: &HandlerName,
+        checked: Result<T, Rejection>,
+    ) -> Result<T, Rejection> {
+        match checked {
+            Ok(passed) => Ok(passed),
+            Err(rejection) => {
+                let databases = self.config.grants(name).databases;
+                Err(self.databases.refuse(&databases, name, rejection).await)
+            }
+        }
+    }
+
+    /// Migrates for a loaded file, unless it first has to be checked against the callers of another version.
     pub(super) async fn migrate_for_file(
         &self,
         name: &HandlerName,
         path: &Path,
         version: &Version,
-    ) -> Result<Option<Rejection>, Rejection> {
-        let active = self.version(name);
-        let hash = &version.artifact().hash;
-        if active
-            .as_ref()
-            .is_some_and(|active| active.artifact().hash != *hash)
-        {
-            return Ok(None);
-        }
-        // The upload of the active version has already answered. Files that appeared since then are not its migrations.
-        if active.is_some() && self.is_uploaded(name, path).await {
-            return Ok(None);
-        }
-        match self.migrate(name).await {
-            Ok(()) => self.record_migrated(name, hash),
-            Err(failure) if active.is_none() && self.databases.is_last_migrated(name, hash) => {
-                return Ok(Some(failure));
+    ) -> Result<MigrationState, Rejection> {
+        let databases = self.config.grants(name).databases;
+        let is_accepted = self.is_accepted(name, version);
+        // An upload has migrated already. Files that appeared since then are not its migrations.
+        let is_uploaded = self.is_uploaded(name, path).await;
+        let mut deployment = self.deployment(name);
+        let migrated = match self.version(name) {
+            _ if databases.is_empty() || is_uploaded && is_accepted => Migrated::new(),
+            None if is_accepted => {
+                self.databases.resume(&databases, name).await;
+                Migrated::new()
             }
-            Err(rejection) => return Err(rejection),
-        }
-        Ok(None)
+            None => {
+                deployment.is_at_start = !self.is_initial_scan_done();
+                self.databases.deploy(&databases, &deployment).await?
+            }
+            Some(active) if active.artifact().hash == version.artifact().hash => {
+                // This is also how a user takes back a refused file.
+                deployment.holders.insert(name.clone());
+                self.databases.deploy(&databases, &deployment).await?
+            }
+            Some(_) => {
+                // The table reports the refusal, and checks again when a caller changes.
+                let _ = self
+                    .hold_if_refused(name, self.check_replaces(name, version))
+                    .await;
+                return Ok(MigrationState::Waiting);
+            }
+        };
+        self.databases.accept(name, &version.file_hash, migrated);
+        Ok(MigrationState::Done)
     }
 
     /// Returns the pending versions that fit their callers, and wait only for migrations. Each is returned once.
@@ -55,10 +85,17 @@ impl Handlers {
 
     /// Migrates for the pending version with a hash, and then activates it together with those that wait for it.
     pub(crate) async fn migrate_for_pending(&self, name: &HandlerName, hash: &str) {
-        let outcome = self.migrate(name).await;
-        if outcome.is_ok() {
-            self.record_migrated(name, hash);
-        }
+        let pending = self
+            .table
+            .read()
+            .entries
+            .get(name)
+            .and_then(|entry| entry.pending_version.clone());
+        let Some(version) = pending.filter(|pending| pending.artifact().hash == hash) else {
+            return;
+        };
+        let outcome = self.migrate(name, &version).await;
+
         let mut table = self.table.write();
         let Some(entry) = table.entries.get_mut(name) else {
             return;
@@ -71,7 +108,10 @@ impl Handlers {
             return;
         }
         match outcome {
-            Ok(()) => entry.migration = MigrationState::Done,
+            Ok(migrated) => {
+                self.databases.accept(name, &version.file_hash, migrated);
+                entry.migration = MigrationState::Done;
+            }
             Err(rejection) => {
                 self.log_rejection(name, &rejection);
                 entry.pending_version = None;
@@ -84,10 +124,34 @@ impl Handlers {
         self.notify_switched();
     }
 
-    /// Records that the databases of a handler have all migrations.
-    fn record_migrated(&self, name: &HandlerName, hash: &str) {
-        if !self.config.grants(name).databases.is_empty() {
-            self.databases.record_migrated(name, hash);
+    /// Returns the problems of the databases that handlers use, and of their migrations.
+    pub(crate) async fn database_concerns(&self) -> Vec<Concern> {
+        let mut users = BTreeMap::<_, Vec<_>>::new();
+        for name in self.artifacts().into_keys() {
+            for database in self.config.grants(&name).databases {
+                users.entry(database).or_default().push(name.clone());
+            }
+        }
+        self.databases.concerns(&users).await
+    }
+
+    fn is_accepted(&self, name: &HandlerName, version: &Version) -> bool {
+        self.databases
+            .is_accepted(name, &version.file_hash, &version.artifact().hash)
+    }
+
+    fn deployment(&self, name: &HandlerName) -> Deployment {
+        let is_replacement = self.version(name).is_some();
+        let table = self.table.read();
+        // A version that was refused can fit its callers together with this one.
+        let holders = table.entries.iter().filter(|(other, entry)| {
+            *other != name && (entry.pending_version.is_none() || entry.migration == MigrationState::Waiting)
+        });
+        Deployment {
+            handler: name.clone(),
+            is_replacement,
+            is_at_start: false,
+            holders: holders.map(|(other, _)| other.clone()).collect(),
         }
     }
 }

@@ -29,8 +29,14 @@ impl Handlers {
         bytes: &[u8],
     ) -> Result<String, Rejection> {
         let (version, temporary) = self.load_bytes(folder, name, bytes).await?;
-        self.check_replaces(name, &version)?;
-        self.migrate(name).await?;
+        self.hold_if_refused(name, self.check_replaces(name, &version))
+            .await?;
+        let migrated = match self.migrations_of_promotion(name, bytes) {
+            Some(migrated) => migrated,
+            None => self.migrate(name, &version).await?,
+        };
+        self.databases.accept(name, &version.file_hash, migrated);
+
         let modified = modified_time(&temporary.0).await;
         if let Some(entry) = self.table.write().entries.get_mut(name) {
             entry.uploaded = modified;
@@ -63,10 +69,11 @@ impl Handlers {
         let temporary = TemporaryFile(folder.join(format!(".{name}.{number:08x}.upload")));
         tokio::fs::create_dir_all(folder).await.map_err(failed)?;
         tokio::fs::write(&temporary.0, bytes).await.map_err(failed)?;
-        Ok((self.load(&temporary.0, name, None).await?, temporary))
+        let loaded = self.load(&temporary.0, name, None).await;
+        Ok((self.hold_if_refused(name, loaded).await?, temporary))
     }
 
-    fn check_replaces(&self, name: &HandlerName, version: &Version) -> Result<(), Rejection> {
+    pub(super) fn check_replaces(&self, name: &HandlerName, version: &Version) -> Result<(), Rejection> {
         let table = self.table.read();
         let mut newer = table.pending_versions();
         let entry = table.entries.get(name);

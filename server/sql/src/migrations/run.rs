@@ -3,7 +3,7 @@
 //! A file in a transaction is recorded in that transaction. Any other one is first recorded as begun, the way sqlx does
 //! it for databases without such transactions, so that neither Cleave nor `sqlx migrate` repeats it.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use protocol::builtin::settings::DatabaseSettings;
@@ -12,14 +12,17 @@ use sqlx::{
     AssertSqlSafe, Connection, Executor as _, PgConnection, SqlSafeStr as _, SqlStr, SqliteConnection,
 };
 
-use super::{MIGRATIONS_TABLE, MigrationFile, Migrations, explain_sqlite, store};
-use crate::statement::Commits;
+use super::history::{History, Row, how_to_go_on};
+use super::{Checksums, MIGRATIONS_TABLE, MigrationFile, Migrations, explain_sqlite, store};
+use crate::statement::{Commits, UpSection};
 use crate::{Error, System, postgres, sqlite};
 
 /// Postgres's code for a lock that was not free in time.
 const LOCK_NOT_AVAILABLE: &str = "55P03";
 /// Time in which handlers have a table for themselves, before a migration asks for its lock again.
 const LOCK_PAUSE: Duration = Duration::from_secs(2);
+/// Interval at which a node asks whether another one has ended its migrations.
+const TURN_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Run<'s, C> {
     pub(super) connection: C,
@@ -30,11 +33,25 @@ pub(super) struct Run<'s, C> {
 /// A connection of sqlx. With a bound on `Executor` instead, the compiler cannot tell that a run is `Send`.
 pub(super) trait Driver: Connection + Migrate {
     fn run(&mut self, script: SqlStr) -> impl Future<Output = sqlx::Result<()>> + Send;
+
+    /// Keeps other nodes out. Returns false if one of them migrates.
+    fn try_lock(&mut self) -> impl Future<Output = sqlx::Result<bool>> + Send;
+
+    /// Returns the recorded migrations, or none if their table is missing.
+    fn rows(&mut self) -> impl Future<Output = sqlx::Result<Vec<Row>>> + Send;
 }
 
 impl Driver for SqliteConnection {
     async fn run(&mut self, script: SqlStr) -> sqlx::Result<()> {
         self.execute(script).await.map(drop)
+    }
+
+    async fn try_lock(&mut self) -> sqlx::Result<bool> {
+        Ok(true)
+    }
+
+    async fn rows(&mut self) -> sqlx::Result<Vec<Row>> {
+        store::sqlite_rows(self).await
     }
 }
 
@@ -42,75 +59,84 @@ impl Driver for PgConnection {
     async fn run(&mut self, script: SqlStr) -> sqlx::Result<()> {
         self.execute(script).await.map(drop)
     }
+
+    async fn try_lock(&mut self) -> sqlx::Result<bool> {
+        store::try_lock(self).await
+    }
+
+    async fn rows(&mut self) -> sqlx::Result<Vec<Row>> {
+        store::postgres_rows(self).await
+    }
 }
 
 impl<C: Driver> Run<'_, C> {
-    pub(super) async fn apply(mut self, migrations: &Migrations) -> Result<(), Error> {
-        let applied = self.apply_new(migrations).await;
+    pub(super) async fn apply(mut self, migrations: &Migrations, wanted: &Checksums) -> Result<(), Error> {
+        let applied = self.apply_new(migrations, wanted).await;
         let _ = self.connection.close().await;
         applied
     }
 
-    async fn apply_new(&mut self, migrations: &Migrations) -> Result<(), Error> {
-        if migrations.is_empty() {
+    pub(super) async fn applied(mut self) -> Result<BTreeSet<i64>, Error> {
+        let rows = self.connection.rows().await;
+        let rows = rows.map_err(|error| self.explain(error.into()));
+        let _ = self.connection.close().await;
+        Ok(rows?.into_iter().map(|(number, ..)| number).collect())
+    }
+
+    async fn apply_new(&mut self, migrations: &Migrations, wanted: &Checksums) -> Result<(), Error> {
+        if migrations.0.is_empty() && wanted.is_empty() {
             return Ok(());
         }
         let database = &self.settings.name;
-        let recorded = self.read_records().await;
-        let (begun, checksums) = recorded.map_err(|error| self.explain(error))?;
-        if let Some(number) = begun {
-            let file = migrations.0.get(&number);
-            let name = file.map_or_else(|| number.to_string(), |file| file.name.clone());
-            return Err(Error::Misconfigured(format!(
-                "the migration `{name}` of the database `{database}` has begun, but has not ended; {}",
-                how_to_go_on(number)
-            )));
+        let rows = self.lock_and_read().await;
+        let history = History::new(database, rows.map_err(|error| self.explain(error))?);
+        let new = history.new_files(migrations, wanted);
+
+        // All files are checked before the first one runs.
+        let mut completed = Vec::new();
+        for file in new.map_err(|reason| Error::Misconfigured(reason.into()))? {
+            let up = UpSection::of(file.migration.sql.as_str(), self.system).map_err(|reason| {
+                let name = &file.name;
+                Error::Misconfigured(format!(
+                    "the migration `{name}` of the database `{database}` {reason}"
+                ))
+            })?;
+            completed.push((file, complete(&file.migration, &up, self.system)));
         }
-        // Records without a file are allowed, because an older version of the application may be deployed again.
-        let mut new = Vec::new();
-        for (number, file) in &migrations.0 {
-            match checksums.get(number) {
-                None => new.push(file),
-                Some(checksum) if file.has_checksum(checksum) => {}
-                Some(_) => {
-                    return Err(Error::Misconfigured(format!(
-                        "the migration `{}` was changed after the database `{database}` got it; restore the file, and \
-                         put the change into a new one",
-                        file.name
-                    )));
-                }
-            }
-        }
-        for file in new {
+
+        for (file, migration) in completed {
             let name = &file.name;
             tracing::info!(
                 database,
                 "applying the migration `{name}` to the database `{database}`"
             );
-            self.apply_file(file).await?;
+            self.apply_file(file, &migration).await?;
         }
         Ok(())
     }
 
-    /// Keeps other nodes out. Returns the migration that has not ended, and the checksums of all.
-    async fn read_records(&mut self) -> Result<(Option<i64>, BTreeMap<i64, Vec<u8>>), MigrateError> {
-        let connection = &mut self.connection;
-        connection.lock().await?;
-        connection.ensure_migrations_table(MIGRATIONS_TABLE).await?;
-        let begun = connection.dirty_version(MIGRATIONS_TABLE).await?;
-        let applied = connection.list_applied_migrations(MIGRATIONS_TABLE).await?;
-        let checksums = applied
-            .into_iter()
-            .map(|record| (record.version, record.checksum.into_owned()));
-        Ok((begun, checksums.collect()))
+    /// Keeps other nodes out, and returns the records.
+    async fn lock_and_read(&mut self) -> Result<Vec<Row>, MigrateError> {
+        // A statement that waits for the lock has a snapshot. `CREATE INDEX CONCURRENTLY` of the lock's owner would wait
+        // for the end of that.
+        let mut is_logged = false;
+        while !self.connection.try_lock().await? {
+            if !std::mem::replace(&mut is_logged, true) {
+                let database = &self.settings.name;
+                tracing::info!("waiting for another session that migrates the database `{database}`");
+            }
+            tokio::time::sleep(TURN_INTERVAL).await;
+        }
+
+        self.connection.ensure_migrations_table(MIGRATIONS_TABLE).await?;
+        Ok(self.connection.rows().await?)
     }
 
-    async fn apply_file(&mut self, file: &MigrationFile) -> Result<(), Error> {
-        let migration = complete(&file.migration, self.system);
+    async fn apply_file(&mut self, file: &MigrationFile, migration: &Migration) -> Result<(), Error> {
         let applied = if migration.no_tx {
-            self.apply_without_transaction(&migration).await
+            self.apply_without_transaction(migration).await
         } else {
-            self.apply_in_transaction(&migration, &file.name).await
+            self.apply_in_transaction(migration, &file.name).await
         };
         applied.map_err(|error| {
             let has_begun = migration.no_tx && matches!(error, MigrateError::ExecuteMigration(..));
@@ -170,13 +196,12 @@ impl<C: Driver> Run<'_, C> {
     }
 }
 
-/// Adds what a file needs in its database. The checksum stays that of the file.
-fn complete(migration: &Migration, system: System) -> Migration {
-    let text = migration.sql.as_str();
+/// Adds what the statements of a file need in their database. The checksum stays that of the whole file.
+fn complete(migration: &Migration, up: &UpSection, system: System) -> Migration {
+    let text = up.text.as_str();
+    let has_no_transaction = migration.no_tx || up.has_no_transaction;
     let (text, no_tx) = match Commits::of(text, system) {
-        // Postgres would run several statements in one transaction.
-        _ if migration.no_tx && system == System::Postgres => return migration.clone(),
-        _ if migration.no_tx => (text, true),
+        _ if has_no_transaction => (text, true),
         Commits::None => (text, false),
         // Cleave's transaction takes its place, so that the checks and the record are in it.
         Commits::Around(inner) => (inner, false),
@@ -184,6 +209,8 @@ fn complete(migration: &Migration, system: System) -> Migration {
     };
     let completed = match system {
         System::Sqlite => sqlite::store::complete_migration(text),
+        // Postgres would run several statements in one transaction.
+        System::Postgres if has_no_transaction => text.to_owned(),
         System::Postgres => postgres::store::complete_migration(text, !no_tx),
     };
     Migration {
@@ -191,12 +218,4 @@ fn complete(migration: &Migration, system: System) -> Migration {
         no_tx,
         ..migration.clone()
     }
-}
-
-fn how_to_go_on(number: i64) -> String {
-    format!(
-        "it has no single transaction, so a part may have taken effect: undo that and run `{}`, or do the rest and run `{}`",
-        store::delete(number),
-        store::set_success(number, true).as_str()
-    )
 }

@@ -2,6 +2,8 @@
 //!
 //! It accepts any text, so that a statement with a mistake also loses its literals. An open quote ends with the text.
 
+use std::ops::Range;
+
 use crate::System;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,9 +75,15 @@ impl<'t> Lexer<'t> {
         self.at += self.rest().iter().take_while(|byte| is_part(**byte)).count();
     }
 
-    fn skip_spaces_and_comments(&mut self) {
+    pub(super) fn skip_line(&mut self) {
+        self.skip_while(|byte| byte != b'\n');
+    }
+
+    /// Skips spaces, and a comment if one follows them. Returns the position of that.
+    pub(super) fn comment(&mut self) -> Option<Range<usize>> {
         loop {
             self.skip_while(|byte| byte.is_ascii_whitespace() || byte == 0x0b);
+            let start = self.at;
             match self.rest() {
                 [b'-', b'-', ..] => {
                     let is_postgres = self.is_postgres;
@@ -83,9 +91,13 @@ impl<'t> Lexer<'t> {
                 }
                 [b'/', b'*', ..] => self.skip_block_comment(),
                 // SQLite takes a byte-order mark for a space.
-                [0xef, 0xbb, 0xbf, ..] => self.at += 3,
-                _ => return,
+                [0xef, 0xbb, 0xbf, ..] => {
+                    self.at += 3;
+                    continue;
+                }
+                _ => return None,
             }
+            return Some(start..self.at);
         }
     }
 
@@ -206,7 +218,7 @@ impl<'t> Iterator for Lexer<'t> {
     type Item = Token<'t>;
 
     fn next(&mut self) -> Option<Token<'t>> {
-        self.skip_spaces_and_comments();
+        while self.comment().is_some() {}
         let start = self.at;
         let kind = self.read()?;
         let text = self.text.get(start..self.at)?;

@@ -1,5 +1,6 @@
 //! Migrations that succeed, fail and wait.
 
+use sqlx::migrate::Migrate as _;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 
 use super::*;
@@ -57,7 +58,11 @@ async fn migrations_run_once_and_name_their_problems() {
             ("11_c.sql", b"DELETE FROM t; oops"),
             "`11_c.sql` of the database `orders` has failed",
         ),
-        (("12_d.sql", b"-- migrate:down\nDROP TABLE t"), "would run too"),
+        (
+            ("12_d.sql", b"-- migrate:down\nDROP TABLE t"),
+            "only statements that revert",
+        ),
+        (("2027/12_d.sql", b""), "is in a subfolder"),
         (("init.sql", b""), "has no number"),
         (("10_c.sql", b""), "the same number"),
     ] {
@@ -141,7 +146,7 @@ async fn file_with_windows_line_ends_that_sqlx_has_applied_is_unchanged() {
     let (_folder, database) = sqlite().await;
     let files = tempfile::tempdir().unwrap();
     let name = "2_a.sql";
-    let text = b"INSERT INTO t\r\nVALUES (1, 'a');\r\n";
+    let text = b"INSERT INTO t\r\nVALUES (1, 'a');\r\n-- Rollback\r\nSELECT 1;\r\n-- Down\r\nSELECT 2;";
     std::fs::write(files.path().join(name), text).unwrap();
     let mut migrator = sqlx::migrate::Migrator::new(files.path()).await.unwrap();
     let mut connection = sqlx::SqliteConnection::connect(&database.settings().address)
@@ -187,4 +192,91 @@ async fn postgres_serves_reads_while_a_migration_waits_and_then_uses_the_new_typ
         .unwrap()
         .unwrap();
     client.run(query, &id).await.unwrap();
+}
+
+#[tokio::test]
+async fn down_files_and_sections_never_run() {
+    let (_folder, database) = sqlite().await;
+    let add = &b"INSERT INTO t SELECT count(*), 'a' FROM t;\r\n-- Down\r\nDROP TABLE t;\r\n"[..];
+    let pairs = [
+        ("2_a.up.sql", "2_a.DOWN.SQL"),
+        ("V3__a.sql", "U3__a.sql"),
+        ("4.a.sql", "4.a.rollback.sql"),
+        ("5.do.a.sql", "5.undo.a.sql"),
+        ("6-a-up.sql", "6-a-down.sql"),
+        ("7_scale_down.sql", "7_scale_down_rollback.sql"),
+        ("8_a.sql", "down/8_a.sql"),
+        ("2026-01-02-030405_a/up.sql", "2026-01-02-030405_a/down.sql"),
+        ("20260203040506_a/migration.sql", "20260203040506_a/down.sql"),
+    ];
+    let files = pairs.map(|(up, down)| [(up, add), (down, &b"DROP TABLE t"[..])]);
+    for _ in 0..2 {
+        migrate(database.settings(), files.as_flattened()).await.unwrap();
+        let count = Client::new(&database).value("SELECT count(*) FROM t").await;
+        assert_eq!(count, Value::Integer(9));
+    }
+}
+
+#[tokio::test]
+async fn renumbered_file_does_not_run_again() {
+    let (_folder, database) = sqlite().await;
+    let settings = database.settings();
+    let id = async || Client::new(&database).value("SELECT id FROM t").await;
+    Client::new(&database).ok("INSERT INTO t VALUES (5, 'a')").await;
+    let cents = &b"UPDATE t SET id = id * 100"[..];
+    migrate(settings, &[("2_cents.sql", cents)]).await.unwrap();
+
+    let merged = [("2_other.sql", &b"SELECT 1"[..]), ("3_prices.sql", cents)];
+    let edited = [("3_cents.sql", &b"-- 3\nUPDATE t SET id = id * 100"[..])];
+    for files in [&merged[..], &merged[1..], &edited[..]] {
+        let error = migrate(settings, files).await.unwrap_err();
+        assert!(
+            error.contains("renumbered") && error.contains("number 2"),
+            "{error}"
+        );
+    }
+
+    let error = migrate(settings, &merged).await.unwrap_err();
+    let advice = error.split('`').find(|part| part.starts_with("UPDATE")).unwrap();
+    run_by_hand(&database, advice).await;
+    migrate(settings, &merged).await.unwrap();
+    assert_eq!(id().await, Value::Integer(500));
+
+    // Beside its original, a copy is meant to run.
+    migrate(settings, &[merged[1], ("4_prices.sql", cents)])
+        .await
+        .unwrap();
+    assert_eq!(id().await, Value::Integer(50_000));
+}
+
+#[tokio::test]
+#[ignore = "needs postgres"]
+async fn postgres_builds_an_index_while_another_node_waits_for_the_lock_of_sqlx() {
+    let (server, database) = postgres().await;
+    let mut other = sqlx::PgConnection::connect(&database.settings().address)
+        .await
+        .unwrap();
+    other.lock().await.unwrap();
+    let mut observer = Client(administrator(&server), System::Postgres);
+    let build = async {
+        let waiting =
+            "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app' AND query LIKE '%advisory_lock(%'";
+        while observer.value(waiting).await != Value::Integer(2) {
+            sleep(Duration::from_millis(20)).await;
+        }
+        other
+            .execute("CREATE INDEX CONCURRENTLY i ON t (v)")
+            .await
+            .unwrap();
+        other.unlock().await.unwrap();
+    };
+
+    // It fails unless it waits for its turn.
+    let file = b"-- migrate:up transaction:false\nDROP INDEX CONCURRENTLY i;\n-- migrate:down\nDROP TABLE t;";
+    let files = [("2_index.sql", &file[..])];
+    let both = async { tokio::join!(migrate(database.settings(), &files), build).0 };
+    timeout(Duration::from_secs(60), Box::pin(both))
+        .await
+        .unwrap()
+        .unwrap();
 }

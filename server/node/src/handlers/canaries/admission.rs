@@ -39,8 +39,9 @@ impl Handlers {
         let stable = self.stable_version(&self.table.read(), name)?;
         self.sticky_key(name, stable.artifact(), settings.sticky.as_deref())?;
         let (version, _) = self.load_bytes(folder, name, &file).await?;
-        self.check_canary(&self.table.read(), name, &version)?;
-        self.migrate(name).await?;
+        let checked = self.check_canary(&self.table.read(), name, &version);
+        self.hold_if_refused(name, checked).await?;
+        let migrated = self.migrate(name, &version).await?;
         // The lock for writing keeps a second canary out.
         let table = self.table.write();
         let stable = self.check_canary(&table, name, &version)?;
@@ -66,6 +67,7 @@ impl Handlers {
             candidate: Some(Candidate {
                 version,
                 file,
+                migrated,
                 is_promoting: false,
             }),
         };
