@@ -52,7 +52,7 @@ pub trait BatchWriter: Send + 'static {
     /// Discards in-memory state that belongs to a transaction that was rolled back.
     fn rolled_back(&mut self);
 
-    /// Replies to an operation that was rolled back.
+    /// Replies to an operation that was not committed, or [perhaps not](Error::Unconfirmed).
     fn failed(&mut self, op: Self::Op, error: Error);
 }
 
@@ -97,9 +97,8 @@ async fn process<J: BatchWriter>(
         commit(&mut writer, &mut journal, &mut group, &mut waiting);
         carried = group.next;
         writer.probe_if_due();
-        if let Err(error) = writer.checkpoint_if_due() {
-            tracing::warn!(db.path = %writer.path().display(), %error, "checkpoint failed, the write-ahead log keeps growing");
-        }
+        // The writer reports a failure.
+        let _ = writer.checkpoint_if_due();
     }
     let path = writer.path().to_owned();
     if let Err(error) = writer.close() {
@@ -171,9 +170,9 @@ fn commit<J: BatchWriter>(
 }
 
 fn fail<J: BatchWriter>(writer: &Writer, journal: &mut J, ops: Vec<J::Op>, error: &SqlError) {
-    tracing::error!(db.path = %writer.path().display(), %error, "write rolled back");
+    tracing::error!(db.path = %writer.path().display(), %error, "write failed");
     for op in ops {
-        journal.failed(op, Error::RolledBack(error.to_string()));
+        journal.failed(op, Error::from_write(error));
     }
 }
 

@@ -1,13 +1,15 @@
 //! `Health`: reports if a database accepts writes, and the reason if it does not.
 //!
 //! The writer updates it and everyone else reads it. A database that cannot be written is retried until it can
-//! ([`super::Writer::probe_if_due`]). A damaged one stays unhealthy until it is replaced.
+//! ([`super::Writer::probe_if_due`]). A damaged one stays unhealthy until it is replaced, and a lost one until it is
+//! opened again.
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use super::SqlError;
+use super::open_files::{FileLoss, OpenFiles};
 
 /// Health of one database. Cloning is cheap.
 #[derive(Debug, Clone, Default)]
@@ -17,13 +19,50 @@ pub struct Health(Arc<Mutex<Faults>>);
 struct Faults {
     write: Option<String>,
     damage: Option<String>,
+    loss: Option<FileLoss>,
+    checkpoint: Option<String>,
+    files: Option<Arc<OpenFiles>>,
 }
 
 impl Health {
     /// Returns the reason why the database cannot be used fully, or `None` if it is healthy.
     pub fn fault(&self) -> Option<String> {
         let faults = self.0.lock();
-        faults.damage.clone().or_else(|| faults.write.clone())
+        let loss = faults.loss.map(|loss| loss.to_string());
+        loss.or_else(|| faults.damage.clone())
+            .or_else(|| faults.write.clone())
+    }
+
+    /// Returns a problem that does not stop writes. Looks at the files.
+    pub fn warning(&self) -> Option<String> {
+        if self.loss().is_some() {
+            return None;
+        }
+        let loss = self.check_files().map(|loss| loss.to_string());
+        loss.or_else(|| self.0.lock().checkpoint.clone())
+    }
+
+    pub(super) fn set_files(&self, files: Arc<OpenFiles>) {
+        self.0.lock().files = Some(files);
+    }
+
+    pub(super) fn check_files(&self) -> Option<FileLoss> {
+        let files = self.0.lock().files.clone()?;
+        files.check_database().or_else(|| files.check_log())
+    }
+
+    pub(super) fn loss(&self) -> Option<FileLoss> {
+        self.0.lock().loss
+    }
+
+    /// Records that the files are lost. Returns the first loss.
+    pub(super) fn record_loss(&self, loss: FileLoss) -> FileLoss {
+        *self.0.lock().loss.get_or_insert(loss)
+    }
+
+    /// Records why checkpoints make no progress, or that they do.
+    pub(super) fn record_checkpoint(&self, problem: Option<String>) {
+        self.0.lock().checkpoint = problem;
     }
 
     /// Records that writes fail. Returns true if they succeeded before.
@@ -94,7 +133,7 @@ fn primary_code(error: &SqlError) -> Option<i32> {
     let code = match error {
         SqlError::Sqlx(error) => error.as_database_error()?.code()?.parse().ok()?,
         SqlError::Rusqlite(error) => error.sqlite_error()?.extended_code,
-        SqlError::Io(_) | SqlError::Unexpected(_) => return None,
+        SqlError::Io(_) | SqlError::Lost(_) | SqlError::Unexpected(_) => return None,
     };
     Some(code & 0xff)
 }

@@ -6,6 +6,7 @@
 //!   The error names the remedy.
 //! - Only the task that owns the [`Writer`] writes and checkpoints. [`group_commit`] is the loop of that task.
 //! - No operation is answered before its commit. A commit waits for the disk if one of its operations needs that.
+//! - A file that was opened with [`Synchronous::Full`] confirms no write after it was deleted, emptied or replaced.
 //! - A failed operation does not affect others of its group. A full disk, an I/O error or a foreign lock fails only the
 //!   writes of that moment.
 //! - Readers and migrations use sqlx, the writer uses rusqlite. Only the documented interface of SQLite is used.
@@ -16,6 +17,7 @@
 mod connection;
 pub mod group_commit;
 mod health;
+mod open_files;
 mod origin;
 #[cfg(feature = "simulated-disk")]
 pub mod simulated_disk;
@@ -37,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 pub use connection::{Connection, Insertion, NewRows};
 use health::DatabaseFault;
 pub use health::Health;
+pub use open_files::FileLoss;
 pub use rusqlite::{Row, params, version as sqlite_version};
 pub use snapshot::Snapshot;
 pub use writer::Writer;
@@ -54,6 +57,8 @@ const ROW_BUFFER_SIZE: usize = 1_024;
 const WAL_PAGES_MAX: i64 = 1_024;
 /// Further growth of the log after which a checkpoint that was blocked by a reader is retried.
 const WAL_RETRY_PAGES: i64 = 256;
+/// Number of pages that a checkpoint must leave behind to count as blocked: 16 MiB. Short readers cause less.
+const WAL_BLOCKED_PAGES: i64 = 4_096;
 /// Size to which the file of the log shrinks when the log restarts. It has room for the commit that triggers a
 /// checkpoint, because changing the length of a file is slower than overwriting it.
 const WAL_KEPT_BYTES: u64 = 6 << 20;
@@ -144,6 +149,9 @@ pub enum Error {
     /// The batch was rolled back.
     #[error("write: {0}")]
     RolledBack(String),
+    /// The batch has failed, but may be in the write-ahead log, from which a restart can recover it.
+    #[error("write: not confirmed, and it is unknown whether it took effect: {0}")]
+    Unconfirmed(String),
 }
 
 /// Error of a statement.
@@ -157,12 +165,23 @@ pub enum SqlError {
     Rusqlite(#[from] rusqlite::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
+    #[error("the database is lost: {0}")]
+    Lost(FileLoss),
     /// The database contradicts what its store knows about it.
     #[error("{0}")]
     Unexpected(String),
 }
 
 impl Error {
+    /// Converts the error of a transaction. SQLite writes a commit to the log before it waits for the disk.
+    fn from_write(error: &SqlError) -> Self {
+        if matches!(error, SqlError::Lost(_)) || DatabaseFault::from_error(error) == Some(DatabaseFault::Io) {
+            Self::Unconfirmed(error.to_string())
+        } else {
+            Self::RolledBack(error.to_string())
+        }
+    }
+
     /// Converts the error of a statement and adds the path of the file.
     fn from_statement(path: &Path, source: SqlError) -> Self {
         let path = path.to_owned();
@@ -273,6 +292,22 @@ impl Db {
     /// Returns the write health of the database.
     pub fn health(&self) -> &Health {
         &self.health
+    }
+
+    /// Checks that the path leads to the open files, and that these have this [id](Snapshot::store_id). Only the id shows
+    /// that a file was overwritten in place. After a loss, all writes fail. Blocks.
+    pub fn check_id(&self, id: &str) -> Option<FileLoss> {
+        let read_id = || match Snapshot::begin(&self.path).and_then(|snapshot| snapshot.store_id()) {
+            Ok(found) => (found.as_deref() != Some(id)).then_some(FileLoss::Replaced),
+            Err(Error::NotADatabase { .. }) => Some(FileLoss::Replaced),
+            Err(_) => None,
+        };
+        let loss = self
+            .health
+            .loss()
+            .or_else(|| self.health.check_files())
+            .or_else(read_id)?;
+        Some(self.health.record_loss(loss))
     }
 
     /// Checks a file that was too large for the check on open. Uses its own connection.

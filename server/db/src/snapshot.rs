@@ -1,7 +1,7 @@
 //! `Snapshot`: a database file as it is at one moment, while another process continues to write it.
 //!
 //! The snapshot is a read transaction. The writer does not wait for it, but its write-ahead log grows until the snapshot
-//! ends. Its functions block. Only use it for files that this process has not opened otherwise.
+//! ends. Its functions block. Only copy it to a file that this process has not opened otherwise.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -60,6 +60,17 @@ impl Snapshot {
             exists(format!("SELECT 1 FROM sqlite_schema WHERE name = '{table}'"))?
                 && exists(format!("SELECT 1 FROM {table}"))?,
         )
+    }
+
+    /// Returns the id in the table `_cleave_store`, which files with state, messages or the data of handlers have.
+    pub fn store_id(&self) -> Result<Option<String>, Error> {
+        if !self.has_rows("_cleave_store")? {
+            return Ok(None);
+        }
+        let id = self
+            .connection
+            .query_row("SELECT id FROM _cleave_store", (), |row| row.get(0));
+        id.map_err(|source| classify(&self.path, source))
     }
 
     /// Reads every page of a file, and fails if one is damaged.

@@ -1,6 +1,7 @@
 //! Tests for opening, migrating and refusing files, and for failed writes.
 
 mod faults;
+mod losses;
 mod wal;
 
 use super::*;
