@@ -7,6 +7,7 @@
 //! Exit codes: 0 ok, 1 failed, 2 usage, 3 a threshold was missed, 4 the load generator was the bottleneck, 5 worse than
 //! the baseline, 6 placements behave differently. Results go to standard output, everything else to standard error.
 
+mod accept_loss;
 mod audit;
 mod backup;
 mod call;
@@ -33,6 +34,7 @@ mod mcp;
 mod new;
 mod node;
 mod output;
+mod output_file;
 mod place;
 mod placement_summary;
 mod policy;
@@ -186,6 +188,8 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Check a backup, and unpack it into a data directory
     Restore(backup::RestoreArgs),
+    /// Go on without the data of a lost store
+    AcceptLoss(accept_loss::AcceptLossArgs),
     /// Print what users have changed, logins, and refused requests
     Audit(audit::AuditArgs),
     /// Let coding agents use a node, over the Model Context Protocol
@@ -310,6 +314,7 @@ fn dispatch(name: &str, command: Command) -> ExitCode {
         Command::Doctor(args) => run_single_threaded(doctor::run(&args)),
         Command::Backup(args) => run_single_threaded(backup::backup(&args)),
         Command::Restore(args) => run_single_threaded(backup::restore(&args)),
+        Command::AcceptLoss(args) => run_single_threaded(accept_loss::run(&args)),
         Command::Fault(args) => run_single_threaded(fault::run(&args)),
         Command::Policy(args) => run_single_threaded(policy::run(&args)),
         Command::Handler(args) => run_single_threaded(handler::run(&args)),

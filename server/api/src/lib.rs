@@ -53,6 +53,7 @@ use cleave_core::api_cpu;
 use cleave_core::rejection::Rejection;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::{Recorder, Sampler};
+use cleave_ingress::error::Failure;
 use cleave_placement::PlacementController;
 use cleave_placement::cluster;
 use cleave_placement::cluster::access::Access;
@@ -194,8 +195,11 @@ pub trait HomeApi: HomeState {
     /// Changes the delivery of an edge until the node restarts.
     fn set_delivery(&self, edge: &EdgePattern, delivery: Delivery) -> Result<(), Rejection>;
 
-    /// Returns the problems that no other list shows: those of the disk, of databases, migrations and instances.
+    /// Returns the problems that no other list shows: those of the disk, of stores, databases, migrations and instances.
     fn concerns(&self) -> BoxFuture<'_, Vec<Concern>>;
+
+    /// Accepts that a store is lost.
+    fn accept_loss(&self, store: String) -> BoxFuture<'_, Result<(), Failure>>;
 }
 
 /// Interface of the policies for the API. A change lasts until the node restarts, and an invalid one returns its

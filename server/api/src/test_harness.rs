@@ -10,6 +10,7 @@ use cleave_core::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
 use cleave_core::telemetry::Sampling;
 use cleave_core::wit_type::{FunctionType, WitType};
 use cleave_grpc::public::PublicApi;
+use cleave_ingress::error::Failure;
 use cleave_ingress::{CallableFunction, IngressRoutes, serve_ingress};
 use cleave_placement::cluster::{ClusterStore, FileStorage};
 use cleave_placement::{Inventory, ReconcilerInput};
@@ -368,6 +369,10 @@ impl HomeApi for FakeHome {
 
     fn delete_handler(&self, wanted: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>> {
         Box::pin(async move { Ok(wanted == name("till")) })
+    }
+
+    fn accept_loss(&self, store: String) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(std::future::ready(Err(Failure::not_found(store))))
     }
 
     fn concerns(&self) -> BoxFuture<'_, Vec<Concern>> {

@@ -87,6 +87,7 @@ failures! {
     no_cluster: CONFLICT, "no-cluster", "No cluster";
     load_test_running: CONFLICT, "load-test-running", "A load test is running";
     message_not_editable: CONFLICT, "not-editable", "The message cannot be changed";
+    restart_required: CONFLICT, "restart-required", "The node must restart first";
     move_refused: CONFLICT, "move-refused", "The queue cannot move";
     body_too_large: PAYLOAD_TOO_LARGE, "too-large", "The body is too large";
     message_too_large: PAYLOAD_TOO_LARGE, "too-large", "The message is too large";

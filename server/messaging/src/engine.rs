@@ -11,8 +11,8 @@ use protocol::api::queues::LastError;
 use tokio::sync::watch;
 
 use crate::{
-    Edit, Fence, Guarantee, Lease, MessageId, NewMessage, ReplayFrom, Result, Selection, Settled,
-    StoredMessage, TopicStatus,
+    Capacity, Edit, Fence, Guarantee, Lease, MessageId, NewMessage, ReplayFrom, Result, Selection, Settled,
+    StoreId, StoredMessage, TopicStatus,
 };
 
 /// Settings of a queue that its consumer needs.
@@ -77,7 +77,8 @@ pub enum Settlement {
 /// - An operation that returned `Ok` is durable, as far as [`Engine::guarantee`] promises. After [`crate::Error::Failed`]
 ///   it is unknown whether it took effect.
 /// - A leased message belongs to its consumer until the lease ends. Then the attempt counts as failed with
-///   [`crate::lease_expired`], and a later settlement returns [`Settled::Stale`] and changes nothing.
+///   [`crate::lease_expired`], and a later settlement returns [`Settled::Stale`] and changes nothing. The exception is
+///   [`Settlement::Done`]: it ends the message, even a dead one, unless that has been leased again.
 /// - Ready messages are leased by priority, then by age.
 /// - Messages with the same order key are leased in the order in which they were sent, one at a time. Other messages do
 ///   not wait for them. A dead message does not hold up its successors.
@@ -89,6 +90,10 @@ pub trait Engine: fmt::Debug + Send + Sync + 'static {
 
     /// Returns the reason why the engine cannot store messages at the moment, or `None` if it can.
     fn problem(&self) -> Option<String>;
+
+    /// Reads the id of the store, and gives it one if it has none. All addresses that lead to the same queues have the
+    /// same id.
+    fn store_id(&self) -> BoxFuture<'_, Result<StoreId>>;
 
     /// Returns all queues. The receiver is notified of new queues and of changed settings. Changes by other machines can
     /// take a few seconds.
@@ -103,10 +108,16 @@ pub trait Engine: fmt::Debug + Send + Sync + 'static {
     /// is returned.
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>>;
 
+    /// Returns the largest message and the free space, as far as the server tells them.
+    fn capacity(&self) -> BoxFuture<'_, Result<Capacity>> {
+        Box::pin(async { Ok(Capacity::default()) })
+    }
+
     /// Makes the ids of all later messages greater than `id`. A queue that comes from another engine needs this.
     fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>>;
 
     /// Leases up to `count` messages for `length`. Returns none while the queue is paused or its rate is used up.
+    /// Returns fewer if the messages are large.
     fn lease<'a>(
         &'a self,
         queue: &'a QueueName,
@@ -170,7 +181,7 @@ pub trait Engine: fmt::Debug + Send + Sync + 'static {
     /// Returns the number of selected messages.
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>>;
 
-    /// Makes selected dead messages ready again with all their tries. Returns their number.
+    /// Makes selected dead messages ready again with all their tries, in the order of each key. Returns their number.
     fn retry<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>>;
 
     /// Deletes selected messages. Running attempts lose their lease. Returns their number.

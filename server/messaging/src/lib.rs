@@ -10,12 +10,14 @@
 mod address;
 mod backoff;
 mod batcher;
+mod capacity;
 mod commit;
 #[cfg(feature = "conformance")]
 pub mod conformance;
 mod engine;
 mod envelope;
 mod error;
+mod error_search;
 mod guarantee;
 mod health;
 mod message;
@@ -26,15 +28,19 @@ mod rate;
 mod records;
 pub mod redis;
 mod selection;
+mod store_id;
 mod tasks;
 mod topic;
+mod transfer;
 pub mod zookeeper;
 
 pub use backoff::{BACKOFF_MAX, Backoff, Growth, RetryDecision, after_failure};
+pub use capacity::{Capacity, Limit};
 pub use commit::{CommitOutcome, OUTBOX_LENGTH_MAX};
 pub use engine::{Engine, QueueStatus, Settlement, WatchedQueue, WatchedQueues};
 pub use envelope::Envelope;
 pub use error::{Error, RejectReason, Result};
+pub use error_search::ErrorSearch;
 pub use guarantee::{Durability, EngineKind, Guarantee};
 pub use message::{
     BODY_BYTES_MAX, DELAY_MAX, FailedAttempt, Fence, HEADERS_BYTES_MAX, Headers, History, KEY_BYTES_MAX,
@@ -43,5 +49,6 @@ pub use message::{
 };
 pub use options::{EngineOptions, QueueOptions, TopicOptions};
 pub use rate::RatePerSecond;
-pub use selection::{Edit, Selection};
+pub use selection::{Edit, NonEmpty, Selection};
+pub use store_id::StoreId;
 pub use topic::{ReplayFrom, Subscription, TOPIC_HEADER, TopicStatus};

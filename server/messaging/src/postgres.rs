@@ -39,7 +39,7 @@ use crate::tasks::Tasks;
 use crate::{
     Durability, Edit, Engine, EngineKind, EngineOptions, Error, Fence, Guarantee, Lease, MessageId,
     NewMessage, PAGE_MAX, QueueStatus, RejectReason, ReplayFrom, Result, Selection, Settled, Settlement,
-    StoredMessage, TopicStatus, WatchedQueues,
+    StoreId, StoredMessage, TopicStatus, WatchedQueues,
 };
 
 use batcher::BatcherOf;
@@ -60,6 +60,8 @@ struct Shared {
     catalog: Arc<Catalog>,
     wakeups: Arc<Wakeups>,
     cached_status: Mutex<CachedStatus>,
+    /// Number of messages that fit into one answer, as the last leases of each queue suggest.
+    fitting_leases: Mutex<HashMap<QueueName, u32>>,
 }
 
 /// Engine that stores queues and topics in Postgres.
@@ -112,6 +114,7 @@ impl PostgresEngine {
             catalog: Arc::new(Catalog::new(options)),
             wakeups: Arc::default(),
             cached_status: Mutex::default(),
+            fitting_leases: Mutex::default(),
         });
         // This also updates the schema.
         connections
@@ -177,6 +180,11 @@ impl Engine for PostgresEngine {
         self.shared.connections.problem()
     }
 
+    fn store_id(&self) -> BoxFuture<'_, Result<StoreId>> {
+        self.tasks
+            .run(self.query(async move |connection, _| store::store_id(connection).await))
+    }
+
     fn watch(&self) -> watch::Receiver<WatchedQueues> {
         self.shared.catalog.watch()
     }
@@ -232,9 +240,9 @@ impl Engine for PostgresEngine {
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<StoredMessage>>> {
         let selection = selection.clone();
-        self.tasks.run(self.query(async move |connection, _| {
-            store::page(connection, &selection, before, limit.min(PAGE_MAX)).await
-        }))
+        let shared = Arc::clone(&self.shared);
+        self.tasks
+            .run(async move { shared.page(&selection, before, limit.min(PAGE_MAX)).await })
     }
 
     fn message<'a>(

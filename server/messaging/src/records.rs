@@ -6,7 +6,7 @@
 //!   keys, delays and searches, which the servers lack. It needs memory and a short start for each stored message.
 //! - Times are those of the server: see `clock`.
 //! - A full store rejects new messages, but still lets the queues drain.
-//! - Without a server, operations fail within 10 seconds.
+//! - Without a server, operations fail within 10 seconds. On a slow link, they last as long as data arrive.
 
 mod admin;
 pub(crate) mod clock;
@@ -21,6 +21,7 @@ pub(crate) mod record;
 mod sending;
 pub(crate) mod server;
 pub(crate) mod store;
+mod store_id;
 mod topics;
 
 use std::collections::HashMap;
@@ -38,14 +39,16 @@ use self::names::Names;
 pub(crate) use self::queues::Queues;
 use self::server::Server;
 use self::topics::Topics;
+use crate::health::SILENT;
 use crate::tasks::Tasks;
 use crate::{
-    Edit, Engine, EngineOptions, Fence, Guarantee, Lease, MessageId, NewMessage, QueueStatus, ReplayFrom,
-    Result, Selection, Settled, Settlement, StoredMessage, TopicStatus, WatchedQueues,
+    Capacity, Edit, Engine, EngineOptions, Fence, Guarantee, Lease, Limit, MessageId, NewMessage,
+    QueueStatus, ReplayFrom, Result, Selection, Settled, Settlement, StoreId, StoredMessage, TopicStatus,
+    WatchedQueues,
 };
 
-/// Maximum duration of an operation. Retries and deletions of many messages can last longer.
-const OPERATION_MAX: Duration = Duration::from_secs(30);
+/// Time without any record from the server after which an operation fails.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// Interval in which expired leases are ended.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval in which records of finished messages are removed.
@@ -61,7 +64,7 @@ pub(crate) async fn start(
     names: Names,
     options: EngineOptions,
 ) -> Result<Arc<dyn Engine>> {
-    let tasks = Tasks::new(server.guarantee().engine, OPERATION_MAX);
+    let tasks = Tasks::new(server.guarantee().engine, SILENCE_MAX);
     let queues = Arc::new(Queues::new(server, names, options));
     let topics = Arc::new(Topics::new(Arc::clone(&queues)));
     tasks.spawn(Arc::clone(&queues).follow());
@@ -97,26 +100,20 @@ struct RecordEngine {
 }
 
 impl RecordEngine {
-    /// Starts an operation, which continues if the returned future is dropped. Fails after [`OPERATION_MAX`].
+    /// Starts an operation, which continues if the returned future is dropped. Fails if the connection stays lost, or
+    /// after [`SILENCE_MAX`].
     fn run<T: Send + 'static>(
         &self,
         operation: impl Future<Output = Result<T>> + Send + 'static,
     ) -> BoxFuture<'_, Result<T>> {
-        self.tasks.limited(self.run_for_long(operation))
-    }
-
-    /// Starts an operation that lasts the longer, the more messages it concerns. Fails if the connection stays lost.
-    fn run_for_long<T: Send + 'static>(
-        &self,
-        operation: impl Future<Output = Result<T>> + Send + 'static,
-    ) -> BoxFuture<'_, Result<T>> {
-        let server = Arc::clone(&self.queues.store.server);
+        let queues = Arc::clone(&self.queues);
         let operation = Box::pin(operation);
         self.tasks.run(async move {
             tokio::select! {
                 biased;
-                error = server.health().lost() => Err(error),
+                error = queues.store.server.health().lost() => Err(error),
                 result = operation => result,
+                () = queues.index.activity.silence(SILENCE_MAX) => Err(queues.failed(SILENT)),
             }
         })
     }
@@ -160,6 +157,11 @@ impl Engine for RecordEngine {
         self.queues.problem()
     }
 
+    fn store_id(&self) -> BoxFuture<'_, Result<StoreId>> {
+        let queues = Arc::clone(&self.queues);
+        self.run(async move { queues.store_id().await })
+    }
+
     fn watch(&self) -> watch::Receiver<WatchedQueues> {
         self.queues.index.watch()
     }
@@ -167,6 +169,18 @@ impl Engine for RecordEngine {
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>> {
         let queues = Arc::clone(&self.queues);
         self.run(async move { queues.enqueue(message).await })
+    }
+
+    fn capacity(&self) -> BoxFuture<'_, Result<Capacity>> {
+        let server = Arc::clone(&self.queues.store.server);
+        self.run(async move {
+            let (record_bytes, remedy) = server.record_limit();
+            let bytes = record_bytes.saturating_sub(record::GROWTH_BYTES_MAX) as u64;
+            Ok(Capacity {
+                message: Some(Limit { bytes, remedy }),
+                ..server.free_space().await?
+            })
+        })
     }
 
     fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>> {
@@ -252,13 +266,13 @@ impl Engine for RecordEngine {
     fn retry<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
         let queues = Arc::clone(&self.queues);
         let selection = selection.clone();
-        self.run_for_long(async move { queues.retry(&selection).await })
+        self.run(async move { queues.retry(&selection).await })
     }
 
     fn delete<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
         let queues = Arc::clone(&self.queues);
         let selection = selection.clone();
-        self.run_for_long(async move { queues.delete(&selection).await })
+        self.run(async move { queues.delete(&selection).await })
     }
 
     fn edit<'a>(&'a self, queue: &'a QueueName, id: MessageId, edit: Edit) -> BoxFuture<'a, Result<bool>> {

@@ -29,6 +29,7 @@ mod sentinel;
 mod server;
 mod settings;
 mod shared;
+mod store_id;
 mod target;
 mod topics;
 mod upkeep;
@@ -46,9 +47,9 @@ use tokio::sync::watch;
 use crate::batcher::Batcher;
 use crate::tasks::Tasks;
 use crate::{
-    Durability, Edit, Engine, EngineKind, EngineOptions, Error, Fence, Guarantee, Lease, MessageId,
-    NewMessage, QueueStatus, RejectReason, ReplayFrom, Result, Selection, Settled, Settlement, StoredMessage,
-    TopicStatus, WatchedQueues,
+    Capacity, Durability, Edit, Engine, EngineKind, EngineOptions, Error, Fence, Guarantee, Lease, MessageId,
+    NewMessage, QueueStatus, RejectReason, ReplayFrom, Result, Selection, Settled, Settlement, StoreId,
+    StoredMessage, TopicStatus, WatchedQueues,
 };
 use batch::{Kind, Operation};
 use events::Events;
@@ -171,12 +172,23 @@ impl Engine for RedisEngine {
         self.shared.link.problem()
     }
 
+    fn store_id(&self) -> BoxFuture<'_, Result<StoreId>> {
+        Box::pin(store_id::read_or_create(&self.shared.link))
+    }
+
     fn watch(&self) -> watch::Receiver<WatchedQueues> {
         self.shared.registry.watch()
     }
 
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>> {
         self.tasks.limited(self.store(message))
+    }
+
+    fn capacity(&self) -> BoxFuture<'_, Result<Capacity>> {
+        self.tasks.limited(async move {
+            let free = self.shared.link.read_settings().await?.free_bytes();
+            Ok(Capacity::with_free(free, "raise `maxmemory`"))
+        })
     }
 
     fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>> {

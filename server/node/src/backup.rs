@@ -8,6 +8,7 @@
 mod archive;
 mod create;
 mod data_folders;
+mod lost_stores;
 mod restore;
 
 use std::fs::{self, DirBuilder};
@@ -18,7 +19,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use protocol::format::size;
 
+use crate::bindings_file::{PUBLIC_BINDINGS, SERVICE_BINDINGS};
 use crate::config::{DATA_FOLDERS, DATABASES_FOLDER};
+use crate::databases::{MIGRATED_FOLDER, MIGRATIONS_FILE};
 use crate::handlers::public::PROTOS_FILE;
 
 pub use archive::{Content, Manifest};
@@ -34,19 +37,22 @@ const TRACE_DATABASES: [&str; 2] = ["traces.db", "logs.db"];
 const QUEUE_FILES: [&str; 2] = ["schedules.sent", "queue-moves.json"];
 /// Folders whose files are copied one by one.
 const FOLDERS: [&str; 2] = ["handlers", "identity"];
-const OBJECTS: &str = "blobs";
+pub(crate) const OBJECTS: &str = "blobs";
 
 /// Returns true for the names of other files in a backup.
 fn is_plain_file(name: &str) -> bool {
-    matches!(name, "handlers.seen" | "demo.b3sums" | PROTOS_FILE) || name.starts_with("audit.log")
+    matches!(
+        name,
+        "handlers.seen" | "demo.b3sums" | MIGRATIONS_FILE | PROTOS_FILE | PUBLIC_BINDINGS | SERVICE_BINDINGS
+    ) || name.starts_with("audit.log")
 }
 
-/// Returns true for all names in a data directory that a backup can have.
+/// Returns true for all names in a data directory that a backup can have, or replaces.
 fn is_backed_up(name: &str) -> bool {
     let mut names = [DATABASES, TRACE_DATABASES, QUEUE_FILES, FOLDERS]
         .into_iter()
         .flatten();
-    [OBJECTS, DATA_FOLDERS, DATABASES_FOLDER].contains(&name)
+    [OBJECTS, MIGRATED_FOLDER, DATA_FOLDERS, DATABASES_FOLDER].contains(&name)
         || is_plain_file(name)
         || names.any(|known| known == name)
 }

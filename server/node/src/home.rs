@@ -270,7 +270,15 @@ impl Home {
             open_cluster_store(data, &config, &authority, directory, cluster_home.as_ref()).await?;
         let origin = Origin::record(last.as_ref(), data, &config);
         let placement = failover::placement_to_start(cluster_store.as_ref(), placement, &config);
-        let stores = Stores::open(data, &config, &origin, &clock, cluster_home.as_deref()).await?;
+        let stores = Stores::open(
+            data,
+            &config,
+            &databases,
+            &origin,
+            &clock,
+            cluster_home.as_deref(),
+        )
+        .await?;
         stores.recorder.hide_secrets(settings.secrets());
         let background_tasks = Tasks::new();
         let listener_tasks = Tasks::new();
@@ -341,6 +349,7 @@ impl Home {
     ) {
         self.stores.queues.spawn_sweeper(&self.background_tasks);
         self.stores.queues.spawn_outbox(&self.background_tasks);
+        self.stores.spawn_monitor(&self.background_tasks);
         self.edges.start(&self.background_tasks);
         self.spawn_reflection();
         self.spawn_canary_rules();
@@ -547,6 +556,7 @@ impl Home {
             tracing::warn!("{error}");
         }
         drain("background tasks", &self.background_tasks, BACKEND_DRAIN_MAX).await;
+        self.stores.check_at_shutdown().await;
         self.stores.close().await;
     }
 }

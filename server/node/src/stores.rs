@@ -3,6 +3,10 @@
 //! Invariants: if one database cannot be opened, the others are closed before the error is returned, so that no
 //! write-ahead log is left. Closing first writes everything that was accepted.
 
+pub(crate) mod folder_id;
+mod monitor;
+pub(crate) mod registry;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +14,18 @@ use std::time::Duration;
 use cleave_core::clock::Clock;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
+use cleave_sql::Inspector;
 use cleave_storage::queue::Queues;
 use cleave_storage::state::StateStore;
 use cleave_traces::Traces;
 use cleave_traces::logs::Logs;
 use protocol::NodeName;
 use protocol::api::StoreFault;
+use protocol::api::attention::Concern;
+use protocol::builtin::settings::DatabaseSettings;
 
+use self::monitor::{Occasion, StoreMonitor};
+use self::registry::Registry;
 use crate::cluster::home::ClusterHome;
 use crate::config::Config;
 use crate::origin::Origin;
@@ -31,6 +40,7 @@ pub(super) struct Stores {
     pub(super) logs: Logs,
     pub(super) queues: Queues,
     pub(super) state: StateStore,
+    pub(super) monitor: Arc<StoreMonitor>,
     /// Tasks that end when the databases are closed.
     pub(super) writers: Tasks,
 }
@@ -41,14 +51,16 @@ impl Stores {
     pub(super) async fn open(
         data: &Path,
         config: &Config,
+        databases: &[DatabaseSettings],
         origin: &Origin,
         clock: &Clock,
         cluster: Option<&ClusterHome>,
     ) -> anyhow::Result<Self> {
         let writers = Tasks::new();
         let opened = async {
-            let stores = Self::open_with(data, config, clock, cluster, &writers).await?;
-            if origin.raises_ids {
+            let stores = Self::open_with(data, config, databases, clock, cluster, &writers).await?;
+            let is_file_lost = Box::pin(stores.monitor.start()).await;
+            if origin.raises_ids || is_file_lost {
                 stores.queues.raise_ids().await?;
             }
             anyhow::Ok(stores)
@@ -64,10 +76,15 @@ impl Stores {
     async fn open_with(
         data: &Path,
         config: &Config,
+        databases: &[DatabaseSettings],
         clock: &Clock,
         cluster: Option<&ClusterHome>,
         writers: &Tasks,
     ) -> anyhow::Result<Self> {
+        let registry = match cluster {
+            Some(_) => Registry::read_in_cluster(data)?,
+            None => Registry::read(data)?,
+        };
         let (recorder, spans) = Recorder::channel(NodeName::home(), clock.clone());
         let traces = Traces::open(
             &data.join("traces.db"),
@@ -96,6 +113,7 @@ impl Stores {
             writers.spawn("log-import", writers.token().run_until_cancelled_owned(import));
         }
         Ok(Self {
+            monitor: StoreMonitor::new(data, registry, queues.clone(), inspectors(config, databases)),
             recorder,
             traces,
             logs,
@@ -134,6 +152,29 @@ impl Stores {
         databases.chain(servers).collect()
     }
 
+    /// Returns the problems that do not stop writes: lost stores, messages in unused ones, and stuck checkpoints.
+    pub(super) async fn concerns(&self) -> Vec<Concern> {
+        let mut all = self.monitor.concerns().await;
+        let queue = self.queues.file().map(|file| ("queue", file.health()));
+        for (name, health) in queue
+            .into_iter()
+            .chain([("traces", self.traces.health()), ("logs", self.logs.health())])
+        {
+            all.extend(health.warning().map(|text| Concern::new("store", name, text)));
+        }
+        all
+    }
+
+    pub(super) fn spawn_monitor(&self, tasks: &Tasks) {
+        let checking = Arc::clone(&self.monitor).run();
+        tasks.spawn("stores", tasks.token().run_until_cancelled_owned(checking));
+    }
+
+    /// Records the last state of the stores, for backups and for the next start.
+    pub(super) async fn check_at_shutdown(&self) {
+        Box::pin(self.monitor.check(Occasion::Shutdown)).await;
+    }
+
     /// Writes all accepted data and closes the databases.
     pub(super) async fn close(&self) {
         let _ = self.traces.flush().await;
@@ -145,6 +186,15 @@ impl Stores {
             tracing::warn!("still writing after {CLOSE_MAX:?}: {}", names.join(", "));
         }
     }
+}
+
+/// Returns inspectors for the databases that a handler may use.
+fn inspectors(config: &Config, databases: &[DatabaseSettings]) -> Vec<Inspector> {
+    let granted = || config.grants.values().flat_map(|grants| &grants.databases);
+    let used = databases
+        .iter()
+        .filter(|database| granted().any(|name| name.as_str() == database.name));
+    used.map(Inspector::new).collect()
 }
 
 /// Copies log lines into a new log store. Earlier versions stored the lines of sampled calls only in their spans.

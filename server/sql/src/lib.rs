@@ -18,12 +18,14 @@ mod postgres;
 mod session;
 mod sqlite;
 mod statement;
+mod store_id;
 mod value;
 
 pub use pool::{Database, Pools, Probe};
 pub use session::Session;
 pub use sqlite::math::register_math_functions;
 pub use statement::{Description, Statement};
+pub use store_id::{Identity, Inspector};
 pub use value::{Bound, Column, DataType, Date, Rows, Time, Value};
 
 /// The kind of a database.

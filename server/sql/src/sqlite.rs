@@ -216,11 +216,11 @@ fn inode(settings: &DatabaseSettings) -> u64 {
     fs::metadata(&settings.address).map_or(0, |file| file.ino())
 }
 
-fn stopped() -> Error {
+pub(crate) fn stopped() -> Error {
     Error::Unreachable("the thread of a statement has ended unexpectedly".to_owned())
 }
 
-fn explain(settings: &DatabaseSettings, error: &rusqlite::Error) -> Error {
+pub(crate) fn explain(settings: &DatabaseSettings, error: &rusqlite::Error) -> Error {
     let code = error
         .sqlite_error()
         .map_or(ffi::SQLITE_ERROR, |error| error.extended_code);

@@ -29,6 +29,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 The backup has handlers, state, queues, objects, the key of the cluster, machines and tokens, as
 they are at one moment. It does not have cleave.toml, or data in other servers, which it names.
 Run it on the machine of the node, as its user or as root. The node continues to serve.
+It fails while a store is lost; see `cleave accept-loss --help`.
 
 EXAMPLES:
   cleave backup shop.tar.gz                           of the running node
@@ -189,6 +190,8 @@ async fn data_directory(remote: &Remote) -> Result<PathBuf, Error> {
             remote.server
         ));
     }
+    // The node then asks its servers, and records losses for the backup. One of an earlier release has no such list.
+    let _ = client.fetch(&endpoints::ATTENTION).await;
     Ok(data)
 }
 

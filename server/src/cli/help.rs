@@ -37,7 +37,10 @@ pub(super) const GROUPS: [(&str, &[&str]); 6] = [
             "token",
         ],
     ),
-    ("Operate", &["doctor", "backup", "restore", "audit"]),
+    (
+        "Operate",
+        &["doctor", "backup", "restore", "accept-loss", "audit"],
+    ),
     ("Connect tools", &["mcp", "completions"]),
 ];
 

@@ -5,8 +5,9 @@ use cleave_core::text::escape;
 use cleave_grpc::public::PublicApi;
 use cleave_ingress::error::Failure;
 use cleave_storage::queue::{QueueListing, server_name};
+use http::StatusCode;
 use protocol::InterfaceName;
-use protocol::api::attention::Concern;
+use protocol::api::attention::{AcceptedLoss, Concern};
 use protocol::api::canaries::{Canary, CanaryState, percent};
 use protocol::api::edges::Edge;
 use protocol::api::faults::HandlerFault;
@@ -18,6 +19,7 @@ use protocol::api::queues::Queue;
 use protocol::api::{Page, StoreFault};
 use protocol::format::{age, plural};
 
+use super::extract::JsonBody;
 use super::{AppState, single_page};
 use crate::Context;
 
@@ -27,6 +29,14 @@ const STUCK_AFTER_MS: u64 = 20_000;
 pub(super) async fn list(app: AppState) -> Json<Page<Concern>> {
     let (of_home, listing) = tokio::join!(app.home.concerns(), app.queues.sample());
     single_page(concerns(&app, of_home, &listing))
+}
+
+pub(super) async fn accept_loss(
+    app: AppState,
+    JsonBody(loss): JsonBody<AcceptedLoss>,
+) -> Result<StatusCode, Failure> {
+    app.home.accept_loss(loss.store).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Returns everything that needs attention, causes before their effects. `of_home` and `listing` are the parts that
@@ -42,6 +52,8 @@ pub(crate) fn concerns(context: &Context, of_home: Vec<Concern>, listing: &Queue
     all.extend(home.handlers().iter().filter_map(about_handler));
     all.extend(about_public(&home.public_api()));
     all.extend(context.edges.snapshot().iter().filter_map(about_edge));
+    let stuck_moves = listing.stuck_moves.iter();
+    all.extend(stuck_moves.map(|(queue, text)| Concern::new("queue", queue, text)));
     all.extend(listing.queues.iter().flat_map(about_queue));
     all.extend(home.faults().iter().map(about_fault));
     all.extend(home.canaries().iter().filter_map(about_canary));

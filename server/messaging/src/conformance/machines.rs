@@ -14,10 +14,17 @@ const MESSAGES: usize = 60;
 pub fn cases() -> Vec<Case> {
     vec![
         case!(machines_share_a_queue),
+        case!(machines_agree_on_the_id_of_the_store),
         case!(consumer_is_woken_by_another_machine),
         case!(message_of_a_lost_machine_is_delivered_again),
         case!(order_keys_hold_on_all_machines),
     ]
+}
+
+async fn machines_agree_on_the_id_of_the_store(context: &Context) -> CaseResult {
+    let (one, two) = tokio::try_join!(context.engine.store_id(), context.other.store_id())?;
+    ensure_eq!(one, two, "a store gets only one id");
+    Ok(())
 }
 
 async fn machines_share_a_queue(context: &Context) -> CaseResult {

@@ -45,6 +45,7 @@ pub async fn check(
         other,
     };
     let sent = send(&context).await?;
+    let id = context.engine.store_id().await?;
     publish(&*context.engine, &queue(TOPIC), &["1", "2"]).await?;
     expect(&*context.engine, &queue(OLD_SUBSCRIBER), &["1", "2"]).await?;
     let settings = QueueOptions::default();
@@ -67,6 +68,7 @@ pub async fn check(
         engine,
     };
     check_messages(&context, &sent).await?;
+    ensure!(context.engine.store_id().await? == id, "a store keeps its id");
     publish(&*context.engine, &queue(TOPIC), &["3"]).await?;
     for (name, bodies) in [
         (OLD_SUBSCRIBER, ["3"].as_slice()),

@@ -226,6 +226,16 @@ impl Server {
         }
     }
 
+    /// Like [`Server::restart`], but without the data.
+    pub fn restart_empty(&mut self) {
+        self.kill();
+        self.directory = tempfile::tempdir().expect("a temporary directory can be created");
+        if self.program == Program::Postgres {
+            self.create_database();
+        }
+        self.restart();
+    }
+
     /// Starts the process and waits until it answers. The error is the end of its log.
     fn launch(&mut self) -> Result<(), String> {
         let log_path = self.directory.path().join("server.log");

@@ -12,6 +12,7 @@ mod list;
 pub(super) mod outbox;
 mod queues;
 mod schema;
+mod store_id;
 mod topics;
 
 use std::sync::Arc;
@@ -20,15 +21,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::QueueName;
 use protocol::api::queues::LastError;
-use sqlx::Row;
 use sqlx::postgres::{PgBindIterExt, PgConnection, PgRow};
+use sqlx::{Connection, Row};
 
+use crate::transfer::ANSWER_BYTES_MAX;
 use crate::{Envelope, Fence, Growth, Lease, MessageId, NewMessage, Settled, Settlement, lease_expired};
 
 pub(super) use counter::{HighestId, has_all, now_ms, raise_ids};
-pub(super) use list::{count, edit, ids, ids_after, message, page, status, stored_states};
+pub(super) use list::{count, edit, ids, ids_after, message, page, page_sizes, status, stored_states};
 pub(super) use queues::{all_queues, put_queue, set_paused, set_tries};
 pub(super) use schema::{fixed_settings, migrate, prepare_connection};
+pub(super) use store_id::store_id;
 pub(super) use topics::{feed, keep_subscription, publish, put_topic, replay, subscribe, topics, trim_topic};
 
 type Result<T> = sqlx::Result<T>;
@@ -45,6 +48,14 @@ pub(super) struct Stored {
     pub id: MessageId,
     /// False if there was no room for the message.
     pub is_accepted: bool,
+}
+
+/// Messages that were leased together.
+#[derive(Debug)]
+pub(super) struct Leased {
+    pub leases: Vec<Lease>,
+    /// Those whose bodies did not fit into the answer. They must be released.
+    pub surplus: Vec<Fence>,
 }
 
 /// Result of a settlement.
@@ -134,18 +145,25 @@ pub(super) async fn lease(
     queue: &QueueName,
     count: u32,
     length: Duration,
-) -> Result<Vec<Lease>> {
+) -> Result<Leased> {
     let rows = sqlx::query(
         "SELECT _id, _lease, _attempt, _tries, _until_ms, _timeout_ms, _enqueued_ms, _due_ms, _order_key, _topic, \
-         _envelope, _body FROM cleave.lease($1, $2, $3) ORDER BY _priority DESC, _id",
-    )
-    .bind(queue.as_str())
-    .bind(i64::from(count))
-    .bind(to_ms(length))
+         _envelope, \
+         CASE WHEN sum(octet_length(_body)) OVER (ORDER BY _priority DESC, _id) - octet_length(_body) < $4 THEN _body END \
+         FROM cleave.lease($1, $2, $3) ORDER BY _priority DESC, _id", ) .bind(queue.as_str()) .bind(i64::from(count)) .bind(to_ms(length)).bind(ANSWER_BYTES_MAX as i64)
     .fetch_all(connection)
     .await?;
     let mut leases = Vec::with_capacity(rows.len());
+    let mut surplus = Vec::new();
     for row in &rows {
+        if row.try_get::<Option<&[u8]>, _>(11)?.is_none() {
+            surplus.push(Fence {
+                id: row.try_get(0)?,
+                lease_number: to_u32(row.try_get(1)?),
+                trace: None,
+            });
+            continue;
+        }
         match lease_from_row(row) {
             Ok(lease) => leases.push(lease),
             Err(error) => {
@@ -154,7 +172,7 @@ pub(super) async fn lease(
             }
         }
     }
-    Ok(leases)
+    Ok(Leased { leases, surplus })
 }
 
 fn lease_from_row(row: &PgRow) -> Result<Lease> {
@@ -235,6 +253,39 @@ pub(super) async fn settle(
     .fetch_all(connection)
     .await?;
     rows.iter().map(ended_from_row).collect()
+}
+
+/// Like [`settle`], for successes whose leases have expired. It renews those leases first, unless their messages have
+/// been leased again.
+pub(super) async fn settle_late(
+    connection: &mut PgConnection,
+    successes: &[&(Fence, Settlement)],
+) -> Result<Vec<Ended>> {
+    let ids: Vec<MessageId> = successes.iter().map(|(fence, _)| fence.id).collect();
+    let numbers: Vec<i32> = successes
+        .iter()
+        .map(|(fence, _)| to_i32(fence.lease_number))
+        .collect();
+    let mut transaction = connection.begin().await?;
+    lock_attempts(&mut transaction, &ids, &[]).await?;
+
+    // A minute is longer than the server lets this transaction last.
+    sqlx::query(
+        "UPDATE cleave.messages m SET state = 1, due_ms = cleave.now_ms() + 60000 \
+         WHERE m.id = ANY ($1::bigint[]) AND m.lease = ($2::integer[])[array_position($1::bigint[], m.id)] \
+         AND (m.state + 0 = 1 OR m.state + 0 <> 4 \
+           AND m.failures[cardinality(m.failures)]::json ->> 'code' = $3 \
+           AND m.failures[cardinality(m.failures)]::json ->> 'lease' = m.lease::text)",
+    )
+    .bind(&ids)
+    .bind(&numbers)
+    .bind(lease_expired().code)
+    .execute(&mut *transaction)
+    .await?;
+
+    let ended = settle(&mut transaction, successes).await?;
+    transaction.commit().await?;
+    Ok(ended)
 }
 
 fn ended_from_row(row: &PgRow) -> Result<Ended> {

@@ -46,6 +46,10 @@ impl Keys {
         format!("{}:format", self.name)
     }
 
+    pub(super) fn store_id(&self) -> String {
+        format!("{}:store", self.name)
+    }
+
     pub(super) fn queues(&self) -> String {
         format!("{}:queues", self.name)
     }

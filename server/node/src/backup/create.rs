@@ -17,7 +17,8 @@ use cleave_storage::queue::servers_of_moves;
 use super::archive::{self, Manifest};
 use super::{
     DATABASES, DATABASES_FOLDER, FOLDERS, OBJECTS, Progress, QUEUE_FILES, RESTORING, TRACE_DATABASES,
-    TemporaryFolder, create_private_folder, data_folders, is_plain_file, names_in, sql_databases,
+    TemporaryFolder, create_private_folder, data_folders, is_plain_file, lost_stores, names_in,
+    sql_databases,
 };
 use crate::origin::Origin;
 
@@ -38,6 +39,7 @@ pub fn create(
     progress: &mut dyn Progress,
 ) -> Result<Manifest> {
     check_directory(data)?;
+    lost_stores::check(data)?;
     let begun = ObjectSnapshot::begin(&data.join(OBJECTS));
     let (objects, pause) =
         begun.with_context(|| format!("cannot read the objects in `{}`", data.display()))?;
@@ -74,6 +76,9 @@ pub fn create(
     let objects = objects
         .complete()
         .context("cannot make hard links of the objects")?;
+    // A store can have vanished while it was copied.
+    lost_stores::check(data)?;
+    lost_stores::forget_folders(&copies)?;
     let sources = [(copies.as_path(), ""), (objects, OBJECTS)];
     let manifest = Manifest::new(&sources, created_unix_ms, servers(&copies)?)?;
     progress.begin("writing the archive", manifest.content.bytes);

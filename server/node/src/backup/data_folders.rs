@@ -13,6 +13,7 @@ use cleave_core::clock::Clock;
 use walkdir::WalkDir;
 
 use super::{DATA_FOLDERS, Progress, TemporaryFolder, create_private_folder, names_in};
+use crate::stores::folder_id;
 
 /// Age in seconds from which a further change gives a file another time. Some file systems count whole seconds.
 const SETTLED_S: i64 = 2;
@@ -31,7 +32,10 @@ pub(super) fn copy(
     }
     create_private_folder(&to)?;
     // Hidden files are the locks of instances.
-    for handler in names_in(&from)?.iter().filter(|name| !name.starts_with('.')) {
+    for handler in names_in(&from)?
+        .iter()
+        .filter(|name| !name.starts_with('.') && *name != folder_id::FILE)
+    {
         let from = from.join(handler);
         let to = to.join(handler);
         let files = || {

@@ -24,11 +24,23 @@ use parking_lot::Mutex;
 
 use super::cluster_document;
 use super::sealing_key::SealingKey;
+use crate::bindings_file::{PUBLIC_BINDINGS, SERVICE_BINDINGS};
+use crate::databases::MIGRATIONS_FILE;
 use crate::handlers::public::PROTOS_FILE;
+use crate::stores::registry::SHARED_STORES_FILE;
 
 const AUTHORITY: &str = "identity/authority.pem";
 /// Files beside the handlers, in the data directory.
-const OTHER_FILES: [&str; 4] = [AUTHORITY, "handlers.seen", "schedules.sent", PROTOS_FILE];
+const OTHER_FILES: [&str; 8] = [
+    AUTHORITY,
+    SHARED_STORES_FILE,
+    "handlers.seen",
+    "schedules.sent",
+    MIGRATIONS_FILE,
+    PROTOS_FILE,
+    PUBLIC_BINDINGS,
+    SERVICE_BINDINGS,
+];
 const HANDLERS: &str = "handlers/";
 /// Folder for handlers that the cluster does not have.
 const SET_ASIDE: &str = "handlers.old";
@@ -361,6 +373,7 @@ mod tests {
             ("handlers/gone.wasm", "1"),
             ("handlers/.cart.upload", "half"),
             ("traces.db", "own"),
+            (SERVICE_BINDINGS, "numbers"),
         ];
         write(one.path(), &files);
         first.store(&lease).await.unwrap();
@@ -380,6 +393,7 @@ mod tests {
         assert_eq!(read("handlers.old/cart.wasm").as_deref(), Some("own"));
         assert_eq!(fs::read_dir(two.path().join(HANDLERS)).unwrap().count(), 1);
         assert_eq!(read("traces.db"), None);
+        assert_eq!(read(SERVICE_BINDINGS).as_deref(), Some("numbers"));
 
         let other = tempfile::tempdir().unwrap();
         let refused = open(other.path(), "another one").restore(&lease.files()).await;

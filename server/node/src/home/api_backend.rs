@@ -12,6 +12,7 @@ use bytes::Bytes;
 use cleave_api::{CanaryCommand, FaultFilter, HomeApi};
 use cleave_core::rejection::Rejection;
 use cleave_grpc::public::PublicApi;
+use cleave_ingress::error::Failure;
 use cleave_ingress::{CallableFunction, HomeState};
 use cleave_placement::Inventory;
 use cleave_runtime::load_component::check_size;
@@ -414,12 +415,20 @@ impl HomeApi for Home {
         self.handlers.set_delivery(edge, delivery)
     }
 
+    fn accept_loss(&self, store: String) -> BoxFuture<'_, Result<(), Failure>> {
+        self.stores.monitor.accept(store).boxed()
+    }
+
     fn concerns(&self) -> BoxFuture<'_, Vec<Concern>> {
         async move {
             let disk = disk_problem(&self.data).map(|text| Concern::new("disk", MachineName::home(), text));
-            let databases = self.handlers.databases.concerns().await;
+            let (stores, databases) = tokio::join!(self.stores.concerns(), self.handlers.database_concerns());
             let instances = self.nodes.dropped_instances();
-            disk.into_iter().chain(databases).chain(instances).collect()
+            disk.into_iter()
+                .chain(stores)
+                .chain(databases)
+                .chain(instances)
+                .collect()
         }
         .boxed()
     }

@@ -29,3 +29,11 @@ impl std::fmt::Display for Concern {
         write!(out, "{} {}: {}", self.kind, self.name, self.text)
     }
 }
+
+/// A lost store without whose data the node goes on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AcceptedLoss {
+    /// The `name` of its entry in the list of what needs attention.
+    pub store: String,
+}

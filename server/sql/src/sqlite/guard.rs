@@ -12,6 +12,7 @@ use rusqlite::{Connection, ffi};
 
 use crate::migrations::MIGRATIONS_TABLE;
 use crate::pool::WAIT_MAX;
+use crate::store_id::ID_TABLE;
 
 /// Number of steps of SQLite's virtual machine between two looks at the end of a connection.
 const STEPS_PER_CHECK: i32 = 10_000;
@@ -134,14 +135,17 @@ fn authorize(context: AuthContext<'_>) -> Authorization {
             // It shows the path of the file.
             None => !is_one_of(pragma_name, &["database_list"]),
         },
-        AuthAction::Read { table_name, .. }
-        | AuthAction::Insert { table_name }
+        // An application that reads all its tables also finds that of the id.
+        AuthAction::Read { table_name, .. } => !is_one_of(table_name, &[MIGRATIONS_TABLE]),
+        AuthAction::Insert { table_name }
         | AuthAction::Update { table_name, .. }
         | AuthAction::Delete { table_name }
         | AuthAction::DropTable { table_name }
         | AuthAction::AlterTable { table_name, .. }
         | AuthAction::CreateIndex { table_name, .. }
-        | AuthAction::CreateTrigger { table_name, .. } => !is_one_of(table_name, &[MIGRATIONS_TABLE]),
+        | AuthAction::CreateTrigger { table_name, .. } => {
+            !is_one_of(table_name, &[MIGRATIONS_TABLE, ID_TABLE])
+        }
         _ => true,
     };
     if is_allowed { Authorization::Allow } else { Authorization::Deny }

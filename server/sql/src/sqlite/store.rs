@@ -7,7 +7,7 @@ use crate::migrations::MIGRATIONS_TABLE;
 /// Size of the pages of files that Cleave creates.
 const PAGE_BYTES: u64 = 4_096;
 /// Size to which the write-ahead log shrinks after a large transaction.
-const WAL_BYTES_KEPT: u64 = 16 << 20;
+pub(crate) const WAL_BYTES_KEPT: u64 = 16 << 20;
 /// Fails if the start of the file is damaged.
 pub(crate) const READ_SCHEMA: &str = "SELECT count(*) FROM sqlite_schema";
 

@@ -35,9 +35,9 @@ use cleave_db::group_commit::{self, OPS_QUEUED_MAX, Request};
 use cleave_db::{self as db, Connection, Db, SqlError, Synchronous, Writer};
 use futures_util::future::BoxFuture;
 use messaging::{
-    Durability, Edit, Engine, EngineKind, EngineOptions, Error, Fence, Guarantee, Lease, MessageId,
-    NewMessage, QueueStatus, ReplayFrom, Result, Selection, Settled, Settlement, StoredMessage, TopicStatus,
-    WatchedQueues,
+    Capacity, Durability, Edit, Engine, EngineKind, EngineOptions, Error, Fence, Guarantee, Lease, MessageId,
+    NewMessage, QueueStatus, ReplayFrom, Result, Selection, Settled, Settlement, StoreId, StoredMessage,
+    TopicStatus, WatchedQueues,
 };
 use parking_lot::Mutex;
 use protocol::QueueName;
@@ -71,6 +71,8 @@ pub struct SqliteEngine {
     ops: mpsc::Sender<Op>,
     shared: Arc<Shared>,
     guarantee: Arc<Guarantee>,
+    /// That of the open file. The writer notices if the path leads to another one.
+    id: Arc<StoreId>,
     /// Stops the writer after the accepted operations.
     closing: CancellationToken,
     /// The writer, until somebody waits for its end.
@@ -85,7 +87,7 @@ impl SqliteEngine {
     pub async fn open(path: &Path, options: EngineOptions, clock: Clock, tasks: &Tasks) -> Result<Self> {
         let opened = Db::open(path, store::MIGRATIONS, Synchronous::Full).await;
         let (db, mut writer) = opened.map_err(not_opened)?;
-        let clock_change = match prepare(&mut writer, &options, &clock).await {
+        let (id, clock_change) = match prepare(&mut writer, &options, &clock).await {
             Ok(prepared) => prepared,
             Err(error) => {
                 // Otherwise the write-ahead log would be left.
@@ -110,6 +112,7 @@ impl SqliteEngine {
             ops,
             shared,
             guarantee: Arc::new(guarantee(path)),
+            id: Arc::new(id),
             closing,
             writer: Arc::new(Mutex::new(Some(writing))),
         };
@@ -119,6 +122,10 @@ impl SqliteEngine {
             engine.shared.schedule_sweep(due_ms);
         }
         Ok(engine)
+    }
+
+    pub(super) fn file(&self) -> &Db {
+        &self.db
     }
 
     /// Ends expired leases and delays, and deletes messages and keys past their retention.
@@ -162,16 +169,19 @@ impl SqliteEngine {
     }
 }
 
-/// Makes the data of the previous process usable. Returns the state of the clock.
+/// Makes the data of the previous process usable. Returns the id of the file and the state of the clock.
 async fn prepare(
     writer: &mut Writer,
     options: &EngineOptions,
     clock: &Clock,
-) -> std::result::Result<ClockChange, db::Error> {
+) -> std::result::Result<(StoreId, ClockChange), db::Error> {
     state::prepare(writer).await?;
-    let prepared = writer
-        .connection()
-        .transaction(|connection| prepare_queues(connection, options, clock));
+    let prepared = writer.connection().transaction(|connection| {
+        let id = store::store_id(connection)?;
+        Ok((id, prepare_queues(connection, options, clock)?))
+    });
+    // An id in the log would hide that the file was overwritten. The writer reports a failure.
+    let _ = writer.make_checkpoint();
     prepared.map_err(|error| writer.error(error))
 }
 
@@ -243,6 +253,10 @@ impl Engine for SqliteEngine {
         self.db.health().fault()
     }
 
+    fn store_id(&self) -> BoxFuture<'_, Result<StoreId>> {
+        Box::pin(async { Ok(StoreId::clone(&self.id)) })
+    }
+
     fn watch(&self) -> watch::Receiver<WatchedQueues> {
         self.shared.watch()
     }
@@ -264,6 +278,19 @@ impl Engine for SqliteEngine {
             };
             let outcome = self.submit_then(message, Op::Enqueue, announce).await?;
             outcome.map_err(|reason| Error::Refused { queue, reason })
+        })
+    }
+
+    fn capacity(&self) -> BoxFuture<'_, Result<Capacity>> {
+        Box::pin(async move {
+            let unused = store::unused_bytes(self.lists.readers()).await;
+            let unused = unused.map_err(|error| self.read_error(error))?;
+            let disk = rustix::fs::statvfs(self.guarantee.address.as_str()).ok();
+            let free = disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize).saturating_add(unused));
+            Ok(Capacity::with_free(
+                free,
+                "free space on the disk of the data directory",
+            ))
         })
     }
 

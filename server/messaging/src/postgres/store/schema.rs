@@ -44,14 +44,20 @@ const CONNECTION_SETTINGS: &str = "\
     SET statement_timeout = '10s'; \
     SET idle_in_transaction_session_timeout = '10s'";
 
-/// Creates or updates the schema. Machines that start at the same time wait for each other.
-pub(in crate::postgres) async fn migrate(connection: &mut PgConnection) -> Result<()> {
-    let mut transaction = connection.begin().await?;
+/// Keeps other machines from changing the schema until the transaction ends.
+pub(super) async fn lock(transaction: &mut PgConnection) -> Result<()> {
     sqlx::query("SELECT pg_advisory_xact_lock($1, $2)")
         .bind(MIGRATION_LOCK.0)
         .bind(MIGRATION_LOCK.1)
-        .execute(&mut *transaction)
-        .await?;
+        .execute(transaction)
+        .await
+        .map(drop)
+}
+
+/// Creates or updates the schema. Machines that start at the same time wait for each other.
+pub(in crate::postgres) async fn migrate(connection: &mut PgConnection) -> Result<()> {
+    let mut transaction = connection.begin().await?;
+    lock(&mut transaction).await?;
     let row = sqlx::query(
         "SELECT to_regnamespace('cleave') IS NOT NULL, to_regclass('cleave.migrations') IS NOT NULL",
     )

@@ -20,8 +20,8 @@ mod topics;
 
 use std::time::Duration;
 
-use cleave_db::{Migration, SqlError};
-use messaging::MessageId;
+use cleave_db::{Connection, Migration, SqlError};
+use messaging::{MessageId, StoreId};
 use protocol::{QueueName, TraceContext};
 
 pub(super) use clock_change::{
@@ -30,8 +30,8 @@ pub(super) use clock_change::{
 pub(super) use dedupe::{DedupeKey, delete_expired_keys, find_dedupe_keys, insert_dedupe_keys};
 pub(super) use insert::{Content, NewPublication, NewRow, insert, insert_publications};
 pub(super) use lease::{
-    Candidate, LeasedRow, NewLeases, block, candidates, defer, extend, index_lanes, key_starts, leased,
-    mark_leased, next_waiting, promote, set_key_starts, unblock,
+    Candidate, LeasedRow, NewLeases, block, candidates, defer, expired_lease, extend, index_lanes,
+    key_starts, leased, mark_leased, next_waiting, promote, set_key_starts, unblock,
 };
 pub(super) use message_types::{MessageType, insert_message_type, message_types};
 pub(super) use outbox::{
@@ -39,7 +39,7 @@ pub(super) use outbox::{
     refuse_outgoing, retry_refused,
 };
 pub(super) use queues::{QueueRow, count_state, insert_queue, last_id, queues, save_queues, status};
-pub(super) use read::{attempts, messages};
+pub(super) use read::{attempts, messages, unused_bytes};
 pub(super) use retention::{delete_expired_key_starts, excess_done, expired_done};
 pub(super) use select::{Order, Scope, count, find, ids_since, states};
 pub(super) use settle::{
@@ -63,6 +63,10 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration {
         version: 2_026_122_405,
         sql: include_str!("../../../../../migrations/queue/2026122405_create_entries.sql"),
+    },
+    Migration {
+        version: 2_026_123_101,
+        sql: include_str!("../../../../../migrations/queue/2026123101_create_store_id.sql"),
     },
 ];
 
@@ -103,6 +107,16 @@ impl State {
         let known = Self::ALL.into_iter().find(|state| *state as i64 == stored);
         known.ok_or_else(|| SqlError::Unexpected(format!("unknown message state {stored}")))
     }
+}
+
+/// Returns the id of the file, and gives it one if it has none.
+pub(super) fn store_id(connection: &Connection) -> Result<StoreId> {
+    connection.execute(
+        "INSERT INTO _cleave_store SELECT ? WHERE NOT EXISTS (SELECT 1 FROM _cleave_store)",
+        [StoreId::random().as_str()],
+    )?;
+    let id: String = connection.value("SELECT id FROM _cleave_store", ())?;
+    Ok(id.into())
 }
 
 /// Returns the first and the last id of each sequence without gaps, so that one statement can change many messages.

@@ -145,10 +145,7 @@ impl FaultyEngine {
         match (self.bug, settled) {
             (Bug::AcceptsLateSettlements, Settled::Stale) => return Ok(Settled::Done),
             (Bug::RepeatsDeadMessages, Settled::Dead) => {
-                let dead = Selection {
-                    ids: vec![fence.id],
-                    ..Selection::all(self.queue.clone())
-                };
+                let dead = Selection::all(self.queue.clone()).with_id(fence.id);
                 self.engine.retry(&dead).await?;
             }
             _ => {}
@@ -194,6 +191,10 @@ impl Engine for FaultyEngine {
 
     fn problem(&self) -> Option<String> {
         self.engine.problem()
+    }
+
+    fn store_id(&self) -> BoxFuture<'_, Result<StoreId>> {
+        self.engine.store_id()
     }
 
     fn watch(&self) -> watch::Receiver<WatchedQueues> {

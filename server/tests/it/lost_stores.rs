@@ -1,0 +1,166 @@
+//! Stores that are missing, emptied or exchanged: they need attention and stop backups, until the loss is accepted.
+
+use std::fs;
+
+use messaging::conformance::servers::{self, Server};
+use protocol::api::endpoints;
+use serde_json::json;
+
+use crate::attention::wait_concern;
+use crate::support::{CommandOutput, Home, Req, cleave, wait_for};
+
+const DATABASE: &str = "[database.app]\n[handler.ad]\ndatabases = ['app']";
+
+fn run(home: &Home, arguments: &[&str]) -> CommandOutput {
+    cleave(&[arguments, &["--server", &home.url()]].concat())
+}
+
+fn back_up(home: &Home) -> CommandOutput {
+    let data = home.data().display().to_string();
+    cleave(&["backup", &format!("{data}.tgz"), "--force", "--data", &data])
+}
+
+fn send(home: &Home) -> bool {
+    let request = Req::to(&endpoints::SEND_MESSAGE.at("jobs")).json(&json!({"text": "a"}));
+    home.api.send(request).status.is_success()
+}
+
+fn lost(home: &Home) -> Vec<String> {
+    let all = home.api.fetch(&endpoints::ATTENTION).items.into_iter();
+    all.filter(|concern| concern.text.contains("accept-loss"))
+        .map(|concern| concern.name)
+        .collect()
+}
+
+fn restart_with_engine(home: &mut Home, url: &str) {
+    home.interrupt();
+    let rules = format!("[queue]\nengine = '{url}'\ndurability = 'memory'");
+    fs::write(home.rules_file(), rules).expect("the file is writable");
+    home.restart();
+}
+
+#[test]
+fn lost_files_stop_backups_until_each_loss_is_accepted() {
+    let mut home = Home::with(&[]).rules(DATABASE).start();
+    let archive = home.data().with_extension("tgz");
+    back_up(&home).ok();
+    let good = fs::read(&archive).unwrap();
+    home.interrupt();
+    fs::write(home.data().join("queue.db"), "").unwrap();
+    fs::remove_file(home.data().join("traces.db")).unwrap();
+    for folder in ["blobs", "databases"] {
+        fs::remove_dir_all(home.data().join(folder)).unwrap();
+    }
+
+    let names = ["blobs", "database.app", "queue.db"];
+    let refusal = back_up(&home).failed(1).stderr;
+    assert!(names.iter().all(|name| refusal.contains(name)), "{refusal}");
+    home.restart();
+    home.kill();
+    home.restart();
+    run(&home, &["accept-loss", ""]).failed(2);
+    run(&home, &["accept-loss", "queue"]).failed(1);
+    for (index, name) in names.iter().enumerate() {
+        assert_eq!(lost(&home), names[index..]);
+        back_up(&home).failed(1);
+        run(&home, &["accept-loss", name]).ok();
+    }
+    assert_eq!(fs::read(&archive).unwrap(), good);
+    back_up(&home).ok();
+
+    fs::write(&archive, good).unwrap();
+    let data = home.data().display().to_string();
+    for options in [&["--force"][..], &["--force", "--as-copy"]] {
+        home.kill();
+        cleave(&[&["restore", archive.to_str().unwrap(), "--data", &data], options].concat()).ok();
+        home.restart();
+        assert_eq!(lost(&home), [""; 0], "{options:?}");
+    }
+}
+
+#[test]
+fn node_that_has_lost_its_file_confirms_nothing() {
+    let mut home = Home::with(&[]).start();
+    let file = home.data().join("queue.db");
+    let former = fs::read(&file).unwrap();
+    assert!(send(&home));
+
+    fs::remove_file(&file).unwrap();
+    assert!(!send(&home));
+    assert_eq!(home.api.send(Req::get("/readyz")).status, 503);
+    back_up(&home).failed(1);
+    assert!(
+        run(&home, &["accept-loss", "queue.db"])
+            .failed(1)
+            .stderr
+            .contains("restart")
+    );
+    home.interrupt();
+    home.restart();
+    run(&home, &["accept-loss", "queue.db"]).ok();
+    assert!(send(&home));
+
+    // As `cp` does it, which keeps the inode.
+    fs::write(&file, former).unwrap();
+    assert_eq!(lost(&home), ["queue.db"]);
+    assert!(!send(&home));
+}
+
+#[test]
+#[ignore = "needs redis"]
+fn change_of_engine_needs_attention_only_if_it_leaves_messages() {
+    let server = servers::redis(&[]);
+    let mut home = Home::with(&[]).start();
+    assert!(send(&home));
+    restart_with_engine(&mut home, &server.url());
+    wait_concern(&home, "queue", "jobs", "will not be processed");
+
+    assert!(send(&home));
+    let respelled = server.url().replace("redis:", "valkey:");
+    for (url, losses) in [(respelled.as_str(), 0), ("sqlite", 1), (&server.url(), 0)] {
+        restart_with_engine(&mut home, url);
+        assert_eq!(lost(&home).len(), losses, "{url}");
+    }
+    run(&home, &["queue", "purge", "jobs", "--yes"]).ok();
+    restart_with_engine(&mut home, "sqlite");
+    assert_eq!(lost(&home), [""; 0]);
+}
+
+/// Checks a server that returns without its data under a running node, which has this number of stores in it.
+fn check_emptied(mut server: Server, more_rules: &str, stores: usize) {
+    let rules = format!("[queue]\nengine = 'URL'\ndurability = 'memory'\n{more_rules}");
+    let home = Home::with(&[])
+        .rules(&rules.replace("URL", &server.url()))
+        .start();
+    wait_for("the ids of the server", || {
+        let known = fs::read_to_string(home.data().join("identity/stores.json")).unwrap_or_default();
+        if known.matches("_server").count() == stores { Ok(()) } else { Err(known) }
+    });
+    server.kill();
+    assert_eq!(lost(&home), [""; 0]);
+    back_up(&home).ok();
+
+    server.restart_empty();
+    let names = wait_for("the loss", || {
+        let names = lost(&home);
+        if names.len() == stores { Ok(names) } else { Err(format!("{names:?}")) }
+    });
+    for name in names {
+        back_up(&home).failed(1);
+        run(&home, &["accept-loss", &name]).ok();
+    }
+    back_up(&home).ok();
+}
+
+#[test]
+#[ignore = "needs nats"]
+fn emptied_nats_needs_attention() {
+    check_emptied(servers::nats(&[]), "", 1);
+}
+
+#[test]
+#[ignore = "needs postgres"]
+fn emptied_postgres_needs_attention_for_queues_and_for_handlers() {
+    let rules = "[database.app]\nurl = 'URL'\nprivileged = true\n[handler.ad]\ndatabases = ['app']";
+    check_emptied(servers::postgres(&[]), rules, 2);
+}
