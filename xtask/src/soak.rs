@@ -102,6 +102,14 @@ const BACKUPS: SoakTest = SoakTest {
     count: 20,
 };
 
+const OPERATORS: SoakTest = SoakTest {
+    name: "operators",
+    binary: INTEGRATION,
+    test: "queue_operator::",
+    variable: "CLEAVE_OPERATORS",
+    count: 20,
+};
+
 const UPGRADE: SoakTest = SoakTest {
     name: "upgrade",
     binary: INTEGRATION,
@@ -158,7 +166,7 @@ const TUTORIAL: SoakTest = SoakTest {
     count: 1,
 };
 
-const TESTS: [&SoakTest; 15] = [
+const TESTS: [&SoakTest; 16] = [
     &POWER_CUTS,
     &KILLS,
     &SERVERS,
@@ -167,6 +175,7 @@ const TESTS: [&SoakTest; 15] = [
     &MACHINES,
     &FAILOVERS,
     &BACKUPS,
+    &OPERATORS,
     &UPGRADE,
     &QUERIES,
     &VERDICTS,
@@ -197,6 +206,7 @@ Names (default: all):
               (about eight minutes; needs Postgres)
   backups     20 backups under write load, each restored and checked. Prints the longest write
               during and between them
+  operators   20 random sequences of deletions, retries, moves, backups and restarts, on all queue engines
   upgrade     2 upgrades of a cluster, machine by machine, with the home node first and last.
               Builds the two previous releases once, below target/soak, unless --previous is set
   queries     3 comparisons of two placements, whose numbers of queries must be exact

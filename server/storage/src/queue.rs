@@ -24,9 +24,11 @@ mod moves;
 mod outbox;
 mod receiver;
 mod schedule;
+mod sender;
 mod settings;
 mod sqlite;
 mod stats;
+mod stores;
 #[cfg(test)]
 mod test_harness;
 #[cfg(test)]
@@ -46,8 +48,7 @@ use cleave_core::shutdown::Tasks;
 use cleave_db::Synchronous;
 use messaging::postgres::home::HomeLease;
 use messaging::{
-    Edit, Fence, Lease, MessageId, NewMessage, QueueOptions, ReplayFrom, Result, Selection, Settled,
-    Settlement, StoredMessage, TOPIC_HEADER,
+    Fence, Lease, MessageId, NewMessage, QueueOptions, ReplayFrom, Result, Settled, Settlement, TOPIC_HEADER,
 };
 use parking_lot::Mutex;
 use protocol::{HandlerName, QueueName, TraceContext};
@@ -68,8 +69,10 @@ pub use messaging::Error;
 pub use moves::{MoveError, servers_of_moves};
 pub use receiver::Receiver;
 pub use schedule::{Destination, Schedule, ScheduleRunner, parse_cron, parse_time_zone};
+pub use sender::current_sender;
 pub use settings::{ConsumerSettings, QueueSettings};
 pub use stats::{QueueTotals, WAIT_BOUNDS_MS};
+pub use stores::QueueStore;
 
 use engines::{ConnectedEngine, Engines};
 use home_engine::HomeStorage;
@@ -251,25 +254,6 @@ impl Queues {
         }
     }
 
-    /// Returns the selected messages with ids below `before`, newest first, at most `limit`.
-    pub async fn messages(
-        &self,
-        selection: &Selection,
-        before: Option<MessageId>,
-        limit: u32,
-    ) -> Result<Vec<StoredMessage>> {
-        let connected = self.connected(&selection.queue);
-        connected
-            .call(|engine| engine.messages(selection, before, limit))
-            .await
-    }
-
-    /// Returns a message with its complete body and all its failed attempts, or `None` if there is none.
-    pub async fn message(&self, queue: &QueueName, id: MessageId) -> Result<Option<StoredMessage>> {
-        let connected = self.connected(queue);
-        connected.call(|engine| engine.message(queue, id)).await
-    }
-
     /// Returns true if another span than `trace` has sent a message, so that a sender learns that its own one was dropped
     /// as a duplicate. Returns `None` if the message is no longer kept.
     pub async fn is_duplicate(&self, queue: &QueueName, id: MessageId, trace: TraceContext) -> Option<bool> {
@@ -279,30 +263,6 @@ impl Queues {
         }
         let stored = self.message(queue, id).await.ok()??;
         Some(stored.trace != Some(trace))
-    }
-
-    /// Returns the number of selected messages.
-    pub async fn count(&self, selection: &Selection) -> Result<u64> {
-        let connected = self.connected(&selection.queue);
-        connected.call(|engine| engine.count(selection)).await
-    }
-
-    /// Makes selected dead messages ready again with all their tries. Returns their number.
-    pub async fn retry(&self, selection: &Selection) -> Result<u64> {
-        let connected = self.connected(&selection.queue);
-        connected.call(|engine| engine.retry(selection)).await
-    }
-
-    /// Deletes selected messages. Returns their number.
-    pub async fn delete(&self, selection: &Selection) -> Result<u64> {
-        let connected = self.connected(&selection.queue);
-        connected.call(|engine| engine.delete(selection)).await
-    }
-
-    /// Changes a message that is neither leased nor done. Returns false if there is no such message.
-    pub async fn edit(&self, queue: &QueueName, id: MessageId, edit: Edit) -> Result<bool> {
-        let connected = self.connected(queue);
-        connected.call(|engine| engine.edit(queue, id, edit)).await
     }
 
     /// Moves the cursor of a subscribed queue, see [`messaging::Engine::replay`].

@@ -7,7 +7,7 @@ use messaging::conformance::servers::{self, Server};
 use protocol::api::queues::{Message, QueueMove};
 use serde_json::{Value, json};
 
-use crate::support::{CommandOutput, Home, Req, cleave};
+use crate::support::{CommandOutput, Home, Req, cleave, wait_for};
 
 /// Number of messages with order keys, and of these keys.
 const MESSAGES: usize = 300;
@@ -123,4 +123,136 @@ fn weak_engine_is_refused() {
     let refused = run(&home, &["queue", "move", "orders", "--to", &server.url()]).failed(1);
     assert!(refused.stderr.contains("appendfsync"), "{}", refused.stderr);
     assert_eq!(messages(&home).len(), 1);
+}
+
+/// The configuration with which every version of NATS is accepted.
+const WEAK: &str = "[queue]\ndurability = \"process\"\n";
+
+fn start_move(home: &Home, to: &str) {
+    let request = Req::new(Method::POST, "/api/v1/queues/orders/move");
+    home.api
+        .send(request.json(&json!({"to": to})))
+        .expect::<QueueMove>();
+}
+
+fn refusal(home: &Home, to: &str) -> String {
+    run(home, &["queue", "move", "orders", "--to", to])
+        .failed(1)
+        .stderr
+}
+
+fn sizes(home: &Home) -> Vec<u64> {
+    messages(home).iter().map(|message| message.body_bytes).collect()
+}
+
+fn send_sizes(home: &Home, sizes: &[u64]) {
+    for size in sizes {
+        send(
+            home,
+            &json!({"text": "x".repeat(*size as usize), "order_key": "anna"}),
+        );
+    }
+}
+
+/// Restarts a node in a move that an earlier version has accepted without checks.
+fn restart_in_move(home: &mut Home, [from, to]: [&str; 2]) {
+    home.interrupt();
+    let records = json!({"orders": {
+        "id": 7, "from": from, "to": to, "was_paused": false, "copied": 0, "is_complete": false, "batch": []
+    }});
+    std::fs::write(home.data().join("queue-moves.json"), records.to_string())
+        .expect("the file can be written");
+    home.restart();
+}
+
+fn restart_with_engine(home: &mut Home, engine: &str) {
+    let rules = format!("{WEAK}[queue.orders]\nengine = \"{engine}\"\n");
+    std::fs::write(home.rules_file(), rules).expect("the file can be written");
+    home.interrupt();
+    home.restart();
+}
+
+fn wait_until_stuck(home: &Home) {
+    wait_for("the move to need attention", || {
+        let concerns = home.api.send(Req::get("/api/v1/attention")).text();
+        concerns
+            .contains("cleave queue move orders --to sqlite")
+            .then_some(())
+            .ok_or(concerns)
+    });
+}
+
+#[test]
+#[ignore = "needs nats"]
+fn move_with_too_large_message_is_refused_or_can_be_reversed() {
+    let mut server = servers::nats(&[]);
+    let mut home = Home::with(&["currency"]).rules(WEAK).start();
+    send_sizes(&home, &[1, 1_000_000, 3]);
+    let refused = refusal(&home, &server.url());
+    assert!(refused.contains("`max_payload`"), "{refused}");
+
+    restart_in_move(&mut home, ["sqlite", &server.url()]);
+    wait_until_stuck(&home);
+    send_sizes(&home, &[4]);
+    home.wait_queue("orders", |queue| queue.ready + queue.delayed == 4);
+    let stuck: QueueMove = home.api.get("/api/v1/queues/orders/move");
+    assert_eq!((stuck.copied, stuck.remaining), (1, Some(3)));
+
+    server.kill();
+    start_move(&home, "sqlite");
+    server.restart();
+    run(&home, &["queue", "move", "orders"]).ok();
+    assert_eq!(sizes(&home), [1, 1_000_000, 3, 4]);
+    home.wait_queue("orders", |queue| !queue.paused);
+}
+
+#[test]
+#[ignore = "needs nats"]
+fn move_to_small_engine_is_refused_or_gets_the_limit_of_the_configuration() {
+    let server = servers::nats(&[]);
+    let small = format!("{}?max_bytes=1MiB", server.url());
+    let mut home = Home::with(&["currency"]).rules(WEAK).start();
+    let sent = Vec::from_iter(50_000..50_040);
+    send_sizes(&home, &sent);
+    let refused = refusal(&home, &small);
+    assert!(refused.contains("`max_bytes`"), "{refused}");
+
+    restart_in_move(&mut home, ["sqlite", &small]);
+    wait_until_stuck(&home);
+    assert_eq!(sizes(&home).len(), sent.len());
+
+    restart_with_engine(&mut home, &small.replace("1MiB", "16MiB"));
+    run(&home, &["queue", "move", "orders"]).ok();
+    assert_eq!(sizes(&home), sent);
+}
+
+#[test]
+#[ignore = "needs redis"]
+fn store_is_recognized_with_another_host_name_and_password() {
+    let server = servers::redis(&[("maxmemory", "64mb")]);
+    let url = format!("redis://default:hunter2@{}", server.host());
+    let alias = url.replace("127.0.0.1", "localhost");
+    let mut home = Home::with(&["currency"]).start();
+    send_sizes(&home, &[1, 2, 3]);
+    run(&home, &["queue", "move", "orders", "--to", &url]).ok();
+    let refused = refusal(&home, &alias);
+    assert!(refused.contains("already has it"), "{refused}");
+
+    // The server refuses the recorded credentials.
+    let file = home.data().join("queue-moves.json");
+    let outdated = std::fs::read_to_string(&file)
+        .unwrap()
+        .replace("default:hunter2", "former:wrong");
+    for engine in [&alias, &url] {
+        std::fs::write(&file, &outdated).unwrap();
+        restart_with_engine(&mut home, engine);
+        assert_eq!(sizes(&home), [1, 2, 3]);
+    }
+
+    let before = messages(&home);
+    run(&home, &["queue", "pause", "orders"]).ok();
+    restart_in_move(&mut home, [&url, &alias]);
+    run(&home, &["queue", "move", "orders"]).ok();
+    home.wait_queue("orders", |queue| !queue.paused);
+    assert_eq!(messages(&home), before);
 }

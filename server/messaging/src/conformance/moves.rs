@@ -5,7 +5,7 @@ use std::time::Duration;
 use protocol::api::queues::MessageState;
 
 use super::case::{Case, CaseResult, Context, HOUR, case, ensure, ensure_eq, error, message, queue};
-use crate::{Edit, FailedAttempt, History, Settled};
+use crate::{BODY_BYTES_MAX, Edit, FailedAttempt, History, Settled};
 
 pub fn cases() -> Vec<Case> {
     vec![
@@ -13,6 +13,7 @@ pub fn cases() -> Vec<Case> {
         case!(moved_message_keeps_its_attempts),
         case!(moved_dead_message_holds_up_no_others),
         case!(raised_ids_exceed_those_of_the_former_engine),
+        case!(message_within_the_capacity_is_accepted),
     ]
 }
 
@@ -68,6 +69,23 @@ async fn raised_ids_exceed_those_of_the_former_engine(context: &Context) -> Case
     );
     let listed = context.engine.ids_after(&context.queue, first, 10).await?;
     ensure_eq!(listed, [second, third], "messages are read across the gap");
+    Ok(())
+}
+
+async fn message_within_the_capacity_is_accepted(context: &Context) -> CaseResult {
+    let capacity = context.engine.capacity().await?;
+    // The rest is for the sender, the trace and the settings.
+    let largest = capacity
+        .message
+        .map_or(usize::MAX, |limit| limit.bytes as usize - 1_024);
+    let bytes = largest.min(BODY_BYTES_MAX);
+    ensure!(
+        capacity.free.is_none_or(|free| free.bytes > bytes as u64),
+        "a new engine has space"
+    );
+    context
+        .send(context.with(|message| message.body = vec![0; bytes].into()))
+        .await?;
     Ok(())
 }
 
@@ -141,7 +159,7 @@ async fn moved_dead_message_holds_up_no_others(context: &Context) -> CaseResult 
         (MessageState::Dead, Some(error("no route"))),
         "a moved message stays dead and keeps its error"
     );
-    let selection = context.select(|selection| selection.ids = vec![dead]);
+    let selection = context.all().with_id(dead);
     ensure_eq!(context.engine.retry(&selection).await?, 1, "it can be retried");
     let retried = context.lease().await?;
     ensure_eq!(

@@ -57,6 +57,12 @@ struct StorageSettings {
 }
 
 impl ServerSettings {
+    /// Returns what is left of `max_file_store`.
+    pub(super) fn unused_bytes(&self) -> Option<i64> {
+        let limit = self.jetstream.config.max_storage;
+        (limit > 0).then(|| limit - self.jetstream.stats.storage)
+    }
+
     /// Returns the space that the server has left for a stream of a cluster, or `None` if it does not store the stream.
     pub(super) fn free_bytes(&self, stream: &Info) -> Option<i64> {
         let limit = self.jetstream.config.max_storage;

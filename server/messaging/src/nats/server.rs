@@ -12,7 +12,7 @@ use async_nats::jetstream::context::{PublishError, PublishErrorKind};
 use async_nats::jetstream::message::{PublishMessage, StreamMessage};
 use async_nats::jetstream::response::Response;
 use async_nats::jetstream::stream::{DeleteStatus, DirectGetErrorKind, RawMessageErrorKind};
-use async_nats::jetstream::{self, Context, ErrorCode};
+use async_nats::jetstream::{self, ErrorCode};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use serde_json::json;
 
 use super::connection::Connection;
 use super::promise::Promise;
+use super::requests::Requests;
 use super::reserve::Reserve;
 use super::stream::Stream;
 use super::unix_ms;
@@ -29,7 +30,7 @@ use crate::health::Health;
 use crate::records::Queues;
 use crate::records::server::{BoxError, Failure, NoSpace, Server, TopicState, Tried};
 use crate::records::store::{Draft, Record, Store, lacks_space};
-use crate::{EngineKind, Guarantee, Result};
+use crate::{Capacity, EngineKind, Guarantee, Result};
 
 /// Header with the head of a record as JSON.
 const HEAD: &str = "Cleave-Head";
@@ -45,13 +46,13 @@ const RECORD_BYTES: usize = 512;
 /// The server, the account or the stream has reached its limit in bytes.
 pub(super) const NO_SPACE: NoSpace = NoSpace(
     "the storage of JetStream is full; process or purge messages, or raise `max_file_store` of the server, the limit of \
-     the account or `max_bytes` of the stream",
+     the account or `max_bytes` of the stream; dedupe keys of finished messages take space until their `dedupe_window` ends",
 );
 
 /// The streams of one installation.
 pub(super) struct Nats {
     pub connection: Connection,
-    pub context: Context,
+    pub requests: Arc<Requests>,
     /// Stream with the records of all queues.
     pub queues: Arc<Stream>,
     pub topics: HashMap<QueueName, Arc<Stream>>,
@@ -105,13 +106,15 @@ impl Nats {
             .headers(headers)
             .payload(draft.payload.clone());
         let answer = async {
-            self.context
+            self.requests
+                .context
                 .send_publish(subject.to_owned(), message)
                 .await?
                 .await
         };
-        answer
-            .await
+        self.requests
+            .answer(answer)
+            .await?
             .map(|answer| answer.sequence)
             .map_err(|error| self.classify(error))
     }
@@ -134,10 +137,7 @@ impl Nats {
             // Whichever stream it was, all share this limit.
             self.reserve.set_full();
             Failure::NoSpace(NO_SPACE)
-        } else if error.kind() == PublishErrorKind::MaxPayloadExceeded
-            // Codes are those of HTTP: from 500 on, the server or its leader is not ready.
-            || reported.is_some_and(|error| error.code() < 500)
-        {
+        } else if error.kind() == PublishErrorKind::MaxPayloadExceeded || reported.is_some_and(is_permanent) {
             Failure::Permanent(error.into())
         } else {
             temporary(error)
@@ -158,9 +158,21 @@ impl Server for Nats {
         self.promise.require()
     }
 
+    fn defect(&self) -> Option<String> {
+        self.promise.defect()
+    }
+
     fn record_limit(&self) -> (usize, &'static str) {
         let remedy = "raise `max_payload` in the configuration of the server";
         (self.connection.client.max_payload(), remedy)
+    }
+
+    fn free_space(&self) -> BoxFuture<'_, Result<Capacity>> {
+        Box::pin(async move {
+            let remedy =
+                "raise `max_bytes` in the URL, the limit of the account or `max_file_store` of the server";
+            Ok(Capacity::with_free(self.queues.free_bytes().await?, remedy))
+        })
     }
 
     fn lack_of_space(&self) -> Option<NoSpace> {
@@ -185,7 +197,11 @@ impl Server for Nats {
 
     fn newest<'a>(&'a self, subject: &'a str) -> BoxFuture<'a, Tried<Option<Record>>> {
         Box::pin(async move {
-            match self.queues.handle.get_last_raw_message_by_subject(subject).await {
+            match self
+                .requests
+                .answer(self.queues.handle.get_last_raw_message_by_subject(subject))
+                .await?
+            {
                 Err(error) if error.kind() == RawMessageErrorKind::NoMessageFound => Ok(None),
                 read => Ok(Some(read.map_err(temporary)?.into())),
             }
@@ -197,7 +213,8 @@ impl Server for Nats {
             let subject = format!("STREAM.MSG.DELETE.{}", self.queues.wanted.name);
             // Overwriting the old data would cost time and protects nothing, because replaced records are not overwritten either.
             let request = json!({ "seq": seq, "no_erase": true });
-            match self.context.request(subject, &request).await.map_err(temporary)? {
+            let removal = self.requests.context.request(subject, &request);
+            match self.requests.answer(removal).await?.map_err(temporary)? {
                 Response::<DeleteStatus>::Ok(_) => Ok(()),
                 Response::Err { error } => Err(temporary(error)),
             }
@@ -249,7 +266,8 @@ impl Server for Nats {
 
     fn delete_before<'a>(&'a self, topic: &'a QueueName, offset: u64) -> BoxFuture<'a, Tried<()>> {
         Box::pin(async move {
-            let purged = self.topics[topic].handle.purge().sequence(offset).await;
+            let purge = self.topics[topic].handle.purge().sequence(offset);
+            let purged = self.requests.answer(purge.into_future()).await?;
             purged.map(drop).map_err(|error| Failure::Permanent(error.into()))
         })
     }
@@ -268,10 +286,10 @@ impl Server for Nats {
 }
 
 async fn read_from(stream: &Stream, seq: u64) -> Tried<Option<Record>> {
-    match stream.handle.direct_get(seq).await {
+    match stream.requests.answer(stream.handle.direct_get(seq)).await? {
         // Any replica answers, and this one can be behind. Only the leader knows for sure.
         Err(error) if error.kind() == DirectGetErrorKind::NotFound => {
-            match stream.handle.get_raw_message(seq).await {
+            match stream.requests.answer(stream.handle.get_raw_message(seq)).await? {
                 Err(error) if error.kind() == RawMessageErrorKind::NoMessageFound => Ok(None),
                 read => Ok(Some(read.map_err(temporary)?.into())),
             }
@@ -306,6 +324,15 @@ fn temporary(error: impl Into<BoxError>) -> Failure {
     Failure::Temporary(error.into())
 }
 
+/// Returns true if repeating a write cannot help. Codes are those of HTTP: from 500 on, the server or its leader is not ready.
+fn is_permanent(error: &jetstream::Error) -> bool {
+    const TOO_MANY_REQUESTS: usize = 429;
+
+    // A message with the same id is still being replicated. It can be an earlier try of this write.
+    let is_in_progress = error.error_code() == ErrorCode::STREAM_DUPLICATE_MESSAGE_CONFLICT;
+    error.code() < 500 && error.code() != TOO_MANY_REQUESTS && !is_in_progress
+}
+
 /// Returns the error that JetStream itself reported, if there is one.
 fn reported_error<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a jetstream::Error> {
     let mut next = Some(error);
@@ -316,4 +343,22 @@ fn reported_error<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a jetstre
         next = error.source();
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overload_and_unfinished_replication_are_temporary() {
+        for (code, number, expected) in [
+            (429, 10_167, false),
+            (409, 10_158, false),
+            (503, 10_008, false),
+            (400, 10_054, true),
+        ] {
+            let error = serde_json::from_value(json!({ "code": code, "err_code": number })).unwrap();
+            assert_eq!(is_permanent(&error), expected, "{number}");
+        }
+    }
 }

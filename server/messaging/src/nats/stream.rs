@@ -4,12 +4,12 @@
 //! exceeds the limit of the account. A cluster above `max_file_store` elects no leader, so nothing can be deleted any more.
 //! So a limit is never lowered to near the content, and writes stay clear of all limits that can be read.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
 use std::time::Duration;
 
-use async_nats::jetstream::Context;
-use async_nats::jetstream::context::CreateStreamError;
+use async_nats::jetstream::context::{CreateStreamError, CreateStreamErrorKind};
 use async_nats::jetstream::stream::{self, Config, DiscardPolicy, Info, RetentionPolicy, StorageType};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -21,6 +21,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::address::Address;
 use super::failed;
 use super::preflight::{ServerSettings, is_in_cluster, read_settings};
+use super::requests::Requests;
 use super::server::NO_SPACE;
 use crate::records::names::{Names, to_token};
 use crate::{Result, TopicOptions};
@@ -38,7 +39,7 @@ pub(super) struct Stream {
     pub handle: stream::Stream<()>,
     /// Settings with which it is created. A limit of -1 is none.
     pub wanted: Config,
-    context: Context,
+    pub requests: Arc<Requests>,
     /// True if the server accepts more messages than `wanted`.
     has_higher_limit: AtomicBool,
     /// `max_msg_size`, which an operator can set.
@@ -72,24 +73,31 @@ struct AccountLimits {
 }
 
 impl Shared {
-    pub(super) async fn read(context: &Context, monitors: Vec<String>) -> Self {
+    pub(super) async fn read(requests: &Requests, monitors: Vec<String>) -> Self {
         let reads: Vec<_> = monitors.iter().map(|monitor| read_settings(monitor)).collect();
         let request = json!({});
-        let (account, answers) = tokio::join!(context.request("INFO", &request), join_all(reads));
+        let (account, answers) = tokio::join!(
+            requests.answer(requests.context.request("INFO", &request)),
+            join_all(reads)
+        );
         Self {
             // The user may lack the right to read the limits.
-            account: account.unwrap_or_default(),
+            account: account.ok().and_then(std::result::Result::ok).unwrap_or_default(),
             servers: monitors.into_iter().zip(answers).collect(),
         }
     }
 }
 
 impl Stream {
-    pub(super) async fn new(context: &Context, wanted: Config) -> Result<Self> {
+    pub(super) async fn new(requests: &Arc<Requests>, wanted: Config) -> Result<Self> {
         Ok(Self {
-            handle: context.get_stream_no_info(&wanted.name).await.map_err(failed)?,
+            handle: requests
+                .context
+                .get_stream_no_info(&wanted.name)
+                .await
+                .map_err(failed)?,
             wanted,
-            context: context.clone(),
+            requests: Arc::clone(requests),
             has_higher_limit: AtomicBool::new(false),
             record_bytes_max: AtomicUsize::new(usize::MAX),
             allowance: AtomicI64::new(0),
@@ -101,11 +109,13 @@ impl Stream {
     /// Returns settings and state, as the leader knows them.
     pub(super) async fn info(&self) -> Result<Info> {
         let name = &self.wanted.name;
+        let unreadable = |reason: String| failed(format!("cannot read the stream `{name}`: {reason}"));
         let info = self
-            .handle
-            .get_info()
+            .requests
+            .answer(self.handle.get_info())
             .await
-            .map_err(|error| failed(format!("cannot read the stream `{name}`: {error}")))?;
+            .map_err(|error| unreadable(error.to_string()))?
+            .map_err(|error| unreadable(error.to_string()))?;
         if is_in_cluster(&info)
             && info
                 .cluster
@@ -121,8 +131,18 @@ impl Stream {
 
     /// Creates the stream unless it exists.
     pub(super) async fn create(&self) -> std::result::Result<Info, CreateStreamError> {
-        let stream = self.context.get_or_create_stream(self.wanted.clone()).await?;
+        let request = Box::pin(self.requests.context.get_or_create_stream(self.wanted.clone()));
+        let answer = self.requests.answer(request).await;
+        let stream = answer.map_err(|_| CreateStreamErrorKind::TimedOut)??;
         Ok(stream.cached_info().clone())
+    }
+
+    pub(super) async fn update(&self, config: &Config) -> std::result::Result<Info, CreateStreamError> {
+        let answer = self
+            .requests
+            .answer(self.requests.context.update_stream(config))
+            .await;
+        answer.map_err(|_| CreateStreamErrorKind::TimedOut)?
     }
 
     /// Returns the existing settings with those that the configuration decides.
@@ -201,7 +221,7 @@ impl Stream {
     pub(super) fn record_bytes_max(&self) -> usize {
         self.record_bytes_max
             .load(Relaxed)
-            .min(self.context.client().max_payload())
+            .min(self.requests.context.client().max_payload())
     }
 
     /// Takes note of the current limits. Returns the free space in bytes, or `None` if no limit is known.
@@ -237,6 +257,18 @@ impl Stream {
         free
     }
 
+    /// Asks for the free space. Unlike a write, it also considers `max_file_store` of a single server.
+    pub(super) async fn free_bytes(&self) -> Result<Option<u64>> {
+        let monitors = self.monitors.lock().clone();
+        let (info, shared) = tokio::join!(self.info(), Shared::read(&self.requests, monitors));
+        let info = info?;
+
+        let single = shared.servers.first().filter(|_| !is_in_cluster(&info));
+        let in_server = single.and_then(|(_, answer)| answer.as_ref().ok()?.unused_bytes());
+        let free = self.measure(&info, &shared).into_iter().chain(in_server).min();
+        Ok(free.map(|free| free.max(0).unsigned_abs()))
+    }
+
     /// Fails with [`NO_SPACE`] if a write would come near a limit. The result must be kept until the write has ended.
     pub(super) async fn take_space(&self, bytes: usize) -> Result<Option<SemaphorePermit<'_>>> {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
@@ -249,7 +281,7 @@ impl Stream {
             return Ok(None);
         }
         let monitors = self.monitors.lock().clone();
-        let (info, shared) = tokio::join!(self.info(), Shared::read(&self.context, monitors));
+        let (info, shared) = tokio::join!(self.info(), Shared::read(&self.requests, monitors));
         if self.measure(&info?, &shared).is_some_and(|free| free < bytes) {
             return Err(failed(NO_SPACE));
         }

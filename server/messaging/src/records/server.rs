@@ -13,7 +13,7 @@ use protocol::QueueName;
 use super::Queues;
 use super::store::{Draft, Record, Store};
 use crate::health::Health;
-use crate::{Guarantee, Result};
+use crate::{Capacity, Guarantee, Result};
 
 pub(crate) type BoxError = Box<dyn StdError + Send + Sync>;
 /// Outcome of one try of a step.
@@ -58,8 +58,16 @@ pub(crate) trait Server: Send + Sync {
         Ok(())
     }
 
+    /// Returns a setting that must be changed, although messages can still be sent and processed.
+    fn defect(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the size of the largest record in bytes, and how to raise it.
     fn record_limit(&self) -> (usize, &'static str);
+
+    /// Returns the space for further messages of queues.
+    fn free_space(&self) -> BoxFuture<'_, Result<Capacity>>;
 
     /// Returns the reason if the storage is full.
     fn lack_of_space(&self) -> Option<NoSpace>;

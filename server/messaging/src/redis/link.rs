@@ -1,7 +1,7 @@
 //! `ServerLink`: the connection to the server, which is replaced after errors.
 //!
-//! - A call ends within [`CALL_TIMEOUT`]. While there is no connection, it waits for a new one as long as [`Health`]
-//!   allows. It is never sent twice.
+//! - A call waits for as long as earlier ones are answered. While there is no connection, it waits for a new one as long
+//!   as [`Health`] allows. It is never sent twice.
 //! - A connection is replaced if it is silent for [`SILENCE_MAX`], if its server became a replica, or if the Sentinels
 //!   change the master. Its calls then end at once.
 //! - The settings of the server are read at each check. While they are too weak, only new messages are refused.
@@ -13,6 +13,7 @@ use ::redis::{RedisError, Value};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::task::TaskTracker;
 
 use super::events::Events;
 use super::failure::{Consequence, explain, failed, temporary};
@@ -26,8 +27,8 @@ use super::target::{Connected, Connection, SILENCE_MAX, Target};
 use crate::health::{self, Health, Obstacle, SILENT};
 use crate::{EngineKind, Error, Guarantee, Result};
 
-/// Maximum duration of a call.
-const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time that one answer with messages may take to arrive, while the connection for events shows that the server is there.
+const READING_MAX: Duration = Duration::from_secs(30);
 /// Time that replicas have to confirm a change. It is enough to find out that one of them is lost.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(8);
 /// Interval at which the server and the Sentinels are checked.
@@ -68,6 +69,8 @@ pub(super) struct ServerLink {
     refusal: Mutex<Option<String>>,
     /// Time of the last answer to a call.
     answered: Mutex<Instant>,
+    /// Calls that wait for bodies of messages.
+    readings: TaskTracker,
 }
 
 impl ServerLink {
@@ -98,6 +101,7 @@ impl ServerLink {
             state: watch::Sender::new(State::Closed),
             refusal: Mutex::default(),
             answered: Mutex::new(Instant::now()),
+            readings: TaskTracker::new(),
         };
         link.adopt(connected);
         Ok(link)
@@ -133,6 +137,12 @@ impl ServerLink {
         self.execute(call, false).await
     }
 
+    pub(super) async fn read_settings(&self) -> Result<ServerSettings> {
+        let connection = self.connection().await?;
+        let settings = ServerSettings::read(&mut connection.events.clone()).await;
+        settings.map_err(|error| self.fail(connection.number, &error))
+    }
+
     /// Like [`ServerLink::call`], for a change that a failover must not undo.
     pub(super) async fn commit(&self, call: Call) -> Result<Value> {
         self.execute(call, true).await
@@ -162,7 +172,7 @@ impl ServerLink {
         };
         tokio::select! {
             biased;
-            answer = timeout(CALL_TIMEOUT, answer) => answer.unwrap_or_else(|_| Err(failed(SILENT))),
+            answer = answer => answer,
             failure = self.lost(connection.number) => Err(failure),
         }
     }
@@ -205,6 +215,7 @@ impl ServerLink {
     }
 
     async fn send(&self, connection: &Connection, call: &Call) -> Result<Value> {
+        let _reading = call.is_reading().then(|| self.readings.token());
         let answer = call.send(&mut connection.calls.clone()).await;
         *self.answered.lock() = Instant::now();
         answer.map_err(|error| self.fail(connection.number, &error))
@@ -278,10 +289,13 @@ impl ServerLink {
                 }
                 // A server that answers earlier calls is only busy.
                 let answered = *self.answered.lock();
-                if answered <= since {
+                if answered > since {
+                    since = answered;
+                } else if !self.readings.is_empty() && answered.elapsed() < READING_MAX {
+                    since = Instant::now();
+                } else {
                     return;
                 }
-                since = answered;
             };
             *self.refusal.lock() = answer.err().map(|error| error.reason());
             sleep(CHECK_INTERVAL).await;

@@ -51,6 +51,13 @@ impl ServerSettings {
         self.info.get(name).map_or("", String::as_str)
     }
 
+    /// Returns what is left of `maxmemory`, if that is set.
+    pub(super) fn free_bytes(&self) -> Option<u64> {
+        let limit: u64 = self.info("maxmemory").parse().ok()?;
+        let used = self.info("used_memory").parse().ok()?;
+        (limit > 0).then(|| limit.saturating_sub(used))
+    }
+
     /// Returns a setting. Some are also known without `CONFIG GET`.
     fn setting(&self, name: &str) -> Option<&str> {
         let configured = self.config.as_ref().and_then(|config| config.get(name));

@@ -15,13 +15,17 @@ use crate::records::Queues;
 use crate::records::names::Names;
 use crate::records::server::{BoxError, Failure, NoSpace, Server, TopicState, Tried};
 use crate::records::store::{Draft, Record, Store};
-use crate::{Guarantee, Result};
+use crate::{Capacity, Guarantee, Result};
 
 /// Number of znodes that count deletions. With more, fewer deletions conflict.
 const GUARDS: usize = 256;
 pub(super) const NO_SPACE: NoSpace = NoSpace(
     "the path holds as many messages or bytes as `max_bytes` allows; process or purge messages, or give the servers more \
      memory and raise `max_bytes` in the URL",
+);
+const FULL_OF_KEYS: NoSpace = NoSpace(
+    "the path has reached `max_bytes`, mostly with dedupe keys of finished messages, which a purge does not remove; wait \
+     until their `dedupe_window` ends or raise `max_bytes` in the URL, and shorten `dedupe_window` for later messages",
 );
 
 impl ZooKeeper {
@@ -105,8 +109,18 @@ impl Server for ZooKeeper {
         (self.buffer_max, remedy)
     }
 
+    fn free_space(&self) -> BoxFuture<'_, Result<Capacity>> {
+        let free = self.bytes_max.saturating_sub(self.znodes.lock().bytes);
+        Box::pin(ready(Ok(Capacity {
+            message_bytes_min: znodes::MESSAGE_BYTES_MIN,
+            ..Capacity::with_free(Some(free), "raise `max_bytes` in the URL")
+        })))
+    }
+
     fn lack_of_space(&self) -> Option<NoSpace> {
-        (self.znodes.lock().bytes >= self.bytes_max).then_some(NO_SPACE)
+        let znodes = self.znodes.lock();
+        let cause = if znodes.key_bytes > znodes.bytes / 2 { FULL_OF_KEYS } else { NO_SPACE };
+        (znodes.bytes >= self.bytes_max).then_some(cause)
     }
 
     // Changes of stored messages are never refused, so they need no reserve.

@@ -9,12 +9,13 @@ use bytes::Bytes;
 use zookeeper_client::{Client, Error, MultiReadResult, Stat};
 
 use crate::EngineKind;
+use crate::records::names::Names;
 use crate::records::store::{Draft, Record};
 
 /// Memory that the server needs for a znode besides its data, roughly.
 const ZNODE_BYTES: u64 = 400;
 /// A message counts as at least this much, because a list of the znodes and each start grow with their number.
-const MESSAGE_BYTES_MIN: u64 = 2 << 10;
+pub(super) const MESSAGE_BYTES_MIN: u64 = 2 << 10;
 
 /// What is known about a znode.
 #[derive(Debug, Clone, Copy)]
@@ -24,10 +25,12 @@ pub(super) struct Znode {
     bytes: u64,
     /// True for a message of a queue or a topic that is not finished.
     pub is_message: bool,
+    /// Sequence number of the first record of its message.
+    pub first_seq: u64,
 }
 
 impl Znode {
-    pub(super) fn new(stat: &Stat, is_message: bool) -> Self {
+    pub(super) fn new(stat: &Stat, is_message: bool, first_seq: u64) -> Self {
         Self {
             seq: seq_of(stat),
             version: stat.version,
@@ -37,7 +40,12 @@ impl Znode {
                 0
             }),
             is_message,
+            first_seq,
         }
+    }
+
+    fn key_bytes(&self, path: &str) -> u64 {
+        if !self.is_message && Names::is_reused(path) { self.bytes } else { 0 }
     }
 }
 
@@ -47,6 +55,8 @@ pub(super) struct Znodes {
     /// Paths of the records that are read or removed by their sequence number.
     paths: HashMap<u64, Arc<str>>,
     pub bytes: u64,
+    /// Size of the znodes that are left of finished messages with dedupe keys.
+    pub key_bytes: u64,
     /// Sizes by the path of a topic's range.
     pub topic_bytes: HashMap<String, u64>,
 }
@@ -76,6 +86,7 @@ impl Znodes {
         if let Some(bytes) = self.bytes_of_topic(&path) {
             *bytes += znode.bytes;
         }
+        self.key_bytes += znode.key_bytes(&path);
         self.by_path.insert(path, znode);
         self.bytes += znode.bytes;
         known.is_none_or(|known| known.seq != znode.seq)
@@ -87,6 +98,7 @@ impl Znodes {
             self.paths.remove(&znode.seq);
         }
         self.bytes -= znode.bytes;
+        self.key_bytes -= znode.key_bytes(path);
         if let Some(bytes) = self.bytes_of_topic(path) {
             *bytes -= znode.bytes;
         }

@@ -12,8 +12,8 @@ use crate::cli::Remote;
 use crate::cli::error::Error;
 use crate::cli::output::{eprint_line, prefixed};
 
-/// Additional time to connect to the new engine.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Additional time to connect to the new engine, and to check the messages.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval at which the node is asked for the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum time between two lines about the progress.
@@ -23,6 +23,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 #[command(after_help = "\
 The queue stays in use, and running attempts finish. The node does the work: it continues after Ctrl-C, and after a
 restart. Afterwards, write the new engine into cleave.toml.
+
+The node first checks that the messages fit. To reverse a move, also a running one, name the former engine.
 
 EXAMPLES:
   cleave queue move emails --to redis://queues.example

@@ -55,18 +55,6 @@ impl Queues {
         known.or_else(|| self.declared(queue))
     }
 
-    /// Pauses or resumes leasing from a queue. Returns false if there is no such queue.
-    pub async fn pause(&self, queue: &QueueName, paused: bool) -> Result<bool> {
-        let connected = self.connected(queue);
-        match self.declared(queue) {
-            Some(declared) => {
-                let wanted = WatchedQueue { paused, ..declared };
-                self.pause_in(&connected, queue, &wanted).await.map(|()| true)
-            }
-            None => connected.call(|engine| engine.pause(queue, paused)).await,
-        }
-    }
-
     /// Gives a queue in an engine the pause of `wanted`. Creates it if that is necessary.
     pub(super) async fn pause_in(
         &self,

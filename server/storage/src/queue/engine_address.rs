@@ -20,6 +20,11 @@ const SCHEMES: [(&str, EngineKind); 10] = [
     ("zookeepers", EngineKind::ZooKeeper),
 ];
 
+/// Settings of URLs that select a store. All others are credentials, limits or properties of the connection.
+const PLACE_SETTINGS: [&str; 8] = [
+    "name", "sentinel", "domain", "host", "hostaddr", "port", "dbname", "user",
+];
+
 /// Value of the key `engine`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum EngineAddress {
@@ -93,10 +98,11 @@ impl EngineAddress {
         Some(format!("{scheme}://{hosts}{path}"))
     }
 
-    /// Returns true if both values lead to the same engine.
+    /// Returns true if both values differ at most in passwords and limits. Only the ids of the stores can tell whether other
+    /// spellings lead to the same one.
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        let resolved = (self.resolve(), other.resolve());
-        self == other || matches!(resolved, (Ok(url), Ok(other)) if url == other)
+        let place = |address: &Self| address.resolve().map(|url| url.as_ref().map(EngineUrl::place));
+        self == other || matches!((place(self), place(other)), (Ok(one), Ok(other)) if one == other)
     }
 
     /// Returns the URL of a Postgres server, or the reason why this is none. Reads the variable if there is one.
@@ -142,6 +148,38 @@ impl EngineUrl {
     /// Returns the complete URL, only for the driver.
     pub fn as_str(&self) -> &str {
         self.address.expose()
+    }
+
+    /// Returns the parts that select a store, for comparisons. They can include a token.
+    pub(super) fn place(&self) -> Vec<String> {
+        let text = self.as_str();
+        let Some(((hosts, path), (_, rest))) = self.address.hosts_and_path().zip(text.split_once("://"))
+        else {
+            return vec![text.to_owned()];
+        };
+        let path = path.trim_end_matches('/');
+
+        // The user selects the account in NATS, and the default database in Postgres.
+        let has_own_store =
+            self.kind == EngineKind::Nats || (self.kind == EngineKind::Postgres && path.is_empty());
+        let credentials = rest
+            .rsplit_once('@')
+            .filter(|_| has_own_store)
+            .unwrap_or_default()
+            .0;
+        let user = credentials.split(':').next().unwrap_or_default();
+
+        let query = rest.split_once('?').unwrap_or_default().1;
+        let selects = |setting: &&str| {
+            setting
+                .split_once('=')
+                .is_some_and(|(name, _)| PLACE_SETTINGS.contains(&name))
+        };
+        let mut settings: Vec<_> = query.split('&').filter(selects).collect();
+        settings.sort_unstable();
+
+        let parts = [user, hosts, path].into_iter().chain(settings).map(str::to_owned);
+        parts.chain([self.kind.to_string()]).collect()
     }
 
     /// Returns the engine with its hosts: `Redis at localhost:6379`.
@@ -190,6 +228,31 @@ mod tests {
         }
         let unset = EngineAddress::parse("env:CLEAVE_TEST_VARIABLE_THAT_IS_NOT_SET").unwrap();
         assert!(unset.resolve().unwrap_err().reason.contains("is not set"));
+    }
+
+    #[test]
+    fn passwords_and_limits_select_no_other_store() {
+        for (one, other, is_same) in [
+            ("redis://:old@host", "valkey://me:new@host/", true),
+            (
+                "nats://me:old@host?name=a",
+                "nats://me:new@host?max_bytes=1GiB&name=a",
+                true,
+            ),
+            (
+                "postgres://me@host/db",
+                "postgres://you@host/db?password=new",
+                true,
+            ),
+            ("redis://host", "redis://host/1", false),
+            ("redis://host", "redis://host?name=shop", false),
+            ("redis://host", "nats://host", false),
+            ("nats://me:pw@host", "nats://you:pw@host", false),
+            ("postgres://me@host", "postgres://you@host", false),
+            ("postgres://host?dbname=a", "postgres://host?dbname=b", false),
+        ] {
+            assert_eq!(url(one).place() == url(other).place(), is_same, "{one} {other}");
+        }
     }
 
     #[test]

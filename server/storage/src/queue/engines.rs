@@ -21,7 +21,7 @@ use std::time::Duration;
 use cleave_core::clock::Clock;
 use cleave_core::shutdown::Tasks;
 use futures_util::future::join_all;
-use messaging::{Engine, EngineKind, EngineOptions, Error, Guarantee};
+use messaging::{Engine, EngineKind, EngineOptions, Error, Guarantee, StoreId};
 use protocol::QueueName;
 use protocol::format::plural;
 use tokio::sync::watch;
@@ -30,7 +30,7 @@ use super::engine_address::{EngineAddress, EngineUrl};
 use super::home_engine::{HomeEngine, HomeStorage};
 use super::moves::{MOVES_FILE, MoveRecord};
 use super::schedule::Destination;
-use super::settings::{QueueSettings, full_key};
+use super::settings::QueueSettings;
 
 pub(super) use connected::ConnectedEngine;
 pub(super) use features::check_queue;
@@ -39,9 +39,7 @@ pub(super) use routes::{OldRoute, Routes};
 use deferred::DeferredEngine;
 use plan::{EnginePlan, options_without_topics};
 
-/// Maximum time to connect to a server.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same at the start of the node for a server that does not have to be there.
+/// Time that the start of the node waits for a server that does not have to be there.
 const OPTIONAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
 
 /// Reason why an engine cannot be used.
@@ -105,15 +103,10 @@ impl Engines {
     ) -> Result<Self, OpenError> {
         let plan = Arc::new(EnginePlan::new(settings, moves)?);
         let home = HomeEngine::open(storage, plan.home_options(&settings.options), clock, tasks).await?;
-        if plan.addresses.iter().all(|(url, _)| url.is_some())
-            && let Err(error) = warn_of_unused_messages(&home).await
-        {
-            tracing::warn!(%error, "`{}` cannot be searched for messages", home.engine().guarantee().address);
-        }
         let mut engines = Vec::new();
         let opened = connect_all(&plan, settings, &home, tasks, &mut engines).await;
         let checked = opened.and_then(|()| {
-            let routes = to_routes(&plan, &engines);
+            let routes = to_routes(&plan, moves, &engines);
             features::check(settings, |destination| guarantee(&routes, destination))?;
             Ok(routes)
         });
@@ -155,7 +148,19 @@ impl Engines {
     ) -> Result<Arc<ConnectedEngine>, String> {
         let url = address.resolve()?;
         let routes = self.routes();
-        if let Some(known) = routes.engines().iter().find(|known| known.url == url) {
+        let place = |url: &Option<EngineUrl>| url.as_ref().map(EngineUrl::place);
+        // A second connection would apply its limits to the queues of the first one.
+        if let Some(known) = routes
+            .engines()
+            .iter()
+            .find(|known| place(&known.url) == place(&url))
+        {
+            if known.url != url {
+                tracing::warn!(
+                    "the node is already connected to {}, and keeps its password and limits; change them in cleave.toml",
+                    known.guarantee().address
+                );
+            }
             return match known.problem().filter(|_| !known.is_known()) {
                 Some(problem) => Err(problem),
                 None => Ok(Arc::clone(known)),
@@ -164,7 +169,7 @@ impl Engines {
         let engine: Arc<dyn Engine> = match &url {
             Some(url) => {
                 let options = options_without_topics(&settings.options, |_| false);
-                let connected = connect(url, options, settings, CONNECT_TIMEOUT).await;
+                let connected = connect(url, options, settings).await;
                 connected.map_err(ConnectError::into_reason)?
             }
             None => self.home.engine(),
@@ -176,7 +181,11 @@ impl Engines {
     pub(super) fn switch(&self, queue: &QueueName, target: &Arc<ConnectedEngine>) -> Arc<Routes> {
         let before = self.routes();
         self.replace(|routes| {
-            let old = OldRoute::new(queue.clone(), Arc::clone(routes.of_queue(queue)));
+            let source = Arc::clone(routes.of_queue(queue));
+            let old = match routes.old_route(queue) {
+                Some(running) => running.reversed(source),
+                None => OldRoute::new(queue.clone(), source, true),
+            };
             if !routes.engines.iter().any(|known| Arc::ptr_eq(known, target)) {
                 routes.engines.push(Arc::clone(target));
             }
@@ -246,12 +255,11 @@ async fn connect_all(
     for (index, (url, origin)) in plan.addresses.iter().enumerate() {
         let engine: Arc<dyn Engine> = match url {
             Some(url) => {
-                let timeout = match index {
-                    0 => CONNECT_TIMEOUT,
-                    _ => OPTIONAL_CONNECT_TIMEOUT,
-                };
                 let options = plan.options(index, &settings.options);
-                match connect(url, options, settings, timeout).await {
+                let connecting = Box::pin(connect(url, options, settings));
+                let connected =
+                    if index == 0 { connecting.await } else { unless_slow(url, connecting).await };
+                match connected {
                     Ok(engine) => engine,
                     Err(ConnectError::Unavailable(reason)) if index > 0 => {
                         tracing::warn!(
@@ -279,21 +287,26 @@ async fn connect_all(
     Ok(())
 }
 
-fn to_routes(plan: &EnginePlan, engines: &[Arc<ConnectedEngine>]) -> Routes {
+fn to_routes(
+    plan: &EnginePlan,
+    moves: &BTreeMap<QueueName, MoveRecord>,
+    engines: &[Arc<ConnectedEngine>],
+) -> Routes {
     let to_engines = |indexes: &HashMap<QueueName, usize>| -> HashMap<QueueName, Arc<ConnectedEngine>> {
         let indexes = indexes.iter();
         indexes
             .map(|(name, index)| (name.clone(), Arc::clone(&engines[*index])))
             .collect()
     };
-    let moving = to_engines(&plan.sources).into_iter();
+    let moving = to_engines(&plan.sources).into_iter().map(|(queue, engine)| {
+        let takes_keys = !moves[&queue].sections.are_open();
+        (queue.clone(), Arc::new(OldRoute::new(queue, engine, takes_keys)))
+    });
     Routes {
         engines: engines.to_vec(),
         queues: to_engines(&plan.queues),
         topics: to_engines(&plan.topics),
-        moving: moving
-            .map(|(queue, engine)| (queue.clone(), Arc::new(OldRoute::new(queue, engine))))
-            .collect(),
+        moving: moving.collect(),
     }
 }
 
@@ -305,6 +318,16 @@ fn guarantee(routes: &Routes, destination: Option<&Destination>) -> Guarantee {
         None => &routes.engines[0],
     };
     connected.guarantee()
+}
+
+/// Connects to a server only to read the id of its store. Returns `None` if that fails.
+pub(super) async fn read_store_id(url: &EngineUrl, settings: &QueueSettings) -> Option<StoreId> {
+    let options = options_without_topics(&settings.options, |_| false);
+    let engine = connect(url, options, settings).await.ok()?;
+    let connected = ConnectedEngine::new(engine, Some(url.clone()));
+    let id = connected.call(|engine| engine.store_id()).await;
+    connected.close().await;
+    id.ok()
 }
 
 /// Why there is no connection to a server. The texts have no secrets.
@@ -324,62 +347,43 @@ impl ConnectError {
     }
 }
 
-/// Connects to a server within a time.
+/// Connects to a server. An engine gives up a silent one by itself, but reads a backlog for as long as that takes.
 async fn connect(
     url: &EngineUrl,
     options: EngineOptions,
     settings: &QueueSettings,
-    timeout: Duration,
 ) -> Result<Arc<dyn Engine>, ConnectError> {
     let required = settings.durability;
-    let connecting = async {
-        match url.kind() {
-            EngineKind::Redis => messaging::redis::open(url.as_str(), options, required).await,
-            EngineKind::Postgres => messaging::postgres::open(url.as_str(), options, required).await,
-            EngineKind::Nats => messaging::nats::open(url.as_str(), options, required).await,
-            EngineKind::ZooKeeper => messaging::zookeeper::open(url.as_str(), options, required).await,
-            EngineKind::Sqlite => unreachable!("a URL never selects SQLite"),
-        }
+    let connected = match url.kind() {
+        EngineKind::Redis => messaging::redis::open(url.as_str(), options, required).await,
+        EngineKind::Postgres => messaging::postgres::open(url.as_str(), options, required).await,
+        EngineKind::Nats => messaging::nats::open(url.as_str(), options, required).await,
+        EngineKind::ZooKeeper => messaging::zookeeper::open(url.as_str(), options, required).await,
+        EngineKind::Sqlite => unreachable!("a URL never selects SQLite"),
     };
-    match tokio::time::timeout(timeout, connecting).await {
-        Ok(Ok(engine)) => Ok(engine),
-        Ok(Err(Error::Failed { source, .. })) => {
+    match connected {
+        Ok(engine) => Ok(engine),
+        Err(Error::Failed { source, .. }) => {
             let reason = format!("{}: {source}", url.server());
             Err(ConnectError::Unavailable(url.hide_secrets(&reason)))
         }
-        Ok(Err(error)) => Err(ConnectError::Unsuitable(url.hide_secrets(&error.to_string()))),
-        Err(_) => Err(ConnectError::Unavailable(format!(
-            "{} did not answer within {} s; check the address and whether the server runs",
-            url.server(),
-            timeout.as_secs()
-        ))),
+        Err(error) => Err(ConnectError::Unsuitable(url.hide_secrets(&error.to_string()))),
     }
 }
 
-/// Warns if the engine with the state of the handlers has messages although no queue uses it. They would otherwise wait
-/// unnoticed.
-async fn warn_of_unused_messages(home: &HomeEngine) -> Result<(), Error> {
-    let engine = home.engine();
-    // If another node can become home, queues cannot move.
-    let alternative = if home.is_shared() {
-        ""
-    } else {
-        ", or until `cleave queue move` has moved them"
-    };
-    for (queue, status) in engine.status().await? {
-        let waiting = status.ready + status.waiting + status.leased;
-        if waiting > 0 {
-            tracing::warn!(
-                queue.name = %queue,
-                "{} of `{queue}` in `{}` will not be processed, because the queue has another engine now; set `{} = \"sqlite\"` \
-                 until they are done{alternative}",
-                plural(waiting, "message", "messages"),
-                engine.guarantee().address,
-                full_key("queue", queue.as_str(), "engine")
-            );
-        }
+/// Gives up connecting after [`OPTIONAL_CONNECT_TIMEOUT`].
+async fn unless_slow<T>(
+    url: &EngineUrl,
+    connecting: impl Future<Output = Result<T, ConnectError>>,
+) -> Result<T, ConnectError> {
+    match tokio::time::timeout(OPTIONAL_CONNECT_TIMEOUT, connecting).await {
+        Ok(connected) => connected,
+        Err(_) => Err(ConnectError::Unavailable(format!(
+            "{} did not answer within {} s; check the address and whether the server runs",
+            url.server(),
+            OPTIONAL_CONNECT_TIMEOUT.as_secs()
+        ))),
     }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Lists queues and topics for the API, with their statistics and the reason if nothing processes their messages.
 //!
 //! All engines are asked at the same time, and each server has a timeout. Queues and topics of an engine that does not
-//! answer are listed with the reason, and their numbers are marked as unknown.
+//! answer are listed with the reason, and their numbers are marked as unknown. A queue that is moving has the numbers of
+//! both its engines.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use messaging::{EngineKind, Error, QueueStatus, Result, TopicStatus, WatchedQueu
 use protocol::QueueName;
 use protocol::api::queues::{self, Queue, QueueDetail, Subscriber, Topic};
 
-use super::engines::ConnectedEngine;
+use super::engines::{ConnectedEngine, Routes};
 use super::settings::section;
 use super::stats::{QueueCounts, QueueStats};
 use super::{Queues, steady_ms};
@@ -21,6 +22,9 @@ use super::{Queues, steady_ms};
 const SAMPLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The same if a user asks for them, unless the server is known to have a problem.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Time that a list waits for the batch of a move. After that, it can miscount the messages of this batch.
+const BATCH_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// All queues and their engines at one moment.
 #[derive(Debug)]
@@ -31,6 +35,8 @@ pub struct QueueListing {
     pub engines: Vec<(EngineKind, queues::Engine)>,
     /// True if the default engine did not answer, so that it may have further queues.
     pub is_partial: bool,
+    /// Queues whose move makes no progress, with the reason and the remedy.
+    pub stuck_moves: Vec<(QueueName, String)>,
     /// Set if no engine answered.
     failure: Option<Error>,
 }
@@ -66,6 +72,23 @@ impl EngineSnapshot {
             Some(to_lag(topic, *cursor))
         });
         lags.sum()
+    }
+}
+
+/// What the move of a queue adds to the state of its new engine.
+struct Moving<'a> {
+    source: &'a EngineSnapshot,
+    /// The pause that the operator wants, while the move has paused the new engine.
+    paused: Option<bool>,
+}
+
+fn add_status(one: QueueStatus, other: QueueStatus) -> QueueStatus {
+    QueueStatus {
+        ready: one.ready + other.ready,
+        waiting: one.waiting + other.waiting,
+        leased: one.leased + other.leased,
+        dead: one.dead + other.dead,
+        oldest_ready_ms: one.oldest_ready_ms.into_iter().chain(other.oldest_ready_ms).min(),
     }
 }
 
@@ -133,11 +156,10 @@ impl Queues {
 
     async fn list_within(&self, timeout: Duration) -> QueueListing {
         let routes = self.shared.engines.routes();
-        let mut reading = Vec::new();
-        for connected in routes.engines() {
-            reading.push(self.snapshot(connected, timeout));
-        }
-        let snapshots = join_all(reading).await;
+        let snapshots = self.snapshots(&routes, routes.engines(), timeout).await;
+        let moves = self.moving(&routes, routes.engines(), &snapshots).await;
+        let stuck_moves = self.stuck_moves(&routes).await;
+
         let mut engines = Vec::new();
         let mut queues = Vec::new();
         for (connected, snapshot) in routes.engines().iter().zip(&snapshots) {
@@ -151,8 +173,10 @@ impl Queues {
                 .chain(routes.moving())
                 .filter(|name| self.handler_problem(name) != Some(HandlerProblem::NotRequested));
             let names: BTreeSet<&QueueName> = known.filter(is_own).collect();
-            let own = names.into_iter().map(|name| self.describe(name, snapshot));
-            queues.extend(own.filter(|queue| snapshot.failure.is_some() || !self.is_leftover(queue)));
+            let own = names
+                .into_iter()
+                .map(|name| self.describe(name, snapshot, moves.get(name)));
+            queues.extend(own.filter(|queue| queue.uncounted || !self.is_leftover(queue)));
             engines.push((connected.guarantee().engine, snapshot.engine.clone()));
         }
         queues.sort_by(|a, b| a.name.cmp(&b.name));
@@ -166,6 +190,7 @@ impl Queues {
             queues,
             engines,
             is_partial,
+            stuck_moves,
             failure: failures.into_iter().flatten().next(),
         }
     }
@@ -182,9 +207,13 @@ impl Queues {
         if !self.contains(queue) {
             return Ok(None);
         }
-        let snapshot = self.snapshot(&self.connected(queue), REQUEST_TIMEOUT).await;
-        let description = self.describe(queue, &snapshot);
-        if let Some(error) = snapshot.failure {
+        let routes = self.shared.engines.routes();
+        let mut engines = vec![Arc::clone(routes.of_queue(queue))];
+        engines.extend(routes.old_route(queue).map(|old| Arc::clone(&old.engine)));
+        let mut snapshots = self.snapshots(&routes, &engines, REQUEST_TIMEOUT).await;
+        let moves = self.moving(&routes, &engines, &snapshots).await;
+        let description = self.describe(queue, &snapshots[0], moves.get(queue));
+        if let Some(error) = snapshots.swap_remove(0).failure {
             return Err(error);
         }
         let now_ms = steady_ms(&self.shared.clock);
@@ -256,6 +285,57 @@ impl Queues {
         }
     }
 
+    /// Reads the state of engines, if possible between two batches of each move.
+    async fn snapshots(
+        &self,
+        routes: &Routes,
+        engines: &[Arc<ConnectedEngine>],
+        timeout: Duration,
+    ) -> Vec<EngineSnapshot> {
+        let mut turns = Vec::new();
+        for old in routes.moving().filter_map(|queue| routes.old_route(queue)) {
+            turns.push(tokio::time::timeout(BATCH_TIMEOUT, old.turn()));
+        }
+        let turns = join_all(turns).await;
+
+        let mut reading = Vec::new();
+        for connected in engines {
+            reading.push(self.snapshot(connected, timeout));
+        }
+        let mut reading = join_all(reading);
+        // A silent server must not hold up the moves.
+        if !turns.is_empty()
+            && let Ok(snapshots) = tokio::time::timeout(BATCH_TIMEOUT, &mut reading).await
+        {
+            return snapshots;
+        }
+        drop(turns);
+        reading.await
+    }
+
+    /// Returns the queues that are leaving one of the engines.
+    async fn moving<'a>(
+        &self,
+        routes: &Routes,
+        engines: &[Arc<ConnectedEngine>],
+        snapshots: &'a [EngineSnapshot],
+    ) -> HashMap<QueueName, Moving<'a>> {
+        let mut moves = HashMap::new();
+        for queue in routes.moving() {
+            let record = self.shared.moves.get(queue).await;
+            let paused = record.and_then(|record| record.sections.hold_target().then_some(record.was_paused));
+            for (connected, source) in engines.iter().zip(snapshots) {
+                if routes
+                    .old_route(queue)
+                    .is_some_and(|old| Arc::ptr_eq(&old.engine, connected))
+                {
+                    moves.insert(queue.clone(), Moving { source, paused });
+                }
+            }
+        }
+        moves
+    }
+
     async fn snapshot(&self, connected: &ConnectedEngine, timeout: Duration) -> EngineSnapshot {
         let counts = self.counts();
         let reading = async {
@@ -295,10 +375,14 @@ impl Queues {
         counts.collect()
     }
 
-    fn describe(&self, name: &QueueName, snapshot: &EngineSnapshot) -> Queue {
+    fn describe(&self, name: &QueueName, snapshot: &EngineSnapshot, moving: Option<&Moving<'_>>) -> Queue {
         let declared = self.declared(name);
         let watched = snapshot.watched.get(name).or(declared.as_ref());
-        let status = snapshot.status.get(name).copied().unwrap_or_default();
+        let holders = [snapshot].into_iter().chain(moving.map(|moving| moving.source));
+        let uncounted = holders.clone().any(|holder| holder.failure.is_some());
+        let status = holders
+            .filter_map(|holder| holder.status.get(name).copied())
+            .fold(QueueStatus::default(), add_status);
         let options = self.options(name);
         let counts = snapshot.counts.get(name).copied().unwrap_or_default();
         let unix_ms = self.shared.clock.unix_ms();
@@ -325,7 +409,9 @@ impl Queues {
                 .as_ref()
                 .or(watched)
                 .map_or(options.tries, |watched| watched.tries),
-            paused: watched.is_some_and(|watched| watched.paused),
+            paused: moving
+                .and_then(|moving| moving.paused)
+                .unwrap_or_else(|| watched.is_some_and(|watched| watched.paused)),
             without_consumer: consumer_problem.is_some(),
             consumer_problem,
             handler: self.settings().handler(name).cloned(),
@@ -336,7 +422,7 @@ impl Queues {
                 .map(|subscription| subscription.topic.clone()),
             lag: snapshot.lag(name),
             messages_max: options.messages_max,
-            uncounted: snapshot.failure.is_some(),
+            uncounted,
         }
     }
 

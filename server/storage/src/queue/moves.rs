@@ -1,34 +1,45 @@
 //! Moves queues between engines while they are in use.
 //!
+//! - `start` compares the ids of the stores, and `check` the sizes. A move to the source of a running one reverses that.
 //! - New messages go to the new engine at once. Those with an order key follow when the old engine has no earlier ones
 //!   left, so their order holds.
 //! - `copier` brings the old messages. No message is lost or doubled, even if the node is killed meanwhile.
+//! - `holders` applies the commands of an operator to both engines.
 //! - The node remembers the move, so that the next start uses the new engine and continues to copy. The record is deleted
 //!   when `cleave.toml` names the new engine.
 
+mod addresses;
+mod batch;
+mod check;
 mod copier;
+mod holders;
 mod leftovers;
+mod pages;
 mod record;
+mod reversal;
+mod sections;
+mod start;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use messaging::{Error, QueueStatus, Result, Selection, id_floor};
+use messaging::{Error, QueueStatus, Result};
 use protocol::QueueName;
 use protocol::api::queues::QueueMove;
+use protocol::format::shell_word;
 
 use super::Queues;
-use super::engine_address::EngineAddress;
-use super::engines::{ConnectedEngine, OpenError, Routes, check_queue};
-use super::settings::{QueueSettings, section};
+use super::engines::{OpenError, Routes};
+use super::settings::section;
 
+pub(super) use addresses::read_moves;
 pub(super) use record::{MOVES_FILE, MoveFile, MoveRecord};
 
 use copier::Copier;
 
-/// Delay of a copy until its original is deleted. It is longer than a crashed node stays down.
-const HOLD: Duration = Duration::from_secs(30 * 24 * 3_600);
+/// Time for the answer of an engine that a queue is leaving, perhaps because it is lost.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time until a failed move is tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
@@ -41,30 +52,6 @@ pub enum MoveError {
     /// An engine failed.
     #[error(transparent)]
     Engine(#[from] Error),
-}
-
-/// Reads the moves beside the database. Forgets those that are complete and whose engine `cleave.toml` names.
-pub(super) async fn read_moves(
-    database: &Path,
-    settings: &QueueSettings,
-) -> std::result::Result<MoveFile, OpenError> {
-    let moves = MoveFile::read(database)?;
-    let is_settled = |queue: &QueueName, record: &MoveRecord| {
-        record.is_complete && settings.engine(queue).is_same(&record.to)
-    };
-    if moves
-        .all()
-        .await
-        .iter()
-        .any(|(queue, record)| is_settled(queue, record))
-    {
-        let updated = moves.update(|records| records.retain(|queue, record| !is_settled(queue, record)));
-        updated.await.map_err(|error| OpenError::Moves {
-            file: database.with_file_name(MOVES_FILE),
-            reason: format!("cannot write it: {error}"),
-        })?;
-    }
-    Ok(moves)
 }
 
 /// Returns an empty file of moves, for a node that can be replaced by another one. That one would not know the moves, so
@@ -92,96 +79,6 @@ pub fn servers_of_moves(database: &Path) -> std::result::Result<Vec<String>, Ope
 }
 
 impl Queues {
-    /// Stores the messages of a queue in another engine from now on, and starts to copy the present ones. `to` is a value
-    /// of the key `engine` in `cleave.toml`.
-    pub async fn start_move(&self, queue: &QueueName, to: &str) -> std::result::Result<(), MoveError> {
-        let refused = |reason: String| MoveError::Refused(format!("`{queue}` cannot move: {reason}"));
-        if self.shared.engines.home().is_shared() {
-            let reason = "the next home node would not know its engine; when the queue is empty, write the new one into \
-                          the cleave.toml of all home nodes";
-            return Err(refused(reason.to_owned()));
-        }
-        let to = EngineAddress::parse(to).map_err(|error| refused(error.reason))?;
-        // One after the other, so that each sees the routes of the one before.
-        let _starting = self.shared.starting_move.lock().await;
-        let engines = &self.shared.engines;
-        if engines.routes().old_route(queue).is_some() {
-            return Err(refused(
-                "it is still moving; wait until that is complete".to_owned(),
-            ));
-        }
-        if let Some(subscription) = &self.options(queue).subscription {
-            return Err(refused(format!(
-                "it receives the topic `{}`, and all queues of a topic need the same engine",
-                subscription.topic
-            )));
-        }
-        let source = Arc::clone(engines.routes().of_queue(queue));
-        let target = engines.connect(&to, self.settings()).await.map_err(refused)?;
-        if Arc::ptr_eq(&source, &target) {
-            return Err(refused("this engine already has it".to_owned()));
-        }
-        let started = self.prepare_move(queue, [&source, &target], to).await;
-        if started.is_err() {
-            engines.disconnect(&target).await;
-            return started;
-        }
-        let before = engines.switch(queue, &target);
-        tracing::info!(queue.name = %queue, "`{queue}` moves to another engine");
-        self.spawn_move(queue, Some(before));
-        Ok(())
-    }
-
-    /// Checks that the new engine suits a queue, gives it the pause of the old one, and records the move.
-    async fn prepare_move(
-        &self,
-        queue: &QueueName,
-        [source, target]: [&Arc<ConnectedEngine>; 2],
-        to: EngineAddress,
-    ) -> std::result::Result<(), MoveError> {
-        let refused = |reason: String| MoveError::Refused(format!("`{queue}` cannot move: {reason}"));
-        check_queue(self.settings(), queue, &target.guarantee())
-            .map_err(|error| refused(error.to_string()))?;
-        let old = source.watched(queue);
-        let new = target.watched(queue);
-        if let (Some(old), Some(new)) = (&old, &new)
-            && old.calls != new.calls
-        {
-            let reason = "the other engine has a queue with this name for messages of the other kind, calls or plain ones";
-            return Err(refused(reason.to_owned()));
-        }
-        let all = Selection::all(queue.clone());
-        // The old engine may be lost. Then the clock is enough.
-        let newest = source
-            .call(|engine| engine.messages(&all, None, 1))
-            .await
-            .unwrap_or_default();
-        let newest = newest.first().map_or(0, |stored| stored.message.id);
-        let floor = id_floor(self.shared.clock.unix_ms()).max(newest);
-        target.call(|engine| engine.raise_ids(floor)).await?;
-        if let Some(old) = &old {
-            self.pause_in(target, queue, old).await?;
-        }
-        let last = self.shared.moves.get(queue).await.filter(|last| last.is_complete);
-        let record = MoveRecord {
-            id: rand::random(),
-            from: last.map_or_else(|| self.settings().engine(queue).clone(), |last| last.to),
-            to,
-            was_paused: old.is_some_and(|old| old.paused),
-            copied: 0,
-            is_complete: false,
-            batch: Vec::new(),
-        };
-        let recorded = self.shared.moves.update(|records| {
-            records.insert(queue.clone(), record);
-        });
-        recorded.await.map_err(|error| {
-            refused(format!(
-                "cannot write `{MOVES_FILE}` in the data directory: {error}"
-            ))
-        })
-    }
-
     /// Returns the last move of a queue, or `None` if it never moved.
     pub async fn last_move(&self, queue: &QueueName) -> Option<QueueMove> {
         let record = self.shared.moves.get(queue).await?;
@@ -190,8 +87,8 @@ impl Queues {
         let mut problem = None;
         if let Some(old) = routes.old_route(queue) {
             problem = old.problem();
-            let status = old.engine.call(|engine| engine.status()).await;
-            remaining = status.ok().map(|status| status.get(queue).map_or(0, count_all));
+            let status = try_ask(old.engine.call(|engine| engine.status())).await;
+            remaining = status.map(|status| status.get(queue).map_or(0, count_all));
         }
         Some(QueueMove {
             from: record.from.shown(),
@@ -204,6 +101,25 @@ impl Queues {
         })
     }
 
+    /// Returns the queues whose move makes no progress, with the reason and the remedy.
+    pub(super) async fn stuck_moves(&self, routes: &Routes) -> Vec<(QueueName, String)> {
+        let mut stuck = Vec::new();
+        for queue in routes.moving() {
+            if let Some(problem) = routes.old_route(queue).and_then(|old| old.problem())
+                && let Some(record) = self.shared.moves.get(queue).await
+            {
+                let text = format!(
+                    "its move to {} is stuck: {problem}; to reverse it, run `cleave queue move {queue} --to {}`",
+                    record.to.shown(),
+                    shell_word(&record.from.shown())
+                );
+                stuck.push((queue.clone(), text));
+            }
+        }
+        stuck.sort();
+        stuck
+    }
+
     /// Continues the moves that the last stop of the node interrupted.
     pub(super) async fn continue_moves(&self) {
         for (queue, record) in self.shared.moves.all().await {
@@ -214,7 +130,7 @@ impl Queues {
                 );
             }
             if !record.is_complete {
-                self.spawn_move(&queue, None);
+                self.spawn_move(&queue, None).await;
             }
         }
     }
@@ -230,54 +146,69 @@ impl Queues {
         })
     }
 
-    fn spawn_move(&self, queue: &QueueName, before: Option<Arc<Routes>>) {
-        let task = self.clone().finish_move(queue.clone(), before);
-        self.shared.engines.spawn("queue-move", task);
-    }
-
-    /// Copies the messages of a queue, and ends its move. `before` are the routes that no longer apply.
-    async fn finish_move(self, queue: QueueName, before: Option<Arc<Routes>>) {
-        if let Some(before) = before {
-            before.wait_until_unused().await;
-        }
-        let routes = self.shared.engines.routes();
-        let record = self.shared.moves.get(&queue).await;
-        let Some((old, record)) = routes.old_route(&queue).cloned().zip(record) else {
-            return;
-        };
-        let copier = Copier {
-            old: Arc::clone(&old),
-            target: Arc::clone(routes.of_queue(&queue)),
+    /// Returns the copier of a queue that is moving.
+    fn copier(&self, routes: &Routes, queue: &QueueName) -> Option<Copier> {
+        Some(Copier {
+            old: Arc::clone(routes.old_route(queue)?),
+            queue: queue.clone(),
+            target: Arc::clone(routes.of_queue(queue)),
             records: Arc::clone(&self.shared.moves),
             clock: self.shared.clock.clone(),
-            id: record.id,
-            queue,
-        };
-        drop(routes);
-        loop {
-            match self.complete_move(&copier, record.was_paused).await {
-                Ok(()) => break,
-                Err(Error::Closed) => return,
-                Err(error) => old.set_problem(Some(error.to_string())),
-            }
-            tokio::time::sleep(RETRY_DELAY).await;
-        }
-        let queue = &copier.queue;
-        // A starting move could otherwise choose the old engine while it is being closed.
-        let _starting = self.shared.starting_move.lock().await;
-        self.shared.engines.end_move(queue).await;
-        tracing::info!(queue.name = %queue, "all messages of `{queue}` are in its new engine");
+        })
     }
 
-    async fn complete_move(&self, copier: &Copier, was_paused: bool) -> Result<()> {
-        copier.run().await?;
-        // Other machines may still use the queue there.
-        let source = &copier.old.engine;
-        source
-            .call(|engine| engine.pause(&copier.queue, was_paused))
-            .await?;
-        copier.complete().await
+    /// Starts to copy the messages of a queue. `before` are the routes that no longer apply.
+    async fn spawn_move(&self, queue: &QueueName, before: Option<Arc<Routes>>) {
+        let Some(copier) = self.copier(&self.shared.engines.routes(), queue) else {
+            return;
+        };
+        // A reversal must also wait for the senders that still have those routes.
+        let turn = copier.old.turn().await;
+        let queues = self.clone();
+        self.shared.engines.spawn("queue-move", async move {
+            if let Some(before) = before {
+                before.wait_until_unused().await;
+            }
+            drop(turn);
+
+            loop {
+                match queues.finish_move(&copier).await {
+                    Ok(()) | Err(Error::Closed) => return,
+                    Err(_) if copier.old.has_ended() => return,
+                    Err(error) => copier.old.set_problem(Some(error.to_string())),
+                }
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        });
     }
+
+    /// Copies the messages of a queue, and ends its move.
+    async fn finish_move(&self, copier: &Copier) -> Result<()> {
+        copier.run().await?;
+
+        // A starting move could otherwise choose the old engine while it is being closed.
+        let _starting = self.shared.starting_move.lock().await;
+        let _turn = copier.old.turn().await?;
+        let queue = &copier.queue;
+        // Other machines may still use the queue there.
+        let was_paused = copier.record().await?.was_paused;
+        copier
+            .old
+            .engine
+            .call(|engine| engine.pause(queue, was_paused))
+            .await?;
+        copier.update_record(|record| record.is_complete = true).await?;
+
+        copier.old.end();
+        self.shared.engines.end_move(queue).await;
+        tracing::info!(queue.name = %queue, "all messages of `{queue}` are in its new engine");
+        Ok(())
+    }
+}
+
+/// Returns the answer of an engine without which a move can start.
+async fn try_ask<T>(question: impl Future<Output = Result<T>>) -> Option<T> {
+    tokio::time::timeout(ANSWER_TIMEOUT, question).await.ok()?.ok()
 }
 
 /// Returns the number of messages in all states.

@@ -488,14 +488,10 @@ async fn messages_for_a_moved_queue_wait_for_earlier_ones_in_the_outbox() {
     let harness = Harness::new().await;
     let queues = &harness.queues;
     let orders = name("orders");
+    let from = EngineAddress::parse("redis://host").unwrap();
     let record = MoveRecord {
-        id: 1,
-        from: EngineAddress::parse("redis://host").unwrap(),
-        to: EngineAddress::Sqlite,
-        was_paused: false,
-        copied: 0,
         is_complete: true,
-        batch: Vec::new(),
+        ..MoveRecord::new(from, EngineAddress::Sqlite)
     };
     let recorded = queues
         .shared

@@ -9,7 +9,7 @@ use protocol::QueueName;
 use tokio::sync::watch;
 
 use super::deferred::DeferredEngine;
-use crate::queue::engine_address::EngineUrl;
+use crate::queue::engine_address::{EngineAddress, EngineUrl};
 
 /// Time that a server has to finish accepted operations. A node must also stop while a server does not answer.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -106,9 +106,19 @@ impl ConnectedEngine {
         }
     }
 
+    /// Returns the address of its server, without user and settings.
+    pub(in crate::queue) fn server(&self) -> Option<String> {
+        EngineAddress::Url(self.url.clone()?).server()
+    }
+
     /// Returns true for the engine that also has the state of the handlers.
     pub(in crate::queue) fn is_home(&self) -> bool {
         self.url.is_none()
+    }
+
+    /// Returns true if it was opened with exactly this address.
+    pub(in crate::queue) fn has_address(&self, address: &EngineAddress) -> bool {
+        address.resolve().is_ok_and(|url| url == self.url)
     }
 
     /// Returns false if the server has never answered. Then only its kind and its address are known.

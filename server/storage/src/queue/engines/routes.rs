@@ -5,12 +5,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use messaging::{Error, MessageId, NewMessage};
 use parking_lot::Mutex;
 use protocol::QueueName;
-use tokio::sync::RwLock;
+use tokio::sync::{OwnedMutexGuard, RwLock};
 
 use super::ConnectedEngine;
 
@@ -33,21 +34,52 @@ pub(in crate::queue) struct Routes {
 pub(in crate::queue) struct OldRoute {
     queue: QueueName,
     pub engine: Arc<ConnectedEngine>,
-    /// True while new messages with an order key go to the old engine, because it still has earlier ones. So they never
-    /// overtake them. Senders hold the lock until their message is stored.
-    pub takes_keys: RwLock<bool>,
+    /// Engine for new messages with an order key: the old one while it has earlier ones, so that they never overtake them.
+    /// `None` while their place is not known. Senders hold the lock until their message is stored.
+    pub key_engine: Arc<RwLock<Option<Arc<ConnectedEngine>>>>,
+    turn: Arc<tokio::sync::Mutex<()>>,
+    /// True if the move is complete or was reversed.
+    has_ended: AtomicBool,
     /// Reason why the move makes no progress.
     problem: Mutex<Option<String>>,
 }
 
 impl OldRoute {
-    pub(in crate::queue) fn new(queue: QueueName, engine: Arc<ConnectedEngine>) -> Self {
+    pub(in crate::queue) fn new(queue: QueueName, engine: Arc<ConnectedEngine>, takes_keys: bool) -> Self {
         Self {
             queue,
+            key_engine: Arc::new(RwLock::new(takes_keys.then(|| Arc::clone(&engine)))),
             engine,
-            takes_keys: RwLock::new(true),
+            turn: Arc::default(),
+            has_ended: AtomicBool::new(false),
             problem: Mutex::default(),
         }
+    }
+
+    /// Returns the route of the reversed move, which leaves `engine`. It has the same locks, because senders may be waiting
+    /// for them.
+    pub(super) fn reversed(&self, engine: Arc<ConnectedEngine>) -> Self {
+        Self {
+            key_engine: Arc::clone(&self.key_engine),
+            turn: Arc::clone(&self.turn),
+            ..Self::new(self.queue.clone(), engine, false)
+        }
+    }
+
+    /// Waits until no batch, command or reversal is running. Fails with [`Error::Closed`] after [`OldRoute::end`]. Take the
+    /// turn before `key_engine`.
+    pub(in crate::queue) async fn turn(&self) -> Result<OwnedMutexGuard<()>, Error> {
+        let turn = Arc::clone(&self.turn).lock_owned().await;
+        if self.has_ended() { Err(Error::Closed) } else { Ok(turn) }
+    }
+
+    /// Makes the present turn the last one. The routes must be replaced before it ends.
+    pub(in crate::queue) fn end(&self) {
+        self.has_ended.store(true, Ordering::SeqCst);
+    }
+
+    pub(in crate::queue) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::SeqCst)
     }
 
     /// Returns the reason why the move makes no progress.
@@ -99,10 +131,14 @@ impl Routes {
         if message.order_key.is_some()
             && let Some(old) = self.moving.get(&message.queue)
         {
-            let takes_keys = old.takes_keys.read().await;
-            if *takes_keys {
-                return old.engine.call(|engine| engine.enqueue(*message)).await;
-            }
+            let key_engine = old.key_engine.read().await;
+            let Some(connected) = &*key_engine else {
+                return Err(Error::Failed {
+                    engine: old.engine.guarantee().engine,
+                    source: "it may have earlier messages with this order key, and does not answer; start the server".into(),
+                });
+            };
+            return connected.call(|engine| engine.enqueue(*message)).await;
         }
         let connected = self.of_queue(&message.queue);
         connected.call(|engine| engine.enqueue(*message)).await

@@ -9,7 +9,7 @@ use protocol::format::plural;
 /// Messages that a pass leaves in the old engine.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Leftovers {
-    /// Order keys of the running attempts. Later messages with these keys wait for their ends.
+    /// Order keys of running attempts and of refused messages. Later messages with these keys wait for them.
     busy_keys: HashSet<String>,
     /// Number of running attempts, and of messages that wait for them.
     waiting: u64,
@@ -38,10 +38,11 @@ impl Leftovers {
         let is_busy = |key: &String| self.busy_keys.contains(key);
         match message.state {
             MessageState::Done => return false,
-            // It holds up no others, and waits for none.
-            MessageState::Dead => return true,
-            MessageState::Ready if !message.order_key.as_ref().is_some_and(is_busy) => return true,
-            MessageState::Ready | MessageState::Leased => {}
+            // A dead one keeps its place too, because it can be retried.
+            MessageState::Ready | MessageState::Dead if !message.order_key.as_ref().is_some_and(is_busy) => {
+                return true;
+            }
+            MessageState::Ready | MessageState::Dead | MessageState::Leased => {}
         }
         self.busy_keys.extend(message.order_key.clone());
         self.waiting += 1;
@@ -49,7 +50,8 @@ impl Leftovers {
     }
 
     /// Counts a message that the new engine refuses.
-    pub(super) fn refuse(&mut self, reason: String) {
+    pub(super) fn refuse(&mut self, order_key: Option<String>, reason: String) {
+        self.busy_keys.extend(order_key);
         self.refused += 1;
         self.reason = Some(reason);
     }
@@ -108,7 +110,7 @@ mod tests {
             (MessageState::Leased, Some("anna"), false),
             (MessageState::Ready, Some("anna"), false),
             (MessageState::Ready, Some("bert"), true),
-            (MessageState::Dead, Some("anna"), true),
+            (MessageState::Dead, Some("anna"), false),
             (MessageState::Leased, None, false),
             (MessageState::Ready, None, true),
         ];
@@ -116,7 +118,7 @@ mod tests {
             assert_eq!(leftovers.can_move(&message(id, state, key)), can_move, "{id}");
         }
         assert!(leftovers.have_keys() && !leftovers.are_none());
-        assert_eq!(leftovers.waiting, 3);
+        assert_eq!(leftovers.waiting, 4);
     }
 
     #[test]

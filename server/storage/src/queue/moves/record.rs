@@ -9,11 +9,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cleave_core::atomic_file;
-use messaging::MessageId;
+use messaging::{MessageId, StoreId};
 use protocol::QueueName;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
+use super::sections::{Sections, Side};
 use crate::queue::engine_address::EngineAddress;
 use crate::queue::engines::OpenError;
 
@@ -23,13 +24,16 @@ pub(in crate::queue) const MOVES_FILE: &str = "queue-moves.json";
 /// The last move of a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::queue) struct MoveRecord {
-    /// Random number that distinguishes the copies of this move from those of others.
+    /// Random number that distinguishes the copies of the last batch from all others.
     pub id: u64,
     #[serde(with = "address")]
     pub from: EngineAddress,
     #[serde(with = "address")]
     pub to: EngineAddress,
-    /// True if the queue was paused before the move.
+    /// Ids of the two stores, as far as they are known.
+    pub from_store: Option<StoreId>,
+    pub to_store: Option<StoreId>,
+    /// True if the queue was paused before the move. While `sections` hold the target, it follows `pause` and `resume`.
     pub was_paused: bool,
     /// Number of copied messages.
     pub copied: u64,
@@ -37,6 +41,57 @@ pub(in crate::queue) struct MoveRecord {
     pub is_complete: bool,
     /// The last copies. Their originals may still exist, and nobody can lease the copies yet.
     pub batch: Vec<CopiedMessage>,
+    /// Originals that may have a copy which is not in `batch`. Earlier versions did not record them.
+    pub sending: Option<Vec<MessageId>>,
+    #[serde(default)]
+    pub sides: BatchSides,
+    #[serde(default)]
+    pub sections: Sections,
+}
+
+impl MoveRecord {
+    pub(in crate::queue) fn new(from: EngineAddress, to: EngineAddress) -> Self {
+        Self {
+            id: 0,
+            from,
+            to,
+            from_store: None,
+            to_store: None,
+            was_paused: false,
+            copied: 0,
+            is_complete: false,
+            batch: Vec::new(),
+            sending: Some(Vec::new()),
+            sides: BatchSides::default(),
+            sections: Sections::default(),
+        }
+    }
+
+    /// Exchanges source and target.
+    pub(super) fn reverse(&mut self) {
+        std::mem::swap(&mut self.from, &mut self.to);
+        std::mem::swap(&mut self.from_store, &mut self.to_store);
+        self.copied = 0;
+        self.sides.originals = self.sides.originals.other();
+        self.sides.copies = self.sides.copies.other();
+        self.sections.reverse();
+    }
+}
+
+/// The engines of the last batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::queue) struct BatchSides {
+    pub originals: Side,
+    pub copies: Side,
+}
+
+impl Default for BatchSides {
+    fn default() -> Self {
+        Self {
+            originals: Side::Source,
+            copies: Side::Target,
+        }
+    }
 }
 
 /// A message that is stored in both engines.
@@ -87,13 +142,6 @@ impl MoveFile {
     /// Returns the record of a queue, if it was moved.
     pub(in crate::queue) async fn get(&self, queue: &QueueName) -> Option<MoveRecord> {
         self.records.lock().await.get(queue).cloned()
-    }
-
-    /// Forgets the last batch of a queue, because its originals are deleted. The file follows with the next change.
-    pub(in crate::queue) async fn forget_batch(&self, queue: &QueueName) {
-        if let Some(record) = self.records.lock().await.get_mut(queue) {
-            record.batch.clear();
-        }
     }
 
     /// Changes the records. They are on disk when this returns; after an error they are unchanged.

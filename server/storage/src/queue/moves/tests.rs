@@ -9,10 +9,14 @@ use cleave_core::shutdown::Tasks;
 use common::polling::eventually;
 use messaging::{Backoff, EngineOptions, Growth, Lease, NewMessage, Settlement, StoredMessage};
 use protocol::api::queues::{LastError, MessageState};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use tokio::time::timeout;
 
+use super::batch::{HOLD, dedupe_key};
 use super::*;
-use crate::queue::engines::OldRoute;
+use crate::queue::EngineAddress;
+use crate::queue::engines::{ConnectedEngine, OldRoute};
 use crate::queue::sqlite::SqliteEngine;
 use crate::queue::test_harness::{Harness, WATCHDOG, plain_message, queue};
 
@@ -22,42 +26,38 @@ const HOUR: Duration = Duration::from_secs(3_600);
 struct MoveHarness {
     source: Arc<ConnectedEngine>,
     target: Arc<ConnectedEngine>,
-    records: MoveFile,
+    records: Arc<MoveFile>,
     folder: tempfile::TempDir,
     _tasks: Tasks,
 }
 
 impl MoveHarness {
     async fn new() -> Self {
+        Self::with_target(EngineOptions::default()).await
+    }
+
+    async fn with_target(options: EngineOptions) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let tasks = Tasks::new();
-        let open = async |name: &str| {
+        let open = async |name: &str, options| {
             let file = folder.path().join(name);
-            let options = EngineOptions::default();
             let engine = SqliteEngine::open(&file, options, Clock::system(), &tasks)
                 .await
                 .unwrap();
             engine.spawn_sweeper(&tasks);
             Arc::new(ConnectedEngine::new(Arc::new(engine), None))
         };
-        let source = open("source.db").await;
-        let target = open("target.db").await;
+        let source = open("source.db", EngineOptions::default()).await;
+        let target = open("target.db", options).await;
         let records = MoveFile::read(&folder.path().join("queue.db")).unwrap();
-        let record = MoveRecord {
-            id: 7,
-            from: EngineAddress::Sqlite,
-            to: EngineAddress::parse("redis://:hunter2@host").unwrap(),
-            was_paused: false,
-            copied: 0,
-            is_complete: false,
-            batch: Vec::new(),
-        };
+        let to = EngineAddress::parse("redis://:hunter2@host").unwrap();
+        let record = MoveRecord::new(EngineAddress::Sqlite, to);
         let recorded = records.update(|records| _ = records.insert(queue(), record));
         recorded.await.unwrap();
         Self {
             source,
             target,
-            records,
+            records: Arc::new(records),
             folder,
             _tasks: tasks,
         }
@@ -69,11 +69,10 @@ impl MoveHarness {
         self.records.all().await;
         Copier {
             queue: queue(),
-            old: Arc::new(OldRoute::new(queue(), Arc::clone(&self.source))),
+            old: Arc::new(OldRoute::new(queue(), Arc::clone(&self.source), true)),
             target: Arc::clone(&self.target),
-            records: Arc::new(MoveFile::read(&self.folder.path().join("queue.db")).unwrap()),
+            records: Arc::clone(&self.records),
             clock: Clock::system(),
-            id: 7,
         }
     }
 
@@ -109,6 +108,11 @@ impl MoveHarness {
         }
         moved
     }
+}
+
+async fn source_takes_keys(copier: &Copier) -> bool {
+    let key_engine = copier.old.key_engine.read().await;
+    Arc::ptr_eq(key_engine.as_ref().unwrap(), &copier.old.engine)
 }
 
 fn failed(message: &str) -> Settlement {
@@ -208,14 +212,19 @@ async fn interrupted_move_neither_loses_nor_doubles_messages() {
             moved.unwrap();
             break;
         }
-        interrupted_after += Duration::from_millis(4);
+        interrupted_after += interrupted_after / 5;
     }
-    assert_eq!(test.moved().await.len(), MESSAGES);
+    check_delivery(&test, MESSAGES).await;
+}
+
+/// Checks that the target delivers so many messages, those of each key in the order of their bodies.
+async fn check_delivery(test: &MoveHarness, messages: usize) {
+    assert_eq!(test.moved().await.len(), messages);
     let mut last: BTreeMap<Option<String>, Bytes> = BTreeMap::new();
     let mut delivered = 0;
     let engine = test.target.engine().unwrap();
     let delivery = async {
-        while delivered < MESSAGES {
+        while delivered < messages {
             for lease in engine.lease(&queue(), 100, HOUR).await.unwrap() {
                 let before = last.insert(lease.order_key.clone(), lease.body.clone());
                 assert!(before < Some(lease.body.clone()), "{lease:?}");
@@ -230,6 +239,90 @@ async fn interrupted_move_neither_loses_nor_doubles_messages() {
 }
 
 #[tokio::test]
+async fn reversals_at_any_moment_keep_the_order_of_each_key() {
+    for seed in 0..4 {
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut test = MoveHarness::new().await;
+        let mut sent = 0;
+        for round in 0..6 {
+            for _ in 0..if round == 0 { 60 } else { 5 } {
+                let key = random.random_range(0..=sent / 6).to_string();
+                test.send(&format!("{sent:04}"), |message| message.order_key = Some(key))
+                    .await;
+                sent += 1;
+            }
+
+            // The turn is fair, so the copier gets one between two of these. Then it is stopped within a batch.
+            let copier = test.copier().await;
+            let interruption = async {
+                for _ in 0..random.random_range(2..14) {
+                    drop(copier.old.turn().await);
+                    test.target.engine().unwrap().store_id().await.unwrap();
+                }
+                for _ in 0..random.random_range(0..30) {
+                    test.target.engine().unwrap().status().await.unwrap();
+                }
+            };
+            tokio::select! {
+                moved = copier.run() => moved.unwrap(),
+                () = interruption => {}
+            }
+            copier.reverse().await.unwrap();
+            std::mem::swap(&mut test.source, &mut test.target);
+        }
+        test.copier().await.run().await.unwrap();
+        check_delivery(&test, sent).await;
+    }
+}
+
+#[tokio::test]
+async fn full_target_delivers_what_it_has_accepted() {
+    let mut options = EngineOptions::default();
+    options.default.messages_max = 3;
+    let test = MoveHarness::with_target(options).await;
+    for number in 0..5 {
+        test.send(&number.to_string(), |message| {
+            message.order_key = Some("anna".into())
+        })
+        .await;
+    }
+    let obstacle = check::find_obstacle(&queue(), [&test.source, &test.target], 3).await;
+    assert!(obstacle.unwrap().unwrap().contains("`max_messages`"));
+
+    test.copier().await.run().await.unwrap_err();
+    check_delivery(&test, 3).await;
+    test.copier().await.run().await.unwrap();
+    check_delivery(&test, 2).await;
+}
+
+#[tokio::test]
+async fn unrecorded_copies_of_earlier_versions_are_not_doubled() {
+    for is_onto_itself in [false, true] {
+        let mut test = MoveHarness::new().await;
+        if is_onto_itself {
+            test.target = Arc::clone(&test.source);
+        }
+        let record = r#"{"id":7,"from":"sqlite","to":"redis://host","was_paused":false,"copied":0,"is_complete":false,"batch":[]}"#;
+        let record = serde_json::from_str(record).unwrap();
+        test.records
+            .update(|records| _ = records.insert(queue(), record))
+            .await
+            .unwrap();
+        test.send("first", |_| {}).await;
+        let original = copier::newest_id(&test.source, &queue()).await.unwrap();
+        let copy = NewMessage {
+            delay: HOLD,
+            dedupe_key: Some(dedupe_key(7, original)),
+            ..plain_message(queue().as_str())
+        };
+        test.target.engine().unwrap().enqueue(copy).await.unwrap();
+
+        test.copier().await.run().await.unwrap();
+        check_delivery(&test, 1).await;
+    }
+}
+
+#[tokio::test]
 async fn messages_wait_for_running_attempt_with_their_key() {
     let test = MoveHarness::new().await;
     let keyed = |message: &mut NewMessage| message.order_key = Some("anna".into());
@@ -241,7 +334,7 @@ async fn messages_wait_for_running_attempt_with_their_key() {
     let finish = async {
         eventually(async || !test.moved().await.is_empty()).await;
         assert_eq!(test.moved().await.into_keys().collect::<Vec<_>>(), ["other"]);
-        assert!(*copier.old.takes_keys.read().await);
+        assert!(source_takes_keys(&copier).await);
         test.settle(&running, Settlement::Done).await;
     };
     let (moved, ()) = timeout(WATCHDOG, async { tokio::join!(copier.run(), finish) })
@@ -252,7 +345,7 @@ async fn messages_wait_for_running_attempt_with_their_key() {
         test.moved().await.into_keys().collect::<Vec<_>>(),
         ["other", "second"]
     );
-    assert!(!*copier.old.takes_keys.read().await);
+    assert!(!source_takes_keys(&copier).await);
 }
 
 #[tokio::test]

@@ -34,6 +34,13 @@ pub(crate) async fn messages(
     Ok(messages)
 }
 
+/// Returns the space in the file that deleted rows have left.
+pub(crate) async fn unused_bytes(pool: &SqlitePool) -> Result<u64> {
+    let query =
+        sqlx::query_scalar("SELECT freelist_count * page_size FROM pragma_freelist_count, pragma_page_size");
+    Ok(query.fetch_one(pool).await?)
+}
+
 fn message_from_row(row: &SqliteRow) -> Result<StoredMessage> {
     let message_type = MessageType::from_columns(FromRow::from_row(row)?)?;
     let trace = parse_trace(row.try_get(18)?);
