@@ -138,6 +138,31 @@ impl Access {
         })
     }
 
+    /// Returns the fields within the parameters of clients that have a name of `fill`, such as `order.user`.
+    pub(crate) fn unfilled_fields(&self, function: &str, sent: &FunctionType) -> Vec<String> {
+        let mut found = Vec::new();
+        let mut open = Vec::from_iter(sent.params.iter().map(|(name, ty)| (name.clone(), ty)));
+        while let Some((path, ty)) = open.pop() {
+            let parts: Vec<&WitType> = match ty {
+                WitType::Record(fields) => {
+                    for (name, ty) in fields {
+                        let path = format!("{path}.{name}");
+                        found.extend(self.source(function, name).map(|_| path.clone()));
+                        open.push((path, ty));
+                    }
+                    continue;
+                }
+                WitType::List(part) | WitType::Option(part) => vec![part],
+                WitType::Tuple(parts) => parts.iter().collect(),
+                WitType::Variant(cases) => cases.iter().filter_map(|(_, ty)| ty.as_ref()).collect(),
+                WitType::Result(ok, err) => ok.as_deref().into_iter().chain(err.as_deref()).collect(),
+                _ => continue,
+            };
+            open.extend(parts.into_iter().map(|part| (path.clone(), part)));
+        }
+        found
+    }
+
     /// Returns `None` for a function that needs neither guard nor headers.
     pub(crate) fn gate(
         &self,

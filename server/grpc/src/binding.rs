@@ -4,7 +4,10 @@
 //! field of the response, or a record that is the whole response. The function's own error is a status, see `errors`.
 
 mod binder;
+mod changes;
+mod notes;
 mod proto_field;
+mod wit_types;
 
 use std::cell::RefCell;
 
@@ -19,8 +22,11 @@ use crate::details::{self, Details};
 use crate::errors::{ErrorCases, HandlerError};
 use crate::rules::{Rules, key};
 use crate::transcode::{Error, Message};
+use crate::wit::is_generated;
+pub(crate) use binder::UNRECOGNIZED;
 use binder::{Binder, Flow};
-pub(crate) use binder::{UNRECOGNIZED, without_option};
+pub(crate) use notes::Fit;
+pub(crate) use wit_types::without_option;
 
 /// Maximum size of an error in the details of a status. Clients accept 8 KiB of headers.
 const DETAILS_BYTES_MAX: usize = 2_048;
@@ -33,6 +39,22 @@ pub enum Side {
     Server,
     /// A handler calls a gRPC service.
     Client,
+}
+
+impl Side {
+    fn requests(self) -> Flow {
+        match self {
+            Self::Server => Flow::IncomingRequest,
+            Self::Client => Flow::OutgoingRequest,
+        }
+    }
+
+    fn responses(self) -> Flow {
+        match self {
+            Self::Server => Flow::OutgoingResponse,
+            Self::Client => Flow::IncomingResponse,
+        }
+    }
 }
 
 /// A function that is bound to a method.
@@ -48,6 +70,9 @@ pub struct Binding {
     details: Option<(String, Message)>,
     /// Values that one side has, and that the other does not get.
     pub notes: Vec<String>,
+    pub(crate) fit: Fit,
+    /// The count of its fields and enum values that the current schema does not have.
+    pub(crate) removed: usize,
 }
 
 /// Returns the name of the message for a method's own error, which has the prefix of its request.
@@ -101,21 +126,57 @@ impl Binding {
         rules: &Rules,
         side: Side,
     ) -> Result<Self, InvalidInput> {
+        Self::to_method(&find_method(service, function, rules)?, ty, rules, side)
+    }
+
+    pub(crate) fn to_method(
+        method: &MethodDescriptor,
+        ty: &FunctionType,
+        rules: &Rules,
+        side: Side,
+    ) -> Result<Self, InvalidInput> {
         if let Some(obstacle) = ty.remote_call_obstacle() {
             return Err(invalid!(
                 "its type has {obstacle}, which cannot leave the process"
             ));
         }
-        let method = find_method(service, function, rules)?;
-        let (requests, responses) = match side {
-            Side::Server => (Flow::IncomingRequest, Flow::OutgoingResponse),
-            Side::Client => (Flow::OutgoingRequest, Flow::IncomingResponse),
-        };
+
         let notes = RefCell::default();
-        let requests = Binder::new(rules, requests, &notes);
-        let responses = Binder::new(rules, responses, &notes);
-        let (ok, err) = ty.outcomes();
-        let mut names = [error_message_name(&method), format!("{}Error", method.name())].into_iter();
+        let binder = |flow| Binder::new(rules, flow, is_generated(ty), &notes);
+        let request = bind_request(binder(side.requests()), &ty.params, &method.input())?;
+        let response = bind_response(binder(side.responses()), ty.outcomes().0, &method.output())?;
+
+        let notes = notes.into_inner();
+        let mut binding = Self {
+            path: format!("/{}/{}", method.parent_service().full_name(), method.name()),
+            request,
+            response,
+            returns_result: ty.returns_result(),
+            errors: ErrorCases::new(ty, rules),
+            details: None,
+            notes: notes.texts,
+            fit: notes.fit,
+            removed: 0,
+        };
+        binding.bind_details(method, ty, rules, side);
+        Ok(binding)
+    }
+
+    /// Binds the function's own error to the message `METHODError`, unless it has one.
+    pub(crate) fn bind_details(
+        &mut self,
+        method: &MethodDescriptor,
+        ty: &FunctionType,
+        rules: &Rules,
+        side: Side,
+    ) {
+        if self.details.is_some() {
+            return;
+        }
+        let service = method.parent_service();
+        let notes = RefCell::default();
+        let responses = Binder::new(rules, side.responses(), false, &notes);
+        let mut names = [error_message_name(method), format!("{}Error", method.name())].into_iter();
         let details = names.find_map(|name| {
             let full_name = format!("{}.{name}", service.package_name());
             service
@@ -123,19 +184,15 @@ impl Binding {
                 .get_message_by_name(full_name.trim_start_matches('.'))
         });
         // Status and text are enough for a client, so details that do not fit are left out.
-        let details = details.zip(err).and_then(|(message, err)| {
+        self.details = details.zip(ty.outcomes().1).and_then(|(message, err)| {
             let url = format!("{TYPE_URL_PREFIX}{}", message.full_name());
             Some((url, responses.exact(|| responses.wrapper(err, &message))?))
         });
-        Ok(Self {
-            path: format!("/{}/{}", service.full_name(), method.name()),
-            request: bind_request(requests, &ty.params, &method.input())?,
-            response: bind_response(responses, ok, &method.output())?,
-            returns_result: ty.returns_result(),
-            errors: ErrorCases::new(ty, rules),
-            details,
-            notes: notes.take(),
-        })
+    }
+
+    /// Returns true if the current schema has a partner for each value.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.fit.missing == 0 && self.removed == 0
     }
 
     /// Returns the path of the method: `/package.Service/Method`.
@@ -203,7 +260,7 @@ impl Binding {
     }
 }
 
-fn find_method(
+pub(crate) fn find_method(
     service: &ServiceDescriptor,
     function: &str,
     rules: &Rules,
@@ -255,7 +312,7 @@ fn bind_response(
     // The only field of the response is one of the record, or has the same name by chance.
     let is_wrapped = response.fields().len() == 1 && fields.len() > 1;
     match binder.has_partner(fields, response) {
-        false if response.fields().len() > 0 && response.reserved_ranges().len() == 0 => wrapped(),
+        false if response.fields().len() > 0 && response.reserved_names().len() == 0 => wrapped(),
         true if !is_wrapped => binder.best(whole, wrapped),
         _ => binder.best(wrapped, whole),
     }

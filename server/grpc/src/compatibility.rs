@@ -2,41 +2,87 @@
 
 use cleave_core::wit_type::{FunctionType, WitType};
 
-/// Returns the reason why a client of `old` cannot call `new`.
-pub(crate) fn breaking_change(old: &FunctionType, new: &FunctionType) -> Option<&'static str> {
-    let params = |ty: &FunctionType| WitType::Record(ty.params.clone());
-    if !is_readable(Some(&params(old)), Some(&params(new)), true) {
-        return Some("a parameter or field was removed, has another type, or is new and no `option`");
-    }
-    let is_readable = is_readable(new.result.as_ref(), old.result.as_ref(), false);
-    (!is_readable).then_some("its result has lost a field, or has another type or a new case")
+/// Returns the reasons why a client of `old` cannot call `new`. Each names the value.
+pub(crate) fn breaking_changes(old: &FunctionType, new: &FunctionType) -> Vec<String> {
+    let mut comparison = Comparison {
+        is_request: true,
+        reasons: Vec::new(),
+    };
+    comparison.fields("", &old.params, &new.params);
+    comparison.is_request = false;
+    comparison.payloads("result", new.result.as_ref(), old.result.as_ref());
+    comparison.reasons
 }
 
-/// Returns true if each value of `sent` is one of `read`. A strict reader refuses fields that it does not know.
-fn is_readable(sent: Option<&WitType>, read: Option<&WitType>, is_strict: bool) -> bool {
-    let fits = |sent, read| is_readable(sent, read, is_strict);
-    match (sent, read) {
-        (Some(WitType::Record(sent)), Some(WitType::Record(read))) => {
-            let is_sent = |(name, ty): &'_ (String, WitType)| match find(sent, name) {
-                Some(sent) => is_readable(Some(sent), Some(ty), is_strict),
-                None => matches!(ty, WitType::Option(_)),
-            };
-            read.iter().all(is_sent)
-                && (!is_strict || sent.iter().all(|(name, _)| find(read, name).is_some()))
+/// Checks that each value which one side sends is one that the other side reads.
+struct Comparison {
+    /// In a request, the old type sends, and the reader refuses fields that it does not know.
+    is_request: bool,
+    reasons: Vec<String>,
+}
+
+impl Comparison {
+    fn values(&mut self, path: &str, sent: &WitType, read: &WitType) {
+        match (sent, read) {
+            (WitType::Record(sent), WitType::Record(read)) => self.fields(&format!("{path}."), sent, read),
+            (WitType::Variant(sent), WitType::Variant(read)) => {
+                for (case, sent) in sent {
+                    match find(read, case) {
+                        Some(read) => self.payloads(&format!("{path}.{case}"), sent.as_ref(), read.as_ref()),
+                        None => self.unknown_case(path, case),
+                    }
+                }
+            }
+            (WitType::Enum(sent), WitType::Enum(read)) | (WitType::Flags(sent), WitType::Flags(read)) => {
+                for case in sent.iter().filter(|case| !read.contains(case)) {
+                    self.unknown_case(path, case);
+                }
+            }
+            (WitType::List(sent), WitType::List(read)) | (WitType::Option(sent), WitType::Option(read)) => {
+                self.values(path, sent, read);
+            }
+            (WitType::Tuple(sent), WitType::Tuple(read)) if sent.len() == read.len() => {
+                for (at, (sent, read)) in sent.iter().zip(read).enumerate() {
+                    self.values(&format!("{path}.{at}"), sent, read);
+                }
+            }
+            (WitType::Result(ok, err), WitType::Result(read_ok, read_err)) => {
+                self.payloads(path, ok.as_deref(), read_ok.as_deref());
+                self.payloads(&format!("{path}.err"), err.as_deref(), read_err.as_deref());
+            }
+            _ if sent == read => {}
+            _ => self.reasons.push(format!("`{path}` has another type")),
         }
-        (Some(WitType::Variant(sent)), Some(WitType::Variant(read))) => sent
-            .iter()
-            .all(|(name, ty)| find(read, name).is_some_and(|read| fits(ty.as_ref(), read.as_ref()))),
-        (Some(WitType::Enum(sent)), Some(WitType::Enum(read)))
-        | (Some(WitType::Flags(sent)), Some(WitType::Flags(read))) => {
-            sent.iter().all(|name| read.contains(name))
+    }
+
+    fn payloads(&mut self, path: &str, sent: Option<&WitType>, read: Option<&WitType>) {
+        match (sent, read) {
+            (Some(sent), Some(read)) => self.values(path, sent, read),
+            (None, None) => {}
+            _ => self.reasons.push(format!("`{path}` has another type")),
         }
-        (Some(WitType::List(sent)), Some(WitType::List(read)))
-        | (Some(WitType::Option(sent)), Some(WitType::Option(read))) => fits(Some(sent), Some(read)),
-        (Some(WitType::Result(ok, err)), Some(WitType::Result(read_ok, read_err))) => {
-            fits(ok.as_deref(), read_ok.as_deref()) && fits(err.as_deref(), read_err.as_deref())
+    }
+
+    fn fields(&mut self, prefix: &str, sent: &[(String, WitType)], read: &[(String, WitType)]) {
+        for (name, ty) in read {
+            let path = format!("{prefix}{name}");
+            match find(sent, name) {
+                Some(sent) => self.values(&path, sent, ty),
+                None if matches!(ty, WitType::Option(_)) => {}
+                None if self.is_request => self.reasons.push(format!("`{path}` is new and no `option`")),
+                None => self.reasons.push(format!("`{path}` was removed")),
+            }
         }
-        _ => sent == read,
+        if self.is_request {
+            let unknown = sent.iter().filter(|(name, _)| find(read, name).is_none());
+            self.reasons
+                .extend(unknown.map(|(name, _)| format!("`{prefix}{name}` was removed")));
+        }
+    }
+
+    fn unknown_case(&mut self, path: &str, case: &str) {
+        let change = if self.is_request { "has lost the" } else { "has the new" };
+        self.reasons.push(format!("`{path}` {change} case `{case}`"));
     }
 }
 

@@ -1,7 +1,7 @@
 //! gRPC for WIT functions: those that handlers export to other programs, and those that an existing service provides.
 //!
 //! Invariants:
-//! - A function is bound to a method by names, never by positions. Field numbers come only from descriptors.
+//! - A function is bound to one schema by names. In later schemas, its fields and enum values are known by their numbers.
 //! - A function is bound only if no value is lost unnoticed. Otherwise the binding has a note, or fails with the reason.
 //! - A public function whose guard or filled parameters do not fit answers nobody.
 //! - Conversion takes time and memory in proportion to the bytes, and its depth has a limit.
@@ -17,6 +17,7 @@ mod details;
 pub mod errors;
 pub mod frame;
 pub mod generate;
+pub mod history;
 pub mod metadata;
 pub mod proto_file;
 pub mod public;

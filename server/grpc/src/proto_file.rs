@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use cleave_core::text;
+use prost::Message as _;
 use prost_reflect::DescriptorPool;
+use prost_reflect::prost_types::{FileDescriptorProto, FileDescriptorSet};
 use protocol::{InvalidInput, invalid};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
@@ -36,11 +38,7 @@ pub fn read_all(
         resolver
             .folders
             .extend(absolute.ancestors().skip(1).map(Path::to_owned));
-        let mut name = absolute
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
+        let mut name = name_of(&absolute, includes);
         if resolver.given.iter().any(|other| other.name == name) {
             name = format!("{}/{name}", resolver.given.len());
         }
@@ -51,6 +49,16 @@ pub fn read_all(
         });
     }
     resolver.compile()
+}
+
+/// Returns the name that protoc gives a file: its path below the first of the folders that has it.
+fn name_of(path: &Path, includes: &[PathBuf]) -> String {
+    let real = path.canonicalize().unwrap_or_default();
+    let below = includes
+        .iter()
+        .find_map(|folder| real.strip_prefix(folder.canonicalize().ok()?).ok());
+    let name = below.map(Path::as_os_str).or_else(|| path.file_name());
+    name.unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Returns the text of a file.
@@ -70,17 +78,38 @@ pub fn read_text(path: &Path) -> Result<String, InvalidInput> {
 
 /// Compiles a text that imports at most the standard files of protobuf.
 pub fn compile(name: &str, source: &str) -> Result<DescriptorPool, InvalidInput> {
-    let given = vec![Given {
-        name: name.to_owned(),
-        source: source.to_owned(),
+    compile_all([(name.to_owned(), source.to_owned())])
+}
+
+/// Compiles texts that can also import each other. Each follows its name.
+pub(crate) fn compile_all(
+    files: impl IntoIterator<Item = (String, String)>,
+) -> Result<DescriptorPool, InvalidInput> {
+    let given = Vec::from_iter(files.into_iter().map(|(name, source)| Given {
+        name,
+        source,
         path: PathBuf::new(),
-    }];
+    }));
     Ok(Resolver {
         given,
         folders: Vec::new(),
     }
     .compile()?
     .0)
+}
+
+/// Returns descriptors as a `FileDescriptorSet`.
+pub(crate) fn encode_without_comments(descriptors: &DescriptorPool) -> Vec<u8> {
+    let files = descriptors
+        .file_descriptor_protos()
+        .map(|file| FileDescriptorProto {
+            source_code_info: None,
+            ..file.clone()
+        });
+    FileDescriptorSet {
+        file: files.collect(),
+    }
+    .encode_to_vec()
 }
 
 /// A file that the user names.

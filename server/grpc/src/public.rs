@@ -2,6 +2,8 @@
 //!
 //! It is a snapshot, which is replaced when a handler changes. What is left out has a note with the reason.
 
+mod descriptors;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -12,13 +14,16 @@ use protocol::{FunctionPath, HandlerName, InterfaceName, InvalidInput, TypeHash,
 
 use crate::access::{Access, Gate, Guard};
 use crate::binding::{Binding, Side, find_service};
-use crate::compatibility::breaking_change;
+use crate::compatibility::breaking_changes;
 use crate::errors::ErrorCases;
 use crate::generate::{self, Changes};
+use crate::history::{Current, Function, Histories, History};
 use crate::proto_file;
 use crate::rules::{Rules, key};
 
 const BREAKS: &str = "this version breaks existing clients";
+const REMEDY: &str =
+    "to keep them working, make such changes in a new function or a new version of the package";
 
 /// Texts of generated `.proto` files, by file name.
 pub type GeneratedFiles = BTreeMap<String, String>;
@@ -49,11 +54,15 @@ pub struct PublicApi {
     pub configured: Vec<InterfaceName>,
     /// What this snapshot was made of.
     pub listed: Vec<Listed>,
+    /// The schemas that the interfaces with a configured file have had.
+    pub histories: Histories,
+    /// Interfaces of earlier snapshots that no handler exports now. Their clients can still exist.
+    retired: Vec<PublicInterface>,
     by_method: HashMap<String, Arc<PublicFunction>>,
 }
 
 /// A public interface.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct PublicInterface {
     pub handler: HandlerName,
     /// The interface as clients see it.
@@ -83,7 +92,18 @@ pub struct PublicFunction {
 impl PublicApi {
     /// Binds the interfaces. `generated` has the files of the previous snapshot, whose numbers stay valid.
     pub fn new(listed: &[Listed], configured: Vec<InterfaceName>, generated: GeneratedFiles) -> Self {
+        Self::with_histories(listed, configured, generated, Histories::new())
+    }
+
+    /// Does the same, and keeps the numbers that functions have in earlier versions of configured files.
+    pub fn with_histories(
+        listed: &[Listed],
+        configured: Vec<InterfaceName>,
+        generated: GeneratedFiles,
+        histories: Histories,
+    ) -> Self {
         let mut api = Self {
+            histories,
             generated,
             configured,
             listed: listed.to_vec(),
@@ -94,7 +114,16 @@ impl PublicApi {
                 Some(descriptors) => find_service(descriptors, one.service.as_deref(), &one.wit.name),
                 None => api.generate_service(one, listed),
             };
-            let interface = PublicInterface::new(one, service.and_then(|service| api.check_unique(service)));
+            let service = service.and_then(|service| api.check_unique(service));
+            let history = match one.descriptors {
+                Some(_) => api
+                    .histories
+                    .entry(one.wit.name.unversioned().to_owned())
+                    .or_default(),
+                // A generated file never changes a name or a number.
+                None => &mut History::default(),
+            };
+            let interface = PublicInterface::new(one, service, history);
             for function in &interface.functions {
                 if let Ok(binding) = &function.binding {
                     api.by_method
@@ -109,8 +138,9 @@ impl PublicApi {
     /// Adds a note for each function that clients of an earlier snapshot can no longer call. The notes of an interface
     /// stay until it changes again.
     pub fn note_breaking_changes(&mut self, before: &Self) {
+        self.retire_interfaces(before);
         for now in &mut self.interfaces {
-            let mut earlier = before.interfaces.iter();
+            let mut earlier = before.interfaces.iter().chain(&before.retired);
             let Some(old) = earlier.find(|old| old.wit.name.is_compatible_with(&now.wit.name)) else {
                 continue;
             };
@@ -124,11 +154,46 @@ impl PublicApi {
                     .functions
                     .iter()
                     .find(|new| new.path.function == old.path.function);
-                let reason = new.map_or(Some("it was removed"), |new| breaking_change(&old.ty, &new.ty));
-                now.notes
-                    .extend(reason.map(|reason| format!("{BREAKS} of `{}`: {reason}", old.path)));
+                let reasons = match new {
+                    Some(new) => breaking_changes(&old.ty, &new.ty).join(", "),
+                    None => "it was removed".to_owned(),
+                };
+                if !reasons.is_empty() {
+                    now.notes
+                        .push(format!("{BREAKS} of `{}`: {reasons}; {REMEDY}", old.path));
+                }
             }
         }
+    }
+
+    /// Keeps the interfaces that are gone, with a note until the public interfaces of their handler change again.
+    fn retire_interfaces(&mut self, before: &Self) {
+        let mut retired = before.retired.clone();
+        for old in &mut retired {
+            let is_own = |one: &&Listed| one.handler == old.handler;
+            if !self
+                .listed
+                .iter()
+                .filter(is_own)
+                .eq(before.listed.iter().filter(is_own))
+            {
+                old.notes.clear();
+            }
+        }
+        retired.extend(before.interfaces.iter().map(|old| PublicInterface {
+            notes: vec![format!(
+                "no handler exports the public interface `{}` now, which breaks existing clients",
+                old.wit.name
+            )],
+            ..old.clone()
+        }));
+        retired.retain(|old| {
+            !self
+                .interfaces
+                .iter()
+                .any(|now| old.wit.name.is_compatible_with(&now.wit.name))
+        });
+        self.retired = retired;
     }
 
     fn generate_service(&mut self, one: &Listed, all: &[Listed]) -> Result<ServiceDescriptor, InvalidInput> {
@@ -153,22 +218,12 @@ impl PublicApi {
 
     /// Refuses a service that clients could not tell apart from an earlier one.
     fn check_unique(&self, service: ServiceDescriptor) -> Result<ServiceDescriptor, InvalidInput> {
-        let file = service.parent_file();
         for (interface, other) in self.services() {
             let name = &interface.wit.name;
-            let other_file = other.parent_file();
             if other.full_name() == service.full_name() {
                 return Err(invalid!(
                     "`{}` already serves `{name}`; set `service`",
                     other.full_name()
-                ));
-            }
-            if other_file.name() == file.name()
-                && other_file.file_descriptor_proto() != file.file_descriptor_proto()
-            {
-                return Err(invalid!(
-                    "another file `{}` serves `{name}`; rename one of them",
-                    file.name()
                 ));
             }
         }
@@ -182,10 +237,16 @@ impl PublicApi {
             .filter_map(|interface| Some((interface, interface.service.as_ref()?)))
     }
 
+    /// Returns the files of all services as an encoded `FileDescriptorSet`.
+    pub fn descriptors(&self) -> Vec<u8> {
+        descriptors::merge(self.services().map(|(_, service)| service.parent_pool()))
+    }
+
     /// Returns what is left out of a handler's interfaces.
     pub fn notes<'a>(&'a self, handler: &'a HandlerName) -> impl Iterator<Item = &'a String> {
         self.interfaces
             .iter()
+            .chain(&self.retired)
             .filter(move |interface| interface.handler == *handler)
             .flat_map(|interface| &interface.notes)
     }
@@ -208,7 +269,10 @@ impl PublicApi {
 }
 
 impl PublicInterface {
-    fn new(listed: &Listed, service: Result<ServiceDescriptor, InvalidInput>) -> Self {
+    fn new(listed: &Listed, service: Result<ServiceDescriptor, InvalidInput>, history: &mut History) -> Self {
+        let current = service
+            .clone()
+            .map(|service| Current::new(service, &listed.rules, Side::Server));
         let Listed { rules, access, .. } = listed;
         let wit = access.client_view(&listed.wit);
         let names = access.check_names(&listed.wit);
@@ -230,12 +294,22 @@ impl PublicInterface {
                 ));
                 continue;
             }
-            let binding = service.clone().and_then(|service| {
-                let binding = Binding::new(&service, &function.name, &ty, rules, Side::Server);
+            let binding = current.clone().and_then(|current| {
+                let function = Function {
+                    handler: &listed.handler,
+                    name: &function.name,
+                    ty: &ty,
+                    written: None,
+                };
+                history.remember(&current, &[function]);
+                let binding = history.bind(&current, function);
                 binding.inspect_err(|reason| notes.push(format!("`{path}` has no gRPC method: {reason}")))
             });
             let lost = binding.iter().flat_map(|binding| &binding.notes);
             notes.extend(lost.map(|note| format!("gRPC calls of `{path}` can lose a value: {note}")));
+            notes.extend(access.unfilled_fields(&function.name, &ty).iter().map(|field| {
+                format!("clients of `{path}` choose `{field}` themselves, because `fill` sets only parameters; make it a parameter, or give it another name")
+            }));
             let gate = names
                 .clone()
                 .and_then(|()| access.gate(&function.name, &own, listed.guard.as_ref()));

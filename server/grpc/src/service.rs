@@ -1,7 +1,8 @@
 //! `Service`: a `Dispatch` that runs calls as methods of a gRPC service outside of Cleave.
 //!
 //! Each node has its own, built from a [`ServiceRoute`]. A function is bound to its method by its first call, with the
-//! type that the caller was built against. Deadlines, spans, counters and faults are the job of the router.
+//! type that the caller was built against, and the schema that home remembers for it.
+//! Deadlines, spans, counters and faults are the job of the router.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -12,8 +13,6 @@ use cleave_core::telemetry::fields;
 use cleave_core::wit_type::FunctionType;
 use http::{HeaderMap, HeaderValue};
 use parking_lot::RwLock;
-use prost::Message as _;
-use prost_reflect::prost_types::{FileDescriptorProto, FileDescriptorSet};
 use prost_reflect::{DescriptorPool, ServiceDescriptor};
 use protocol::builtin::settings::{HandlerSettings, RootCertificates};
 use protocol::control::ServiceRoute;
@@ -23,19 +22,20 @@ use protocol::{
     CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, InvalidInput, Span, TypeHash,
 };
 use serde::{Deserialize, Serialize};
-use tokio::sync::OnceCell;
+use tokio::sync::{Notify, OnceCell};
 use tonic::{Code, Status};
 
 use crate::binding::{Binding, Side, find_service};
 use crate::channel::{Address, Channel, Failure, Stage};
+use crate::history::{Current, Function, History};
 use crate::metadata::{self, Parameters};
-use crate::{Rules, details, frame, reflection_client, status};
+use crate::{Rules, details, frame, proto_file, reflection_client, status};
 
 /// Minimum age of descriptors that are loaded again because a function cannot be bound to them.
 const REFLECTION_AGE_MIN: Duration = Duration::from_secs(5);
 
 /// What `cleave.toml` says about a service.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Settings {
     pub address: String,
     pub interface: InterfaceName,
@@ -52,35 +52,58 @@ pub struct Settings {
     /// True if home has metadata or a certificate for the service. Only nodes that call it get them.
     #[serde(default)]
     pub has_credentials: bool,
+    /// What home remembers of the service.
+    #[serde(default)]
+    pub history: History,
 }
 
 impl Settings {
     /// Returns what the nodes need to call the service. Without `descriptors` they use reflection.
     pub fn to_route(&self, name: HandlerName, descriptors: Option<&DescriptorPool>) -> ServiceRoute {
-        let files = descriptors
-            .into_iter()
-            .flat_map(DescriptorPool::file_descriptor_protos);
-        let without_comments = files.map(|file| FileDescriptorProto {
-            source_code_info: None,
-            ..file.clone()
-        });
-        let file = without_comments.collect();
         ServiceRoute {
             name,
             settings: serde_json::to_string(self).expect("the keys of all maps are texts"),
-            descriptors: FileDescriptorSet { file }.encode_to_vec(),
+            descriptors: descriptors
+                .map(proto_file::encode_without_comments)
+                .unwrap_or_default(),
+        }
+    }
+
+    /// Fails if `rename` has a name that the service has never had.
+    pub fn check_rules(&self, descriptors: &DescriptorPool) -> Result<(), InvalidInput> {
+        self.history.unchecked_rules(&self.rules).check(descriptors)
+    }
+
+    fn current(&self, descriptors: &DescriptorPool) -> Result<Current, InvalidInput> {
+        Ok(Current::new(
+            self.find_in(descriptors)?,
+            &self.rules,
+            Side::Client,
+        ))
+    }
+
+    fn with_history(&self, history: History) -> Self {
+        Self {
+            history,
+            ..self.clone()
         }
     }
 
     /// Finds the service among the descriptors, and checks the names in the rules.
     pub fn find_in(&self, descriptors: &DescriptorPool) -> Result<ServiceDescriptor, InvalidInput> {
-        self.rules.check(descriptors)?;
+        self.check_rules(descriptors)?;
         find_service(descriptors, self.service.as_deref(), &self.interface)
     }
 }
 
-/// Returns the type of a call's function as its caller knows it.
-pub type FunctionTypes = Arc<dyn Fn(&Call) -> Option<FunctionType> + Send + Sync>;
+/// What a node knows about the origin of calls.
+pub trait Callers: Send + Sync {
+    /// Returns the handler that wrote the arguments: the caller, or the sender of a queued call.
+    fn author(&self, call: &Call) -> HandlerName;
+
+    /// Returns the type of the call's function as that handler knows it.
+    fn function_type(&self, author: &HandlerName, call: &Call) -> Option<FunctionType>;
+}
 
 /// The type hash does not cover the names of parameters, so each caller has its own bindings.
 type BindingKey = (HandlerName, Arc<FunctionPath>, Option<TypeHash>);
@@ -94,14 +117,18 @@ struct Method {
 /// A gRPC service, seen from one node.
 pub struct Service {
     route: ServiceRoute,
+    /// Without their history, which changes while the connection stays.
     settings: Settings,
+    history: RwLock<History>,
+    /// Notified when a reflection finds another schema.
+    schema_changed: Arc<Notify>,
     address: Address,
     home: Dispatcher,
     /// The channel, and the metadata of all calls.
     client: OnceCell<(Channel, HeaderMap)>,
-    types: FunctionTypes,
+    callers: Arc<dyn Callers>,
     /// The methods of the service, or the reason why they are not known.
-    descriptor: RwLock<Result<ServiceDescriptor, InvalidInput>>,
+    descriptor: RwLock<Result<Current, InvalidInput>>,
     /// The time of the last reflection that the server answered. Locked during one.
     reflected: tokio::sync::Mutex<Option<Instant>>,
     bindings: RwLock<HashMap<BindingKey, Arc<Method>>>,
@@ -111,30 +138,92 @@ impl Service {
     /// Creates a service without connecting. It asks `home` for its credentials.
     pub fn new(
         route: ServiceRoute,
-        types: FunctionTypes,
+        callers: Arc<dyn Callers>,
         home: Dispatcher,
+        schema_changed: Arc<Notify>,
     ) -> Result<Self, Box<dyn std::error::Error>> {
-        let settings: Settings = serde_json::from_str(&route.settings)?;
+        let mut settings: Settings = serde_json::from_str(&route.settings)?;
         let descriptor = match &route.descriptors[..] {
             [] => Err("the server has not yet answered a request for reflection".into()),
-            descriptors => settings.find_in(&DescriptorPool::decode(descriptors)?),
+            descriptors => settings.current(&DescriptorPool::decode(descriptors)?),
         };
         Ok(Self {
             route,
             address: settings.address.parse()?,
+            history: RwLock::new(std::mem::take(&mut settings.history)),
+            schema_changed,
             settings,
             home,
             client: OnceCell::new(),
-            types,
+            callers,
             descriptor: RwLock::new(descriptor),
             reflected: tokio::sync::Mutex::default(),
             bindings: RwLock::default(),
         })
     }
 
-    /// Returns the route from which the service was created.
-    pub fn route(&self) -> &ServiceRoute {
-        &self.route
+    /// Returns `grpc:NAME`.
+    pub fn name(&self) -> &HandlerName {
+        &self.route.name
+    }
+
+    /// Returns the interface that the service provides.
+    pub fn interface(&self) -> &InterfaceName {
+        &self.settings.interface
+    }
+
+    /// Returns true if the service has no configured file.
+    pub fn uses_reflection(&self) -> bool {
+        self.route.descriptors.is_empty()
+    }
+
+    /// Returns the route of the service with another history.
+    pub fn route_with(&self, history: History) -> ServiceRoute {
+        ServiceRoute {
+            descriptors: self.route.descriptors.clone(),
+            ..self
+                .settings
+                .with_history(history)
+                .to_route(self.name().clone(), None)
+        }
+    }
+
+    /// Takes over the history of a route, and makes further calls bind their functions again, because a caller may have
+    /// a new version. Returns false if anything else differs, which needs a new service.
+    pub fn follow(&self, route: &ServiceRoute) -> bool {
+        let Ok(mut settings) = serde_json::from_str::<Settings>(&route.settings) else {
+            return false;
+        };
+        let history = std::mem::take(&mut settings.history);
+        if settings != self.settings || route.descriptors != self.route.descriptors {
+            return false;
+        }
+
+        let mut own = self.history.write();
+        // An equal one has already decoded its schemas.
+        if *own != history {
+            *own = history;
+        }
+        self.bindings.write().clear();
+        true
+    }
+
+    /// Adds the current schema and the bindings of these functions to a history. Returns true if the service has a
+    /// partner for all their values.
+    pub fn remember(&self, history: &mut History, functions: &[Function<'_>]) -> bool {
+        let Ok(current) = self.descriptor.read().clone() else {
+            history.remember_written(functions);
+            return false;
+        };
+        let without_metadata = Vec::from_iter(functions.iter().filter_map(|function| {
+            let mut ty = function.ty.clone();
+            Parameters::split(&mut ty, &self.settings.parameters).ok()?;
+            Some((function, ty))
+        }));
+        let functions = without_metadata
+            .iter()
+            .map(|(function, ty)| Function { ty, ..**function });
+        history.remember(&current, &Vec::from_iter(functions))
     }
 
     /// Returns the reason why the methods of the service are not known, if they are not.
@@ -143,15 +232,35 @@ impl Service {
     }
 
     /// Returns the values that calls of a function lose. The error says why it cannot be called.
-    pub fn check_function(&self, function: &str, ty: &FunctionType) -> Result<Vec<String>, InvalidInput> {
-        Ok(self.bind_function(function, ty)?.binding.notes)
+    pub fn check_function(
+        &self,
+        handler: &HandlerName,
+        name: &str,
+        ty: &FunctionType,
+    ) -> Result<Vec<String>, InvalidInput> {
+        Ok(self
+            .bind_function(&self.history.read(), handler, name, ty)?
+            .binding
+            .notes)
     }
 
-    fn bind_function(&self, function: &str, ty: &FunctionType) -> Result<Method, InvalidInput> {
-        let descriptor = self.descriptor.read().clone()?;
+    fn bind_function(
+        &self,
+        history: &History,
+        handler: &HandlerName,
+        name: &str,
+        ty: &FunctionType,
+    ) -> Result<Method, InvalidInput> {
+        let current = self.descriptor.read().clone()?;
         let mut ty = ty.clone();
         let parameters = Parameters::split(&mut ty, &self.settings.parameters)?;
-        let binding = Binding::new(&descriptor, function, &ty, &self.settings.rules, Side::Client)?;
+        let function = Function {
+            handler,
+            name,
+            ty: &ty,
+            written: None,
+        };
+        let binding = history.bind(&current, function)?;
         Ok(Method { binding, parameters })
     }
 
@@ -182,24 +291,20 @@ impl Service {
         )
     }
 
-    /// Makes further calls bind their functions again, because a caller may have a new version.
-    pub fn forget_bindings(&self) {
-        self.bindings.write().clear();
-    }
-
-    /// Loads the descriptors from the server, unless they are from a file or were just loaded.
-    pub async fn reflect(&self, deadline: Instant) -> Result<(), Failure> {
-        if !self.route.descriptors.is_empty() {
+    /// Loads the descriptors from the server, unless they are from a file or younger than `age_min`.
+    pub async fn reflect(&self, age_min: Duration, deadline: Instant) -> Result<(), Failure> {
+        if !self.uses_reflection() {
             return Ok(());
         }
         let locked = tokio::time::timeout_at(deadline.into(), self.reflected.lock()).await;
         let mut reflected = locked.map_err(|_| Stage::Unsent.timeout())?;
-        if reflected.is_some_and(|at| at.elapsed() < REFLECTION_AGE_MIN) {
+        if reflected.is_some_and(|at| at.elapsed() < age_min) {
             return Ok(());
         }
         let service = self.settings.service.as_deref();
         let (channel, metadata) = self.client(deadline).await?;
         let loaded = reflection_client::descriptors(channel, metadata, service, deadline).await;
+        let settings = self.settings.with_history(self.history.read().clone());
         let mut descriptor = self.descriptor.write();
         let pool = loaded.map_err(|Failure { status, .. }| {
             let reason = match status.code() {
@@ -209,30 +314,49 @@ impl Service {
             *descriptor = descriptor.clone().map_err(|_| reason.as_str().into());
             Stage::Unsent.failure(status.code(), reason)
         })?;
-        *descriptor = self.settings.find_in(&pool);
+        let before = std::mem::replace(&mut *descriptor, settings.current(&pool));
+        if before.as_ref().map(|one| &one.schema) != descriptor.as_ref().map(|one| &one.schema) {
+            self.schema_changed.notify_one();
+        }
         *reflected = Some(Instant::now());
         Ok(())
     }
 
+    fn binding_key(&self, call: &Call) -> BindingKey {
+        (
+            self.callers.author(call),
+            Arc::clone(&call.function),
+            call.type_hash,
+        )
+    }
+
     fn known_binding(&self, call: &Call) -> Option<Arc<Method>> {
-        self.bindings.read().get(&binding_key(call)).cloned()
+        self.bindings.read().get(&self.binding_key(call)).cloned()
     }
 
     async fn add_binding(&self, call: &Call) -> Result<Arc<Method>, CallError> {
         let unbound = |reason: String| self.error(call, ErrorCode::NotFound, &reason).unsent();
-        let ty = (self.types)(call)
+        let author = self.callers.author(call);
+        let ty = self
+            .callers
+            .function_type(&author, call)
             .ok_or_else(|| unbound("no handler imports the function with this type".to_owned()))?;
-        let mut bound = self.bind_function(&call.function.function, &ty);
-        if bound.is_err() {
-            // A newer version of the server may have the method.
-            let reflected = self.reflect(call.deadline).await;
-            reflected.map_err(|failure| self.failed(call, &failure).unsent())?;
-            bound = self.bind_function(&call.function.function, &ty);
+        let bind = |history: &History| self.bind_function(history, &author, &call.function.function, &ty);
+        let missing = bind(&self.history.read()).map(|method| method.binding.fit.missing);
+        if missing != Ok(0) {
+            // A newer version of the server may have the method or the field.
+            let reflected = self.reflect(REFLECTION_AGE_MIN, call.deadline).await;
+            if missing.is_err() {
+                reflected.map_err(|failure| self.failed(call, &failure).unsent())?;
+            }
         }
-        let binding = Arc::new(bound.map_err(|error| unbound(error.reason))?);
+
+        // Locked until the end, so that no binding outlives its history.
+        let history = self.history.read();
+        let binding = Arc::new(bind(&history).map_err(|error| unbound(error.reason))?);
         self.bindings
             .write()
-            .insert(binding_key(call), Arc::clone(&binding));
+            .insert(self.binding_key(call), Arc::clone(&binding));
         Ok(binding)
     }
 
@@ -267,7 +391,7 @@ impl Service {
                 Ok(Reply::new(value.into()))
             }
             Err(mut failure) => {
-                if let Ok(service) = &*self.descriptor.read() {
+                if let Ok(Current { service, .. }) = &*self.descriptor.read() {
                     let Failure { status, .. } = &failure;
                     let text = details::full_text(status, service.parent_pool());
                     failure.status =
@@ -307,10 +431,6 @@ impl Service {
             }
         }
     }
-}
-
-fn binding_key(call: &Call) -> BindingKey {
-    (call.caller.clone(), Arc::clone(&call.function), call.type_hash)
 }
 
 /// Returns the name in gRPC's specification: `NOT_FOUND`.

@@ -18,7 +18,7 @@ pub(crate) use json::Json;
 /// The fields of a message, in the order of the value encoding.
 #[derive(Debug)]
 pub(crate) struct Message {
-    fields: Vec<Field>,
+    pub(crate) fields: Vec<Field>,
     /// Field numbers in ascending order, each with its index in `fields`.
     indexes: Vec<(u32, usize)>,
 }
@@ -82,6 +82,8 @@ pub(crate) enum Value {
         numbers: Vec<Option<i32>>,
         /// The case for all other numbers.
         other: Option<usize>,
+        /// The number of a field that is not set. In proto2, it need not be 0.
+        unset: i32,
     },
     /// A message with a `bool` for each flag.
     Flags(Message),
@@ -115,18 +117,33 @@ impl Message {
     pub(crate) fn new(fields: Vec<Field>) -> Self {
         let mut indexes = Vec::new();
         for (index, field) in fields.iter().enumerate() {
-            match &field.shape {
-                Shape::Single { slot, .. } | Shape::Optional(slot) | Shape::Repeated { slot, .. } => {
-                    indexes.push((slot.number, index));
-                }
-                Shape::OneOf { cases, .. } => {
-                    indexes.extend(cases.iter().flatten().map(|slot| (slot.number, index)))
-                }
-                Shape::Missing { .. } => {}
-            }
+            let slots = field.shape.slots().into_iter().flatten();
+            indexes.extend(slots.map(|slot| (slot.number, index)));
         }
         indexes.sort_unstable();
         Self { fields, indexes }
+    }
+}
+
+impl Shape {
+    /// Returns the protobuf field of the value, or that of each case.
+    pub(crate) fn slots(&self) -> Vec<Option<&Slot>> {
+        match self {
+            Self::Single { slot, .. } | Self::Optional(slot) | Self::Repeated { slot, .. } => {
+                vec![Some(slot)]
+            }
+            Self::OneOf { cases, .. } => cases.iter().map(Option::as_ref).collect(),
+            Self::Missing { .. } => Vec::new(),
+        }
+    }
+
+    /// Returns the protobuf fields. Their numbers must stay.
+    pub(crate) fn slots_mut(&mut self) -> Vec<&mut Slot> {
+        match self {
+            Self::Single { slot, .. } | Self::Optional(slot) | Self::Repeated { slot, .. } => vec![slot],
+            Self::OneOf { cases, .. } => cases.iter_mut().flatten().collect(),
+            Self::Missing { .. } => Vec::new(),
+        }
     }
 }
 

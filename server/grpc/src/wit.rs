@@ -3,9 +3,12 @@
 //! Every function binds to its method without renames. WIT has no recursion and no empty records, so such
 //! messages are JSON text, bytes or a `bool`. A streaming method, or a field that WIT cannot express, is left out.
 
+mod numbers;
+
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use cleave_core::text::escape;
+use cleave_core::wit_type::{FunctionType, WitType};
 use heck::ToKebabCase as _;
 use prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor, Kind, OneofDescriptor};
 use prost_reflect::{EnumDescriptor, MessageDescriptor, MethodDescriptor, ServiceDescriptor};
@@ -14,7 +17,11 @@ use protocol::{InvalidInput, invalid};
 use crate::binding::UNRECOGNIZED;
 use crate::rules::key;
 use crate::transcode::Json;
+pub use numbers::written_schema;
 
+/// The cases of the error of all functions, in every release.
+const ERROR_CASES: &str = "invalid-argument not-found already-exists permission-denied failed-precondition aborted \
+    out-of-range unauthenticated call-failed";
 /// Maximum nesting of messages. Each can take three of the 32 levels that a type may have in Cleave.
 const DEPTH_MAX: usize = 10;
 /// Letters that Unicode deprecates. WIT refuses them even in comments.
@@ -88,8 +95,31 @@ pub fn generate(
         text += &writer.interface(service, &free_name(service.name(), &mut interfaces)?);
     }
     let types = [include_str!("wit/errors.wit"), &writer.definitions].concat();
-    text += &format!("\n/// Messages and errors of the services.\ninterface types {{\n{types}}}\n");
+    text += "\n/// Messages and errors of the services.\n";
+    match numbers::comment(&services) {
+        Ok(comment) => {
+            for line in [""].into_iter().chain(comment.lines()) {
+                text += format!("/// {line}").trim_end();
+                text.push('\n');
+            }
+        }
+        Err(reason) => writer
+            .left_out
+            .push(format!("the numbers of the fields are left out: {reason}")),
+    }
+    text += &format!("interface types {{\n{types}}}\n");
     Ok((text, writer.left_out))
+}
+
+/// Returns true for a function that [`generate`] has written. Its error shows that, also without comments.
+pub(crate) fn is_generated(ty: &FunctionType) -> bool {
+    let Some(WitType::Variant(cases)) = ty.outcomes().1 else {
+        return false;
+    };
+    cases
+        .iter()
+        .map(|(name, _)| name.as_str())
+        .eq(ERROR_CASES.split(' '))
 }
 
 #[derive(Default)]
@@ -280,7 +310,7 @@ impl Writer {
         }
         if keys.insert(key(UNRECOGNIZED)) {
             lines += &format!(
-                "        /// A value that was added later. It cannot be sent.\n        {UNRECOGNIZED},\n"
+                "        /// A value that was added later. A request cannot have it.\n        {UNRECOGNIZED},\n"
             );
         }
         Ok(lines)

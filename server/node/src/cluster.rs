@@ -176,7 +176,7 @@ impl ClusterConfig<'_> {
         };
         let local_node = LocalNode::new(runtime, router, local, quic, self.tasks);
         *local_node.built_in_exports.lock() = built_in_exports();
-        local_node.grpc_services.apply(&self.config.service_routes()?);
+        local_node.grpc_services.open(self.config, self.data)?;
         local_node.route_built_ins(&Routes::default());
         Ok((local_node, control_messages))
     }

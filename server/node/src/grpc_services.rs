@@ -1,40 +1,60 @@
 //! `GrpcServices`: the gRPC services that one node calls, kept with their connections while the routes change.
 
+mod bindings;
+mod callers;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_core::dispatch::{Call, Dispatcher};
-use cleave_grpc::service::{FunctionTypes, Service};
+use cleave_core::dispatch::Dispatcher;
+use cleave_grpc::service::Service;
 use cleave_runtime::Runtime;
 use cleave_runtime::artifact::Artifact;
 use cleave_runtime::catalog::Resolution;
 use parking_lot::Mutex;
 use protocol::HandlerName;
 use protocol::control::ServiceRoute;
+use tokio::sync::Notify;
+
+use crate::bindings_file::{BindingsFile, SERVICE_BINDINGS};
+use crate::config::Config;
+use bindings::{Bindings, Component};
+use callers::NodeCallers;
 
 /// Timeout of a reflection that no call waits for.
 const REFLECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The gRPC services of one node.
 pub struct GrpcServices {
-    types: FunctionTypes,
+    callers: Arc<NodeCallers>,
     home: Dispatcher,
     services: Mutex<BTreeMap<HandlerName, Arc<Service>>>,
+    /// Empty, except on home.
+    bindings: Mutex<Bindings>,
+    schema_changed: Arc<Notify>,
 }
 
 impl GrpcServices {
     /// Creates an empty set for the handlers of a runtime. The services ask `home` for their credentials.
     pub fn new(runtime: &Arc<Runtime>, home: Dispatcher) -> Arc<Self> {
-        let runtime = Arc::clone(runtime);
-        let types = move |call: &Call| runtime.function_type(&call.caller, &call.function, call.type_hash);
-        let types = Arc::new(types);
         let services = Mutex::default();
         Arc::new(Self {
-            types,
+            callers: Arc::new(NodeCallers::new(Arc::clone(runtime))),
             home,
             services,
+            bindings: Mutex::default(),
+            schema_changed: Arc::default(),
         })
+    }
+
+    /// Creates the services of home, with the bindings that its data directory remembers.
+    pub(crate) fn open(&self, config: &Config, data: &Path) -> anyhow::Result<()> {
+        let file = BindingsFile::open(data.join(SERVICE_BINDINGS))?;
+        self.apply(&config.service_routes(file.stored())?);
+        *self.bindings.lock() = Bindings::new(file);
+        Ok(())
     }
 
     /// Creates the services that are new or have changed. Returns the dispatchers of all routes.
@@ -42,31 +62,65 @@ impl GrpcServices {
         let mut services = self.services.lock();
         let dispatchers = routes.iter().filter_map(|route| {
             let name = route.name.clone();
-            if services.get(&name).is_none_or(|known| known.route() != route) {
-                let created = Service::new(route.clone(), Arc::clone(&self.types), Arc::clone(&self.home))
-                    .inspect_err(|error| tracing::error!("cannot use `{name}`: {error}"));
+            if services.get(&name).is_none_or(|known| !known.follow(route)) {
+                let created = Service::new(
+                    route.clone(),
+                    Arc::clone(&self.callers) as _,
+                    Arc::clone(&self.home),
+                    Arc::clone(&self.schema_changed),
+                )
+                .inspect_err(|error| tracing::error!("cannot use `{name}`: {error}"));
                 services.insert(name.clone(), Arc::new(created.ok()?));
             }
             let service = Arc::clone(services.get(&name)?);
-            service.forget_bindings();
             Some((name, service as Dispatcher))
         });
         dispatchers.collect()
     }
 
-    pub(crate) fn routes(&self) -> Vec<ServiceRoute> {
-        let services = self.services.lock();
-        services.values().map(|service| service.route().clone()).collect()
+    /// Binds and remembers the functions that the components import. Returns the routes, which tell other nodes.
+    pub fn bind(&self, components: &[Component<'_>]) -> Vec<ServiceRoute> {
+        self.callers.set_senders(components);
+        let services = self.all();
+        let mut bindings = self.bindings.lock();
+        let routes = Vec::from_iter(
+            services
+                .iter()
+                .map(|service| bindings.update(service, components)),
+        );
+        bindings.store();
+        routes
     }
 
-    /// Asks the services whose methods are not known. Returns true if all are known then.
+    fn all(&self) -> Vec<Arc<Service>> {
+        self.services.lock().values().cloned().collect()
+    }
+
+    /// Returns true if a service has no configured file.
+    pub(crate) fn use_reflection(&self) -> bool {
+        self.all().iter().any(|service| service.uses_reflection())
+    }
+
+    /// Asks the services whose methods are not known or may be outdated. Returns true if the methods of one of these
+    /// are known then.
     pub async fn reflect(&self) -> bool {
-        let mut services = Vec::from_iter(self.services.lock().values().cloned());
-        services.retain(|service| service.problem().is_some());
+        let mut services = self.all();
+        services.retain(|service| {
+            let is_due = self.bindings.lock().take_due_reflection(service.name());
+            service.uses_reflection() && (is_due || service.problem().is_some())
+        });
         let deadline = Instant::now() + REFLECTION_TIMEOUT;
         // Each service keeps the reason of its failure.
-        futures_util::future::join_all(services.iter().map(|service| service.reflect(deadline))).await;
-        services.iter().all(|service| service.problem().is_none())
+        let reflections = services
+            .iter()
+            .map(|service| service.reflect(Duration::ZERO, deadline));
+        futures_util::future::join_all(reflections).await;
+        services.iter().any(|service| service.problem().is_none())
+    }
+
+    /// Waits until a reflection has found another schema.
+    pub(crate) async fn schema_changed(&self) {
+        self.schema_changed.notified().await;
     }
 
     /// Returns a warning for each function that a handler imports from a service and cannot call, and for each value
@@ -83,7 +137,8 @@ impl GrpcServices {
             let Some(service) = provider.and_then(|name| self.services.lock().get(name).cloned()) else {
                 continue;
             };
-            let name = &service.route().name;
+            let name = service.name();
+            warnings.extend(self.bindings.lock().problems(name, &artifact.hash));
             if let Some(problem) = service.problem() {
                 warnings.push(format!("the methods of `{name}` are not known: {problem}"));
                 continue;
@@ -91,7 +146,7 @@ impl GrpcServices {
             // Many functions can have the same message.
             let mut notes = BTreeSet::new();
             for function in &import.functions {
-                match service.check_function(&function.path.function, &function.ty) {
+                match service.check_function(importer, &function.path.function, &function.ty) {
                     Ok(own) => notes.extend(own),
                     Err(reason) => {
                         warnings.push(format!("calls of `{}` to `{name}` fail: {reason}", function.path))

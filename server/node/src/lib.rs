@@ -15,6 +15,7 @@ mod access_control;
 mod affinity;
 mod agent;
 pub mod backup;
+mod bindings_file;
 mod browser;
 mod cert_rotation;
 mod child;

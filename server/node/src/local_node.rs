@@ -97,6 +97,8 @@ impl LocalNode {
             self.route_built_ins(routes);
         }
         self.access.lock().prepare(&self.quic, routes);
+        // A new version calls as soon as it is loaded, and needs its field numbers then.
+        self.grpc_services.apply(&routes.services);
         let mut prepared = self.assigned.lock();
         *prepared = served_by(routes, &self.node);
         let deployed: HashMap<_, _> = self

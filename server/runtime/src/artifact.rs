@@ -179,7 +179,7 @@ impl Artifact {
     }
 
     /// Returns the type with which the component imports or exports a function, if it has that hash.
-    pub(super) fn function_type(&self, path: &FunctionPath, hash: Option<TypeHash>) -> Option<FunctionType> {
+    pub fn function_type(&self, path: &FunctionPath, hash: Option<TypeHash>) -> Option<FunctionType> {
         let imports = self
             .imports
             .iter()

@@ -105,12 +105,14 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
         .map(|good| (good.name.clone(), Arc::clone(&good.accepted.artifact)))
         .collect();
     let mut resolution = catalog::resolve(&known, &config.interfaces);
-    let routes = config.service_routes();
+    let routes = config.service_routes(&Default::default());
     // Without the secrets, only the reflection of a service that needs them fails.
     let settings = SettingsDispatch::new(config.read_settings().unwrap_or_default());
     let services = GrpcServices::new(&runtime, Arc::new(settings));
     services.apply(&routes?);
     services.reflect().await;
+    let components = Vec::from_iter(valid(&checked).map(|good| (&good.name, &good.accepted)));
+    services.apply(&services.bind(&components));
     for (name, artifact) in &known {
         let unbound = services.warnings(name, artifact, &resolution);
         resolution

@@ -13,6 +13,7 @@ use super::output::{eprint_line, print};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Each service becomes an interface. Name it in a section [service.NAME] of cleave.toml, with the service's address.
+A comment of the interface `types` has the numbers of the fields. Keep it: Cleave reads it.
 
 EXAMPLES:
   cleave wit stock.proto > wit/deps/stock.wit

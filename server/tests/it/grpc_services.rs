@@ -1,5 +1,6 @@
 //! gRPC services as the providers of interfaces: their calls, errors, spans, edges and faults.
 
+mod changes;
 mod credentials;
 
 use std::convert::Infallible;

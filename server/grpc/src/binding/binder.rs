@@ -1,7 +1,7 @@
 //! `Binder`: pairs WIT types with protobuf messages by name, and returns the plan for converting them.
 //!
-//! It accepts the changes that protobuf's guide "Updating a message type" calls safe or compatible. If a value can get
-//! lost by that, it leaves a note. A name that seems to differ between the two sides is an error, and never a guess.
+//! It sees one schema, and assumes nothing about earlier ones; `history` knows those. If a value can get lost, it leaves
+//! a note. A name that seems to differ between the two sides is an error, and so is a type with two possible meanings.
 
 use std::cell::RefCell;
 
@@ -10,9 +10,11 @@ use prost_reflect::prost_types::field_descriptor_proto::Type;
 use prost_reflect::{EnumDescriptor, Kind, MessageDescriptor};
 use protocol::{InvalidInput, invalid};
 
+use super::notes::Notes;
 use super::proto_field::ProtoField;
+use super::wit_types::{cases, integer, is_bytes, without_option, zero};
 use crate::rules::{Rules, key};
-use crate::transcode::{Encoding, Field, Integer, Json, Message, Shape, Slot, Value};
+use crate::transcode::{Encoding, Field, Json, Message, Shape, Slot, Value};
 
 /// The case of an enum for the values that it lacks.
 pub(crate) const UNRECOGNIZED: &str = "unrecognized";
@@ -28,35 +30,53 @@ pub(super) enum Flow {
     OutgoingResponse,
 }
 
+impl Flow {
+    /// Returns true if it can matter that the WIT lacks a field.
+    pub(super) fn misses(self, field: &ProtoField) -> bool {
+        self == Self::IncomingRequest || !field.declared.proto3_optional()
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct Binder<'r> {
     rules: &'r Rules,
     flow: Flow,
     depth: usize,
-    notes: &'r RefCell<Vec<String>>,
+    /// True for a function of `cleave wit`, whose types have fixed meanings.
+    is_generated: bool,
+    notes: &'r RefCell<Notes>,
 }
 
-/// The cases of a variant or a result.
-type Cases<'t> = Vec<(&'t str, Option<&'t WitType>)>;
 /// A plan, or the reason why there is none.
 type Bound<T> = Result<T, InvalidInput>;
 
 impl<'r> Binder<'r> {
-    pub(super) fn new(rules: &'r Rules, flow: Flow, notes: &'r RefCell<Vec<String>>) -> Self {
+    pub(super) fn new(rules: &'r Rules, flow: Flow, is_generated: bool, notes: &'r RefCell<Notes>) -> Self {
         Self {
             rules,
             flow,
             depth: 0,
+            is_generated,
             notes,
         }
     }
 
     fn note(self, note: String) {
-        self.notes.borrow_mut().push(note);
+        self.notes.borrow_mut().texts.push(note);
+        self.count_different(1);
+    }
+
+    fn count_different(self, count: usize) {
+        self.notes.borrow_mut().fit.different += count;
+    }
+
+    /// Counts the partners that the WIT lacks, and another order. `positions` has those of the others.
+    fn compare_members(self, positions: &[usize], count: usize) {
+        self.count_different(count.saturating_sub(positions.len()) + usize::from(!positions.is_sorted()));
     }
 
     /// Binds on trial, and returns the notes with the plan.
-    fn trial<T>(self, bind: impl FnOnce() -> Bound<T>) -> Bound<(T, Vec<String>)> {
+    fn trial<T>(self, bind: impl FnOnce() -> Bound<T>) -> Bound<(T, Notes)> {
         let earlier = self.notes.take();
         let bound = bind();
         let notes = self.notes.replace(earlier);
@@ -66,7 +86,7 @@ impl<'r> Binder<'r> {
     /// Returns the plan if it needs no note.
     pub(super) fn exact<T>(self, bind: impl FnOnce() -> Bound<T>) -> Option<T> {
         let (bound, notes) = self.trial(bind).ok()?;
-        notes.is_empty().then_some(bound)
+        notes.texts.is_empty().then_some(bound)
     }
 
     /// Returns the plan with fewer notes, or the first one.
@@ -76,13 +96,13 @@ impl<'r> Binder<'r> {
         second: impl FnOnce() -> Bound<T>,
     ) -> Bound<T> {
         let count =
-            |tried: &Bound<(T, Vec<String>)>| tried.as_ref().map_or(usize::MAX, |(_, notes)| notes.len());
+            |tried: &Bound<(T, Notes)>| tried.as_ref().map_or(usize::MAX, |(_, notes)| notes.texts.len());
         let mut best = self.trial(first);
         if count(&best) > 0 {
             best = std::cmp::min_by_key(best, self.trial(second), count);
         }
         let (bound, notes) = best?;
-        self.notes.borrow_mut().extend(notes);
+        self.notes.borrow_mut().append(notes);
         Ok(bound)
     }
 
@@ -110,6 +130,7 @@ impl<'r> Binder<'r> {
         let all = ProtoField::all(message);
         let mut unbound = all.clone();
         let mut lost = Vec::new();
+        let mut numbers = Vec::new();
         let mut fields = Vec::new();
         for (name, ty) in parts {
             let (field, partners) = match (
@@ -119,34 +140,39 @@ impl<'r> Binder<'r> {
                 (Some(field), _) => (self.field(ty, field)?, vec![field.clone()]),
                 (None, Some(members)) => (self.oneof(ty, name, &members, parent)?, members),
                 (None, None) => {
-                    let is_option = matches!(ty, WitType::Option(_)) && self.flow != Flow::OutgoingRequest;
-                    let is_safe = is_option || self.flow == Flow::OutgoingResponse;
-                    lost.extend((!is_safe && !self.rules.ignores(parent, name)).then_some(name));
+                    lost.extend((!self.rules.ignores(parent, name)).then_some((name.as_str(), ty)));
                     (missing(name, ty), Vec::new())
                 }
             };
             fields.push(field);
+            numbers.extend(partners.first().map(ProtoField::number));
             unbound.retain(|field| partners.iter().all(|partner| partner.name() != field.name()));
         }
-        // A removed field leaves a reserved number or name. Without one, an unbound field may be its partner.
-        let has_removed = message.reserved_ranges().len() + message.reserved_names().len() > 0;
-        let is_unrelated = !parts.is_empty() && unbound.len() == all.len();
+
+        let is_unrelated = numbers.is_empty() && self.depth > 0;
         unbound.retain(|field| !self.rules.ignores(parent, field.name()));
-        if is_unrelated && !unbound.is_empty() && !has_removed && self.depth > 0 {
-            return Err(no_partner(&format!("`{}`", parts[0].0), &format!("`{parent}`")).into());
-        }
-        for name in lost {
+        self.count_different(unbound.len() + usize::from(!numbers.is_sorted()));
+        self.notes.borrow_mut().fit.missing += lost.len();
+        for (name, ty) in lost {
+            let is_option = matches!(ty, WitType::Option(_)) && self.flow != Flow::OutgoingRequest;
+            let is_safe = is_option || self.flow == Flow::OutgoingResponse;
+            // Only a reserved name tells which field was removed. A reserved number can be that of any.
+            let is_removed = message
+                .reserved_names()
+                .any(|reserved| key(reserved) == key(name));
+            let may_be_renamed = !unbound.is_empty() && !is_removed;
             let note = no_partner(&format!("`{name}`"), &format!("`{parent}`"));
-            if !unbound.is_empty() && !has_removed {
+            if may_be_renamed && (is_unrelated || !is_safe) {
                 return Err(note.into());
+            } else if may_be_renamed || !is_safe {
+                self.note(note);
             }
-            self.note(note);
         }
         for field in unbound.iter().filter(|_| self.flow != Flow::IncomingResponse) {
             let note = no_partner(&field.to_string(), "the WIT");
             if field.is_required() {
                 return Err(note.into());
-            } else if self.flow == Flow::IncomingRequest || !field.declared.proto3_optional() {
+            } else if self.flow.misses(field) {
                 self.note(note);
             }
         }
@@ -161,12 +187,12 @@ impl<'r> Binder<'r> {
         message: &MessageDescriptor,
         all: &[ProtoField],
     ) -> Option<Vec<ProtoField>> {
-        let index = message
-            .oneofs()
-            .position(|oneof| self.rules.key(message.name(), oneof.name()) == key(name));
-        if let Some(index) = index {
-            let is_member = |field: &&ProtoField| field.declared.oneof_index == Some(index as i32);
-            return Some(all.iter().filter(is_member).cloned().collect());
+        let mut oneofs = message.oneofs();
+        if let Some(oneof) = oneofs.find(|oneof| self.rules.key(message.name(), oneof.name()) == key(name)) {
+            let members = oneof
+                .fields()
+                .filter_map(|member| all.iter().find(|field| field.number() == member.number()));
+            return Some(members.cloned().collect());
         }
         let [(case, _)] = cases(without_option(ty))?[..] else {
             return None;
@@ -217,11 +243,7 @@ impl<'r> Binder<'r> {
                 is_packed: field.is_packed,
             })
         };
-        let note_other_label = || {
-            self.note(format!(
-                "{field} is a list on one side only; the other gets its last value"
-            ))
-        };
+        let note_other_label = || self.note(field.other_label_note());
         let is_bytes = is_bytes(ty) && field.is_delimited();
         let shape = match ty {
             WitType::List(element) if field.is_repeated() && !is_bytes => repeated(element)?,
@@ -238,7 +260,18 @@ impl<'r> Binder<'r> {
     }
 
     fn single(self, ty: &WitType, field: &ProtoField) -> Bound<Shape> {
-        let slot = self.slot(without_option(ty), field)?;
+        let slot = match (ty, &field.kind) {
+            // The option is the presence of the message, so the `bool` is its content.
+            (WitType::Option(some), Kind::Message(message))
+                if **some == WitType::Bool && self.wrapped_field(some, message).is_some() =>
+            {
+                Slot {
+                    number: field.number(),
+                    value: Value::Message(self.wrapper(some, message)?),
+                }
+            }
+            _ => self.slot(without_option(ty), field)?,
+        };
         match (ty, &slot.value) {
             (WitType::Option(_), _) => Ok(Shape::Optional(slot)),
             // A `bool` has the encoding of an option without a value.
@@ -260,8 +293,7 @@ impl<'r> Binder<'r> {
         if field.declared.r#type() == Type::Group {
             return Err(invalid!("{field} is a group, which is not supported"));
         }
-        let pool = field.parent.parent_pool();
-        let encoding = encoding(&field.kind);
+        let encoding = field.encoding();
         let is_varint = matches!(encoding, Some(Encoding::Varint(_)));
         let value = match (ty, &field.kind) {
             (WitType::F32, Kind::Float) => Some(Value::F32),
@@ -271,19 +303,6 @@ impl<'r> Binder<'r> {
             (_, Kind::String | Kind::Bytes) if is_bytes(ty) => Some(Value::Bytes),
             (WitType::Bool, _) if is_varint => Some(Value::Bool),
             (WitType::Enum(cases), Kind::Enum(values)) => Some(self.enumeration(cases, values)?),
-            // The field no longer names its type, which has the numbers. That is known only if one type fits.
-            (WitType::Enum(cases), _) if is_varint => only(
-                pool.all_enums()
-                    .filter_map(|values| self.exact(|| self.enumeration(cases, &values))),
-            ),
-            (WitType::Record(fields), Kind::Bytes) => {
-                let similar = pool.all_messages().filter(|message| {
-                    message.fields().len() == fields.len()
-                        && fields.chunks(1).all(|one| self.has_partner(one, message))
-                });
-                only(similar.filter_map(|message| self.exact(|| self.record(fields, &message))))
-                    .map(Value::Message)
-            }
             (_, Kind::Message(message)) if self.depth < DEPTH_MAX => {
                 let depth = self.depth + 1;
                 Some(Self { depth, ..self }.message(ty, message)?)
@@ -293,7 +312,7 @@ impl<'r> Binder<'r> {
                 .map(|(own, encoding)| Value::Integer(own, encoding)),
         };
         Ok(Slot {
-            number: field.declared.number() as u32,
+            number: field.number(),
             value: value.ok_or_else(|| mismatch(ty, field))?,
         })
     }
@@ -321,34 +340,64 @@ impl<'r> Binder<'r> {
                     .map(Value::Json)
                     .map_or_else(wrapper, Ok);
             }
-            (WitType::Bool, _) => match message.fields().next().filter(|first| first.kind() == Kind::Bool) {
-                None => return Ok(Value::Present),
-                // A message without fields may have got one.
-                Some(first) if first.name() != "value" => {
-                    self.note(format!(
-                        "a `bool` is the value of `{}`, and not the presence of its message",
-                        first.full_name()
-                    ));
-                    return wrapper();
-                }
-                Some(_) => return wrapper(),
-            },
-            _ if is_bytes(ty) => {
-                let is_wrapper =
-                    only(message.fields()).is_some_and(|only| only.kind() == Kind::Bytes || only.is_list());
-                return Ok(is_wrapper
-                    .then(|| self.exact(wrapper))
-                    .flatten()
-                    .unwrap_or(Value::Encoded));
+            (WitType::Bool, _) if !self.is_wrapped(ty, message)? => {
+                self.count_different(message.fields().len());
+                return Ok(Value::Present);
             }
+            _ if is_bytes(ty) && !self.is_wrapped(ty, message)? => return Ok(Value::Encoded),
             _ => return wrapper(),
         };
         bound.map(Value::Message)
     }
 
+    /// Returns the field of a message that could hold a `bool` or bytes.
+    fn wrapped_field(self, ty: &WitType, message: &MessageDescriptor) -> Option<ProtoField> {
+        let mut all = ProtoField::all(message);
+        all.retain(|field| !self.rules.ignores(message.name(), field.name()));
+        let is_only = all.len() == 1;
+        all.into_iter().next().filter(|first| match ty {
+            WitType::Bool => first.kind == Kind::Bool && !first.is_repeated(),
+            _ if first.is_repeated() => is_only && first.encoding().is_some(),
+            _ => is_only && first.kind == Kind::Bytes,
+        })
+    }
+
+    /// Returns true if a `bool` or bytes are a field of the message, and not its presence or its encoding.
+    fn is_wrapped(self, ty: &WitType, message: &MessageDescriptor) -> Bound<bool> {
+        let Some(field) = self.wrapped_field(ty, message) else {
+            return Ok(false);
+        };
+        if self.rules.renamed(message.name(), field.name()) == Some("value") {
+            return Ok(true);
+        } else if self.is_generated {
+            return Ok(false);
+        } else if message.package_name() == "google.protobuf" {
+            return Ok(true);
+        }
+
+        let whole = if *ty == WitType::Bool { "presence" } else { "encoding" };
+        let remedy = format!(
+            "`rename` the field to `value` for the first, or `ignore` it for the second meaning of `{ty}`"
+        );
+        if field.name() != "value" {
+            return Err(invalid!(
+                "a value can be {field}, or the {whole} of its message; {remedy}"
+            ));
+        }
+        self.note(format!(
+            "a value is {field}, and not the {whole} of its message; {remedy}"
+        ));
+        Ok(true)
+    }
+
     fn oneof(self, ty: &WitType, name: &str, fields: &[ProtoField], parent: &str) -> Bound<Field> {
         let cases = cases(without_option(ty))
             .ok_or_else(|| invalid!("`{parent}.{name}` is a `oneof`, but the WIT has no variant"))?;
+        let partners = cases.iter().filter_map(|(case, _)| self.partner(case, fields));
+        let positions =
+            partners.filter_map(|partner| fields.iter().position(|field| field.name() == partner.name()));
+        self.compare_members(&Vec::from_iter(positions), fields.len());
+
         // A case without a payload is an empty message.
         let nothing = WitType::Record(Vec::new());
         let cases = cases
@@ -376,9 +425,22 @@ impl<'r> Binder<'r> {
                 .map(|value| value.number())
                 .or_else(|| self.missing_case(case, values.name()))
         };
-        let numbers: Vec<_> = cases.iter().map(number).collect();
+        let mut numbers: Vec<_> = cases.iter().map(number).collect();
         if numbers.iter().all(Option::is_none) {
             return Err(no_partner(&format!("`{}`", values.name()), "the WIT").into());
+        }
+
+        let mut all = Vec::from_iter(values.values().map(|value| value.number()));
+        all.dedup();
+        let positions = numbers
+            .iter()
+            .filter_map(|number| all.iter().position(|one| Some(*one) == *number));
+        self.compare_members(&Vec::from_iter(positions), all.len());
+
+        // A handler can pass on a value that it does not know. Its client then gets a number that it does not know.
+        let unrecognized = cases.iter().position(|case| case == UNRECOGNIZED);
+        if let Some(case) = unrecognized.filter(|_| self.flow == Flow::OutgoingResponse) {
+            numbers[case] = numbers[case].or_else(|| (i32::MIN..0).rfind(|number| !all.contains(number)));
         }
 
         // The server has done its work, so a response must not fail if the WIT has a case that claims nothing.
@@ -388,13 +450,18 @@ impl<'r> Binder<'r> {
             .filter(|_| self.flow == Flow::IncomingResponse);
         Ok(Value::Enum {
             numbers,
-            other: cases.iter().position(|case| case == UNRECOGNIZED).or(unspecified),
+            other: unrecognized.or(unspecified),
+            unset: values.default_value().number(),
         })
     }
 
     /// Accepts a case that only the WIT has. Sending it fails.
     fn missing_case<T>(self, case: &str, parent: &str) -> Option<T> {
-        if self.flow != Flow::IncomingRequest && case != UNRECOGNIZED && !self.rules.ignores(parent, case) {
+        if case == UNRECOGNIZED || self.rules.ignores(parent, case) {
+            return None;
+        }
+        self.notes.borrow_mut().fit.missing += 1;
+        if self.flow != Flow::IncomingRequest {
             self.note(no_partner(&format!("the case `{case}`"), &format!("`{parent}`")));
         }
         None
@@ -414,92 +481,16 @@ fn missing(name: &str, ty: &WitType) -> Field {
     }
 }
 
-fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
-    all.next().filter(|_| all.next().is_none())
-}
-
-fn is_bytes(ty: &WitType) -> bool {
-    matches!(ty, WitType::List(element) if **element == WitType::U8)
-}
-
-pub(crate) fn without_option(ty: &WitType) -> &WitType {
-    if let WitType::Option(some) = ty { some } else { ty }
-}
-
-fn cases(ty: &WitType) -> Option<Cases<'_>> {
-    match ty {
-        WitType::Variant(cases) => Some(
-            cases
-                .iter()
-                .map(|(name, ty)| (name.as_str(), ty.as_ref()))
-                .collect(),
-        ),
-        WitType::Result(ok, err) => Some(vec![("ok", ok.as_deref()), ("err", err.as_deref())]),
-        _ => None,
-    }
-}
-
-/// Returns the encoding of a type's zero value: no text, no elements, and the first case.
-fn zero(ty: &WitType) -> Vec<u8> {
-    match (ty, cases(ty)) {
-        (WitType::Record(fields), _) => fields.iter().flat_map(|(_, ty)| zero(ty)).collect(),
-        (WitType::Tuple(types), _) => types.iter().flat_map(zero).collect(),
-        (_, Some(cases)) => [
-            vec![0],
-            cases
-                .first()
-                .and_then(|(_, ty)| *ty)
-                .map(zero)
-                .unwrap_or_default(),
-        ]
-        .concat(),
-        _ => vec![0; ty.bytes_min()],
-    }
-}
-
-fn integer(ty: &WitType) -> Option<Integer> {
-    let (bits, is_signed) = match ty {
-        WitType::U8 => (8, false),
-        WitType::S8 => (8, true),
-        WitType::U16 => (16, false),
-        WitType::S16 => (16, true),
-        WitType::U32 => (32, false),
-        WitType::S32 => (32, true),
-        WitType::U64 => (64, false),
-        WitType::S64 => (64, true),
-        _ => return None,
-    };
-    Some(Integer { bits, is_signed })
-}
-
-fn encoding(kind: &Kind) -> Option<Encoding> {
-    let (encoding, bits, is_signed): (fn(Integer) -> Encoding, _, _) = match kind {
-        Kind::Int32 | Kind::Enum(_) => (Encoding::Varint, 32, true),
-        Kind::Int64 => (Encoding::Varint, 64, true),
-        Kind::Uint32 => (Encoding::Varint, 32, false),
-        Kind::Uint64 | Kind::Bool => (Encoding::Varint, 64, false),
-        Kind::Sint32 => (Encoding::ZigZag, 32, true),
-        Kind::Sint64 => (Encoding::ZigZag, 64, true),
-        Kind::Fixed32 => (Encoding::Fixed, 32, false),
-        Kind::Fixed64 => (Encoding::Fixed, 64, false),
-        Kind::Sfixed32 => (Encoding::Fixed, 32, true),
-        Kind::Sfixed64 => (Encoding::Fixed, 64, true),
-        _ => return None,
-    };
-    Some(encoding(Integer { bits, is_signed }))
-}
-
 fn mismatch(ty: &WitType, field: &ProtoField) -> InvalidInput {
-    let label = if field.is_repeated() { "repeated " } else { "" };
     // Only the kind of the type, because the whole structure can be long.
     let ty = ty.to_string();
     let ty = ty.split([' ', '<']).next().unwrap_or_default();
     invalid!(
-        "{field} has the type `{label}{:?}`, but its partner in the WIT has `{ty}`",
-        field.kind
+        "{field} has the type `{}`, but its partner in the WIT has `{ty}`",
+        field.type_text()
     )
 }
 
-fn no_partner(what: &str, other: &str) -> String {
+pub(super) fn no_partner(what: &str, other: &str) -> String {
     format!("{what} has no partner in {other}; add one, or list it in `rename` or `ignore`")
 }

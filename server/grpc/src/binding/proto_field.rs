@@ -4,6 +4,8 @@ use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::prost_types::field_descriptor_proto::Label;
 use prost_reflect::{Kind, MessageDescriptor};
 
+use crate::transcode::{Encoding, Integer};
+
 #[derive(Clone)]
 pub(super) struct ProtoField {
     pub(super) parent: MessageDescriptor,
@@ -37,6 +39,38 @@ impl ProtoField {
 
     pub(super) fn name(&self) -> &str {
         self.declared.name()
+    }
+
+    pub(super) fn number(&self) -> u32 {
+        self.declared.number() as u32
+    }
+
+    /// Returns the type as a `.proto` file has it.
+    pub(super) fn type_text(&self) -> String {
+        let label = if self.is_repeated() { "repeated " } else { "" };
+        format!("{label}{:?}", self.kind)
+    }
+
+    pub(super) fn other_label_note(&self) -> String {
+        format!("{self} is a list on one side only; the other gets its last value")
+    }
+
+    /// Returns `None` if the field cannot hold an integer.
+    pub(super) fn encoding(&self) -> Option<Encoding> {
+        let (encoding, bits, is_signed): (fn(Integer) -> Encoding, _, _) = match self.kind {
+            Kind::Int32 | Kind::Enum(_) => (Encoding::Varint, 32, true),
+            Kind::Int64 => (Encoding::Varint, 64, true),
+            Kind::Uint32 => (Encoding::Varint, 32, false),
+            Kind::Uint64 | Kind::Bool => (Encoding::Varint, 64, false),
+            Kind::Sint32 => (Encoding::ZigZag, 32, true),
+            Kind::Sint64 => (Encoding::ZigZag, 64, true),
+            Kind::Fixed32 => (Encoding::Fixed, 32, false),
+            Kind::Fixed64 => (Encoding::Fixed, 64, false),
+            Kind::Sfixed32 => (Encoding::Fixed, 32, true),
+            Kind::Sfixed64 => (Encoding::Fixed, 64, true),
+            _ => return None,
+        };
+        Some(encoding(Integer { bits, is_signed }))
     }
 
     pub(super) fn is_repeated(&self) -> bool {

@@ -263,6 +263,49 @@ fn version_that_breaks_clients_has_a_note() {
 }
 
 #[test]
+fn note_names_the_value_also_after_the_interface_was_gone() {
+    let notes = |api: &PublicApi| api.notes(&"kit".parse().unwrap()).cloned().collect::<String>();
+    let first = serve(
+        &[&with_get("users", &[("id", WitType::U32)])],
+        &[],
+        &PublicApi::default(),
+    );
+    let gone = serve(&[], &[], &first);
+    assert!(notes(&gone).contains("no handler exports the public interface `acme:shop/users@1.0.0`"));
+
+    let text = notes(&serve(
+        &[&with_get("users", &[("view", WitType::U32)])],
+        &[],
+        &gone,
+    ));
+    let reasons = "`view` is new and no `option`, `id` was removed, `result.id` was removed;";
+    assert!(
+        text.contains(reasons) && !text.contains("no handler exports"),
+        "{text}"
+    );
+}
+
+#[test]
+fn field_with_a_name_of_fill_has_a_note() {
+    let mut wit = Interface::clone(&with_get("users", &[("user", WitType::String)]));
+    let get = &mut wit.functions[0];
+    get.params.push(member("entries", get.result.clone().unwrap()));
+    let mut listed = serve(&[&Arc::new(wit)], &[], &PublicApi::default()).listed;
+    listed[0]
+        .access
+        .fill
+        .insert("user".into(), crate::access::Source::Header("x-user".into()));
+
+    let api = PublicApi::new(&listed, Vec::new(), Default::default());
+    assert!(
+        api.interfaces[0]
+            .notes
+            .concat()
+            .contains("choose `entries.user` themselves")
+    );
+}
+
+#[test]
 fn packages_have_the_semver_range() {
     for (interface, expected) in [
         ("shop:cart/cart@0.1.3", "shop.cart.v0_1"),

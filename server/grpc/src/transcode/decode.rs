@@ -126,6 +126,7 @@ impl Decoder<'_> {
         );
         let mut value = Cow::Borrowed(match slot.value.wire_type() {
             DELIMITED => &[][..],
+            _ if matches!(slot.value, Value::Enum { .. }) => &[],
             _ => &[0; 8],
         });
         for_each_record(slot.number, bytes, |record| {
@@ -160,8 +161,12 @@ impl Decoder<'_> {
             Value::Bytes | Value::Encoded => put_bytes(self.out, bytes),
             Value::Present => self.out.push(1),
             Value::Json(kind) => put_bytes(self.out, kind.decode(bytes)?.as_bytes()),
-            Value::Enum { numbers, other } => {
-                let number = reader.leb()? as i32;
+            Value::Enum {
+                numbers,
+                other,
+                unset,
+            } => {
+                let number = if bytes.is_empty() { *unset } else { reader.leb()? as i32 };
                 let case = numbers.iter().position(|known| *known == Some(number)).or(*other);
                 let unknown = || {
                     Error::new(format!(

@@ -1,5 +1,7 @@
 //! Tests that the written WIT parses, and that its functions bind to their methods.
 
+mod generations;
+mod random_file;
 mod updates;
 
 use cleave_core::wit_type::{FunctionType, WitType};
@@ -79,6 +81,12 @@ fn check(source: &str) -> (String, Vec<String>, usize) {
     if let Err(error) = resolve.push_str("test.wit", &wit) {
         panic!("{error:?}\n{}", wit);
     }
+    let mut comments = resolve
+        .interfaces
+        .iter()
+        .filter_map(|(_, one)| one.docs.contents.as_ref());
+    let written = comments.find_map(|comment| written_schema(comment).expect("it is valid"));
+    let written = written.unwrap_or_else(|| panic!("{left_out:?}"));
     let mut bound = 0;
     for (id, interface) in &resolve.interfaces {
         for function in interface.functions.values() {
@@ -97,6 +105,14 @@ fn check(source: &str) -> (String, Vec<String>, usize) {
                 binding.notes
             );
             assert!(binding.decode_error(&tonic::Status::not_found("")).is_some());
+
+            let service =
+                find_service(written.pool().expect("it is new"), None, &name).expect("the names match");
+            let same = Binding::new(&service, &function.name, &ty, &Rules::default(), Side::Client);
+            assert!(
+                same.is_ok_and(|same| same.fit.is_exact() && same.extends(&binding)),
+                "{wit}"
+            );
             bound += 1;
         }
     }
@@ -135,7 +151,7 @@ fn keeps_comments_and_says_what_is_left_out() {
         "package acme:stock-v1; /// Counts things.",
         "/// Finds one. find: func( /// The warehouse. %from: string, line2: list<tuple<string, size>>, ) -> result<find2, error>;",
         "reset: func() -> result<_, error>;",
-        "enum size { unspecified, large, size3, /// A value that was added later. It cannot be sent. unrecognized, }",
+        "enum size { unspecified, large, size3, /// A value that was added later. A request cannot have it. unrecognized, }",
         "type tree-bytes = list<u8>; record tree { children: list<tree-bytes>, }",
         "variant find-place { shelf(list<u8>), lost, } record find2 { place: option<find-place>, }",
     ] {

@@ -146,12 +146,13 @@ impl Config {
     pub(super) fn proto_descriptors(
         &self,
         keys: &GrpcKeys,
+        check: impl FnOnce(&DescriptorPool) -> Result<(), InvalidInput>,
         problems: &mut Vec<Problem>,
     ) -> Option<DescriptorPool> {
         let file = keys.proto.as_ref()?;
         let include = Vec::from_iter(keys.include.iter().map(|folder| self.resolve_path(folder)));
         proto_file::read_all(&[self.resolve_path(&file.value)], &include)
-            .and_then(|(descriptors, _)| keys.rules.check(&descriptors).map(|()| descriptors))
+            .and_then(|(descriptors, _)| check(&descriptors).map(|()| descriptors))
             .map_err(|reason| problems.push(file.problem(reason)))
             .ok()
     }
@@ -161,7 +162,11 @@ impl Config {
         let mut sections = Vec::new();
         let mut problems = Vec::new();
         for section in &self.public {
-            let descriptors = self.proto_descriptors(&section.keys, &mut problems);
+            let descriptors = self.proto_descriptors(
+                &section.keys,
+                |pool| section.keys.rules.check(pool),
+                &mut problems,
+            );
             let service = section.keys.service.as_deref();
             if let Some(Err(reason)) = descriptors
                 .as_ref()

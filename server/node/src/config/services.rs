@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cleave_grpc::channel::Address;
+use cleave_grpc::history::Histories;
 use cleave_grpc::service::Settings;
 use cleave_runtime::catalog::Resolution;
 use common::toml_document::values::{secret, text};
@@ -83,7 +84,7 @@ fn free_interface(name: &str, config: &Config) -> Result<InterfaceName, InvalidI
 
 impl Config {
     /// Reads the `.proto` files of the services, and returns what nodes need to call them.
-    pub fn service_routes(&self) -> Result<Vec<ServiceRoute>, Error> {
+    pub fn service_routes(&self, histories: &Histories) -> Result<Vec<ServiceRoute>, Error> {
         let mut routes = Vec::new();
         let mut problems = Vec::new();
         for service in &self.services {
@@ -101,8 +102,13 @@ impl Config {
                 roots: roots.others.into_iter().map(Vec::from).collect(),
                 parameters: service.parameters.clone(),
                 has_credentials: self.settings.contains_key(&service.name.value),
+                history: histories
+                    .get(service.interface.unversioned())
+                    .cloned()
+                    .unwrap_or_default(),
             };
-            let descriptors = self.proto_descriptors(&service.keys, &mut problems);
+            let descriptors =
+                self.proto_descriptors(&service.keys, |pool| settings.check_rules(pool), &mut problems);
             if let Some(Err(reason)) = descriptors.as_ref().map(|pool| settings.find_in(pool)) {
                 problems.push(service.name.problem(reason));
             }

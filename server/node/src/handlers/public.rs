@@ -1,6 +1,7 @@
 //! `PublicInterfaces`: keeps the public functions up to date with the handlers.
 //!
 //! Generated `.proto` files are stored in the data directory, so that their numbers outlast versions and restarts.
+//! So are the schemas that configured files have had.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,9 +9,10 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use cleave_core::atomic_file;
 use cleave_grpc::public::PublicApi;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use super::HandlerTable;
+use crate::bindings_file::{BindingsFile, PUBLIC_BINDINGS};
 use crate::config::{Config, PublicSections};
 
 /// File with the generated `.proto` files, as a JSON object of their texts by name.
@@ -20,6 +22,7 @@ pub(crate) const PROTOS_FILE: &str = "protos.json";
 pub(crate) struct PublicInterfaces {
     sections: PublicSections,
     file: PathBuf,
+    bindings: Mutex<BindingsFile>,
     api: RwLock<Arc<PublicApi>>,
 }
 
@@ -35,14 +38,17 @@ impl PublicInterfaces {
             )
         };
         let generated = file.exists().then(read).transpose().with_context(unreadable)?;
+        let bindings = BindingsFile::open(data.join(PUBLIC_BINDINGS))?;
         Ok(Self {
             sections: config.public_sections()?,
-            api: RwLock::new(Arc::new(PublicApi::new(
+            api: RwLock::new(Arc::new(PublicApi::with_histories(
                 &[],
                 config.public_interfaces(),
                 generated.unwrap_or_default(),
+                bindings.stored().clone(),
             ))),
             file,
+            bindings: Mutex::new(bindings),
         })
     }
 
@@ -74,7 +80,13 @@ impl PublicInterfaces {
         if before.listed == listed {
             return;
         }
-        let mut api = PublicApi::new(&listed, before.configured.clone(), before.generated.clone());
+        let mut api = PublicApi::with_histories(
+            &listed,
+            before.configured.clone(),
+            before.generated.clone(),
+            before.histories.clone(),
+        );
+        self.bindings.lock().store(&api.histories);
         api.note_breaking_changes(&before);
         let is_new = |note: &&String| {
             !before

@@ -17,15 +17,32 @@ use crate::services::built_in_exports;
 const REFLECTION_PAUSE: Duration = Duration::from_secs(5);
 
 impl Home {
-    /// Asks the gRPC services for their methods until they answer, for the warnings of the handlers that call them.
+    /// Asks the gRPC services for their methods when that is needed, and has the handlers bound to them.
     pub(super) fn spawn_reflection(self: &Arc<Self>) {
         let home = Arc::clone(self);
         let token = self.background_tasks.token();
         let asking = token.run_until_cancelled_owned(async move {
-            while !home.local_node.grpc_services.reflect().await {
-                tokio::time::sleep(REFLECTION_PAUSE).await;
-            }
-            home.handlers.notify_changed();
+            let services = &home.local_node.grpc_services;
+            let publish = || {
+                home.handlers.notify_switched();
+                home.handlers.notify_changed();
+            };
+            let ask = async {
+                while services.use_reflection() {
+                    if services.reflect().await {
+                        publish();
+                    }
+                    tokio::time::sleep(REFLECTION_PAUSE).await;
+                }
+            };
+            // A call can ask too, and one slow service must not delay the others.
+            let follow = async {
+                loop {
+                    services.schema_changed().await;
+                    publish();
+                }
+            };
+            tokio::join!(ask, follow)
         });
         self.background_tasks.spawn("reflection", asking);
     }

@@ -61,6 +61,30 @@ fn old_client_gets_the_fields_that_still_exist() {
 }
 
 #[test]
+fn own_file_may_rename_its_fields() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("ruler.proto");
+    let write = |fields: &str| {
+        let service = "service Ruler { rpc Measure(Nothing) returns (Size); } message Nothing {}";
+        let text = format!("syntax = 'proto3'; package test.kit.v1; {service} message Size {{ {fields} }}");
+        std::fs::write(&file, text).unwrap();
+    };
+    write("uint32 width = 1; uint32 height = 2;");
+    let old = proto_file::read(&file).unwrap();
+    let mut home = Home::with(&[])
+        .more_rules(&format!("[public.'test:kit/ruler']\nproto = {file:?}"))
+        .start();
+    deploy(&home, "width: u32, height: u32");
+
+    write("uint32 inches = 1; uint32 height = 2; uint32 width = 3;");
+    home.interrupt();
+    home.restart();
+    home.wait_serving("ruler");
+    let size = Client::new(&home).call(&old, MEASURE, &json!({}));
+    assert_eq!(size.unwrap(), json!({"width": 10, "height": 20}));
+}
+
+#[test]
 fn command_updates_the_file_from_components() {
     let folder = tempfile::tempdir().unwrap();
     let component = folder.path().join("ruler.wasm");

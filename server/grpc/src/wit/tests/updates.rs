@@ -6,6 +6,7 @@ use prost_reflect::DynamicMessage;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::history::{Current, Function, History};
 
 /// Returns the service of a file whose method takes and returns the message `M` with these fields.
 fn service(fields: &str) -> ServiceDescriptor {
@@ -35,6 +36,23 @@ fn written_type(service: &ServiceDescriptor) -> FunctionType {
 
 fn bind(service: &ServiceDescriptor, ty: &FunctionType, side: Side) -> Binding {
     Binding::new(service, "run", ty, &Rules::default(), side).unwrap_or_else(|reason| panic!("{reason}"))
+}
+
+/// Binds a function to `new` after it was bound to `old`.
+fn bind_again(old: &ServiceDescriptor, new: &ServiceDescriptor, ty: &FunctionType, side: Side) -> Binding {
+    let [old, new] = [old, new].map(|service| Current::new(service.clone(), &Rules::default(), side));
+    let handler = &"shop".parse().expect("a valid name");
+    let function = Function {
+        handler,
+        name: "run",
+        ty,
+        written: None,
+    };
+    let mut history = History::default();
+    history.remember(&old, &[function]);
+    history
+        .bind(&new, function)
+        .unwrap_or_else(|reason| panic!("{reason}"))
 }
 
 fn message(service: &ServiceDescriptor, fields: &Value) -> DynamicMessage {
@@ -106,7 +124,8 @@ fn every_compatible_change_keeps_the_values_in_both_directions() {
         let sent = message(&old, &fields).encode_to_vec();
         let args = bind(&old, &ty, Side::Server).decode_request(&sent).unwrap();
         let result = [&[0], &args[..]].concat();
-        let [server, client] = [Side::Server, Side::Client].map(|side| bind(&service(after), &ty, side));
+        let [server, client] =
+            [Side::Server, Side::Client].map(|side| bind_again(&old, &service(after), &ty, side));
         assert_eq!(server.decode_request(&sent).as_ref(), Ok(&args), "{after}");
         assert_eq!(client.decode_response(&sent).as_ref(), Ok(&result), "{after}");
         let mut request = Vec::new();
@@ -119,27 +138,31 @@ fn every_compatible_change_keeps_the_values_in_both_directions() {
 
 #[test]
 fn removed_fields_are_zero_and_new_values_have_a_case() {
-    let ty = written_type(&service(
-        "string a = 1; enum E { X = 0; } E b = 2; oneof c { bool d = 3; bool e = 4; }",
-    ));
+    let old = service("string a = 1; enum E { X = 0; } E b = 2; oneof c { bool d = 3; bool e = 4; }");
+    let ty = written_type(&old);
     let new = service(
         "reserved 1; enum E { X = 0; Y = 1; } E b = 2; oneof c { bool d = 3; bool e = 4; bool f = 5; } bool g = 6;",
     );
     let sent = message(&new, &json!({ "b": "Y", "f": true, "g": true })).encode_to_vec();
     let expected = json!({ "id": null, "a": "", "b": "unrecognized", "c": null });
-    let [server, client] = [Side::Server, Side::Client].map(|side| bind(&new, &ty, side));
+    let [server, client] = [Side::Server, Side::Client].map(|side| bind_again(&old, &new, &ty, side));
     let args = server.decode_request(&sent).unwrap();
     assert_eq!(json::decode_arguments(&ty, &args).unwrap(), expected);
     assert_eq!(
         json::decode_result(&ty, &client.decode_response(&sent).unwrap()).unwrap()["ok"],
         expected
     );
-    assert!(client.notes.concat().contains("`a` has no partner in `M`"));
+    assert!(client.notes.concat().contains("`M` does not have field 1"));
     assert!(client.encode_request(&args, &mut Vec::new()).is_err());
+    let mut response = Vec::new();
+    server
+        .encode_response(&[&[0], &args[..]].concat(), &mut response)
+        .unwrap();
+    assert_eq!(response, message(&new, &json!({ "b": -1 })).encode_to_vec());
     let args = json::encode_arguments(&ty, &json!({ "a": "x", "b": "x" })).unwrap();
     let mut request = Vec::new();
     client.encode_request(&args, &mut request).unwrap();
-    assert!(request.is_empty());
+    assert_eq!(request, b"\x0a\x01x");
 }
 
 #[test]

@@ -71,10 +71,9 @@ pub(super) async fn respond(
 /// Describes the public services, and not the others of their files. It is built for each request, because a deployment
 /// can change them.
 fn reflection<'d>(api: &PublicApi, own_name: &str, descriptors: &'d mut Vec<u8>) -> Builder<'d> {
+    *descriptors = api.descriptors();
     let mut builder = Builder::configure();
     for (_, service) in api.services() {
-        // Protobuf appends the files of sets that follow each other.
-        descriptors.extend(service.parent_pool().encode_to_vec());
         builder = builder.with_service_name(service.full_name());
     }
     builder

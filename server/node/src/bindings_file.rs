@@ -1,0 +1,68 @@
+//! `BindingsFile`: stores the schemas that functions are bound to, so that their field numbers outlast a restart.
+
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use cleave_core::atomic_file;
+use cleave_grpc::history::Histories;
+
+/// The file for gRPC services that handlers call.
+pub(crate) const SERVICE_BINDINGS: &str = "service-bindings.json";
+/// The file for public interfaces with a configured `.proto` file.
+pub(crate) const PUBLIC_BINDINGS: &str = "public-bindings.json";
+
+/// A file of the data directory, with its content.
+pub(crate) struct BindingsFile {
+    path: PathBuf,
+    stored: Histories,
+    /// The reason why the last change is not stored.
+    problem: Option<String>,
+}
+
+impl BindingsFile {
+    /// Reads the file, if it exists.
+    pub(crate) fn open(path: PathBuf) -> anyhow::Result<Self> {
+        let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(&path)?)?);
+        let stored = path.exists().then(read).transpose().with_context(|| {
+            format!(
+                "cannot read `{}`; restore it, or delete it to bind all gRPC fields by their present names",
+                path.display()
+            )
+        })?;
+        Ok(Self {
+            path,
+            stored: stored.unwrap_or_default(),
+            problem: None,
+        })
+    }
+
+    pub(crate) fn stored(&self) -> &Histories {
+        &self.stored
+    }
+
+    pub(crate) fn problem(&self) -> Option<&String> {
+        self.problem.as_ref()
+    }
+
+    /// Writes the file if its content differs.
+    pub(crate) fn store(&mut self, histories: &Histories) {
+        let earlier_problem = self.problem.take();
+        if self.stored == *histories {
+            return;
+        }
+        let text = serde_json::to_vec_pretty(histories).expect("the keys of all maps are texts");
+        let Err(error) = atomic_file::write(&self.path, &text) else {
+            self.stored.clone_from(histories);
+            return;
+        };
+
+        let path = self.path.display();
+        let problem = format!(
+            "cannot write `{path}`: {error}; the numbers of gRPC fields may change at the next start"
+        );
+        if earlier_problem.is_none() {
+            tracing::error!("{problem}");
+        }
+        self.problem = Some(problem);
+    }
+}
