@@ -128,7 +128,7 @@ impl Databases {
                         .describe_pending(database, std::slice::from_ref(handler))
                         .await
                     {
-                        tracing::warn!(
+                        tracing::info!(
                             "migrations of the database `{}`: {pending}",
                             database.settings.name
                         );
