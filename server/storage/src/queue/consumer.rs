@@ -45,7 +45,7 @@ pub const LEASE: Duration = Duration::from_secs(30);
 pub(super) const STORE_FAILED_PAUSE: Duration = Duration::from_secs(1);
 /// Time that a stopping node waits for the answer to a lease. Messages that the engine leases later are delivered after
 /// the end of the lease.
-const STOP_GRACE: Duration = Duration::from_secs(1);
+const STOP_GRACE: Duration = Duration::from_secs(5);
 
 /// Formats the error value of a reply for people. Returns `None` if the type of the function is not known.
 pub type ErrorFormatter = Arc<dyn Fn(&HandlerName, &FunctionPath, &[u8]) -> Option<String> + Send + Sync>;
@@ -75,8 +75,8 @@ pub struct Consumers {
 impl Consumers {
     /// Starts one loop for each queue whose messages have a destination, including those that are created later.
     ///
-    /// Cancelling `tasks` stops leasing and finishes the running attempts. Drain them before anything that the calls
-    /// need.
+    /// Cancelling `tasks` stops leasing and finishes the running attempts, or releases their messages if they take too
+    /// long. Drain them before anything that the calls need.
     pub fn spawn(queues: Queues, config: ConsumerConfig, tasks: &Tasks) -> Self {
         Self::spawn_with(queues, config, LEASE, tasks)
     }
@@ -105,6 +105,7 @@ impl Consumers {
             self.config.clone(),
             queue.clone(),
             self.lease,
+            self.tasks.clone(),
         )
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The lease is extended while the call runs. A failed call, a trap, a timeout and an `err` of the callee are failed
 //! attempts. If the handler is missing, overloaded or unreachable, nothing ran, and the message is released without
-//! using a try.
+//! using a try. The same holds for an attempt that the shutdown of the node interrupts.
 //!
 //! What the handler writes and sends meanwhile is stored together with the end of the message. If another call has
 //! changed what the handler has read, the attempt is repeated without using a try, up to a limit.
@@ -22,7 +22,13 @@ use super::STORE_FAILED_PAUSE;
 use super::attempt_context::AttemptContext;
 use super::attempt_outcome::AttemptOutcome;
 use crate::queue::LeasedMessage;
+use crate::queue::sender::SENDER;
 use crate::transactions::Effects;
+
+/// Time that a running attempt gets when the node stops. The node waits 10 s, and the release needs the rest.
+const FINISH_GRACE: Duration = Duration::from_secs(8);
+/// Time for which a success is offered to an engine that fails.
+const SUCCESS_KEPT: Duration = Duration::from_secs(3600);
 
 /// Whether an attempt reached the handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,10 +133,10 @@ impl Attempt {
     /// Settles the message, and stores what its handler has written and sent. Returns `None` if that was impossible;
     /// the message is then processed again.
     pub(in crate::queue) async fn settle(&mut self) -> Option<Settled> {
-        let give_up_at = Instant::now() + self.context.lease;
+        let begun = Instant::now();
         let mut settled = self.try_settle().await;
         // Retry, so that a short failure of the engine does not make the handler repeat its work.
-        while matches!(settled, Err(Error::Failed { .. })) && Instant::now() < give_up_at {
+        while matches!(settled, Err(Error::Failed { .. })) && begun.elapsed() < self.settling_time() {
             tokio::time::sleep(STORE_FAILED_PAUSE).await;
             settled = self.try_settle().await;
         }
@@ -158,6 +164,16 @@ impl Attempt {
                 tracing::warn!(queue.name = %queue, message.id = self.fence.id, %error, "settling a message failed");
                 None
             }
+        }
+    }
+
+    /// Returns how long settling is tried. After the lease, engines accept only a success whose effects are stored.
+    fn settling_time(&self) -> Duration {
+        let is_complete = matches!(self.outcome, AttemptOutcome::Done) && self.effects.is_none();
+        if is_complete && !self.context.tasks.is_cancelled() {
+            SUCCESS_KEPT
+        } else {
+            self.context.lease
         }
     }
 
@@ -196,6 +212,7 @@ impl Attempt {
                 tracing::debug!(queue.name = %queue, message.id = self.fence.id, "attempt repeated: {}", error.message);
                 Settlement::Released(*pause)
             }
+            AttemptOutcome::Interrupted => Settlement::Released(Duration::ZERO),
             AttemptOutcome::LeaseLost => {
                 queues.record_attempt(queue, Settled::Stale, self.ran);
                 return Ok(None);
@@ -244,6 +261,12 @@ fn end_span(mut span: OpenSpan, outcome: &AttemptOutcome) {
                 message: "the lease was lost".into(),
             };
         }
+        AttemptOutcome::Interrupted => {
+            span.span_mut().status = SpanStatus::Failed {
+                code: ErrorCode::Cancelled,
+                message: "the node is stopping".into(),
+            };
+        }
         // Otherwise each attempt to reach a missing handler would leave an empty trace.
         AttemptOutcome::Unavailable(_) => span.discard(),
     }
@@ -269,16 +292,25 @@ async fn call_in_transaction(
 
 /// Makes the call and keeps the lease while it runs.
 async fn call_handler(context: &AttemptContext, lease: &LeasedMessage, call: Call) -> AttemptOutcome {
+    if context.tasks.is_cancelled() {
+        return AttemptOutcome::Interrupted;
+    }
+
     let deadline = call.deadline;
     let deadline_error = call.deadline_error();
     let called = Arc::clone(&call.function);
-    let reply = context.config.dispatcher.dispatch(call);
+    let reply = SENDER.scope(lease.caller.clone(), context.config.dispatcher.dispatch(call));
     let extend = || context.queues.extend(&context.queue, lease, context.lease);
+    let stopped = async {
+        context.tasks.cancelled().await;
+        tokio::time::sleep(FINISH_GRACE).await;
+    };
     tokio::select! {
         biased;
         reply = reply => AttemptOutcome::from_reply(context, lease, &called, reply),
         () = tokio::time::sleep_until(deadline.into()) => AttemptOutcome::from_call_error(deadline_error),
         () = keep_lease(context.lease, extend) => AttemptOutcome::LeaseLost,
+        () = stopped => AttemptOutcome::Interrupted,
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_core::dispatch::Call;
+use cleave_core::shutdown::Tasks;
 use messaging::{Lease, MessageId, Settlement, TOPIC_HEADER};
 use parking_lot::Mutex;
 use protocol::api::queues::LastError;
@@ -27,6 +28,8 @@ pub(in crate::queue) struct AttemptContext {
     pub config: ConsumerConfig,
     pub queue: QueueName,
     pub lease: Duration,
+    /// Cancelled when the node stops.
+    pub(super) tasks: Tasks,
     /// Handler of plain messages.
     pub handler: Option<HandlerName>,
     pub overrides: Overrides,
@@ -54,6 +57,7 @@ impl AttemptContext {
         config: ConsumerConfig,
         queue: QueueName,
         lease: Duration,
+        tasks: Tasks,
     ) -> Self {
         Self {
             handler: queues.settings().handler(&queue).cloned(),
@@ -67,6 +71,7 @@ impl AttemptContext {
             config,
             queue,
             lease,
+            tasks,
         }
     }
 

@@ -7,7 +7,7 @@ use cleave_core::policy::did_not_run;
 use cleave_core::telemetry::redact_error;
 use messaging::Lease;
 use protocol::api::queues::LastError;
-use protocol::{CallError, FunctionPath, SpanStatus};
+use protocol::{CallError, ErrorCode, FunctionPath, SpanStatus};
 
 use super::attempt_context::AttemptContext;
 
@@ -29,6 +29,8 @@ pub(super) enum AttemptOutcome {
     Conflict(LastError, Duration),
     /// The lease ended during the attempt. The new holder settles the message.
     LeaseLost,
+    /// The node has stopped the attempt for its shutdown. It does not count.
+    Interrupted,
 }
 
 impl AttemptOutcome {
@@ -50,6 +52,13 @@ impl AttemptOutcome {
             Ok(_) => Self::Done,
             Err(error) if did_not_run(&error, lease.handler.as_ref().unwrap_or(&lease.caller)) => {
                 Self::Unavailable(error)
+            }
+            // The signal that stops this node can have reached the handler's node too.
+            Err(error)
+                if matches!(error.code, ErrorCode::Unreachable | ErrorCode::Cancelled)
+                    && context.tasks.is_cancelled() =>
+            {
+                Self::Interrupted
             }
             Err(error) => Self::from_call_error(error),
         }

@@ -412,6 +412,26 @@ async fn drain_finishes_running_attempts_only() {
 }
 
 #[tokio::test]
+async fn drain_releases_a_long_attempt_without_using_its_try() {
+    let mut harness = harness(&[FakeBehavior::Hang]).await;
+    let message = NewMessage {
+        tries: 1,
+        timeout: messaging::TIMEOUT_MAX,
+        ..call_message()
+    };
+    harness.queues().enqueue(message).await.unwrap();
+    harness.next_call().await;
+
+    harness.tasks.drain(WATCHDOG).await.unwrap();
+
+    let ready = harness
+        .single_message(&queue(), MessageState::Ready)
+        .await
+        .message;
+    assert_eq!((ready.attempt, ready.last_error), (0, None));
+}
+
+#[tokio::test]
 async fn panicking_attempt_does_not_stop_queue() {
     let behaviors = [FakeBehavior::Panic, FakeBehavior::Ok];
     let mut harness = harness_with_lease(&behaviors, Duration::from_secs(1)).await;
