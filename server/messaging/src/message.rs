@@ -151,7 +151,7 @@ impl NewMessage {
     }
 }
 
-/// A leased message. Its [`Fence`] settles it once, and only before the lease ends.
+/// A leased message. Its [`Fence`] settles it once.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Lease {
     pub id: MessageId,

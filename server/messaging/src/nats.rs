@@ -8,6 +8,7 @@ mod connection;
 mod follower;
 mod preflight;
 mod promise;
+mod requests;
 mod reserve;
 mod server;
 mod stream;

@@ -54,8 +54,7 @@ pub fn open(
     Box::pin(async move {
         let server = ZooKeeper::new(url, &options).map_err(failed)?;
         server.guarantee.clone().require(required)?;
-        // This session only checks the address. The follower opens the one that operations use.
-        health::open(EngineKind::ZooKeeper, || server.connect()).await?;
+        health::open(EngineKind::ZooKeeper, || server.check_address()).await?;
         let names = server.names.clone();
         records::start(Arc::new(server), names, options).await
     })

@@ -5,6 +5,8 @@
 
 #[path = "support/network.rs"]
 mod network;
+#[path = "faults/slow_link.rs"]
+mod slow_link;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -30,7 +32,7 @@ const OUTAGE: Duration = Duration::from_millis(750);
 /// Time between two faults.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Number of records that a machine asks NATS for at a time.
-const NATS_BATCH: usize = 1_000;
+const NATS_BATCH: usize = 256;
 /// Time after which the NATS engine has given up a request, and repeats it.
 const LONGER_THAN_A_REQUEST: Duration = Duration::from_secs(4);
 

@@ -4,6 +4,7 @@
 //! `CLEAVE_FAULT_ROUNDS` sets the number of failovers.
 
 #[path = "support/network.rs"]
+#[expect(dead_code, reason = "these tests need no slow link")]
 mod network;
 
 use std::collections::BTreeMap;

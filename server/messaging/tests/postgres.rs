@@ -3,6 +3,7 @@
 #[path = "postgres/failovers.rs"]
 mod failovers;
 #[path = "support/network.rs"]
+#[expect(dead_code, reason = "these tests need no slow link")]
 mod network;
 #[path = "postgres/poolers.rs"]
 mod poolers;

@@ -9,13 +9,15 @@ use super::case::{
     CLOCK_DIFFERENCE_MAX, Case, CaseResult, Context, HOUR, LONG, SHORT, case, ensure, ensure_eq, eventually,
     fixed, lease_next,
 };
-use crate::{Fence, Settled, Settlement, lease_expired};
+use crate::{Fence, NewMessage, Settled, Settlement, lease_expired};
 
 pub fn cases() -> Vec<Case> {
     vec![
         case!(lease_is_settled_once),
         case!(expired_lease_counts_as_failed_attempt),
-        case!(settlement_after_the_lease_is_stale),
+        case!(failure_after_the_lease_is_stale),
+        case!(success_after_the_lease_ends_the_message),
+        case!(success_cannot_replace_a_failure),
         case!(extended_lease_ends_later),
         case!(extension_can_end_a_lease_early),
     ]
@@ -104,7 +106,7 @@ async fn expired_lease_counts_as_failed_attempt(context: &Context) -> CaseResult
     .await
 }
 
-async fn settlement_after_the_lease_is_stale(context: &Context) -> CaseResult {
+async fn failure_after_the_lease_is_stale(context: &Context) -> CaseResult {
     let backoff = fixed(HOUR);
     let id = context
         .send(context.with(|message| message.backoff = backoff))
@@ -116,9 +118,9 @@ async fn settlement_after_the_lease_is_stale(context: &Context) -> CaseResult {
         "a lease cannot be extended after its end"
     );
     ensure_eq!(
-        context.finish(&lease).await?,
+        context.fail(&lease, "late").await?,
         Settled::Stale,
-        "a lease cannot be settled after its end, even if no other consumer has the message"
+        "an attempt cannot fail after the end of its lease, even if no other consumer has the message"
     );
     eventually(|| async {
         let stored = context.stored(id).await?;
@@ -130,6 +132,60 @@ async fn settlement_after_the_lease_is_stale(context: &Context) -> CaseResult {
         Ok(())
     })
     .await
+}
+
+async fn success_after_the_lease_ends_the_message(context: &Context) -> CaseResult {
+    // After the lease, the message is dead, ready, or waits.
+    for (tries, pause) in [(1, HOUR), (2, Duration::ZERO), (2, HOUR)] {
+        let message = NewMessage {
+            tries,
+            backoff: fixed(pause),
+            order_key: Some("a".into()),
+            ..context.message()
+        };
+        let id = context.send(message.clone()).await?;
+        let next = context.send(message).await?;
+        let late = context.lease_shortly().await?;
+        eventually(|| async {
+            ensure_eq!(context.stored(id).await?.attempts.len(), 1, "a lease expires");
+            Ok(())
+        })
+        .await?;
+
+        ensure_eq!(
+            context.finish(&late).await?,
+            Settled::Done,
+            "a late success counts if nobody else has leased the message"
+        );
+        ensure_eq!(
+            context.finish(&late).await?,
+            Settled::Stale,
+            "a late success counts once"
+        );
+        let lease = context.lease().await?;
+        ensure_eq!(lease.id, next, "a late success frees the order key");
+        context.finish(&lease).await?;
+    }
+
+    let left = context.engine.ids_after(&context.queue, 0, 10).await?;
+    ensure!(
+        left.is_empty(),
+        "a late success leaves no message behind: {left:?}"
+    );
+    Ok(())
+}
+
+async fn success_cannot_replace_a_failure(context: &Context) -> CaseResult {
+    context.send(context.with(|message| message.tries = 1)).await?;
+    let lease = context.lease().await?;
+    context.fail(&lease, "on purpose").await?;
+
+    ensure_eq!(
+        context.finish(&lease).await?,
+        Settled::Stale,
+        "a failed attempt stays failed"
+    );
+    Ok(())
 }
 
 async fn extended_lease_ends_later(context: &Context) -> CaseResult {

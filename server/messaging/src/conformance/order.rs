@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use protocol::QueueName;
 use protocol::api::queues::MessageState;
 use tokio::time::{Instant, sleep};
@@ -10,7 +11,10 @@ use super::case::{
     Broken, CLOCK_DIFFERENCE_MAX, Case, CaseResult, Context, HOUR, LONG, TIMEOUT, case, ensure, ensure_eq,
     fixed,
 };
-use crate::{EngineOptions, Lease, MessageId, NewMessage, QueueOptions, RatePerSecond, Settled, Settlement};
+use crate::{
+    EngineKind, EngineOptions, Lease, MessageId, NewMessage, QueueOptions, RatePerSecond, Selection, Settled,
+    Settlement,
+};
 
 /// Rate of the cases that measure one.
 const RATE: RatePerSecond = RatePerSecond(5.0);
@@ -28,6 +32,7 @@ pub fn cases() -> Vec<Case> {
         case!(failed_message_holds_up_only_its_key),
         case!(dead_message_does_not_hold_up_its_key),
         case!(retried_message_waits_for_its_key),
+        case!(retry_keeps_the_order_for_a_running_consumer),
         case!(key_concurrency_limits_messages_of_a_key).with(|queue, options| {
             set(queue, options, |options| options.key_concurrency = 2);
         }),
@@ -60,6 +65,52 @@ async fn send_keys(context: &Context, keys: &[&str]) -> Result<Vec<MessageId>, B
 
 fn ids(leases: &[Lease]) -> Vec<MessageId> {
     leases.iter().map(|lease| lease.id).collect()
+}
+
+async fn retry_keeps_the_order_for_a_running_consumer(context: &Context) -> CaseResult {
+    // More than the engine retries in one step.
+    let between = match context.engine.guarantee().engine {
+        EngineKind::Sqlite | EngineKind::Postgres => 1_030,
+        EngineKind::Redis => 210,
+        EngineKind::Nats | EngineKind::ZooKeeper => 70,
+    };
+    let keyed = context.with(|message| message.order_key = Some("a".into()));
+    let unimportant = NewMessage {
+        tries: 1,
+        priority: -1,
+        ..context.message()
+    };
+    let mut dead = Vec::new();
+    for others in [0, 0, 0, between, 0, 0] {
+        try_join_all((0..others).map(|_| context.send(unimportant.clone()))).await?;
+        let leases = context.lease_all().await?;
+        let failures: Vec<_> = leases
+            .iter()
+            .map(|lease| context.fail(lease, "on purpose"))
+            .collect();
+        try_join_all(failures).await?;
+        dead.push(context.send_dead(keyed.clone(), "on purpose").await?);
+    }
+
+    let consume = async {
+        let mut processed = Vec::new();
+        while processed.len() < dead.len() {
+            let lease = context.lease().await?;
+            processed.extend(lease.order_key.as_ref().map(|_| lease.id));
+            context.finish(&lease).await?;
+        }
+        Ok::<_, Broken>(processed)
+    };
+    let all = Selection::all(context.queue.clone());
+    let (processed, retried) = tokio::join!(consume, context.engine.retry(&all));
+
+    ensure_eq!(
+        retried?,
+        between + dead.len() as u64,
+        "each dead message is retried once"
+    );
+    ensure_eq!(processed?, dead, "retried messages keep the order of their key");
+    Ok(())
 }
 
 async fn higher_priority_is_leased_first(context: &Context) -> CaseResult {
@@ -133,7 +184,7 @@ async fn failed_message_holds_up_only_its_key(context: &Context) -> CaseResult {
         context.lease_all().await?.is_empty(),
         "messages wait while an earlier one with the same key waits for its next attempt"
     );
-    let selection = context.select(|selection| selection.ids = vec![first]);
+    let selection = context.all().with_id(first);
     context.engine.delete(&selection).await?;
     ensure_eq!(
         context.lease().await?.id,

@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use async_nats::jetstream::context::{CreateStreamError, CreateStreamErrorKind};
-use async_nats::jetstream::{Context, ContextBuilder, ErrorCode};
+use async_nats::jetstream::{ContextBuilder, ErrorCode};
 use async_nats::{Client, ConnectError, ConnectErrorKind, ConnectOptions, Event};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -18,14 +18,13 @@ use super::address::{Address, Credentials};
 use super::failed;
 use super::preflight::is_in_cluster;
 use super::promise::Promise;
+use super::requests::{REQUEST_TIMEOUT, Requests};
 use super::reserve::Reserve;
 use super::server::Nats;
 use super::stream::{self, Stream};
 use crate::health::{Health, Obstacle, PAUSES};
 use crate::{Durability, EngineKind, EngineOptions};
 
-/// Time that the server has for one answer.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time that each server has to accept the connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The client library ends a connection after three such periods without any data.
@@ -54,23 +53,27 @@ pub(super) async fn open(
     required: Durability,
 ) -> Result<Nats, Obstacle> {
     let connection = Connection::new(address).await?;
-    let builder = ContextBuilder::new().timeout(REQUEST_TIMEOUT);
+    let builder = ContextBuilder::new();
     let context = match &address.domain {
         Some(domain) => builder.domain(domain).build(connection.client.clone()),
         None => builder.build(connection.client.clone()),
     };
+    let requests = Arc::new(Requests::new(context));
     let stream = connection
-        .prepare(&context, stream::of_queues(address), address)
+        .prepare(&requests, stream::of_queues(address), address)
         .await?;
     let mut topics = HashMap::new();
     for (name, topic) in &options.topics {
         let wanted = stream::of_topic(name, topic, address);
-        topics.insert(name.clone(), connection.prepare(&context, wanted, address).await?);
+        topics.insert(
+            name.clone(),
+            connection.prepare(&requests, wanted, address).await?,
+        );
     }
     let promise = Promise {
         address: address.clone(),
         required,
-        context: context.clone(),
+        requests: Arc::clone(&requests),
         queues: Arc::clone(&stream),
         topics: topics.values().cloned().collect(),
         known: Mutex::default(),
@@ -79,7 +82,7 @@ pub(super) async fn open(
     promise.require().map_err(Obstacle::Permanent)?;
     Ok(Nats {
         connection,
-        context,
+        requests,
         queues: stream,
         topics,
         promise,
@@ -130,11 +133,11 @@ impl Connection {
     /// Creates a stream, or changes an existing one if it has other settings.
     async fn prepare(
         &self,
-        context: &Context,
+        requests: &Arc<Requests>,
         wanted: async_nats::jetstream::stream::Config,
         address: &Address,
     ) -> Result<Arc<Stream>, Obstacle> {
-        let stream = Stream::new(context, wanted).await.map_err(Obstacle::Permanent)?;
+        let stream = Stream::new(requests, wanted).await.map_err(Obstacle::Permanent)?;
         let explain = |error| self.explain(&stream.wanted.name, &error, address);
         let existing = stream.create().await.map_err(explain)?;
         let config = stream.updated(&existing, address);
@@ -145,7 +148,7 @@ impl Connection {
             )));
         }
         if config != existing.config {
-            context.update_stream(&config).await.map_err(explain)?;
+            stream.update(&config).await.map_err(explain)?;
         }
         Ok(Arc::new(stream))
     }

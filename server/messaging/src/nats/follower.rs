@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use async_nats::StatusCode;
 use async_nats::datetime::parse_rfc3339;
 use async_nats::jetstream::Message;
 use async_nats::jetstream::consumer::{AckPolicy, PullConsumer, pull};
@@ -27,8 +28,12 @@ use crate::records::store::Record;
 use crate::records::{Progress, Queues};
 
 /// Number of records per request, and the time after which the server ends a request without any.
-const BATCH: usize = 1_000;
+const BATCH: usize = 256;
 const BATCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time after which the server has ended a request, even if it has not said so.
+const BATCH_OVERDUE: Duration = Duration::from_secs(6);
+/// Header with the size of the payload that the server has left out.
+const PAYLOAD_SIZE: &str = "Nats-Msg-Size";
 /// Interval in which the consumer is compared with what has arrived. A reconnect can leave it without a request.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// Interval in which the server is asked whether records are left, until all existing ones have arrived.
@@ -69,6 +74,8 @@ struct Follower<'a> {
     gap_closed_at: u64,
     /// Since when the server has had records to send, although none has arrived.
     stalled_since: Option<Instant>,
+    /// Time from which the next question to the server is due after an interval.
+    asked: Instant,
     progress: Progress,
 }
 
@@ -95,6 +102,7 @@ pub(super) async fn follow(nats: &Nats, queues: &Queues) -> Result<Infallible, B
         last_at_start: state.last_sequence,
         gap_closed_at: 0,
         stalled_since: None,
+        asked: Instant::now(),
         progress: queues.progress(),
     };
     // Other machines of a version without steps would show other ids. While they follow the stream, it has lost nothing.
@@ -120,7 +128,10 @@ async fn create_consumer(nats: &Nats, queues: &Queues) -> Result<PullConsumer, B
         ..pull::Config::default()
     };
     let sent = Instant::now();
-    let consumer = nats.queues.handle.create_consumer(config).await?;
+    let consumer = nats
+        .requests
+        .answer(Box::pin(nats.queues.handle.create_consumer(config)))
+        .await??;
     let created_ms = unix_ms(consumer.cached_info().created);
     queues.clock.set(sent, created_ms);
     Ok(consumer)
@@ -132,31 +143,65 @@ impl Follower<'_> {
             self.report(0, 0);
         }
         let mut checked = Instant::now();
-        let mut asked = Instant::now();
         loop {
-            let batch = self.consumer.batch().max_messages(BATCH).expires(BATCH_TIMEOUT);
-            let mut records = batch.messages().await?;
-            loop {
-                let interval = if self.progress.is_complete() { IDLE_INTERVAL } else { LOADING_INTERVAL };
-                let record = tokio::select! {
-                    record = records.next() => record,
-                    () = sleep_until((asked + interval).into()) => {
-                        self.ask_for_end().await?;
-                        asked = Instant::now();
-                        continue;
-                    }
-                };
-                let Some(record) = record else { break };
-                self.apply(&record?)?;
-                if self.progress.is_complete() {
-                    asked = Instant::now();
-                }
-            }
+            self.read_batch().await?;
             if checked.elapsed() >= CHECK_INTERVAL {
                 self.check().await?;
                 checked = Instant::now();
             }
         }
+    }
+
+    /// Asks for the next records and applies them. The batches of the client library end after a fixed time, also while
+    /// their records arrive.
+    async fn read_batch(&mut self) -> Result<(), BoxError> {
+        let client = &self.nats.connection.client;
+        let inbox = client.new_inbox();
+        let mut answers = client.subscribe(inbox.clone()).await?;
+        // The server gives its `max_request_batch` to each consumer.
+        let allowed = usize::try_from(self.consumer.cached_info().config.max_batch).unwrap_or(0);
+        let mut missing = if allowed == 0 { BATCH } else { allowed.min(BATCH) };
+        let batch = pull::BatchConfig {
+            batch: missing,
+            expires: Some(BATCH_TIMEOUT),
+            ..pull::BatchConfig::default()
+        };
+        self.consumer.request_batch(batch, inbox.into()).await?;
+
+        let requested = Instant::now();
+        let mut is_overdue = false;
+        while missing > 0 {
+            let interval = if self.progress.is_complete() { IDLE_INTERVAL } else { LOADING_INTERVAL };
+            let message = tokio::select! {
+                biased;
+                message = answers.next() => message.ok_or("the connection is closed")?,
+                () = sleep_until((self.asked + interval).into()) => {
+                    // All records of an overdue request have arrived before the last answer.
+                    if is_overdue {
+                        break;
+                    }
+                    is_overdue = requested.elapsed() >= BATCH_OVERDUE;
+                    self.ask_for_end().await?;
+                    self.asked = Instant::now();
+                    continue;
+                }
+            };
+
+            match message.status.unwrap_or(StatusCode::OK) {
+                StatusCode::OK => missing -= 1,
+                StatusCode::TIMEOUT | StatusCode::NOT_FOUND => break,
+                status => {
+                    let reason = message.description.unwrap_or_default();
+                    return Err(format!("the server sends no records: {status} {reason}").into());
+                }
+            }
+            let context = self.nats.requests.context.clone();
+            self.apply(&Message { message, context })?;
+            if self.progress.is_complete() {
+                self.asked = Instant::now();
+            }
+        }
+        Ok(())
     }
 
     /// Applies a record. An error means that records are missing.
@@ -189,7 +234,12 @@ impl Follower<'_> {
         if record.subject == self.nats.reserve.subject {
             self.nats.reserve.apply(record.head().unwrap_or_default());
         }
-        self.queues.apply(&record);
+        let size = message
+            .headers
+            .as_ref()
+            .and_then(|headers| headers.get(PAYLOAD_SIZE));
+        let payload_bytes = size.and_then(|size| size.as_str().parse().ok());
+        self.queues.apply(&record, payload_bytes.unwrap_or(0));
         self.report(seq, pending);
         Ok(())
     }
@@ -209,12 +259,13 @@ impl Follower<'_> {
     /// record is not enough. It never becomes 0 if the last records are removed before they are sent. Versions before
     /// 2.9.15 also count records that were replaced meanwhile, and gaps between the files of the stream.
     async fn ask_for_end(&mut self) -> Result<(), BoxError> {
+        let asked = Instant::now();
         let state = self.consumer_state().await?;
         // Records that the server has sent can still be on the way.
         if state.num_pending == 0 && state.delivered.consumer_seq <= self.received {
             self.stalled_since = None;
             self.report(0, 0);
-        } else if self.stalled_since.get_or_insert_with(Instant::now).elapsed() > STALL_MAX {
+        } else if asked > *self.stalled_since.get_or_insert_with(Instant::now) + STALL_MAX {
             return Err("the server has records left, but sends none".into());
         }
         Ok(())
@@ -234,7 +285,11 @@ impl Follower<'_> {
         let info = self.consumer.cached_info();
         let subject = format!("CONSUMER.INFO.{}.{}", info.stream_name, info.name);
         let sent = Instant::now();
-        let state = match self.nats.context.request(subject, &json!({})).await? {
+        let requests = &self.nats.requests;
+        let state = match requests
+            .answer(requests.context.request(subject, &json!({})))
+            .await??
+        {
             Response::<ConsumerState>::Ok(state) => state,
             Response::Err { error } => return Err(error.into()),
         };

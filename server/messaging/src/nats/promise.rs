@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use async_nats::jetstream::Context;
 use async_nats::jetstream::stream::Info;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -11,6 +10,7 @@ use parking_lot::Mutex;
 use super::address::Address;
 use super::failed;
 use super::preflight::{Preflight, ServerSettings, is_in_cluster};
+use super::requests::Requests;
 use super::stream::{Shared, Stream};
 use crate::{Durability, Guarantee, Result};
 
@@ -18,7 +18,7 @@ use crate::{Durability, Guarantee, Result};
 pub(super) struct Promise {
     pub address: Address,
     pub required: Durability,
-    pub context: Context,
+    pub requests: Arc<Requests>,
     pub queues: Arc<Stream>,
     pub topics: Vec<Arc<Stream>>,
     pub known: Mutex<Known>,
@@ -32,6 +32,8 @@ pub(super) struct Known {
     guarantee: Option<Guarantee>,
     /// Setting of a stream that must be changed.
     fault: Option<String>,
+    /// Setting of a stream that keeps finished messages.
+    defect: Option<String>,
 }
 
 impl Promise {
@@ -52,10 +54,14 @@ impl Promise {
         }
     }
 
+    pub(super) fn defect(&self) -> Option<String> {
+        self.known.lock().defect.clone()
+    }
+
     /// Reads all settings, and creates the streams of topics that have vanished. Returns the stream of the queues.
     pub(super) async fn read(&self) -> Result<Info> {
         let topics: Vec<_> = self.topics.iter().map(|topic| read_topic(topic)).collect();
-        let shared = Shared::read(&self.context, self.address.monitors.clone());
+        let shared = Shared::read(&self.requests, self.address.monitors.clone());
         let (shared, queues, topics) = tokio::join!(shared, self.queues.info(), join_all(topics));
         let queues = queues?;
         let topics = topics.into_iter().collect::<Result<Vec<_>>>()?;
@@ -63,7 +69,7 @@ impl Promise {
         for (topic, info) in self.topics.iter().zip(&topics) {
             topic.measure(info, &shared);
         }
-        let client = self.context.client();
+        let client = self.requests.context.client();
         let mut known = self.known.lock();
         known.add_servers(shared)?;
         if known.guarantee.is_none() && free.is_none() && is_in_cluster(&queues) {
@@ -87,6 +93,12 @@ impl Promise {
         let mut of_topics = self.topics.iter().zip(&topics);
         let topic_fault = of_topics.find_map(|(topic, info)| topic.fault(&info.config));
         known.fault = self.queues.fault(&queues.config).or(topic_fault);
+
+        let defect = forbidden_removal(&queues, &topics);
+        if let Some(defect) = defect.as_ref().filter(|_| known.defect.is_none()) {
+            tracing::warn!("{defect}");
+        }
+        known.defect = defect;
         Ok(queues)
     }
 }
@@ -108,6 +120,20 @@ impl Known {
         }
         Ok(())
     }
+}
+
+/// Describes a stream that forbids the removal of old messages. The node must still run, so that its queues can move.
+fn forbidden_removal(queues: &Info, topics: &[Info]) -> Option<String> {
+    let (stream, setting) = if queues.config.deny_delete {
+        (queues, "deny_delete")
+    } else {
+        (topics.iter().find(|topic| topic.config.deny_purge)?, "deny_purge")
+    };
+    Some(format!(
+        "the stream `{}` grows without end, because its `{setting}` keeps finished messages; NATS cannot undo that \
+         setting, so move to a URL with another `name`",
+        stream.config.name
+    ))
 }
 
 async fn read_topic(topic: &Stream) -> Result<Info> {

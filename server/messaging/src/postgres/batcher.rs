@@ -17,7 +17,8 @@ use crate::tasks::Tasks;
 
 const LIMITS: Limits = Limits {
     operations_max: 512,
-    bytes_max: 4 << 20,
+    // A batch must arrive within `ANSWER_TIMEOUT`, also on a slow link.
+    bytes_max: 512 << 10,
     is_pipelined: false,
 };
 /// Maximum number of attempts of a batch that other transactions roll back.

@@ -216,8 +216,18 @@ impl Batch for Settlements {
         for round in rounds(inputs.iter().map(|(fence, _)| fence.id)) {
             let settlements: Vec<&Self::Input> = round.iter().map(|index| &inputs[*index]).collect();
             let ended = store::settle(connection, &settlements).await?;
-            let ended: HashMap<MessageId, store::Ended> =
+            let mut ended: HashMap<MessageId, store::Ended> =
                 ended.into_iter().map(|ended| (ended.id, ended)).collect();
+
+            let mut late = settlements;
+            late.retain(|(fence, settlement)| {
+                *settlement == Settlement::Done && !ended.contains_key(&fence.id)
+            });
+            if !late.is_empty() {
+                let accepted = store::settle_late(connection, &late).await?;
+                ended.extend(accepted.into_iter().map(|ended| (ended.id, ended)));
+            }
+
             for index in round {
                 let Some(ended) = ended.get(&inputs[index].0.id) else {
                     continue;

@@ -8,7 +8,8 @@ use sqlx::postgres::PgConnection;
 
 use super::Shared;
 use super::store;
-use crate::{Lease, MessageId, QueueStatus, Result, Selection};
+use crate::transfer::{ANSWER_BYTES_MAX, fitting};
+use crate::{Fence, Lease, MessageId, QueueStatus, Result, Selection, Settlement, StoredMessage};
 
 /// Maximum number of messages that are leased at once.
 const LEASES_MAX: u32 = 128;
@@ -32,14 +33,19 @@ pub(super) enum Change {
 impl Shared {
     /// Leases messages. If an error comes after some were leased, these are returned.
     pub async fn lease(&self, queue: &QueueName, count: u32, length: Duration) -> Result<Vec<Lease>> {
-        let count = count.min(LEASES_MAX);
+        let count = self.limit_leases(queue, count);
         let arrivals = self.wakeups.arrivals(queue);
         let mut leases = Vec::new();
         let fill = async |connection: &mut PgConnection| {
             self.fill(connection, queue, count, length, &mut leases).await
         };
         let outcome = self.connections.query(fill).await;
-        if leases.len() < count as usize {
+        let bytes: usize = leases.iter().map(|lease| lease.body.len()).sum();
+        if !leases.is_empty() {
+            let count = (leases.len() * ANSWER_BYTES_MAX / bytes.max(1)).clamp(1, LEASES_MAX as usize);
+            self.fitting_leases.lock().insert(queue.clone(), count as u32);
+        }
+        if leases.len() < count as usize && bytes < ANSWER_BYTES_MAX {
             // Also after an error, so that consumers wait until the server answers again.
             self.wakeups.exhausted(queue, arrivals);
         }
@@ -47,6 +53,17 @@ impl Shared {
             Err(failure) if leases.is_empty() => Err(failure),
             _ => Ok(leases),
         }
+    }
+
+    /// Returns how many messages to lease, so that usually none must be released for its size.
+    fn limit_leases(&self, queue: &QueueName, wanted: u32) -> u32 {
+        wanted.min(
+            self.fitting_leases
+                .lock()
+                .get(queue)
+                .copied()
+                .unwrap_or(LEASES_MAX),
+        )
     }
 
     async fn fill(
@@ -60,7 +77,10 @@ impl Shared {
         let options = self.catalog.options.queue(queue);
         for _ in 0..REFILLS_MAX {
             let missing = count.saturating_sub(u32::try_from(leases.len()).unwrap_or(u32::MAX));
-            let next = store::lease(connection, queue, missing, length).await?;
+            let store::Leased {
+                leases: next,
+                surplus,
+            } = store::lease(connection, queue, missing, length).await?;
             next.iter()
                 .for_each(|lease| self.catalog.highest_id.note(lease.id));
             if options.key_rate.is_some() && options.key_concurrency > 1 {
@@ -71,6 +91,9 @@ impl Shared {
                 }
             } else {
                 leases.extend(next);
+            }
+            if !surplus.is_empty() {
+                return release(connection, surplus).await;
             }
             if leases.len() >= count as usize {
                 break;
@@ -103,39 +126,74 @@ impl Shared {
         Ok(status)
     }
 
+    /// Returns selected messages with ids below `before`, newest first. Reads them in parts, because each has a timeout.
+    pub async fn page(
+        &self,
+        selection: &Selection,
+        mut before: Option<MessageId>,
+        limit: u32,
+    ) -> Result<Vec<StoredMessage>> {
+        let measure = async |connection: &mut PgConnection| {
+            store::page_sizes(connection, selection, before, limit).await
+        };
+        let sizes = self.connections.query(measure).await?;
+
+        let mut page = Vec::new();
+        while page.len() < sizes.len() {
+            let count = fitting(sizes[page.len()..].iter().copied(), ANSWER_BYTES_MAX) as u32;
+            let read =
+                async |connection: &mut PgConnection| store::page(connection, selection, before, count).await;
+            let part = self.connections.query(read).await?;
+            let Some(last) = part.last() else { break };
+            before = Some(last.message.id);
+            page.extend(part);
+        }
+        Ok(page)
+    }
+
     /// Changes all selected messages, step by step. Returns their number.
     pub async fn change(&self, change: Change, selection: &Selection) -> Result<u64> {
+        let mut ids = self.selected(selection).await?;
+        // A consumer can lease the messages of one step before the next one.
+        if change == Change::Retry {
+            ids.reverse();
+        }
+
         let mut total = 0;
-        let mut before = None;
-        loop {
-            let step = async |connection: &mut PgConnection| {
-                change_page(connection, change, selection, before).await
+        for ids in ids.chunks(store::ROWS_MAX as usize) {
+            let step = async |connection: &mut PgConnection| match change {
+                Change::Retry => store::retry(connection, ids).await,
+                Change::Delete => store::delete(connection, ids, store::stored_states(selection.state)).await,
             };
-            let (count, next) = self.connections.query(step).await?;
+            total += self.connections.query(step).await?;
             self.wakeups.arrived(&selection.queue);
-            total += count;
-            if next.is_none() {
-                return Ok(total);
+        }
+        Ok(total)
+    }
+
+    /// Returns the ids of all selected messages, newest first.
+    async fn selected(&self, selection: &Selection) -> Result<Vec<MessageId>> {
+        let mut ids = Vec::new();
+        loop {
+            let before = ids.last().copied();
+            let step = async |connection: &mut PgConnection| {
+                store::ids(connection, selection, before, store::ROWS_MAX).await
+            };
+            let next = self.connections.query(step).await?;
+            ids.extend_from_slice(&next);
+            if next.len() < store::ROWS_MAX as usize {
+                return Ok(ids);
             }
-            before = next;
         }
     }
 }
 
-/// Changes selected messages with ids below `before`, at most [`store::ROWS_MAX`]. Returns their number and the value of
-/// `before` for the next ones, if there are any.
-async fn change_page(
-    connection: &mut PgConnection,
-    change: Change,
-    selection: &Selection,
-    before: Option<MessageId>,
-) -> sqlx::Result<(u64, Option<MessageId>)> {
-    let ids = store::ids(connection, selection, before, store::ROWS_MAX).await?;
-    let count = match change {
-        _ if ids.is_empty() => 0,
-        Change::Retry => store::retry(connection, &ids).await?,
-        Change::Delete => store::delete(connection, &ids, store::stored_states(selection.state)).await?,
-    };
-    let is_last = ids.len() < store::ROWS_MAX as usize;
-    Ok((count, ids.last().copied().filter(|_| !is_last)))
+/// Makes leased messages ready again without using a try.
+async fn release(connection: &mut PgConnection, fences: Vec<Fence>) -> sqlx::Result<()> {
+    let releases: Vec<_> = fences
+        .into_iter()
+        .map(|fence| (fence, Settlement::Released(Duration::ZERO)))
+        .collect();
+    let releases: Vec<_> = releases.iter().collect();
+    store::settle(connection, &releases).await.map(drop)
 }

@@ -3,7 +3,7 @@
 //! The index selects the messages. Their records are read or changed one by one, several at the same time.
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use protocol::api::queues::{LastError, Message};
 use protocol::{HandlerName, QueueName};
 
@@ -11,12 +11,13 @@ use super::clock::to_ms;
 use super::names::Kind;
 use super::queues::{CHANGES_MAX, Change, Queues};
 use super::record::{Content, Head, Phase};
+use crate::transfer::{READ_BYTES_MAX, fitting};
 use crate::{
     Edit, Error, MessageId, NewMessage, PAGE_BODY_BYTES_MAX, PAGE_MAX, QueueOptions, Result, Selection,
     StoredMessage, link_to_span,
 };
 
-/// Number of messages that are changed at the same time.
+/// Number of messages that are read or changed at the same time.
 const TOGETHER_MAX: usize = 64;
 
 impl Queues {
@@ -35,21 +36,35 @@ impl Queues {
             let selected = self
                 .read(|index| index.select(selection, before, missing))
                 .await?;
-            let reads: Vec<_> = selected
-                .ids
-                .iter()
-                .map(|id| self.find(&selection.queue, *id))
-                .collect();
-            for (id, found) in selected.ids.iter().zip(join_all(reads).await) {
-                let Some(message) = found? else { continue };
-                page.push(match message.content() {
-                    Ok(content) => without_details(describe(&selection.queue, *id, &message.head, content)),
-                    Err(error) => describe_unreadable(&selection.queue, *id, &message.head, &error),
-                });
+            let mut remaining = &selected.ids[..];
+            while let Some(part) = self.next_part(&selection.queue, &mut remaining) {
+                let reads: Vec<_> = part
+                    .iter()
+                    .map(|id| self.find_listed(&selection.queue, *id))
+                    .collect();
+                page.extend(try_join_all(reads).await?.into_iter().flatten());
             }
             next = selected.next;
         }
         Ok(page)
+    }
+
+    /// Takes the messages that are read or changed at the same time. Consumers get their turn between two such parts.
+    fn next_part<'a>(&self, name: &QueueName, remaining: &mut &'a [MessageId]) -> Option<&'a [MessageId]> {
+        let count = self.index.queue(name, |queue| {
+            let ids = remaining.iter().take(TOGETHER_MAX);
+            fitting(ids.map(|id| queue.messages.payload_bytes(*id)), READ_BYTES_MAX)
+        });
+        remaining.split_off(..count).filter(|part| !part.is_empty())
+    }
+
+    /// Reads a message for a list, so that a large body does not stay in memory.
+    async fn find_listed(&self, name: &QueueName, id: MessageId) -> Result<Option<StoredMessage>> {
+        let found = self.find(name, id).await?;
+        Ok(found.map(|message| match message.content() {
+            Ok(content) => without_details(describe(name, id, &message.head, content)),
+            Err(error) => describe_unreadable(name, id, &message.head, &error),
+        }))
     }
 
     /// Returns a message with its complete content.
@@ -64,11 +79,11 @@ impl Queues {
     /// Reads the record of a message. Returns `None` if it is finished.
     async fn find(&self, name: &QueueName, id: MessageId) -> Result<Option<Change>> {
         for _ in 0..CHANGES_MAX {
-            let known = self.index.progress().seq;
+            let transfer = self.begin_read(name, id).await;
             let Some(seq) = self.record_of(name, id).await? else {
                 return Ok(None);
             };
-            if let Some(record) = self.store.read(seq).await? {
+            if let Some(record) = self.read_record(seq).await? {
                 let head: Head = record.head()?;
                 let payload = record.data.payload.clone();
                 if head.phase == Phase::Finished {
@@ -80,7 +95,8 @@ impl Queues {
                     record,
                 }));
             }
-            self.index.wait_for_news(known).await;
+            drop(transfer);
+            self.index.wait_for_successor(name, id, seq).await;
         }
         Ok(None)
     }
@@ -98,16 +114,21 @@ impl Queues {
 
     /// Returns the number of selected messages.
     pub(super) async fn count(&self, selection: &Selection) -> Result<u64> {
-        let mut count = 0;
+        Ok(self.selected(selection).await?.len() as u64)
+    }
+
+    /// Returns the ids of all selected messages, newest first.
+    async fn selected(&self, selection: &Selection) -> Result<Vec<MessageId>> {
+        let mut ids = Vec::new();
         let mut next = Some(MessageId::MAX);
         while let Some(before) = next {
             let selected = self
                 .read(|index| index.select(selection, before, usize::MAX))
                 .await?;
-            count += selected.ids.len() as u64;
+            ids.extend(selected.ids);
             next = selected.next;
         }
-        Ok(count)
+        Ok(ids)
     }
 
     /// Makes selected dead messages ready again with all their tries. Returns their number.
@@ -115,12 +136,37 @@ impl Queues {
         let Some(dead) = selection.only_dead() else {
             return Ok(0);
         };
-        self.change_selected(&dead, |message| {
-            let is_dead = message.head.phase == Phase::Dead;
-            message.head.revive(self.clock.now_ms());
-            Ok(is_dead.then_some(()))
-        })
-        .await
+        let name = &selection.queue;
+        let mut ids = self.selected(&dead).await?;
+        ids.reverse();
+
+        let mut retried = 0;
+        let mut remaining = &ids[..];
+        while let Some(part) = self.next_part(name, &mut remaining) {
+            let sequences = self
+                .read(|index| index.queue(name, |queue| queue.messages.by_order_key(part)))
+                .await?;
+            let retries: Vec<_> = sequences
+                .iter()
+                .map(|ids| self.retry_in_order(name, ids))
+                .collect();
+            retried += join_all(retries).await.into_iter().sum::<Result<u64>>()?;
+        }
+        Ok(retried)
+    }
+
+    /// Makes dead messages ready one after the other, because a consumer can lease each at once. Returns their number.
+    async fn retry_in_order(&self, name: &QueueName, ids: &[MessageId]) -> Result<u64> {
+        let mut retried = 0;
+        for id in ids {
+            let revived = self.change(name, *id, CHANGES_MAX, |message| {
+                let is_dead = message.head.phase == Phase::Dead;
+                message.head.revive(self.clock.now_ms());
+                Ok(is_dead.then_some(()))
+            });
+            retried += u64::from(revived.await?.is_some());
+        }
+        Ok(retried)
     }
 
     /// Deletes selected messages. Returns their number.
@@ -147,21 +193,18 @@ impl Queues {
         selection: &Selection,
         change: impl Fn(&mut Change) -> Result<Option<()>>,
     ) -> Result<u64> {
+        let ids = self.selected(selection).await?;
+
         let mut changed = 0;
-        let mut next = Some(MessageId::MAX);
-        while let Some(before) = next {
-            let selected = self
-                .read(|index| index.select(selection, before, TOGETHER_MAX))
-                .await?;
-            let changes: Vec<_> = selected
-                .ids
+        let mut remaining = &ids[..];
+        while let Some(part) = self.next_part(&selection.queue, &mut remaining) {
+            let changes: Vec<_> = part
                 .iter()
                 .map(|id| self.change(&selection.queue, *id, CHANGES_MAX, &change))
                 .collect();
             for result in join_all(changes).await {
                 changed += u64::from(result?.is_some());
             }
-            next = selected.next;
         }
         Ok(changed)
     }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::QueueName;
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
@@ -64,14 +65,15 @@ impl Queues {
         self.index.ids(|ids| ids.seen.0)
     }
 
-    /// Applies a record. It needs no payload.
-    pub(crate) fn apply(&self, record: &Record) {
+    /// Applies a record. It needs only the size of its payload.
+    pub(crate) fn apply(&self, record: &Record, payload_bytes: usize) {
         let index = &self.index;
         match self.names.parse(&record.subject) {
             Some((name, Kind::Message)) => {
                 let Some(Versioned { seq, value: mut head }) = decode::<Head>(record) else {
                     return;
                 };
+                head.payload_bytes = payload_bytes;
                 // Whoever wrote the record may have stopped before removing it. All machines may have stopped, so the
                 // copies of published messages are recognized for the usual time from now on.
                 if head.phase == Phase::Finished && !index.progress().is_loaded {
@@ -99,6 +101,18 @@ impl Queues {
             }
             None => {}
         }
+    }
+
+    /// Applies the removal of a message whose end this machine has not seen.
+    pub(crate) fn apply_removal(&self, name: &QueueName, first_seq: u64) {
+        if let Some(removed) = self.index.forget_message(name, first_seq) {
+            self.store.forget(removed);
+        }
+    }
+
+    /// Reports that records arrive, although they cannot be applied yet.
+    pub(crate) fn report_activity(&self) {
+        self.index.activity.note();
     }
 
     /// Returns how far the follower has read.

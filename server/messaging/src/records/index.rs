@@ -11,18 +11,19 @@ use parking_lot::Mutex;
 use protocol::QueueName;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::clock::to_ms;
 use super::ids::Ids;
 use super::queue_index::{KeyLimits, QueueIndex, Selected};
 use super::record::{Head, Phase};
 use crate::engine::replace_watched;
+use crate::transfer::Activity;
 use crate::{
     EngineOptions, MessageId, QueueOptions, QueueStatus, RejectReason, Selection, WatchedQueue, WatchedQueues,
 };
 
-/// Time after which an operation does not wait any longer until its record arrives. The record is stored anyway.
+/// Silence after which an operation does not wait any longer until its record arrives. The record is stored anyway.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which an operation does not wait any longer for the record that prevented it.
 const NEWS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -117,6 +118,7 @@ impl Progress {
 /// All queues. The lock is never held for long.
 #[derive(Debug)]
 pub(super) struct Index {
+    pub activity: Activity,
     options: EngineOptions,
     state: Mutex<State>,
     progress: watch::Sender<Progress>,
@@ -141,6 +143,7 @@ pub(super) struct Reservation<'a> {
 impl Index {
     pub(super) fn new(options: EngineOptions) -> Self {
         Self {
+            activity: Activity::new(),
             options,
             state: Mutex::default(),
             progress: watch::Sender::default(),
@@ -213,6 +216,16 @@ impl Index {
         replaced
     }
 
+    /// Drops a message whose record is gone. Returns the sequence number of that record.
+    pub(super) fn forget_message(&self, name: &QueueName, first_seq: u64) -> Option<u64> {
+        let mut state = self.state.lock();
+        let id = state.ids.id(first_seq);
+        state.leased.remove(&id);
+        let queue = state.queues.get_mut(name)?;
+        queue.changed.notify_waiters();
+        queue.messages.forget(id)
+    }
+
     /// Applies a record that is not a message.
     pub(super) fn apply(&self, name: &QueueName, change: impl FnOnce(&mut Queue)) {
         let mut state = self.state.lock();
@@ -230,6 +243,9 @@ impl Index {
     /// Reports how far the follower has read.
     pub(super) fn set_progress(&self, progress: Progress) {
         let before = self.progress.send_replace(progress);
+        if progress.seq > before.seq {
+            self.activity.note();
+        }
         if progress.is_loaded && !before.is_loaded {
             self.publish_queues();
             let State { queues, ids, .. } = &mut *self.state.lock();
@@ -246,12 +262,33 @@ impl Index {
         *self.progress.borrow()
     }
 
-    /// Waits until the record with this sequence number has arrived, for at most [`RECORD_TIMEOUT`].
+    /// Waits until the record with this sequence number has arrived, for as long as earlier ones arrive.
     pub(super) async fn wait_for(&self, seq: u64) {
+        let before = self.progress();
         let mut progress = self.progress.subscribe();
-        let has_arrived = progress.wait_for(|progress| progress.seq >= seq);
+        // A server that has lost data may never reach the number.
+        let restarted = async {
+            sleep(RECORD_TIMEOUT).await;
+            while before.is_loaded && self.progress().epoch == before.epoch {
+                sleep(NEWS_TIMEOUT).await;
+            }
+        };
+
         // After a timeout, the next operation may see an old state. It is no error, because every change is checked.
-        let _ = timeout(RECORD_TIMEOUT, has_arrived).await;
+        tokio::select! {
+            biased;
+            _ = progress.wait_for(|progress| progress.seq >= seq) => {}
+            () = self.activity.silence(RECORD_TIMEOUT) => {}
+            () = restarted => {}
+        }
+    }
+
+    /// Waits until a message has another record than `seq`, for at most [`NEWS_TIMEOUT`].
+    pub(super) async fn wait_for_successor(&self, name: &QueueName, id: MessageId, seq: u64) {
+        let mut progress = self.progress.subscribe();
+        let is_newest = || self.queue(name, |queue| queue.messages.record(id)) == Some(seq);
+        let replaced = async { while is_newest() && progress.changed().await.is_ok() {} };
+        let _ = timeout(NEWS_TIMEOUT, replaced).await;
     }
 
     /// Waits until any record after `known` has arrived, for at most [`NEWS_TIMEOUT`].
@@ -344,9 +381,16 @@ impl Index {
         }
     }
 
-    /// Returns the queue of a leased message.
+    /// Returns the queue of a message. This is quick if it is leased.
     pub(super) fn queue_of(&self, id: MessageId) -> Option<QueueName> {
-        self.state.lock().leased.get(&id).cloned()
+        let state = self.state.lock();
+        let search = || {
+            state
+                .queues
+                .iter()
+                .find_map(|(name, queue)| queue.messages.record(id).map(|_| name))
+        };
+        state.leased.get(&id).or_else(search).cloned()
     }
 
     pub(super) fn status(&self, now_ms: i64) -> HashMap<QueueName, QueueStatus> {

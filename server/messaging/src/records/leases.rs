@@ -129,12 +129,12 @@ impl Queues {
         let settled = self
             .change(&name, fence.id, CHANGES_MAX, |message| {
                 let now_ms = self.clock.now_ms();
-                if !message.head.is_leased(&fence, now_ms) {
-                    return Ok(None);
-                }
-                if settlement == Settlement::Done {
+                if settlement == Settlement::Done && message.head.is_unsettled(&fence, &message.payload) {
                     message.finish(now_ms, window);
                     return Ok(Some(Settled::Done));
+                }
+                if !message.head.is_leased(&fence, now_ms) {
+                    return Ok(None);
                 }
                 message.settle(&settlement, &fence, now_ms).map(Some)
             })

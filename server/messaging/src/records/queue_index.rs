@@ -12,6 +12,7 @@ use std::sync::Arc;
 use protocol::api::queues::MessageState;
 
 use super::record::{Head, Phase};
+use crate::transfer::{READ_BYTES_MAX, fitting};
 use crate::{MessageId, QueueStatus, Selection};
 
 /// Number of messages that one call of [`QueueIndex::select`] reads at most, because others wait for the index.
@@ -37,6 +38,7 @@ enum Place {
 struct Entry {
     /// Sequence number of the newest record.
     seq: u64,
+    payload_bytes: usize,
     phase: Phase,
     /// Time of the head, or a later one at which the rate of the order key allows the next attempt.
     at_ms: i64,
@@ -135,6 +137,7 @@ impl QueueIndex {
         }
         let entry = Entry {
             seq,
+            payload_bytes: head.payload_bytes,
             phase: head.phase,
             at_ms: head.at_ms,
             place: Place::Blocked,
@@ -158,15 +161,21 @@ impl QueueIndex {
         while let Some(&(at_ms, id)) = self.finished.first()
             && at_ms <= now_ms
         {
-            let Some(entry) = self.remove(id) else { break };
-            if let Some(key) = &entry.dedupe_key
-                && self.dedupe_keys.get(key) == Some(&id)
-            {
-                self.dedupe_keys.remove(key);
-            }
-            records.push(entry.seq);
+            let Some(seq) = self.forget(id) else { break };
+            records.push(seq);
         }
         records
+    }
+
+    /// Drops a message with its dedupe key. Returns the sequence number of its record.
+    pub(super) fn forget(&mut self, id: MessageId) -> Option<u64> {
+        let entry = self.remove(id)?;
+        if let Some(key) = &entry.dedupe_key
+            && self.dedupe_keys.get(key) == Some(&id)
+        {
+            self.dedupe_keys.remove(key);
+        }
+        Some(entry.seq)
     }
 
     /// Sorts messages whose time has come.
@@ -187,7 +196,12 @@ impl QueueIndex {
     /// [`QueueIndex::put_back`].
     pub(super) fn pick(&mut self, count: usize) -> Vec<MessageId> {
         let free = self.ready.iter().map(|(_, id)| *id);
-        let ids: Vec<MessageId> = free.filter(|id| !self.picked.contains(id)).take(count).collect();
+        let mut ids: Vec<MessageId> = free.filter(|id| !self.picked.contains(id)).take(count).collect();
+        // The first lease already runs while the others are read.
+        ids.truncate(fitting(
+            ids.iter().map(|id| self.payload_bytes(*id)),
+            READ_BYTES_MAX,
+        ));
         self.picked.extend(&ids);
         ids
     }
@@ -232,6 +246,24 @@ impl QueueIndex {
         self.entries.get(&id).map(|entry| entry.seq)
     }
 
+    pub(super) fn payload_bytes(&self, id: MessageId) -> usize {
+        self.entries.get(&id).map_or(0, |entry| entry.payload_bytes)
+    }
+
+    /// Splits messages into sequences: one for each order key, and one for each message without a key.
+    pub(super) fn by_order_key(&self, ids: &[MessageId]) -> Vec<Vec<MessageId>> {
+        let mut sequences = Vec::new();
+        let mut of_keys: HashMap<&str, Vec<MessageId>> = HashMap::new();
+        for id in ids {
+            match self.entries.get(id).and_then(|entry| entry.order_key.as_deref()) {
+                Some(key) => of_keys.entry(key).or_default().push(*id),
+                None => sequences.push(vec![*id]),
+            }
+        }
+        sequences.extend(of_keys.into_values());
+        sequences
+    }
+
     /// Returns true if a message with such an id has a record.
     pub(super) fn has_any(&self, ids: Range<MessageId>) -> bool {
         self.entries.range(ids).next().is_some()
@@ -266,8 +298,8 @@ impl QueueIndex {
 
     /// Returns selected messages with ids below `before`, at most `count`.
     pub(super) fn select(&self, selection: &Selection, before: MessageId, count: usize) -> Selected {
-        let mut candidates: Box<dyn Iterator<Item = MessageId> + '_> = if !selection.ids.is_empty() {
-            let mut ids = selection.ids.clone();
+        let mut candidates: Box<dyn Iterator<Item = MessageId> + '_> = if let Some(ids) = selection.ids() {
+            let mut ids = ids.to_vec();
             ids.sort_unstable_by_key(|id| Reverse(*id));
             ids.dedup();
             Box::new(ids.into_iter().skip_while(move |id| *id >= before))
@@ -276,7 +308,7 @@ impl QueueIndex {
         } else {
             Box::new(self.entries.range(..before).rev().map(|(id, _)| *id))
         };
-        let error = selection.error.as_ref().map(|error| error.to_lowercase());
+        let error = selection.error().map(|search| search.text);
         let mut ids = Vec::new();
         for read in 0.. {
             let Some(id) = candidates.next() else { break };
@@ -404,11 +436,12 @@ impl QueueIndex {
 impl Entry {
     /// `error` is that of the selection in lower case.
     fn matches(&self, selection: &Selection, error: Option<&str>) -> bool {
-        let key = selection.key.as_deref();
+        let key = selection.key();
+        let mut code_and_message = self.error.iter().flat_map(|text| text.splitn(2, '\n'));
         self.phase != Phase::Finished
             && selection.state.is_none_or(|state| state == self.phase.state())
             && key.is_none_or(|key| self.order_key.as_deref() == Some(key))
-            && error.is_none_or(|error| self.error.as_ref().is_some_and(|text| text.contains(error)))
+            && error.is_none_or(|error| code_and_message.any(|text| text.contains(error)))
             && selection.since_ms.is_none_or(|since| self.enqueued_ms >= since)
             && selection.until_ms.is_none_or(|until| self.enqueued_ms < until)
     }

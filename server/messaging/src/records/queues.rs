@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use protocol::QueueName;
-use tokio::sync::watch;
+use tokio::sync::{SemaphorePermit, watch};
 
 use super::clock::Clock;
 use super::ids::Step;
@@ -21,12 +21,19 @@ use super::names::Names;
 use super::record::{Content, Head, Phase};
 use super::server::{BoxError, Server};
 use super::store::{Draft, OPERATION_TIMEOUT, Record, Store, at_once, lacks_space};
+use crate::transfer::{READ_BYTES_MAX, Window};
 use crate::{EngineOptions, Error, Fence, MessageId, QueueStatus, Result, Settled, Settlement};
 
 /// Number of tries to change a record that other machines change too.
 pub(super) const CHANGES_MAX: u32 = 5;
 /// Number of records that are removed at the same time.
 const REMOVED_TOGETHER: usize = 64;
+/// Size of the new messages that are written at the same time.
+const SENT_BYTES_MAX: usize = 1 << 20;
+/// Time without data after which the start of the engine fails.
+const START_SILENCE_MAX: Duration = Duration::from_secs(20);
+/// Number of periods of [`OPERATION_TIMEOUT`] with a failure of the follower after which the start fails.
+const START_FAILURES_MAX: u32 = 3;
 
 /// Everything that operations need.
 pub(crate) struct Queues {
@@ -35,6 +42,10 @@ pub(crate) struct Queues {
     pub store: Store,
     pub(super) index: Index,
     pub clock: Clock,
+    /// Messages that are being read or changed.
+    reads: Window,
+    /// New messages that are being written.
+    pub(super) sends: Window,
     /// Why the state of the queues could not be read, until it is.
     pub(super) reading_problem: Mutex<Option<String>>,
     /// Makes the follower start again.
@@ -92,6 +103,8 @@ impl Queues {
             index: Index::new(options.clone()),
             options,
             clock: Clock::default(),
+            reads: Window::new(READ_BYTES_MAX),
+            sends: Window::new(SENT_BYTES_MAX),
             reading_problem: Mutex::default(),
             reloads: watch::Sender::default(),
             missing: Mutex::default(),
@@ -114,11 +127,11 @@ impl Queues {
         change: impl Fn(&mut Change) -> Result<Option<T>>,
     ) -> Result<Option<T>> {
         for _ in 0..tries {
-            let known = self.index.progress().seq;
+            let transfer = self.begin_read(name, id).await;
             let Some(seq) = self.record_of(name, id).await? else {
                 return Ok(None);
             };
-            if let Some(record) = self.store.read(seq).await? {
+            if let Some(record) = self.read_record(seq).await? {
                 let mut message = Change {
                     head: record.head()?,
                     payload: record.data.payload.clone(),
@@ -132,12 +145,31 @@ impl Queues {
                     return Ok(Some(result));
                 }
             }
+            drop(transfer);
             self.set_missing(name, id, seq);
             if tries > 1 {
-                self.index.wait_for_news(known).await;
+                self.index.wait_for_successor(name, id, seq).await;
             }
         }
         Ok(None)
+    }
+
+    /// Waits until a message can be read. Those that this machine has leased are in memory, and never wait.
+    pub(super) async fn begin_read(&self, name: &QueueName, id: MessageId) -> Option<SemaphorePermit<'_>> {
+        let (seq, bytes) = self.index.queue(name, |queue| {
+            (queue.messages.record(id), queue.messages.payload_bytes(id))
+        });
+        if self.store.has_leased(seq?) {
+            return None;
+        }
+        Some(self.reads.reserve(bytes).await)
+    }
+
+    /// Returns the record with this sequence number, or `None` if it was replaced or removed.
+    pub(super) async fn read_record(&self, seq: u64) -> Result<Option<Record>> {
+        let record = self.store.read(seq).await?;
+        self.report_activity();
+        Ok(record)
     }
 
     /// Writes a changed message. Returns false if another machine has changed it.
@@ -237,15 +269,23 @@ impl Queues {
 
     /// Waits until the state of the queues is known, for as long as reading it makes progress.
     pub(super) async fn wait_for_start(&self) -> Result<()> {
-        let mut read = None;
-        while !self.index.wait_until_loaded(OPERATION_TIMEOUT).await {
-            let seq = Some(self.index.progress().seq);
-            if seq == read {
-                return Err(self.failed(self.describe_reading()));
+        let loading = async {
+            let mut failures = 0;
+            let mut epoch = None;
+            while failures < START_FAILURES_MAX && !self.index.wait_until_loaded(OPERATION_TIMEOUT).await {
+                let current = self.index.progress().epoch;
+                failures += u32::from(epoch.replace(current).is_some_and(|last| last != current));
+                let engine = self.store.server.guarantee().engine;
+                tracing::info!("waiting for {engine}: {}", self.describe_reading());
             }
-            read = seq;
-        }
-        Ok(())
+            failures < START_FAILURES_MAX
+        };
+
+        let is_loaded = tokio::select! {
+            is_loaded = loading => is_loaded,
+            () = self.index.activity.silence(START_SILENCE_MAX) => false,
+        };
+        if is_loaded { Ok(()) } else { Err(self.failed(self.describe_reading())) }
     }
 
     /// Returns the reason why messages cannot be stored or delivered at the moment.
@@ -258,6 +298,7 @@ impl Queues {
             .or_else(|| Some(server.require().err()?.reason()))
             .or_else(|| self.store.problem())
             .or_else(|| (!is_loaded).then(|| self.describe_reading()))
+            .or_else(|| server.defect())
     }
 
     fn describe_reading(&self) -> String {

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::clock::to_ms;
 use crate::{
     Envelope, FailedAttempt, Fence, History, NewMessage, RetryDecision, Settled, Settlement, after_failure,
+    lease_expired,
 };
 
 /// Time that the record of a finished message is kept, so that all machines see it, and so that a repeated copy of a
@@ -23,8 +24,8 @@ pub(crate) const FINISHED_KEPT: Duration = Duration::from_secs(60);
 const ATTEMPTS_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of the text of an error.
 const ERROR_BYTES_MAX: usize = 4 << 10;
-/// Maximum size of the text by which messages can be found by their error.
-const SEARCHED_BYTES_MAX: usize = 256;
+/// Maximum size of the text by which messages can be found by their error. It covers the 1 KiB that consumers keep.
+const SEARCHED_BYTES_MAX: usize = 1_200;
 /// Size that a record can gain after it was sent, by attempts and in its head.
 pub(super) const GROWTH_BYTES_MAX: usize = ATTEMPTS_BYTES_MAX + (8 << 10);
 
@@ -79,6 +80,9 @@ pub(crate) struct Head {
     /// Beginning of the last error in lower case, for searches.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Size of the payload, which the follower learns from the server.
+    #[serde(skip)]
+    pub payload_bytes: usize,
 }
 
 /// Content of a message, with its failed attempts.
@@ -118,6 +122,7 @@ impl Head {
             order_key: message.order_key.clone(),
             dedupe_key: message.dedupe_key.clone(),
             error: None,
+            payload_bytes: 0,
         }
     }
 
@@ -133,6 +138,17 @@ impl Head {
     /// Returns true if this lease has not ended.
     pub(super) fn is_leased(&self, fence: &Fence, now_ms: i64) -> bool {
         self.phase == Phase::Leased && self.lease_number == fence.lease_number && now_ms < self.at_ms
+    }
+
+    /// Returns true if this is the last lease, and its consumer has not settled it. It can have expired.
+    pub(super) fn is_unsettled(&self, fence: &Fence, payload: &Bytes) -> bool {
+        let has_expired = || {
+            let last = Content::decode(payload).and_then(|mut content| content.attempts.pop());
+            last.is_some_and(|last| {
+                last.lease_number == fence.lease_number && last.error.code == lease_expired().code
+            })
+        };
+        self.lease_number == fence.lease_number && (self.phase == Phase::Leased || has_expired())
     }
 
     /// Returns the sequence number of the message's first record, if this is the head of the record `seq`.
@@ -327,7 +343,7 @@ pub(crate) fn is_remembered(phase: Phase, enqueued_ms: i64, now_ms: i64, window:
 
 /// Returns the text by which a message can be found by its error.
 fn to_searched(error: &LastError) -> String {
-    let text = format!("{}\n{}", error.code, error.message).to_lowercase();
+    let text = crate::error_search::lower_case(&format!("{}\n{}", error.code, error.message));
     cut(&text, SEARCHED_BYTES_MAX).to_owned()
 }
 

@@ -16,6 +16,7 @@ impl Queues {
         message.check()?;
         self.store.server.require()?;
         self.wait_until_loaded().await?;
+        let _transfer = self.sends.reserve(message.body.len()).await;
         let now_ms = self.clock.now_ms();
         let Some(key) = &message.dedupe_key else {
             return self.send(&message, Token::Random(rand::random()), now_ms).await;

@@ -5,10 +5,11 @@
 //! long before their records are removed. A topic never loses messages that a subscribed queue lacks, on whichever machine.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use protocol::QueueName;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -21,6 +22,7 @@ use super::record::{Content, Head};
 use super::sending::refused;
 use super::server::{Server, TopicState};
 use super::store::{Draft, Record, lacks_space};
+use crate::transfer::next_count;
 use crate::{
     Error, NewMessage, RejectReason, ReplayFrom, Result, Subscription, TOPIC_HEADER, TopicOptions,
     TopicStatus,
@@ -28,6 +30,8 @@ use crate::{
 
 /// Number of messages that are copied before the cursor moves.
 const BATCH: u64 = 32;
+/// Time after which no further message is read for a batch.
+const BATCH_READ_TIME: Duration = Duration::from_secs(1);
 /// Time after which no further message is copied before the cursor moves. Together with the last copy, this must be
 /// shorter than the time for which records of finished messages are kept.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -101,6 +105,31 @@ impl Topics {
             .store
             .repeat(|| self.server().read_topic(&topic.name, offset))
             .await
+            .inspect(|_| self.queues.report_activity())
+    }
+
+    /// Reads the first of these messages, as many as arrive soon. Their sizes are not known in advance.
+    async fn read_batch(&self, topic: &Topic, mut offsets: Range<u64>) -> Result<Vec<Option<Record>>> {
+        let deadline = Instant::now() + BATCH_READ_TIME;
+        let mut records = Vec::new();
+        let mut count = 1;
+        while !offsets.is_empty() && Instant::now() < deadline {
+            let reads: Vec<_> = offsets
+                .by_ref()
+                .take(count)
+                .map(|offset| self.read(topic, offset))
+                .collect();
+            let part = try_join_all(reads).await?;
+            count = next_count(
+                count,
+                part.iter()
+                    .flatten()
+                    .map(|record| record.data.payload.len())
+                    .sum(),
+            );
+            records.extend(part);
+        }
+        Ok(records)
     }
 
     /// Publishes a message and returns its offset.
@@ -114,6 +143,7 @@ impl Topics {
         let draft = Draft::new(&head, Content::new(&message).encode());
         let bytes = draft.payload.len();
         self.queues.check_size(name, bytes + COPY_GROWTH_BYTES_MAX)?;
+        let _transfer = self.queues.sends.reserve(bytes).await;
         let admit = || self.queues.admit(bytes, false);
         let append = || self.server().append(name, message.dedupe_key.as_deref(), &draft);
         let full = || refused(name, RejectReason::Full(topic.options.messages_max));
@@ -121,6 +151,7 @@ impl Topics {
         for _ in 0..CHANGES_MAX {
             refusal = match self.queues.store.store(admit, append).await {
                 Ok((Some(offset), _)) => {
+                    self.queues.report_activity();
                     topic.published.notify_waiters();
                     return Ok(to_offset(offset));
                 }
@@ -420,19 +451,18 @@ impl Topics {
         }
         let first = state.first.max(received + 1);
         let end = (state.last + 1).min(first + BATCH);
-        let reads: Vec<_> = (first..end).map(|seq| self.read(topic, seq)).collect();
         let deadline = Instant::now() + BATCH_TIMEOUT;
+        let records = self.read_batch(topic, first..end).await?;
         let mut cursor = current.value.clone();
         if first > received + 1 {
             (cursor.offset, cursor.stored_ms) = (to_offset(first - 1), Some(0));
         }
         let mut next = Next::Continue;
-        for (seq, record) in (first..end).zip(join_all(reads).await) {
+        for (seq, record) in (first..end).zip(records) {
             if !self.has_space(name) {
                 next = Next::WaitForSpace;
                 break;
             }
-            let record = record?;
             if let Some(record) = &record
                 && !self.copy(name, &cursor, record).await?
             {

@@ -15,7 +15,10 @@ use super::message::{AttemptAnswer, MessageAnswer, to_attempt, to_stored};
 use super::script::{self, Call};
 use super::settings::{to_json, to_ms};
 use super::shared::Shared;
-use crate::{Edit, History, MessageId, NewMessage, PAGE_MAX, QueueStatus, Result, Selection, StoredMessage};
+use crate::{
+    Edit, ErrorSearch, History, MessageId, NewMessage, PAGE_MAX, QueueStatus, Result, Selection,
+    StoredMessage,
+};
 
 /// Number of given ids that a script treats at once.
 const IDS_MAX: usize = 200;
@@ -30,7 +33,7 @@ struct Conditions<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
+    error: Option<ErrorSearch>,
     #[serde(skip_serializing_if = "Option::is_none")]
     since_ms: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -41,8 +44,8 @@ impl<'a> Conditions<'a> {
     fn from_selection(selection: &'a Selection) -> Self {
         Self {
             state: selection.state,
-            key: selection.key.as_deref(),
-            error: selection.error.as_deref().map(str::to_ascii_lowercase),
+            key: selection.key(),
+            error: selection.error(),
             since_ms: selection.since_ms,
             until_ms: selection.until_ms,
         }
@@ -244,15 +247,15 @@ impl Shared {
         limit: u64,
     ) -> Result<(u64, Vec<MessageAnswer>)> {
         let mut numbers = given_numbers(selection, queue);
-        numbers.retain(|number| *number <= top);
         numbers.reverse();
-        let mut steps = numbers.chunks(IDS_MAX);
         let mut total = 0_u64;
         let mut all = Vec::new();
         while top > 0 && total < limit {
-            let ids: &[i64] = match steps.next() {
+            // A step of a list ends early if its messages are large.
+            let remaining = &numbers[numbers.partition_point(|number| *number > top)..];
+            let ids: &[i64] = match remaining.chunks(IDS_MAX).next() {
                 Some(ids) => ids,
-                None if selection.ids.is_empty() => &[],
+                None if selection.ids.is_none() => &[],
                 None => break,
             };
             let call = self
@@ -270,9 +273,7 @@ impl Shared {
             })?;
             total += count;
             all.extend(messages);
-            if selection.ids.is_empty() {
-                top = next;
-            }
+            top = next;
         }
         Ok((total, all))
     }
@@ -289,13 +290,13 @@ impl Shared {
         while bottom >= 0 {
             let ids: &[i64] = match steps.next() {
                 Some(ids) => ids,
-                None if selection.ids.is_empty() => &[],
+                None if selection.ids.is_none() => &[],
                 None => break,
             };
             let call = self.select_call(&script::RETRY, selection).arg(bottom);
             let (next, count): (i64, u64) = decode(self.link.commit(add_ids(call, ids)).await?)?;
             total += count;
-            if selection.ids.is_empty() {
+            if selection.ids.is_none() {
                 bottom = next;
             }
         }
@@ -365,7 +366,11 @@ impl Shared {
 
 /// Returns the numbers of the messages that a selection names, in their order, without those of other queues.
 fn given_numbers(selection: &Selection, queue: i64) -> Vec<i64> {
-    let ids = selection.ids.iter().map(|id| keys::split_id(*id));
+    let ids = selection
+        .ids()
+        .into_iter()
+        .flatten()
+        .map(|id| keys::split_id(*id));
     let mut numbers: Vec<i64> = ids
         .filter(|(number, of_queue)| *of_queue == queue && *number > 0)
         .map(|(number, _)| number)

@@ -20,7 +20,8 @@ use crate::{Error, Result};
 /// The server does nothing else during a call.
 const LIMITS: Limits = Limits {
     operations_max: 128,
-    bytes_max: 1 << 20,
+    // The server is silent until a call has arrived, also on a slow link.
+    bytes_max: 256 << 10,
     is_pipelined: true,
 };
 

@@ -86,6 +86,11 @@ impl Call {
         self.is_one_of(&[&ENQUEUE, &PUBLISH])
     }
 
+    /// Returns true if the answer can have bodies of messages.
+    pub(super) fn is_reading(&self) -> bool {
+        self.is_one_of(&[&LEASE, &SCAN, &SHOW])
+    }
+
     /// Returns true if the script has `lua/insert.lua`.
     pub(super) fn needs_ids(&self) -> bool {
         self.is_one_of(&[&ENQUEUE, &CREATE, &FEED])

@@ -7,6 +7,7 @@ use protocol::QueueName;
 use serde::Serialize;
 
 use super::keys;
+use crate::transfer::ANSWER_BYTES_MAX;
 use crate::{
     BACKOFF_MAX, PAGE_BODY_BYTES_MAX, QueueOptions, RatePerSecond, TRIES_MAX, TopicOptions, lease_expired,
 };
@@ -28,6 +29,7 @@ struct QueueSettings<'a> {
     messages_max: u64,
     /// Larger bodies are stored apart from the others.
     page_bytes_max: usize,
+    answer_bytes_max: usize,
     done_max: u32,
     keep_done_ms: u64,
     dedupe_ms: u64,
@@ -53,6 +55,7 @@ pub(super) fn of_queue(queue: &QueueName, options: &QueueOptions, channel: &str)
         queues_max: keys::QUEUES_MAX,
         messages_max: options.messages_max,
         page_bytes_max: PAGE_BODY_BYTES_MAX,
+        answer_bytes_max: ANSWER_BYTES_MAX,
         done_max: DONE_MAX,
         keep_done_ms: to_ms(options.keep_done),
         dedupe_ms: to_ms(options.dedupe_window),

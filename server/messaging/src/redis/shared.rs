@@ -22,8 +22,6 @@ use crate::{EngineOptions, Error, Fence, Lease, Result, Settled, Settlement};
 
 /// Maximum number of messages in one lease operation.
 const LEASES_MAX: u32 = 128;
-/// Size of the bodies from which a lease operation gets no further messages.
-const LEASED_BYTES_MAX: usize = 8 << 20;
 /// Interval at which a waiting consumer checks its queue without an event.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Time until a waiting consumer checks its queue again after an error.
@@ -93,8 +91,7 @@ impl Shared {
         let call = self
             .queue_call(&script::LEASE, queue)
             .arg(count.min(LEASES_MAX))
-            .arg(to_ms(length))
-            .arg(LEASED_BYTES_MAX);
+            .arg(to_ms(length));
         let answer = decode(self.link.call(call).await?)?;
         let (number, until_ms, leases): (i64, i64, Vec<LeaseAnswer>) = answer;
         if let Some(highest) = leases.iter().map(|lease| lease.0).max() {

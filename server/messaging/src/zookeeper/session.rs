@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, TlsOptions};
+use zookeeper_client::{
+    Acl, Acls, AddWatchMode, AuthId, Client, CreateMode, CreateOptions, Error, Permission, TlsOptions,
+};
 
 use super::{ZooKeeper, failed};
 use crate::address::Credentials;
@@ -19,6 +21,15 @@ const SESSION_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 
 impl ZooKeeper {
+    /// Checks the address and the server with a session of its own. The follower opens the one that operations use.
+    pub(super) async fn check_address(&self) -> Result<(), Obstacle> {
+        let client = self.connect().await?;
+        let watcher = client
+            .watch(&self.directory, AddWatchMode::PersistentRecursive)
+            .await;
+        watcher.map(drop).map_err(|error| self.explain(&error))
+    }
+
     /// Begins a session with any server that belongs to a majority.
     pub(super) async fn connect(&self) -> Result<Client, Obstacle> {
         let address = &self.address;
@@ -69,7 +80,7 @@ impl ZooKeeper {
     /// Creates the directory. The server accepts any password, so only a write shows whether it is the right one.
     async fn prepare(&self, client: &Client) -> Result<(), Error> {
         match client.set_data(&self.directory, &[], None).await {
-            Err(Error::NoNode) => client.mkdir(&self.directory, &self.creation()).await?,
+            Err(Error::NoNode) => self.create_directory(client).await?,
             written => drop(written?),
         }
         // Servers before 3.6 refuse this request. They also lack persistent watches.
@@ -84,15 +95,36 @@ impl ZooKeeper {
         Ok(())
     }
 
+    /// Creates the path with its directory. Other users can add their paths to its ancestors, but cannot delete any.
+    async fn create_directory(&self, client: &Client) -> Result<(), Error> {
+        let parent = self.directory.rsplitn(3, '/').nth(2).unwrap_or_default();
+        let has_user = self.address.credentials != Credentials::None;
+        if has_user && !parent.is_empty() && client.check_stat(parent).await == Ok(None) {
+            let shared = [
+                Acl::new(Permission::ALL, AuthId::authed()),
+                Acl::new(Permission::READ | Permission::CREATE, AuthId::anyone()),
+            ];
+            client
+                .mkdir(parent, &CreateMode::Persistent.with_acls(Acls::new(&shared)))
+                .await?;
+        }
+        client.mkdir(&self.directory, &self.creation()).await
+    }
+
     /// Adds the remedy to an error, and decides whether waiting can help.
-    fn explain(&self, error: &Error) -> Obstacle {
+    pub(super) fn explain(&self, error: &Error) -> Obstacle {
         let describe = |remedy: &str| failed(format!("cannot use `{}`: {error}; {remedy}", self.directory));
         match error {
             Error::InvalidAcl => Obstacle::Permanent(describe(
                 "it is open to all, although the URL has a user; choose a new path, or close it with `setAcl -R` in zkCli",
             )),
             Error::NoAuth | Error::AuthFailed => Obstacle::Permanent(describe(
-                "check the user and password in the URL, and the ACL of the path",
+                "check the user and password in the URL, and the ACL of the path; a new path needs the right to create \
+                 children in its parent",
+            )),
+            // This is how the server reports a request that its watch manager does not support.
+            Error::MarshallingError => Obstacle::Permanent(describe(
+                "the server has no persistent watches; remove `watchManagerName` with `WatchManagerOptimized` from its settings",
             )),
             Error::Unimplemented => {
                 Obstacle::Permanent(describe("update the servers to version 3.6 or later"))

@@ -140,3 +140,29 @@ async fn stream_that_deletes_messages_stops_sending_but_not_consuming() {
     edit_stream(&server, "cleave_queues", limit_size).await;
     eventually(async || engine.enqueue(with_body("mail", vec![7; 40_000])).await.is_ok()).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats"]
+async fn server_with_small_batches_delivers_all_messages() {
+    let server = servers::nats(&[("jetstream.limits", "{ max_request_batch: 3 }")]);
+    let engine = open(&server.url(), Durability::Process).await.unwrap();
+    for _ in 0..10 {
+        engine.enqueue(message("mail")).await.unwrap();
+        process(&*engine, "mail").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats"]
+async fn stream_that_forbids_removals_is_a_problem_but_works() {
+    let server = servers::nats(&[]);
+    open_subscribed(&server.url()).await.close().await;
+    edit_stream(&server, "cleave_topic_news", |config| config.deny_purge = true).await;
+    let engine = open_subscribed(&server.url()).await;
+    assert!(engine.problem().unwrap().contains("deny_purge"));
+
+    edit_stream(&server, "cleave_queues", |config| config.deny_delete = true).await;
+    eventually(async || engine.problem().unwrap().contains("deny_delete")).await;
+    engine.enqueue(message("mail")).await.unwrap();
+    process(&*engine, "mail").await;
+}

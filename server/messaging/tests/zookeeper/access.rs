@@ -43,6 +43,28 @@ async fn znodes_of_a_user_are_closed_to_all_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs zookeeper"]
+async fn users_share_the_ancestors_of_their_paths() {
+    let server = shared_server();
+    for (user, path) in [
+        ("shop", "/teams/a/shop"),
+        ("blog", "/teams/a/blog"),
+        ("wiki", "/teams/b/wiki"),
+    ] {
+        open(&format!("zookeeper://{user}:hunter2@{}{path}", server.host()))
+            .await
+            .unwrap();
+
+        let stranger = operator(&server).await;
+        let errors = [
+            stranger.list_children(path).await.unwrap_err(),
+            stranger.delete(path, None).await.unwrap_err(),
+        ];
+        assert_eq!(errors, [const { zookeeper_client::Error::NoAuth }; 2]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs zookeeper"]
 async fn user_is_refused_for_a_path_that_is_open_to_all() {
     let server = shared_server();
     let url = format!("{}/open", server.url());

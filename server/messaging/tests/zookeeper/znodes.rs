@@ -58,8 +58,12 @@ async fn full_path_refuses_messages_and_drains() {
         assert!(error.contains("max_bytes"), "{error}");
         assert!(engine.problem().unwrap().contains("max_bytes"));
         assert_eq!(message_znodes(&operator, &path).await.len(), fitting);
-        let leases = engine.lease(&mail(), 1_000, LEASE).await.unwrap();
-        assert_eq!(leases.len(), fitting);
+        let mut leases = Vec::new();
+        while leases.len() < fitting {
+            let next = engine.lease(&mail(), 1_000, LEASE).await.unwrap();
+            assert!(!next.is_empty());
+            leases.extend(next);
+        }
         try_join_all(
             leases
                 .iter()
@@ -143,4 +147,56 @@ async fn history_of_a_topic_leaves_space_for_queues() {
         (8..=12).contains(&kept),
         "half of the space has about 10, not {kept}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs zookeeper"]
+async fn path_that_is_full_of_dedupe_keys_names_them() {
+    let server = shared_server();
+    let engine = open(&format!("{}/keys?max_bytes=1MiB", server.url()))
+        .await
+        .unwrap();
+    let keyed = |number: u32| NewMessage {
+        dedupe_key: Some(format!("{number:0512}")),
+        ..message("")
+    };
+    let all = messaging::Selection::all(mail());
+    for numbers in [0..300, 300..600] {
+        try_join_all(numbers.map(|number| engine.enqueue(keyed(number))))
+            .await
+            .unwrap();
+        engine.delete(&all).await.unwrap();
+    }
+    engine.enqueue(message(vec![7; 450_000])).await.unwrap();
+
+    let error = engine.enqueue(message("")).await.unwrap_err().to_string();
+    assert!(error.contains("dedupe_window"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs zookeeper"]
+async fn start_lasts_as_long_as_the_backlog_arrives() {
+    let server = shared_server();
+    let near = open(&format!("{}/backlog", server.url())).await.unwrap();
+    let mut ids = Vec::new();
+    for _ in 0..10 {
+        ids.push(near.enqueue(message(vec![7; 220_000])).await.unwrap());
+    }
+
+    // A single answer then takes longer than a session lasts without requests, and than a start may be silent.
+    let network = network::Network::new(server.port()).await;
+    network.slow_down(100_000);
+    let far = open(&format!("{}/backlog", network.url(&server))).await.unwrap();
+
+    expect_ids(&*far, &ids).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs zookeeper"]
+async fn server_without_persistent_watches_is_refused_with_its_setting() {
+    let manager = "org.apache.zookeeper.server.watch.WatchManagerOptimized";
+    let server = servers::zookeeper::single(&[("watchManagerName", manager)]);
+
+    let error = open(&server.url()).await.unwrap_err().to_string();
+    assert!(error.contains("watchManagerName"), "{error}");
 }

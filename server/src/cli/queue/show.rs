@@ -72,7 +72,12 @@ pub(super) async fn show(args: &ShowArgs) -> Result<(), Error> {
     }
     let query = args.filter.query(args.limit, args.before);
     let list = endpoints::MESSAGES.at(&args.queue).query(&query);
-    let page = args.remote.client().fetch(&list).await?;
+    let page = args
+        .remote
+        .client()
+        .waiting(super::selection::CHANGE_TIMEOUT)
+        .fetch(&list)
+        .await?;
     args.remote.print(&page, &messages(&page))
 }
 
@@ -83,7 +88,12 @@ pub(super) async fn peek(args: &PeekArgs) -> Result<(), Error> {
     let list = endpoints::MESSAGES
         .at(&args.queue)
         .query(&args.filter.query(1, None));
-    let page = args.remote.client().fetch(&list).await?;
+    let page = args
+        .remote
+        .client()
+        .waiting(super::selection::CHANGE_TIMEOUT)
+        .fetch(&list)
+        .await?;
     match page.items.first() {
         Some(newest) => show_message(&args.queue, newest.id, &args.remote).await,
         None => Err(failed!("no message of {} matches", args.queue)),

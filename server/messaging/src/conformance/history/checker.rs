@@ -267,8 +267,8 @@ impl<'a> Checker<'a> {
         for pair in facts.leases.windows(2) {
             problems.extend(self.problem_of_next(&pair[0], &pair[1]));
         }
-        for lease in &facts.leases {
-            problems.extend(self.problem_of_lease(lease));
+        for (index, lease) in facts.leases.iter().enumerate() {
+            problems.extend(self.problem_of_lease(lease, index + 1 == facts.leases.len()));
         }
         if count_settled(facts, Settled::Done) > 1 {
             problems.push(Problem::DoneTwice);
@@ -300,15 +300,16 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Checks the answers that the consumer of a lease got.
-    fn problem_of_lease(&self, lease: &LeaseFacts) -> Option<Problem> {
+    /// Checks the answers that the consumer of a lease got. The last lease of a message can succeed late.
+    fn problem_of_lease(&self, lease: &LeaseFacts, is_last: bool) -> Option<Problem> {
         let (_, latest) = lease.expires;
         for settlement in &lease.settlements {
             let Some((end, settled)) = settlement.answer else {
                 continue;
             };
             if settled != Settled::Stale {
-                if settlement.begun.at > latest.saturating_add(CLOCK_DIFFERENCE_MAX) {
+                let may_be_late = is_last && settled == Settled::Done;
+                if !may_be_late && settlement.begun.at > latest.saturating_add(CLOCK_DIFFERENCE_MAX) {
                     return Some(Problem::SettledLate);
                 }
             } else if !self.may_have_ended(lease, end) {
@@ -462,10 +463,11 @@ impl<'a> Checker<'a> {
     /// Returns true if a message may be done or dead at a moment.
     fn may_have_finished(&self, facts: &MessageFacts, now: Moment) -> bool {
         let may_have_finished = |lease: &LeaseFacts| {
+            // A success can also follow the death of the message.
             let was_settled = |settlement: &SettlementFacts| {
                 settlement
                     .answer
-                    .is_some_and(|(_, settled)| settled != Settled::Stale)
+                    .is_some_and(|(_, settled)| !matches!(settled, Settled::Stale | Settled::Done))
             };
             let may_have_died = lease.attempt >= facts.tries
                 && !lease.settlements.iter().any(was_settled)

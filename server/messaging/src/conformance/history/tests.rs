@@ -236,7 +236,8 @@ fn wrong_leases_and_order_are_found() {
             script.send(1, None);
             script.lease(1, 1, 1);
             script.now += LEASE * 2;
-            script.finish(1, 1);
+            script.fail(1, 1);
+            script.keep(1, MessageState::Ready, 1);
         }),
         (Problem::OutOfOrder, |script| {
             script.send(1, Some(1));

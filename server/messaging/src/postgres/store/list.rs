@@ -43,23 +43,24 @@ pub(in crate::postgres) fn stored_states(state: Option<MessageState>) -> &'stati
 /// Adds the conditions of a selection for the messages `m`, except for the state.
 fn push_conditions(query: &mut QueryBuilder<Postgres>, selection: &Selection) {
     query.push("m.queue = ").push_bind(selection.queue.as_str());
-    if !selection.ids.is_empty() {
-        query
-            .push(" AND m.id = ANY (")
-            .push_bind(&selection.ids[..])
-            .push(")");
+    if let Some(ids) = selection.ids() {
+        query.push(" AND m.id = ANY (").push_bind(ids).push(")");
     }
-    if let Some(key) = &selection.key {
+    if let Some(key) = selection.key() {
         query.push(" AND m.order_key = ").push_bind(to_text(key));
     }
-    if let Some(error) = &selection.error {
-        let last = "m.failures[cardinality(m.failures)]::json";
-        query
-            .push(format_args!(
-                " AND strpos(lower(concat_ws(' ', {last} ->> 'code', {last} ->> 'message')), lower("
+    if let Some(search) = selection.error() {
+        let [code, message] = ["code", "message"].map(|field| {
+            search.lower_sql(&format!(
+                r#"(m.failures[cardinality(m.failures)]::json ->> '{field}') COLLATE "C""#
             ))
-            .push_bind(to_text(error))
-            .push(")) > 0");
+        });
+        query
+            .push(format_args!(" AND (strpos({code}, "))
+            .push_bind(to_text(&search.text))
+            .push(format_args!(") > 0 OR strpos({message}, "))
+            .push_bind(to_text(&search.text))
+            .push(") > 0)");
     }
     if let Some(since_ms) = selection.since_ms {
         query.push(" AND m.enqueued_ms >= ").push_bind(since_ms);
@@ -114,6 +115,24 @@ pub(in crate::postgres) async fn page(
         stored.attempts.clear();
     }
     Ok(page)
+}
+
+/// Returns the approximate sizes that the messages have in a [`page`].
+pub(in crate::postgres) async fn page_sizes(
+    connection: &mut PgConnection,
+    selection: &Selection,
+    before: Option<MessageId>,
+    limit: u32,
+) -> Result<Vec<usize>> {
+    let size = format!(
+        "octet_length(m.envelope) + coalesce(octet_length(m.failures[cardinality(m.failures)]), 0) \
+         + CASE WHEN octet_length(m.body) <= {PAGE_BODY_BYTES_MAX} THEN octet_length(m.body) ELSE 0 END"
+    );
+    let sizes: Vec<i32> = newest(selection, size, before, limit)
+        .build_query_scalar()
+        .fetch_all(connection)
+        .await?;
+    Ok(sizes.into_iter().map(|size| to_u32(size) as usize).collect())
 }
 
 /// Returns the ids of the selected messages below `before`, highest first.

@@ -1,8 +1,8 @@
--- Leases messages. Arguments: maximum number, length of the leases in ms, maximum size of all bodies.
+-- Leases messages. Arguments: maximum number, length of the leases in ms.
 --
 -- Returns the number of the queue, the end of the leases, and the messages.
 
-local count, length, bytes_max = tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4])
+local count, length, bytes_max = tonumber(ARGV[2]), tonumber(ARGV[3]), settings.answer_bytes_max
 -- Limits the time that the script takes if it finds only messages whose order keys have used up their rate.
 local EXAMINED_MAX = 1000
 
@@ -55,7 +55,8 @@ while #leases < count and examined < EXAMINED_MAX and bytes < bytes_max do
   redis.call('ZREM', READY, id)
   if not is_delayed(id, m) then
     leases[#leases + 1] = lease(id, m)
-    bytes = bytes + m[BYTES]
+    local envelope, body = unpack(leases[#leases], 10)
+    bytes = bytes + #envelope + #body
   end
   examined = examined + 1
 end

@@ -172,6 +172,20 @@ local function forget(id, m)
   end
 end
 
+-- Takes a message in any state out of its set, and frees its keys.
+local function withdraw(id, m)
+  local state = m[STATE]
+  if state == 'blocked' then
+    redis.call('ZREM', BLOCKED, blocked_prefix(m[KEY]) .. id)
+  else
+    local sets = {ready = READY, delayed = DELAYED, leased = LEASED, dead = DEAD, done = DONE}
+    redis.call('ZREM', sets[state], id)
+  end
+  if state == 'dead' or state == 'done' then return end
+  forget(id, m)
+  if state ~= 'blocked' then free_slot(m) end
+end
+
 -- Deletes the data of a message that is in none of the sets any more.
 local function erase(id, m)
   redis.call('XDEL', MESSAGES, tonumber(id))

@@ -39,32 +39,20 @@ local function next_ids()
   return ids
 end
 
--- Deletes a message in any state.
-local function delete(id, m)
-  local state = m[STATE]
-  if state == 'blocked' then
-    redis.call('ZREM', BLOCKED, blocked_prefix(m[KEY]) .. id)
-  else
-    local sets = {ready = READY, delayed = DELAYED, leased = LEASED, dead = DEAD, done = DONE}
-    redis.call('ZREM', sets[state], id)
-  end
-  erase(id, m)
-  if state == 'dead' or state == 'done' then return end
-  forget(id, m)
-  if state ~= 'blocked' then free_slot(m) end
-end
-
 local ids = next_ids()
-local count, messages = 0, {}
+local count, messages, bytes = 0, {}, 0
 for _, id in ipairs(ids) do
-  if count == limit then break end
+  if count == limit or bytes >= settings.answer_bytes_max then break end
   local m = read(id)
   if m and is_selected(m) then
     count = count + 1
     if action == 'list' then
       messages[count] = describe(id, m, settings.page_bytes_max)
+      local _, _, envelope, body = unpack(messages[count])
+      bytes = bytes + #envelope + #(body or '') + #m[ERROR_TEXT]
     elseif action == 'delete' then
-      delete(id, m)
+      withdraw(id, m)
+      erase(id, m)
     end
   end
   top = tonumber(id) - 1

@@ -3,10 +3,16 @@
 -- Returns for each lease two numbers: 0 if it had already ended, 1 if the message is done, 2 and the time of the next
 -- attempt or of the new end of the lease, or 3 if the message is dead.
 
+-- Returns true if the consumer of the last lease has not settled it. The lease can have expired.
+local function is_unsettled(id, m)
+  if m[STATE] == 'leased' then return true end
+  if m[STATE] == 'done' or m[ERROR_CODE] ~= settings.expired_code then return false end
+  local attempts = cmsgpack.unpack(redis.call('HGET', ATTEMPTS, id))
+  return attempts[#attempts][1] == m[LEASE]
+end
+
 local function complete(id, m, trace)
-  redis.call('ZREM', LEASED, id)
-  forget(id, m)
-  free_slot(m)
+  withdraw(id, m)
   if is_full or settings.keep_done_ms == 0 then return erase(id, m) end
   m[STATE], m[DUE] = 'done', now
   if trace ~= '' then m[TRACE] = trace end
@@ -26,12 +32,14 @@ end
 
 local function settle(id, lease, outcome, trace, delay, code, text)
   local m = read(id)
-  if not m or m[STATE] ~= 'leased' or m[LEASE] ~= tonumber(lease) or m[DUE] <= now then return {0, 0} end
-  local due
-  if outcome == 'done' then
+  if not m or m[LEASE] ~= tonumber(lease) then return {0, 0} end
+  if outcome == 'done' and is_unsettled(id, m) then
     complete(id, m, trace)
     return {1, 0}
-  elseif outcome == 'extended' then
+  end
+  if m[STATE] ~= 'leased' or m[DUE] <= now then return {0, 0} end
+  local due
+  if outcome == 'extended' then
     due = extend(id, m, tonumber(delay))
   elseif outcome == 'released' then
     m[ATTEMPT] = m[ATTEMPT] - 1

@@ -22,7 +22,10 @@ async fn late_change_of_a_finished_record_spares_the_next_message_with_its_key()
     let draft = Draft::new(&0, Bytes::new());
     let finished = server.write(&path, 0, &draft).await.unwrap();
     let stat = client.check_stat(&path).await.unwrap().unwrap();
-    server.znodes.lock().insert(&path, Znode::new(&stat, false), true);
+    server
+        .znodes
+        .lock()
+        .insert(&path, Znode::new(&stat, false, finished), true);
 
     server.remove(finished).await.unwrap();
     let next = server.write(&path, 0, &draft).await.unwrap();

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::plan::EnginePlan;
-use super::{CONNECT_TIMEOUT, ConnectError, connect, features};
+use super::{ConnectError, connect, features};
 use crate::queue::engine_address::EngineUrl;
 use crate::queue::settings::QueueSettings;
 
@@ -73,13 +73,7 @@ impl DeferredEngine {
         url: &EngineUrl,
         settings: &QueueSettings,
     ) -> Result<Arc<dyn Engine>, String> {
-        let connected = connect(
-            url,
-            plan.options(index, &settings.options),
-            settings,
-            CONNECT_TIMEOUT,
-        )
-        .await;
+        let connected = connect(url, plan.options(index, &settings.options), settings).await;
         let engine = connected.map_err(ConnectError::into_reason)?;
         // Only the features that its own queues need are checked.
         let checked = features::check(settings, |destination| {

@@ -87,8 +87,14 @@ impl SqliteEngine {
             ..selection.clone()
         };
         let mut remaining = self.id_range(&dead).await?;
-        let mut total = 0;
+        let mut batches = Vec::new();
         while let Some(ids) = self.next_batch(&dead, &mut remaining).await? {
+            batches.push(ids);
+        }
+
+        // Oldest first, because a consumer can lease the messages of one batch before the next one.
+        let mut total = 0;
+        for ids in batches.into_iter().rev() {
             total += self.submit((dead.queue.clone(), ids), Op::Retry).await?;
         }
         Ok(total)

@@ -9,11 +9,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cleave_db::Connection;
-use messaging::{Headers, MessageId};
+use cleave_db::{Connection, Row};
+use messaging::{Fence, Headers, MessageId, lease_expired};
 use protocol::TraceContext;
 
-use super::{ROWS_MAX, Result, parse_headers, parse_trace, sequences};
+use super::{ROWS_MAX, Result, State, parse_headers, parse_trace, sequences};
 
 /// A ready message that can be leased if its order key is free.
 #[derive(Debug)]
@@ -179,19 +179,32 @@ pub(crate) fn leased(connection: &Connection) -> Result<Vec<(MessageId, LeasedRo
         "SELECT m.id, m.queue, m.lease, m.attempt, m.tries, m.type, m.order_key, m.due_at \
          FROM queues q CROSS JOIN messages m ON m.queue = q.id AND m.state = 3",
         (),
-        |row| {
-            let message = LeasedRow {
-                queue: row.get(1)?,
-                lease_number: row.get(2)?,
-                attempt: row.get(3)?,
-                tries: row.get(4)?,
-                type_id: row.get(5)?,
-                order_key: row.get(6)?,
-                until_ms: row.get(7)?,
-            };
-            Ok((row.get(0)?, message))
-        },
+        |row| Ok((row.get(0)?, to_leased(row)?)),
     )
+}
+
+/// Returns a message with its state, if this was its last lease, and it has expired.
+pub(crate) fn expired_lease(connection: &Connection, fence: Fence) -> Result<Option<(State, LeasedRow)>> {
+    let mut found = connection.query(
+        "SELECT m.state, m.queue, m.lease, m.attempt, m.tries, m.type, m.order_key, m.due_at \
+         FROM messages m CROSS JOIN attempts a ON a.message_id = m.id AND a.lease = m.lease \
+         WHERE m.id = ? AND m.lease = ? AND a.code = ? AND m.state NOT IN (3, 7)",
+        (fence.id, fence.lease_number, lease_expired().code),
+        |row| Ok((State::from_number(row.get(0)?)?, to_leased(row)?)),
+    )?;
+    Ok(found.pop())
+}
+
+fn to_leased(row: &Row<'_>) -> Result<LeasedRow> {
+    Ok(LeasedRow {
+        queue: row.get(1)?,
+        lease_number: row.get(2)?,
+        attempt: row.get(3)?,
+        tries: row.get(4)?,
+        type_id: row.get(5)?,
+        order_key: row.get(6)?,
+        until_ms: row.get(7)?,
+    })
 }
 
 /// Returns the times from which the next messages of order keys may start, if their rate is limited.

@@ -66,7 +66,10 @@ impl Batch<'_> {
     ) -> SqlResult<Settled> {
         // The first settlement removes the lease, so a second one in the same batch is stale.
         let Some(message) = self.state.leased.settle(fence, self.now_ms) else {
-            return Ok(Settled::Stale);
+            return match settlement {
+                Settlement::Done => self.finish_late(fence),
+                _ => Ok(Settled::Stale),
+            };
         };
         let attempt = Attempt {
             id: fence.id,
@@ -74,6 +77,31 @@ impl Batch<'_> {
             trace: fence.trace,
         };
         self.end_attempt(ended, attempt, settlement)
+    }
+
+    /// Accepts a success after its lease has expired, unless the message has been leased again.
+    fn finish_late(&mut self, fence: Fence) -> SqlResult<Settled> {
+        let message = if let Some(message) = self.state.leased.settle(fence, i64::MIN) {
+            message
+        } else if let Some((state, message)) = store::expired_lease(self.connection, fence)? {
+            self.state
+                .count(message.queue, Some(state), Some(State::Leased), 1);
+            message
+        } else {
+            return Ok(Settled::Stale);
+        };
+
+        // Written at once, so that a second settlement in the same batch finds the message done.
+        let mut ended = EndedAttempts::default();
+        let attempt = Attempt {
+            id: fence.id,
+            message,
+            trace: fence.trace,
+        };
+        self.end_attempt(&mut ended, attempt, &Settlement::Done)?;
+        ended.deleted_failed.clone_from(&ended.deleted);
+        self.write_ended(ended)?;
+        Ok(Settled::Done)
     }
 
     /// Ends expired leases as failed attempts. Returns their number.
