@@ -1,6 +1,6 @@
 //! `MessageSearch`: the search for messages of a queue, as in the address and in requests.
 
-use protocol::api::queues::{MessageQuery, MessageSelection, MessageState, Queue};
+use protocol::api::queues::{MessageQuery, MessageSelector, MessageState, Queue};
 
 use crate::period::Period;
 
@@ -64,11 +64,12 @@ impl MessageSearch {
     }
 
     /// Returns the selection of all messages that match.
-    pub fn selection(&self, now_ms: u64) -> MessageSelection {
+    pub fn selection(&self, now_ms: u64) -> MessageSelector {
         let (since, until) = self.period.range(now_ms);
         let time = |ms: Option<u64>| ms.and_then(|ms| i64::try_from(ms).ok());
-        MessageSelection {
-            ids: Vec::new(),
+        MessageSelector {
+            all: false,
+            ids: None,
             state: self.state,
             key: self.key.clone(),
             error: self.error.clone(),
@@ -79,7 +80,7 @@ impl MessageSearch {
 }
 
 /// Returns the query for the newest of the selected messages.
-pub fn query(selection: MessageSelection) -> MessageQuery {
+pub fn query(selection: MessageSelector) -> MessageQuery {
     MessageQuery {
         state: selection.state,
         key: selection.key,

@@ -47,6 +47,7 @@ use cleave_ingress::error::Failure;
 use http::HeaderValue;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use protocol::api::handlers::HandlerAction;
+use protocol::api::queues::{MessageSelection, MessageSelector};
 use protocol::api::{Page, Status, endpoints};
 
 use super::access_guard::{self, AccessGuard};
@@ -94,6 +95,7 @@ fn node_routes() -> Router<AppState> {
     TypedRouter::default()
         .serve(endpoints::STATUS, status)
         .serve(endpoints::ATTENTION, attention::list)
+        .serve(endpoints::ACCEPT_LOSS, attention::accept_loss)
         .serve(endpoints::EVENT_LOG, event_log::list)
         .serve(endpoints::LOGS, logs::list)
         .serve(endpoints::OPENAPI, openapi)
@@ -180,9 +182,21 @@ fn queue_routes() -> Router<AppState> {
         .serve(endpoints::PUBLISH_MESSAGE, send::publish)
         .serve(endpoints::MESSAGE, messages::show)
         .serve(endpoints::EDIT_MESSAGE, edit::edit)
-        .serve(endpoints::COUNT_MESSAGES, selection::count)
-        .serve(endpoints::RETRY_MESSAGES, selection::retry)
-        .serve(endpoints::DELETE_MESSAGES, selection::delete)
+        .serve(endpoints::COUNT_MESSAGES, selection::count::<MessageSelector>)
+        .serve(
+            endpoints::COUNT_MESSAGES_DEPRECATED,
+            selection::count::<MessageSelection>,
+        )
+        .serve(endpoints::RETRY_MESSAGES, selection::retry::<MessageSelector>)
+        .serve(
+            endpoints::RETRY_MESSAGES_DEPRECATED,
+            selection::retry::<MessageSelection>,
+        )
+        .serve(endpoints::DELETE_MESSAGES, selection::delete::<MessageSelector>)
+        .serve(
+            endpoints::DELETE_MESSAGES_DEPRECATED,
+            selection::delete::<MessageSelection>,
+        )
         .0
 }
 

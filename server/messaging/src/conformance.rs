@@ -19,6 +19,7 @@ mod moves;
 mod order;
 mod reconfigured;
 mod restart;
+mod selections;
 pub mod servers;
 mod topics;
 pub mod workload;
@@ -93,6 +94,7 @@ fn all_cases() -> Vec<Case> {
         order::cases(),
         limits::cases(),
         admin::cases(),
+        selections::cases(),
         topics::cases(),
         machines::cases(),
         moves::cases(),

@@ -26,6 +26,7 @@ pub mod load_tests;
 pub mod logs;
 pub mod machines;
 pub mod map;
+mod message_selector;
 pub mod nodes;
 #[cfg(test)]
 mod openapi_tests;

@@ -13,8 +13,10 @@ use cleave_ingress::error::Failure;
 use http::Uri;
 use http::request::Parts;
 use protocol::QueueName;
+use protocol::api::endpoint::Route;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
 use serde_path_to_error::Segment;
 use tokio::time::{Duration, Instant};
 
@@ -28,6 +30,8 @@ const JSON_BYTES_MAX: usize = 32 << 20;
 const JSON_VALUES_MAX: usize = 200_000;
 /// Maximum number of objects among them, which are the largest.
 const JSON_OBJECTS_MAX: usize = 10_000;
+/// Maximum size of a body that is read to see whether it is empty.
+const UNUSED_BYTES_MAX: usize = 64 << 10;
 /// Timeout for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -137,6 +141,53 @@ impl<T: DeserializeOwned> FromRequest<AppState> for JsonBody<T> {
         check_value_count(&json)?;
         parse_json(json.as_bytes()).map(Self)
     }
+}
+
+/// A JSON object with conditions. Serde would take `null` for a missing condition, and `[]` for `{}`. Both would select
+/// more than the sender meant.
+pub(super) struct SelectionBody<T>(pub(super) T);
+
+impl<T: DeserializeOwned> FromRequest<AppState> for SelectionBody<T> {
+    type Rejection = Failure;
+
+    async fn from_request(request: Request, _: &AppState) -> Result<Self, Failure> {
+        let json = read_json(request).await?;
+        check_value_count(&json)?;
+        let fields: Map<String, Value> = parse_json(json.as_bytes())?;
+        let selection = parse_json(json.as_bytes())?;
+
+        if let Some((name, _)) = fields.iter().find(|(_, value)| value.is_null()) {
+            let detail = format!("the condition `{name}` is null; give it a value, or leave it out");
+            return Err(Failure::invalid(detail).with_pointer(format!("/{name}")));
+        }
+        Ok(Self(selection))
+    }
+}
+
+/// Refuses a change with a query or a body that its endpoint would ignore. The sender may rely on it to limit the change.
+/// If an endpoint has a query, its type refuses unknown parameters.
+pub(super) async fn refuse_unused(route: Route, mut request: Request) -> Result<Request, Failure> {
+    let Route { method, path, .. } = route;
+    if method != "GET" && !route.has_query {
+        let parameters: Vec<(String, String)> = parse_query(request.uri())?;
+        if let Some((name, _)) = parameters.first() {
+            return Err(Failure::invalid(format!(
+                "unknown query parameter `{}`: `{method} {path}` has none; see `/api/v1/openapi.json` for its input",
+                name.escape_debug()
+            )));
+        }
+    }
+
+    if method == "DELETE" {
+        let unused = std::mem::take(request.body_mut());
+        let bytes = body::read(unused, UNUSED_BYTES_MAX, Instant::now() + BODY_TIMEOUT).await?;
+        if !matches!(bytes.trim_ascii(), b"" | b"{}") {
+            return Err(Failure::invalid(format!(
+                "`{method} {path}` has no body; its URL names what it deletes"
+            )));
+        }
+    }
+    Ok(request)
 }
 
 pub(super) async fn read_json(request: Request) -> Result<String, Failure> {

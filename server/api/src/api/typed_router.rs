@@ -20,7 +20,10 @@ use protocol::api::placement::Placement;
 use protocol::api::queues::SendRequest;
 use protocol::api::traces::TraceQuery;
 
-use super::extract::{EmptyBody, FunctionParam, JsonBody, PathParam, QueryParams, QueueItemParam, WasmBody};
+use super::extract::{
+    EmptyBody, FunctionParam, JsonBody, PathParam, QueryParams, QueueItemParam, SelectionBody, WasmBody,
+    refuse_unused,
+};
 use super::placement::PlacementRequest;
 use super::queues::send::Messages;
 use crate::state::AppState;
@@ -46,9 +49,13 @@ impl TypedRouter {
     }
 
     fn route(mut self, route: Route, function: Function) -> Self {
-        let service = on(method_filter(route), move |state, request| {
-            function(state, request)
-        });
+        let service = on(
+            method_filter(route),
+            move |state: AppState, request: Request| async move {
+                let request = refuse_unused(route, request).await?;
+                Ok::<_, Failure>(function(state, request).await)
+            },
+        );
         if let Some(old_path) = route.old_path {
             self.0 = self.0.route(old_path, service.clone());
         }
@@ -87,6 +94,7 @@ impl<Q, B> Reads<Q, B> for QueueItemParam {}
 impl<Q, B> Reads<Q, B> for QueryParams<Q> {}
 impl<B> Reads<(HeatmapQuery, TraceQuery), B> for RawQuery {}
 impl<Q, B> Reads<Q, B> for JsonBody<B> {}
+impl<Q, B> Reads<Q, B> for SelectionBody<B> {}
 impl<Q> Reads<Q, ()> for JsonBody<EmptyBody> {}
 impl<Q> Reads<Q, Placement> for JsonBody<PlacementRequest> {}
 impl<Q> Reads<Q, SendRequest> for JsonBody<Messages> {}

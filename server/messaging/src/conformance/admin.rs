@@ -18,7 +18,6 @@ pub fn cases() -> Vec<Case> {
     vec![
         case!(status_counts_messages_by_state),
         case!(messages_are_listed_in_pages),
-        case!(selection_finds_messages),
         case!(retried_message_gets_all_its_tries),
         case!(deleted_message_is_gone),
         case!(edited_message_is_delivered_with_its_changes),
@@ -99,66 +98,12 @@ async fn messages_are_listed_in_pages(context: &Context) -> CaseResult {
     Ok(())
 }
 
-async fn selection_finds_messages(context: &Context) -> CaseResult {
-    let first = context.send_dead(context.message(), "Disk is FULL").await?;
-    let second = context.send_dead(context.message(), "timeout").await?;
-    context.send(context.message()).await?;
-    let sent_ms = context.stored(second).await?.message.enqueued_unix_ms;
-    let by_ids = context.select(|selection| selection.ids = vec![first, second]);
-    let by_state = context.select(|selection| selection.state = Some(MessageState::Dead));
-    let by_error = context.select(|selection| selection.error = Some("disk is full".into()));
-    let by_pattern = context.select(|selection| selection.error = Some("%".into()));
-    let by_start = context.select(|selection| selection.since_ms = Some(sent_ms + 3_600_000));
-    let by_end = context.select(|selection| selection.until_ms = Some(sent_ms - 3_600_000));
-    let by_period = context.select(|selection| {
-        (selection.since_ms, selection.until_ms) = (Some(0), Some(sent_ms + 3_600_000));
-    });
-    let by_two = context.select(|selection| {
-        (selection.ids, selection.error) = (vec![first], Some("timeout".into()));
-    });
-    let selections = [
-        (by_ids, 2, "ids"),
-        (by_state, 2, "state"),
-        (by_error, 1, "error, in any case"),
-        (by_pattern, 0, "a special character"),
-        (by_start, 0, "start"),
-        (by_end, 0, "end"),
-        (by_period, 3, "period"),
-        (by_two, 0, "two conditions"),
-    ];
-    for (selection, expected, condition) in selections {
-        ensure_eq!(
-            context.engine.count(&selection).await?,
-            expected,
-            "a selection by {condition} finds the right messages"
-        );
-        let listed = context.engine.messages(&selection, None, 10).await?;
-        ensure_eq!(
-            listed.len() as u64,
-            expected,
-            "a selection by {condition} lists as many messages as it counts"
-        );
-    }
-    let order_key = Some("a'b".to_owned());
-    let key = order_key.clone();
-    context
-        .send(context.with(|message| message.order_key = order_key))
-        .await?;
-    let by_key = context.select(|selection| selection.key = key);
-    ensure_eq!(
-        context.engine.count(&by_key).await?,
-        1,
-        "a selection by order key finds the right messages"
-    );
-    Ok(())
-}
-
 async fn retried_message_gets_all_its_tries(context: &Context) -> CaseResult {
     let id = context.send(context.with(|message| message.tries = 2)).await?;
     context.fail(&context.lease().await?, "one").await?;
     let last = context.lease().await?;
     context.fail(&last, "two").await?;
-    let other = context.select(|selection| selection.ids = vec![id + 1_000_000]);
+    let other = context.all().with_id(id + 1_000_000);
     ensure_eq!(
         context.engine.retry(&other).await?,
         0,
@@ -202,7 +147,7 @@ async fn deleted_message_is_gone(context: &Context) -> CaseResult {
     let dead = context.send_dead(context.message(), "dead").await?;
     let sent = context.send_bodies(&["leased", "ready", "stays"]).await?;
     let lease = context.lease().await?;
-    let selection = context.select(|selection| selection.ids = vec![dead, sent[0], sent[1]]);
+    let selection = context.all().with_ids(vec![dead, sent[0], sent[1]])?;
     ensure_eq!(
         context.engine.delete(&selection).await?,
         3,

@@ -137,9 +137,14 @@ impl Context {
         message
     }
 
+    /// Selects all messages of the queue.
+    pub fn all(&self) -> Selection {
+        Selection::all(self.queue.clone())
+    }
+
     /// Selects messages of the queue.
     pub fn select(&self, restrict: impl FnOnce(&mut Selection)) -> Selection {
-        let mut selection = Selection::all(self.queue.clone());
+        let mut selection = self.all();
         restrict(&mut selection);
         selection
     }

@@ -91,7 +91,7 @@ async fn full_queue_rejects_messages(context: &Context) -> CaseResult {
         ),
         "a queue with its maximum of messages, including dead ones, is full: {error:?}"
     );
-    let selection = context.select(|selection| selection.ids = vec![dead]);
+    let selection = context.all().with_id(dead);
     context.engine.delete(&selection).await?;
     context.send(context.message()).await?;
     let lease = context.lease().await?;

@@ -26,6 +26,8 @@ pub struct Route {
     pub old_path: Option<&'static str>,
     /// Role that users on other machines need.
     pub role: UserRole,
+    /// True if the endpoint has query parameters.
+    pub has_query: bool,
 }
 
 /// An endpoint with the query `Q`, the request body `B` and the response `R`; `()` stands for none. `MISSING` parameters

@@ -1,7 +1,8 @@
 //! The table of all endpoints below `/api/v1`. The router, the roles, the clients and the OpenAPI document come from it.
 //!
 //! A row has the name, the method, the path, the role, the types of query and body if there are any, and the type of
-//! the response. The status of a success is 200, or 204 without a response, unless `as` names another one.
+//! the response. The status of a success is 200, or 204 without a response, unless `as` names another one. A summary
+//! that begins with "Deprecated" marks its endpoint as such.
 
 use std::borrow::Cow;
 
@@ -20,12 +21,13 @@ macro_rules! or_unit {
 }
 
 macro_rules! route {
-    ($method:ident $path:literal $($old:literal)?, $role:ident) => {
+    ($method:ident $path:literal $($old:literal)?, $role:ident $(, $query:ty)?) => {
         Route {
             method: stringify!($method),
             path: concat!("/api/v1", $path),
             old_path: [$(Some(concat!("/api/v1", $old)),)? None][0],
             role: access::UserRole::$role,
+            has_query: !stringify!($($query)?).is_empty(),
         }
     };
 }
@@ -40,11 +42,14 @@ macro_rules! endpoints {
             #[doc = $summary]
             pub const $name: Endpoint<
                 or_unit!($($query)?), or_unit!($($body)?), $response, { parameter_count($path.as_bytes()) }
-            > = Endpoint::new(route!($method $path $($old)?, $role), Cow::Borrowed(concat!("/api/v1", $path)));
+            > = Endpoint::new(
+                route!($method $path $($old)?, $role $(, $query)?),
+                Cow::Borrowed(concat!("/api/v1", $path)),
+            );
         )*)*
 
         /// The routes of all endpoints.
-        pub const ROUTES: &[Route] = &[$($(route!($method $path $($old)?, $role),)*)*];
+        pub const ROUTES: &[Route] = &[$($(route!($method $path $($old)?, $role $(, $query)?),)*)*];
 
         /// Resource, name, summary, query, body, response and status of each of the [`ROUTES`].
         #[cfg(test)]
@@ -61,6 +66,8 @@ endpoints! {
     STATUS: GET "/status", View => Status;
     /// Lists what needs attention. It asks the databases of the handlers, which can take two seconds.
     ATTENTION: GET "/attention", View => Page<attention::Concern>;
+    /// Accepts that a store is missing, emptied or exchanged, so that backups work again.
+    ACCEPT_LOSS: POST "/stores/accept-loss", Admin, body attention::AcceptedLoss => ();
     /// Streams snapshots and new traces as server-sent events.
     EVENTS: GET "/events", View => EventStream<events::Event>;
     /// Lists lifecycle events of nodes, handlers and the placement.
@@ -222,11 +229,22 @@ endpoints! {
     EDIT_MESSAGE: PATCH "/queues/{name}/messages/{id}", Operate, body queues::MessageEdit
         => queues::MessageDetail;
     /// Counts the selected messages.
-    COUNT_MESSAGES: POST "/queues/{name}/count", View, body queues::MessageSelection => queues::MessageCount;
+    COUNT_MESSAGES: POST "/queues/{name}/messages/count", View, body queues::MessageSelector
+        => queues::MessageCount;
     /// Makes the selected dead messages ready again.
-    RETRY_MESSAGES: POST "/queues/{name}/retry", Operate, body queues::MessageSelection => queues::RetryResult;
+    RETRY_MESSAGES: POST "/queues/{name}/messages/retry", Operate, body queues::MessageSelector
+        => queues::RetryResult;
     /// Deletes the selected messages.
-    DELETE_MESSAGES: POST "/queues/{name}/delete", Operate, body queues::MessageSelection
+    DELETE_MESSAGES: POST "/queues/{name}/messages/delete", Operate, body queues::MessageSelector
+        => queues::MessageCount;
+    /// Deprecated: use `messages/count`. Without conditions, this counts all messages.
+    COUNT_MESSAGES_DEPRECATED: POST "/queues/{name}/count", View, body queues::MessageSelection
+        => queues::MessageCount;
+    /// Deprecated: use `messages/retry`. Without conditions, this retries all dead messages.
+    RETRY_MESSAGES_DEPRECATED: POST "/queues/{name}/retry", Operate, body queues::MessageSelection
+        => queues::RetryResult;
+    /// Deprecated: use `messages/delete`. Without conditions, this deletes all messages.
+    DELETE_MESSAGES_DEPRECATED: POST "/queues/{name}/delete", Operate, body queues::MessageSelection
         => queues::MessageCount;
 
     ["Traces"]

@@ -54,6 +54,16 @@ impl Row {
         format!("{:?}", self.route.role).to_lowercase()
     }
 
+    /// Generated clients name their methods after this. So a deprecated endpoint keeps its id, and its successor gets
+    /// another one.
+    fn operation_id(&self) -> String {
+        let is_successor = TEXTS
+            .iter()
+            .any(|[_, name, ..]| name.strip_suffix("_DEPRECATED") == Some(self.name));
+        let id = self.name.trim_end_matches("_DEPRECATED").to_lowercase();
+        if is_successor { format!("{id}_v2") } else { id }
+    }
+
     /// Returns true if the body can also be a list, which gets a list as its response.
     fn accepts_list(&self) -> bool {
         self.body.ends_with("SendRequest")
@@ -131,7 +141,7 @@ fn openapi() -> String {
         .collect();
     let mut paths = json!({});
     for (row, (parameters, body)) in rows.iter().zip(requests) {
-        let id = row.name.to_lowercase();
+        let id = row.operation_id();
         let method = row.route.method.to_lowercase();
         let mut operation = json!({
             "operationId": id,
@@ -143,6 +153,9 @@ fn openapi() -> String {
                 "default": { "$ref": "#/components/responses/Problem" },
             },
         });
+        if row.summary.starts_with("Deprecated") {
+            operation["deprecated"] = true.into();
+        }
         if !parameters.is_empty() {
             operation["parameters"] = parameters.into();
         }

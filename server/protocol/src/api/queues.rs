@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::api::message_selector::{MessageSelection, MessageSelector};
 use crate::api::problem::Problem;
 use crate::name::{HandlerName, QueueName};
 use crate::span::Link;
@@ -244,33 +245,7 @@ pub struct LastError {
     pub message: String,
 }
 
-/// Selects messages of a queue. All given conditions must match; without conditions, all messages do.
-///
-/// Body of `POST queues/{name}/retry`, which makes the selected dead messages ready again, of
-/// `POST queues/{name}/delete`, and of `POST queues/{name}/count`, which only counts them.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct MessageSelection {
-    /// Ids of the messages. Empty means all.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub ids: Vec<i64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub state: Option<MessageState>,
-    /// Order key.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key: Option<String>,
-    /// Text that the last error contains.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
-    /// Start of the period in which the messages were sent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub since_unix_ms: Option<i64>,
-    /// End of that period, exclusive.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub until_unix_ms: Option<i64>,
-}
-
-/// Parameters of `GET queues/{name}/messages`: the conditions of a [`MessageSelection`], and the page.
+/// Parameters of `GET queues/{name}/messages`: the conditions of a [`MessageSelector`], and the page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MessageQuery {

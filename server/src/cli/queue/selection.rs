@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use protocol::QueueName;
 use protocol::api::endpoints;
-use protocol::api::queues::{MessageQuery, MessageSelection, MessageState};
+use protocol::api::queues::{MessageQuery, MessageSelector, MessageState};
 use protocol::format::{noun, plural};
 
 use crate::cli::client::Client;
@@ -21,11 +21,11 @@ pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Debug, Args)]
 struct Conditions {
     /// Only messages with this order key
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", value_parser = non_empty)]
     key: Option<String>,
 
     /// Only messages with this text in their error, in any case
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", value_parser = non_empty)]
     error: Option<String>,
 
     /// Only messages sent after this: an age (`10m`) or a time
@@ -37,11 +37,18 @@ struct Conditions {
     until: Option<u64>,
 }
 
+/// Refuses an empty condition, which usually is a variable without a value.
+fn non_empty(text: &str) -> anyhow::Result<String> {
+    anyhow::ensure!(!text.is_empty(), "a condition cannot be empty; give it a value");
+    Ok(text.to_owned())
+}
+
 impl Conditions {
     /// Returns the selection for a request body.
-    fn select(&self, ids: &[i64], state: Option<MessageState>) -> MessageSelection {
-        MessageSelection {
-            ids: ids.to_vec(),
+    fn select(&self, ids: &[i64], state: Option<MessageState>) -> MessageSelector {
+        MessageSelector {
+            all: false,
+            ids: (!ids.is_empty()).then(|| ids.to_vec()),
             state,
             key: self.key.clone(),
             error: self.error.clone(),
@@ -63,7 +70,7 @@ pub(super) struct MessageFilter {
 }
 
 impl MessageFilter {
-    fn select(&self, ids: &[i64]) -> MessageSelection {
+    fn select(&self, ids: &[i64]) -> MessageSelector {
         self.conditions.select(ids, self.state)
     }
 
@@ -178,7 +185,7 @@ pub(super) async fn retry(args: &RetryArgs) -> Result<(), Error> {
 
 pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Error> {
     let request = args.filter.select(&args.ids);
-    if request == MessageSelection::default() {
+    if !request.has_conditions() {
         return Err(usage!(
             "name the messages by their IDs or by conditions; `cleave queue purge {}` deletes all",
             args.queue
@@ -188,18 +195,18 @@ pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Error> {
 }
 
 pub(super) async fn purge(args: &PurgeArgs) -> Result<(), Error> {
-    let request = args.filter.select(&[]);
+    let request = args.filter.select(&[]).or_all();
     delete_selected(&args.queue, &request, args.yes, &args.remote).await
 }
 
 async fn delete_selected(
     queue: &QueueName,
-    request: &MessageSelection,
+    request: &MessageSelector,
     has_consent: bool,
     remote: &Remote,
 ) -> Result<(), Error> {
     let client = remote.client();
-    if request.ids.is_empty() && !has_consent {
+    if request.ids.is_none() && !has_consent {
         let count = count(&client, queue, request).await?;
         if count > 0 && !is_interactive() {
             return Err(usage!(
@@ -216,7 +223,7 @@ async fn delete_selected(
         count => format!(
             "{} of {queue} deleted{}\n",
             plural(count, "message", "messages"),
-            others(&request.ids, count)
+            others(request.ids.as_deref().unwrap_or_default(), count)
         ),
     };
     remote.print(&deleted, &text)
@@ -227,7 +234,7 @@ fn others(ids: &[i64], changed: u64) -> &'static str {
     if changed < ids.len() as u64 { "; the others do not match" } else { "" }
 }
 
-async fn count(client: &Client, queue: &QueueName, request: &MessageSelection) -> Result<u64, Error> {
+async fn count(client: &Client, queue: &QueueName, request: &MessageSelector) -> Result<u64, Error> {
     let count = endpoints::COUNT_MESSAGES.at(queue);
     Ok(client
         .waiting(CHANGE_TIMEOUT)

@@ -11,7 +11,7 @@ use leptos::task::spawn_local;
 use protocol::QueueName;
 use protocol::api::endpoints;
 use protocol::api::problem::Problem;
-use protocol::api::queues::{Message, MessageDetail, MessageEdit, MessageSelection, MessageState};
+use protocol::api::queues::{Message, MessageDetail, MessageEdit, MessageSelector, MessageState};
 
 use super::queue::counters;
 use super::queue::row::moment;
@@ -188,10 +188,10 @@ impl MessagePage {
         self.detail.map(|detail| part(&detail.shown.message))
     }
 
-    fn selection(self) -> MessageSelection {
-        MessageSelection {
-            ids: vec![self.id],
-            ..MessageSelection::default()
+    fn selection(self) -> MessageSelector {
+        MessageSelector {
+            ids: Some(vec![self.id]),
+            ..MessageSelector::default()
         }
     }
 

@@ -7,7 +7,7 @@ use cleave_ingress::error::Failure;
 use cleave_storage::queue::PAGE_MAX;
 use messaging::{MessageId, StoredMessage};
 use protocol::api::Page;
-use protocol::api::queues::{Attempt, Body, Message, MessageDetail, MessageQuery, MessageSelection};
+use protocol::api::queues::{Attempt, Body, Message, MessageDetail, MessageQuery, MessageSelector};
 use protocol::span::Link;
 use protocol::{QueueName, TraceContext};
 use serde_json::Value;
@@ -28,15 +28,16 @@ pub(in crate::api) async fn list(
 ) -> JsonResult<Page<Message>> {
     let limit = query.limit.unwrap_or(PAGE_DEFAULT);
     check_range("limit", limit, 1..=PAGE_MAX)?;
-    let filters = MessageSelection {
-        ids: Vec::new(),
+    let filters = MessageSelector {
+        all: false,
+        ids: None,
         state: query.state,
         key: query.key,
         error: query.error,
         since_unix_ms: query.since_unix_ms,
         until_unix_ms: query.until_unix_ms,
     };
-    let selection = selection(&app, queue, filters).await?;
+    let selection = selection(&app, queue, filters.or_all()).await?;
     // If the last page is full, it is followed by an empty one.
     let stored = app.queues.messages(&selection, query.before, limit).await?;
     let is_full = stored.len() as u64 == u64::from(limit);

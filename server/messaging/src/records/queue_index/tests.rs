@@ -176,19 +176,15 @@ fn selections_are_read_in_parts() {
     let rest = queue.index.select(&all, first.next.unwrap(), 9);
     assert_eq!((rest.ids, rest.next), (vec![ids[2], ids[1], ids[0]], None));
     let selections = [
-        Selection {
-            error: Some("Disk".into()),
-            ..all.clone()
-        },
+        all.clone().with_error("Disk").unwrap(),
         Selection {
             state: Some(MessageState::Dead),
             ..all.clone()
         },
-        Selection {
-            ids: vec![99, ids[3], ids[3]],
-            key: Some("a".into()),
-            ..all.clone()
-        },
+        all.clone()
+            .with_ids(vec![99, ids[3], ids[3]])
+            .and_then(|named| named.with_key("a"))
+            .unwrap(),
     ];
     for selection in selections {
         assert_eq!(queue.index.select(&selection, MessageId::MAX, 9).ids, [ids[3]]);

@@ -2,12 +2,18 @@
 
 local filter = cjson.decode(ARGV[2])
 
+local function has_error(text)
+  text = string.lower(text)
+  for capital, letter in pairs(filter.error.letters) do text = string.gsub(text, capital, letter) end
+  return string.find(text, filter.error.text, 1, true)
+end
+
 local function is_selected(m)
   local state = m[STATE]
   if state == 'delayed' or state == 'blocked' then state = 'ready' end
   return (not filter.state or filter.state == state)
     and (not filter.key or filter.key == m[KEY])
-    and (not filter.error or string.find(string.lower(m[ERROR_CODE] .. '\n' .. m[ERROR_TEXT]), filter.error, 1, true))
+    and (not filter.error or has_error(m[ERROR_CODE]) or has_error(m[ERROR_TEXT]))
     and (not filter.since_ms or m[SENT] >= filter.since_ms)
     and (not filter.until_ms or m[SENT] < filter.until_ms)
 end

@@ -6,7 +6,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::QueueName;
 use protocol::api::endpoints;
-use protocol::api::queues::{MessageCount, MessageSelection, Paused, Queue};
+use protocol::api::queues::{MessageCount, MessageSelector, Paused, Queue};
 
 use super::replay;
 use super::send::{self, Target};
@@ -110,7 +110,7 @@ fn purge(name: &QueueName) -> AnyView {
     let prepare = move |question: confirm::Question| {
         let path = count.clone();
         spawn_local(async move {
-            match api::send(&path, &MessageSelection::default()).await {
+            match api::send(&path, &MessageSelector::all()).await {
                 Ok(MessageCount { messages: 0 }) => question.fail("The queue is empty.".to_owned()),
                 Ok(count) => question.ask(format!(
                     "Deletes {} in every state. This cannot be undone.",
@@ -121,7 +121,7 @@ fn purge(name: &QueueName) -> AnyView {
         });
     };
     confirm::button_after("Purge", "purge", prepare, move |error| {
-        api::submit(delete.clone(), MessageSelection::default(), error, move |_| {
+        api::submit(delete.clone(), MessageSelector::all(), error, move |_| {
             live.fetch_queues()
         });
     })

@@ -9,7 +9,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::QueueName;
 use protocol::api::problem::Problem;
-use protocol::api::queues::{Message, MessageSelection, MessageState, Queue};
+use protocol::api::queues::{Message, MessageSelector, MessageState, Queue};
 use protocol::api::{Page, endpoints};
 
 use super::{counters, row, search, selection};
@@ -271,23 +271,23 @@ impl MessagesState {
     }
 
     /// Returns a selection of all messages that match the search.
-    fn matching(self) -> MessageSelection {
+    fn matching(self) -> MessageSelector {
         let now_ms = js_sys::Date::now() as u64;
         self.search.with_untracked(|search| search.selection(now_ms))
     }
 
     /// Returns the selected messages, or all that match the search if none are selected.
-    pub fn selection(self) -> MessageSelection {
+    pub fn selection(self) -> MessageSelector {
         let matching = self.matching();
         let ids = Vec::from_iter(self.selected.get_untracked());
         if ids.is_empty() {
             matching
         } else {
             // Messages whose state has changed since are left out.
-            MessageSelection {
-                ids,
+            MessageSelector {
+                ids: Some(ids),
                 state: matching.state,
-                ..MessageSelection::default()
+                ..MessageSelector::default()
             }
         }
     }

@@ -1,7 +1,7 @@
 //! A message in the list: content, attempts, last error and traces.
 
 use leptos::prelude::*;
-use protocol::api::queues::{Message, MessageSelection, MessageState};
+use protocol::api::queues::{Message, MessageSelector, MessageState};
 use protocol::span::Link;
 use serde_json::Value;
 
@@ -43,9 +43,9 @@ pub fn view(messages: MessagesState, message: &Message) -> AnyView {
         view! { <p class="small trouble"><b>{error.code.clone()}</b>{prose::with_code(&format!(": {}", error.message))}</p> }
     });
     let retry = move |_| {
-        messages.retry(MessageSelection {
-            ids: vec![id],
-            ..MessageSelection::default()
+        messages.retry(MessageSelector {
+            ids: Some(vec![id]),
+            ..MessageSelector::default()
         });
     };
     let retry = (message.state == MessageState::Dead).then(|| {

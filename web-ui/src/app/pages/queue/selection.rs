@@ -6,7 +6,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::api::endpoints;
 use protocol::api::problem::Problem;
-use protocol::api::queues::{MessageCount, MessageSelection, MessageState};
+use protocol::api::queues::{MessageCount, MessageSelector, MessageState};
 
 use super::messages::MessagesState;
 use crate::app::api;
@@ -107,9 +107,9 @@ impl MessagesState {
         label: &'static str,
         action: &'static str,
         warning: fn(u64) -> String,
-        act: fn(Self, MessageSelection),
+        act: fn(Self, MessageSelector),
     ) -> AnyView {
-        let counted = StoredValue::new(MessageSelection::default());
+        let counted = StoredValue::new(MessageSelector::default());
         let ask = move |question: Question| {
             let selection = self.selection();
             let path = endpoints::COUNT_MESSAGES.at(self.name.get_value());
@@ -127,7 +127,7 @@ impl MessagesState {
         confirm::button_after(label, action, ask, move |_| act(self, counted.get_value()))
     }
 
-    fn delete(self, selection: MessageSelection) {
+    fn delete(self, selection: MessageSelector) {
         let path = endpoints::DELETE_MESSAGES.at(self.name.get_value());
         spawn_local(async move {
             let result = api::send(&path, &selection).await;
@@ -139,7 +139,7 @@ impl MessagesState {
     }
 
     /// Makes the selected dead messages ready again.
-    pub fn retry(self, selection: MessageSelection) {
+    pub fn retry(self, selection: MessageSelector) {
         let path = endpoints::RETRY_MESSAGES.at(self.name.get_value());
         spawn_local(async move {
             let result = api::send(&path, &selection).await;

@@ -88,7 +88,7 @@ impl<'a> Scope<'a> {
     /// Returns the part of a statement from `FROM` on that selects messages `m` by their errors or ids, and the column that
     /// has them in order. Returns `None` if the selection has neither.
     fn few_messages(&self) -> Option<(String, &'static str)> {
-        let (source, order, ids) = match (&self.selection.error, self.selection.ids.is_empty()) {
+        let (source, order, ids) = match (&self.selection.error, self.selection.ids.is_none()) {
             (None, true) => return None,
             (None, false) => (
                 "(SELECT DISTINCT value AS id FROM json_each(?9)) s CROSS JOIN messages m ON m.id = s.id WHERE true",
@@ -98,15 +98,18 @@ impl<'a> Scope<'a> {
             (Some(_), is_any_id) => (
                 "attempts a CROSS JOIN messages m ON m.id = a.message_id WHERE a.message_id >= ?3 \
                  AND a.message_id < ?4 \
-                 AND (instr(lower(a.code), lower(?10)) > 0 OR instr(lower(a.message), lower(?10)) > 0) \
                  AND NOT EXISTS (SELECT 1 FROM attempts n WHERE n.message_id = a.message_id AND n.lease > a.lease)",
                 "a.message_id",
                 if is_any_id { "" } else { " AND m.id IN (SELECT value FROM json_each(?9))" },
             ),
         };
+        let error = self.selection.error().map_or_else(String::new, |search| {
+            let [code, message] = ["a.code", "a.message"].map(|column| search.lower_sql(column));
+            format!(" AND (instr({code}, ?10) > 0 OR instr({message}, ?10) > 0)")
+        });
         let conditions = self.conditions();
         let sql = format!(
-            "FROM {source}{ids} AND m.queue = (SELECT id FROM queues WHERE name = ?1) \
+            "FROM {source}{error}{ids} AND m.queue = (SELECT id FROM queues WHERE name = ?1) \
              AND m.state IN (SELECT value FROM json_each(?2)){conditions}"
         );
         Some((sql, order))
@@ -120,11 +123,11 @@ impl<'a> Scope<'a> {
             .bind(self.ids.start)
             .bind(self.ids.end)
             .bind(limit)
-            .bind(selection.key.as_deref())
+            .bind(selection.key())
             .bind(selection.since_ms)
             .bind(selection.until_ms)
-            .bind(json(&selection.ids))
-            .bind(selection.error.as_deref())
+            .bind(selection.ids().map(json))
+            .bind(selection.error().map(|search| search.text))
     }
 }
 

@@ -131,10 +131,7 @@ async fn key_places_are_used_in_order() {
     assert_eq!(harness.leased_ids(9).await, [delayed]);
     assert_eq!(harness.leased_ids(9).await, [second]);
     assert!(harness.lease(9).await.is_empty(), "both places are taken");
-    let selection = Selection {
-        ids: vec![delayed],
-        ..Selection::all(queue())
-    };
+    let selection = Selection::all(queue()).with_id(delayed);
     assert_eq!(harness.engine.delete(&selection).await.unwrap(), 1);
     assert_eq!(harness.leased_ids(9).await, [third]);
     harness.check_counts().await;

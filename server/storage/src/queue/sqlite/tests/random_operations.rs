@@ -47,10 +47,7 @@ async fn end_randomly(harness: &Harness, random: &mut StdRng, lease: &Lease) {
 
 async fn change_randomly(harness: &Harness, random: &mut StdRng) {
     let id = random.random_range(1..200);
-    let selection = Selection {
-        ids: vec![id, id + 1],
-        ..Selection::all(queue())
-    };
+    let selection = Selection::all(queue()).with_ids(vec![id, id + 1]).unwrap();
     match random.random_range(0..4) {
         0 => _ = harness.engine.delete(&selection).await.unwrap(),
         1 => _ = harness.engine.retry(&selection).await.unwrap(),

@@ -1,0 +1,91 @@
+//! `MessageSelector`: the messages that a request counts, retries or deletes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::queues::MessageState;
+
+/// Selects messages of a queue: `{"all": true}`, or at least one condition. All given conditions must match, and none
+/// can be empty or `null`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MessageSelector {
+    /// Selects all messages. It cannot be combined with conditions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all: bool,
+    /// Ids of the messages, at least one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ids: Option<Vec<i64>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<MessageState>,
+    /// Order key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// Text that the code or the message of the last error contains, in any case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// Start of the period in which the messages were sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since_unix_ms: Option<i64>,
+    /// End of that period, exclusive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until_unix_ms: Option<i64>,
+}
+
+impl MessageSelector {
+    /// Selects all messages.
+    pub fn all() -> Self {
+        Self {
+            all: true,
+            ..Self::default()
+        }
+    }
+
+    /// Returns true if a condition is given, also an empty one.
+    pub fn has_conditions(&self) -> bool {
+        *self != Self::default() && *self != Self::all()
+    }
+
+    /// Selects all messages if no condition is given.
+    pub fn or_all(self) -> Self {
+        if self.has_conditions() { self } else { Self::all() }
+    }
+}
+
+/// Deprecated: use [`MessageSelector`]. All given conditions must match; without conditions, all messages do. A text
+/// cannot be empty, and no value can be `null`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MessageSelection {
+    /// Ids of the messages. Empty means all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ids: Vec<i64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<MessageState>,
+    /// Order key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// Text that the last error contains.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// Start of the period in which the messages were sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since_unix_ms: Option<i64>,
+    /// End of that period, exclusive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until_unix_ms: Option<i64>,
+}
+
+impl From<MessageSelection> for MessageSelector {
+    fn from(selection: MessageSelection) -> Self {
+        let conditions = Self {
+            all: false,
+            ids: Some(selection.ids).filter(|ids| !ids.is_empty()),
+            state: selection.state,
+            key: selection.key,
+            error: selection.error,
+            since_unix_ms: selection.since_unix_ms,
+            until_unix_ms: selection.until_unix_ms,
+        };
+        conditions.or_all()
+    }
+}
