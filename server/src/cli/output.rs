@@ -23,6 +23,7 @@ pub(super) use super::table::Table;
 
 use super::client::SERVER_VARIABLE;
 use super::error::{Error, failed};
+use super::output_file::OutputFile;
 
 /// Writes text to standard output.
 pub(super) fn print(text: &str) -> Result<(), Error> {
@@ -56,17 +57,18 @@ fn write(text: &str) -> Result<(), Error> {
     }
 }
 
-/// Writes a file that the user asked for.
+/// Writes a file that the user asked for. After a failure, an existing file has its old content.
 pub(super) fn write_file(path: &Path, content: impl AsRef<[u8]>) -> Result<(), Error> {
-    std::fs::write(path, content).map_err(Error::writing(path))
+    OutputFile::with_content(path, content.as_ref())
+        .and_then(OutputFile::finish)
+        .map_err(Error::writing(path))
 }
 
 /// Writes a file, and creates its folders if they are missing.
 pub(super) fn write_with_folders(path: &Path, content: impl AsRef<[u8]>) -> Result<(), Error> {
     let created = path.parent().map_or(Ok(()), std::fs::create_dir_all);
-    created
-        .and_then(|()| std::fs::write(path, content))
-        .map_err(Error::writing(path))
+    created.map_err(Error::writing(path))?;
+    write_file(path, content)
 }
 
 /// Completes when the reader of standard output is gone. Never completes if that is impossible, as with a file.

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use cleave_core::atomic_file;
 use cleave_core::wit_interface::Interface;
 use cleave_grpc::generate::{self, Changes};
 use cleave_grpc::proto_file::read_text;
@@ -19,6 +18,7 @@ use super::Remote;
 use super::check::configuration;
 use super::error::{Error, failed};
 use super::output::{eprint_line, print, print_json};
+use super::output_file::OutputFile;
 
 /// Arguments of `cleave proto`.
 #[derive(Debug, Args)]
@@ -51,7 +51,9 @@ pub(super) struct ProtoArgs {
 
 pub(super) async fn run(args: &ProtoArgs) -> Result<(), Error> {
     let files = if args.files.is_empty() { fetch(args).await? } else { generate_all(args)? };
-    let mut written = Vec::new();
+
+    // No file changes unless all can be written.
+    let mut prepared = Vec::new();
     for (path, text) in files {
         let action = match previous(&path)? {
             None => "created",
@@ -59,9 +61,15 @@ pub(super) async fn run(args: &ProtoArgs) -> Result<(), Error> {
             Some(_) => "updated",
         };
         let folder = path.parent().unwrap_or(&args.output);
-        std::fs::create_dir_all(folder)
-            .and_then(|()| atomic_file::write(&path, text.as_bytes()))
+        let file = std::fs::create_dir_all(folder)
+            .and_then(|()| OutputFile::with_content(&path, text.as_bytes()))
             .map_err(Error::writing(&path))?;
+        prepared.push((path, action, file));
+    }
+
+    let mut written = Vec::new();
+    for (path, action, file) in prepared {
+        file.finish().map_err(Error::writing(&path))?;
         if !args.remote.json {
             print(&format!("{action} {}\n", path.display()))?;
         }

@@ -67,7 +67,7 @@ pub struct RecordArgs {
     )]
     modules: Vec<String>,
 
-    /// Folder of the recording; an earlier recording in it is replaced
+    /// Folder of the recording; a successful one replaces the earlier one
     #[arg(long, short, value_name = "DIR", default_value = "cleave-recording")]
     output: PathBuf,
 
@@ -118,14 +118,12 @@ async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
     let mut log = Log::create(&folder.path)?;
     let variables = tracers::install(temporary, &project, &folder.path)?;
     let program = Program::start(&args.command, variables, args.json)?;
-    // Only now, so that a mistyped command does not cost the earlier recording.
-    folder.delete_earlier();
     let code = program.wait(|| {
         log.read(&project);
         folder.limit_size();
     });
     let code = code.await?;
-    let mut outcome = answer(args, &project, &folder, &log, temporary).await;
+    let mut outcome = answer(args, &project, &mut folder, &log, temporary).await;
     if args.open && outcome.is_ok() {
         outcome = serve(&folder.path, temporary.join("data")).await;
     }
@@ -150,7 +148,7 @@ async fn open_last(recording: &Path, temporary: &Path) -> Result<(), Error> {
 async fn answer(
     args: &RecordArgs,
     project: &Project,
-    folder: &Folder,
+    folder: &mut Folder,
     log: &Log,
     tracers: &Path,
 ) -> Result<(), Error> {
@@ -179,8 +177,8 @@ async fn answer(
     }
     folder.add_attributes(&costs)?;
 
-    let report = PredictArgs::for_folder(&args.output, args.details, args.json);
-    let mut prediction = predict::from_files(&report).await?;
+    let report = |path: &Path| PredictArgs::for_folder(path, args.details, args.json);
+    let mut prediction = predict::from_files(&report(&folder.path)).await?;
     let entered = BTreeSet::from_iter(prediction.modules.iter().map(|module| module.name.as_str()));
     // One module that the user names has a boundary to the rest of the program.
     let has_boundary = entered.len() > 1 || !args.modules.is_empty();
@@ -195,6 +193,8 @@ async fn answer(
              name smaller parts with --modules"
         ));
     }
+    folder.replace_earlier()?;
+
     let known = log
         .interpreters
         .keys()
@@ -212,7 +212,7 @@ async fn answer(
     document.warnings.extend(is_busy.then(|| {
         "Other programs kept the machine busy, so the measured cost of a call is too high.".to_owned()
     }));
-    predict::show(&report, &document, || print_json(&prediction))?;
+    predict::show(&report(&args.output), &document, || print_json(&prediction))?;
     if args.json {
         return Ok(());
     }

@@ -111,7 +111,11 @@ fn exports_and_imports_spans_and_traces() {
 /// error.
 fn copy(home: &Home, id: &str) {
     let file = home.data().join("trace.jsonl").display().to_string();
-    cleave(&["trace", id, "--export", &file, "--server", &home.url()]).ok();
+    let export = |id: &str, to: &str| cleave(&["trace", id, "--export", to, "--server", &home.url()]);
+    export(id, &file).ok();
+    // A failed export keeps the file.
+    export(&"f".repeat(32), &file).failed(1);
+    assert!(export(id, "/dev/stdout").ok().stdout.contains(id));
     let ran = cleave(&["trace", "--import", &file, "--server", &home.url(), "--json"]).ok();
     assert_eq!(
         (&ran.json()["spans"], &ran.json()["traces"]),

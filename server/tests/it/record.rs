@@ -167,6 +167,8 @@ fn python_monolith_is_ranked_even_after_a_kill() {
     );
     // A mistyped command keeps the recording.
     record(&project, &["--", "./missing"]).failed(127);
+    let mistyped = record(&project, &["--", "python3", "mistyped.py"]).failed(2);
+    assert_has(&mistyped.stderr, "keeps its earlier recording");
     cleave_in(project.path(), &["predict", "--traces", "cleave-recording"]).ok();
 }
 

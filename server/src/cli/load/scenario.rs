@@ -85,7 +85,11 @@ impl ScenarioArgs {
 
 /// Writes a file that does not exist yet, because a user edits a scenario after its conversion.
 fn write_new(path: &Path, text: &str) -> Result<(), Error> {
-    let written = File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
+    let written = File::create_new(path).and_then(|mut file| {
+        // A part of a scenario can be valid, and would block the next conversion.
+        file.write_all(text.as_bytes())
+            .inspect_err(|_| drop(std::fs::remove_file(path)))
+    });
     written.map_err(|error| match error.kind() {
         ErrorKind::AlreadyExists => usage!("`{}` exists; delete it, or choose another name", path.display()),
         _ => Error::writing(path)(error),

@@ -2,16 +2,14 @@
 //!
 //! The sections of the handler are appended, so comments and the order of the file stay as they are.
 
-use std::fs::{self, OpenOptions};
-use std::io::Write as _;
+use std::fs;
 use std::path::Path;
 
-use cleave_core::atomic_file;
 use cleave_node::config::{Config, Dev};
 use protocol::HandlerName;
 
 use crate::cli::error::{Error, failed, usage};
-use crate::cli::output::eprint_line;
+use crate::cli::output::{eprint_line, write_file};
 use crate::cli::project::{CONFIG, Project};
 
 /// A checked change that is not written yet.
@@ -65,18 +63,23 @@ impl Addition {
     }
 
     pub(super) fn write(&self) -> Result<(), Error> {
-        let written = match &self.before {
-            None if Path::new(".gitignore").exists() => fs::write(CONFIG, &self.appended),
-            None => fs::write(CONFIG, &self.appended).and_then(|()| fs::write(".gitignore", "/.cleave/\n")),
-            Some((_, "UTF-8")) => {
-                let file = OpenOptions::new().append(true).open(CONFIG);
-                file.and_then(|mut file| file.write_all(self.appended.as_bytes()))
-            }
+        let config = Path::new(CONFIG);
+        let mut content = match &self.before {
+            None => Vec::new(),
+            // The decoded text has no byte order mark.
+            Some((_, "UTF-8")) => fs::read(config).map_err(Error::writing(config))?,
             Some((text, encoding)) => {
                 eprint_line(&format!("`{CONFIG}` was in {encoding}, and is now in UTF-8"));
-                atomic_file::write(Path::new(CONFIG), format!("{text}{}", self.appended).as_bytes())
+                text.as_bytes().to_vec()
             }
         };
-        written.map_err(Error::writing(Path::new(CONFIG)))
+        content.extend_from_slice(self.appended.as_bytes());
+        write_file(config, content)?;
+
+        let ignored = Path::new(".gitignore");
+        if self.before.is_none() && !ignored.exists() {
+            write_file(ignored, "/.cleave/\n")?;
+        }
+        Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! `Folder`: the files of one recording.
 //!
 //! Invariants: only files of a recording are deleted, only its owner can read it, and one command writes it at a time.
+//! An earlier recording stays as it is until [`Folder::replace_earlier`].
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions, TryLockError};
@@ -16,16 +17,18 @@ use crate::cli::error::{Error, failed, usage};
 pub(super) const LOG: &str = ".log";
 /// The file that marks a recording, and its text.
 const MARK: [&str; 2] = [".gitignore", "# A recording of `cleave record`.\n*\n"];
+/// The folder for a recording that has not yet replaced the earlier one. Readers of traces skip hidden folders.
+const PENDING: &str = ".pending";
 const MIB_MAX: u64 = 256;
 /// How each line of a tracer begins. The attributes of its resource follow.
 const LINE_START: &[u8] = br#"{"resourceSpans":[{"resource":{"attributes":["#;
 
 /// The folder of a recording.
 pub(super) struct Folder {
-    /// Its real path.
+    /// The real path of the new recording.
     pub path: PathBuf,
-    /// The files of the recording that this one replaces.
-    earlier: Vec<(PathBuf, u64)>,
+    /// The folder of the recording that this one will replace.
+    earlier: Option<PathBuf>,
     is_full: bool,
     _lock: File,
 }
@@ -42,8 +45,9 @@ impl Folder {
         let [mark, text] = MARK;
         fs::create_dir_all(path).map_err(error)?;
         let is_marked = fs::read(path.join(mark)).is_ok_and(|found| found == text.as_bytes());
-        let is_own =
-            |file: PathBuf| is_marked && (file.ends_with(mark) || file.ends_with(LOG) || has_traces(&file));
+        let is_own = |file: PathBuf| {
+            is_marked && ([mark, LOG, PENDING].iter().any(|name| file.ends_with(name)) || has_traces(&file))
+        };
         if !fs::read_dir(path)
             .map_err(error)?
             .flatten()
@@ -60,19 +64,44 @@ impl Folder {
         }
         lock.set_permissions(Permissions::from_mode(0o700))
             .map_err(error)?;
-        fs::write(path.join(mark), text).map_err(error)?;
+        if !is_marked {
+            fs::write(path.join(mark), text).map_err(error)?;
+        }
+
+        let mut path = path.canonicalize().map_err(error)?;
+        if path.join(PENDING).exists() {
+            fs::remove_dir_all(path.join(PENDING)).map_err(error)?;
+        }
+        let earlier = (!files(&path).is_empty()).then(|| path.clone());
+        if earlier.is_some() {
+            path.push(PENDING);
+            fs::create_dir(&path).map_err(error)?;
+        }
         Ok(Self {
-            path: path.canonicalize().map_err(error)?,
-            earlier: files(path),
+            path,
+            earlier,
             is_full: false,
             _lock: lock,
         })
     }
 
-    pub(super) fn delete_earlier(&mut self) {
-        for (file, _) in self.earlier.drain(..) {
-            let _ = fs::remove_file(file);
+    /// Moves the new recording into the place of the earlier one, if there is one.
+    pub(super) fn replace_earlier(&mut self) -> Result<(), Error> {
+        let Some(folder) = self.earlier.take() else {
+            return Ok(());
+        };
+        let pending = std::mem::replace(&mut self.path, folder);
+
+        let mut outdated = BTreeMap::from_iter(files(&self.path));
+        for (file, _) in files(&pending) {
+            let target = self.path.join(file.file_name().unwrap_or_default());
+            fs::rename(&file, &target).map_err(Error::writing(&target))?;
+            outdated.remove(&target);
         }
+        for file in outdated.keys() {
+            fs::remove_file(file).map_err(Error::writing(file))?;
+        }
+        fs::remove_dir_all(&pending).map_err(Error::writing(&pending))
     }
 
     /// Deletes the oldest files beyond the maximum size.
@@ -99,6 +128,16 @@ impl Folder {
                 .map_err(Error::writing(&file))?;
         }
         Ok(())
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        if let Some(earlier) = &self.earlier {
+            // The next recording deletes what is left.
+            let _ = fs::remove_dir_all(&self.path);
+            say(&format!("`{}` keeps its earlier recording", earlier.display()));
+        }
     }
 }
 
@@ -171,6 +210,35 @@ mod tests {
         let left = Vec::from_iter(files(&folder.path).into_iter().map(|(file, _)| file));
         assert_eq!(left, ["c.jsonl", "a.jsonl"].map(|name| folder.path.join(name)));
         assert!(Folder::open(path.path()).is_err(), "it is in use");
+    }
+
+    #[test]
+    fn earlier_recording_stays_until_it_is_replaced() {
+        let path = tempfile::tempdir().unwrap();
+        let record = |names: [&str; 2], text: &str| {
+            let folder = Folder::open(path.path()).unwrap();
+            for name in names {
+                fs::write(folder.path.join(name), text).unwrap();
+            }
+            folder
+        };
+        let texts = || {
+            Vec::from_iter(
+                files(path.path())
+                    .iter()
+                    .map(|(file, _)| fs::read_to_string(file).unwrap()),
+            )
+        };
+
+        drop(record(["1.jsonl", "2.jsonl"], "first"));
+        drop(record(["2.jsonl", "3.jsonl"], "failed"));
+        assert_eq!(texts(), ["first"; 2]);
+
+        record(["2.jsonl", "4.jsonl"], "second")
+            .replace_earlier()
+            .unwrap();
+        assert_eq!(texts(), ["second"; 2]);
+        assert!(!path.path().join(PENDING).exists());
     }
 
     #[test]
