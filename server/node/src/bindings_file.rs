@@ -44,14 +44,14 @@ impl BindingsFile {
         self.problem.as_ref()
     }
 
-    /// Writes the file if its content differs.
+    /// Writes the file if its content differs, and waits for the disk.
     pub(crate) fn store(&mut self, histories: &Histories) {
         let earlier_problem = self.problem.take();
         if self.stored == *histories {
             return;
         }
         let text = serde_json::to_vec_pretty(histories).expect("the keys of all maps are texts");
-        let Err(error) = atomic_file::write(&self.path, &text) else {
+        let Err(error) = atomic_file::write_private(&self.path, &text) else {
             self.stored.clone_from(histories);
             return;
         };

@@ -156,11 +156,7 @@ impl<'r> Binder<'r> {
         for (name, ty) in lost {
             let is_option = matches!(ty, WitType::Option(_)) && self.flow != Flow::OutgoingRequest;
             let is_safe = is_option || self.flow == Flow::OutgoingResponse;
-            // Only a reserved name tells which field was removed. A reserved number can be that of any.
-            let is_removed = message
-                .reserved_names()
-                .any(|reserved| key(reserved) == key(name));
-            let may_be_renamed = !unbound.is_empty() && !is_removed;
+            let may_be_renamed = self.may_be_renamed(name, ty, message, &unbound);
             let note = no_partner(&format!("`{name}`"), &format!("`{parent}`"));
             if may_be_renamed && (is_unrelated || !is_safe) {
                 return Err(note.into());
@@ -177,6 +173,30 @@ impl<'r> Binder<'r> {
             }
         }
         Ok(Message::new(fields))
+    }
+
+    /// Returns true if one of the `unbound` fields can be the partner of a value under another name.
+    fn may_be_renamed(
+        self,
+        name: &str,
+        ty: &WitType,
+        message: &MessageDescriptor,
+        unbound: &[ProtoField],
+    ) -> bool {
+        if message
+            .reserved_names()
+            .any(|reserved| key(reserved) == key(name))
+        {
+            return false;
+        }
+        // A reserved number can be that of any field. It explains the loss only if no other field can hold the value.
+        let has_lost_a_field = message.reserved_ranges().len() > 0;
+        let can_hold = |field: &ProtoField| {
+            matches!(field.kind, Kind::Message(_) | Kind::Enum(_) | Kind::Bytes)
+                || cases(without_option(ty)).is_some()
+                || self.trial(|| self.field(ty, field)).is_ok()
+        };
+        unbound.iter().any(|field| !has_lost_a_field || can_hold(field))
     }
 
     /// Returns the fields of the `oneof` with a name. One with a single field may have become that field.
@@ -379,7 +399,7 @@ impl<'r> Binder<'r> {
         let remedy = format!(
             "`rename` the field to `value` for the first, or `ignore` it for the second meaning of `{ty}`"
         );
-        if field.name() != "value" {
+        if *ty == WitType::Bool && field.name() != "value" {
             return Err(invalid!(
                 "a value can be {field}, or the {whole} of its message; {remedy}"
             ));

@@ -15,7 +15,8 @@ use super::{Binding, Side};
 use crate::rules::{Rules, key};
 use crate::transcode::{Encoding, Field, Message, Shape, Value};
 
-const REMEDY: &str = "build the handler with the WIT that `cleave wit` writes now, and with its comments";
+const REMEDY: &str = "build the handler with the WIT that `cleave wit` writes now, and keep its comments with `cleave dev` or \
+    `wit` of [handler.NAME]";
 
 /// What a later schema means for a binding.
 #[derive(Default)]
@@ -24,6 +25,8 @@ pub(crate) struct Changes {
     pub(crate) conflict: Option<InvalidInput>,
     /// True if `rename` gives a value to a new field.
     pub(crate) is_overruled: bool,
+    /// True if a field still exists, but another one has its former name.
+    pub(crate) has_moved_name: bool,
     removed: usize,
     notes: Vec<String>,
 }
@@ -81,6 +84,7 @@ impl Comparison<'_> {
                 let number = slot.number;
                 let namesake = message.get_field_by_name(name);
                 if let Some(other) = namesake.filter(|other| !is_oneof && other.number() != number) {
+                    self.changes.has_moved_name |= unbound.contains_key(&number);
                     self.changes.notes.push(format!(
                         "`{parent}.{name}` stays field {number}, although field {} now has that name; to use that one, {REMEDY}",
                         other.number()
@@ -180,7 +184,7 @@ impl Comparison<'_> {
         self.changes.removed += 1;
         if !self.rules.ignores(parent, name) {
             self.changes.notes.push(format!(
-                "`{parent}` does not have {what} now, so the other side neither reads nor sends it; remove it from the WIT"
+                "`{parent}` does not have {what} now, so the other side neither reads nor sends it; update the WIT"
             ));
         }
     }

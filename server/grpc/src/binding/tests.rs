@@ -162,6 +162,7 @@ fn names_that_differ_are_refused_unless_a_field_was_removed() {
             .unwrap_err()
             .contains("`amount` has no partner in `In`")
     );
+    assert!(notes("reserved 1; string label = 2;").is_ok());
     assert!(notes("reserved 7; uint32 sum = 1;").is_err());
     assert!(notes("reserved 'amount'; uint32 sum = 2;").unwrap() > 1);
     assert_eq!(notes("uint32 amount = 1; uint32 sum = 2;"), Ok(1));

@@ -30,6 +30,8 @@ pub(super) struct Candidate {
     pub(super) binding: Binding,
     /// The reason why the current service would misread its values.
     conflict: Option<InvalidInput>,
+    /// True if the current names would move a value away from a field that still exists.
+    has_moved_name: bool,
 }
 
 impl<'c> Choice<'c> {
@@ -54,7 +56,9 @@ impl<'c> Choice<'c> {
             schema.pool()?;
         }
         // The file of a public interface is its contract, so a number that it has given up does not bind the handler.
-        let holds = |kept: &Candidate| self.current.side == Side::Client || kept.binding.removed == 0;
+        let holds = |kept: &Candidate| {
+            self.current.side == Side::Client || kept.binding.removed == 0 || kept.has_moved_name
+        };
         let found = match remembered.and_then(|schema| self.with(schema)).filter(holds) {
             Some(kept) => Ok(self.successor(&kept).unwrap_or(kept)),
             None => self.best(),
@@ -74,9 +78,12 @@ impl<'c> Choice<'c> {
         let is_written_for =
             |fit: Fit| fit.is_exact() && (kept.fit().missing > 0 || wit::is_generated(self.function.ty));
         // With reflection, home can know a newer schema than this node.
-        let newest = [&self.current.schema]
-            .into_iter()
-            .chain(self.history.schemas.last());
+        let newest = [&self.current.schema].into_iter().chain(
+            self.history
+                .schemas
+                .last()
+                .filter(|last| **last != self.current.schema),
+        );
         newest
             .filter(|schema| **schema != kept.schema)
             .filter_map(|schema| self.with(schema))
@@ -118,6 +125,7 @@ impl<'c> Choice<'c> {
             schema: Arc::clone(schema),
             binding: Binding::to_method(&self.method, self.function.ty, rules, *side)?,
             conflict: None,
+            has_moved_name: false,
         })
     }
 
@@ -145,6 +153,7 @@ impl<'c> Choice<'c> {
             schema: Arc::clone(schema),
             binding,
             conflict: changes.conflict,
+            has_moved_name: changes.has_moved_name,
         })
     }
 }

@@ -346,6 +346,19 @@ fn public_function_keeps_a_number_while_its_file_has_it() {
 }
 
 #[test]
+fn dropped_number_moves_no_other_value_of_a_public_function() {
+    let first = "uint32 note = 1; uint32 price = 2;";
+    let handler = Handler::new("shop", &kit(first));
+    let mut node = Node {
+        is_server: true,
+        ..Node::default()
+    };
+    node.request(first, &handler, &[0, 5]);
+    node.rules.ignore.insert("M.note".into());
+    assert_eq!(node.request(TWO_PRICES, &handler, &[0, 5]), [16, 5]);
+}
+
+#[test]
 fn unset_enum_of_proto2_is_its_first_value() {
     let service = compile(
         "syntax = 'proto2'; service Kit { rpc Put(M) returns (M); } enum E { B = 7; A = 0; } message M { optional E e = 1; }",
