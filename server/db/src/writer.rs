@@ -243,7 +243,11 @@ impl Writer {
     }
 
     /// Closes the connection. The last connection of a file moves the write-ahead log into it.
-    pub fn close(self) -> Result<(), Error> {
+    pub fn close(mut self) -> Result<(), Error> {
+        // SQLite leaves that out for a file that was moved, which would then return without its last commits.
+        if self.files.check_database() == Some(FileLoss::Deleted) {
+            self.make_checkpoint().map_err(|source| self.error(source))?;
+        }
         if self.is_replaced() {
             let kept = self
                 .connection

@@ -85,6 +85,8 @@ impl Stores {
             Some(_) => Registry::read_in_cluster(data)?,
             None => Registry::read(data)?,
         };
+        registry.save_orphaned_logs(data)?;
+
         let (recorder, spans) = Recorder::channel(NodeName::home(), clock.clone());
         let traces = Traces::open(
             &data.join("traces.db"),

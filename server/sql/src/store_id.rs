@@ -56,8 +56,14 @@ impl Inspector {
         self.connector.system()
     }
 
-    /// Reads the id. A database without one gets `new_id`; without that, nothing changes. A server has the time `within`.
-    pub async fn identify(&self, new_id: Option<String>, within: Duration) -> Result<Identity, Error> {
+    /// Reads the id, in the form of `known_id`. A database without one gets `new_id`; without that, nothing changes.
+    /// A server has the time `within`.
+    pub async fn identify(
+        &self,
+        known_id: Option<&str>,
+        new_id: Option<String>,
+        within: Duration,
+    ) -> Result<Identity, Error> {
         let settings = self.settings.clone();
         let Connector::Postgres(server) = &self.connector else {
             let read = spawn_blocking(move || identify_file(&settings, new_id.as_deref())).await;
@@ -67,7 +73,7 @@ impl Inspector {
         let begun = Instant::now();
         let ask = async {
             let mut connection = PostgresConnection::open(server, &settings).await?.into_driver();
-            let id = store::postgres_id(&mut connection, new_id.as_deref()).await;
+            let id = store::postgres_id(&mut connection, known_id, new_id.as_deref()).await;
             let _ = connection.close().await;
             let id = id.map_err(|error| postgres::explain(&settings, &error))?;
             Ok(id.map_or(Identity::NoId, Identity::Id))

@@ -95,8 +95,9 @@ fn node_that_has_lost_its_file_confirms_nothing() {
             .stderr
             .contains("restart")
     );
-    home.interrupt();
+    home.kill();
     home.restart();
+    assert!(home.data().join("queue.db-wal.old").exists());
     run(&home, &["accept-loss", "queue.db"]).ok();
     assert!(send(&home));
 

@@ -82,3 +82,15 @@ async fn error_of_the_disk_is_reported_for_checkpoints_and_leaves_commits_open()
     let error = Error::from_write(&insert(&mut writer, 1).unwrap_err());
     assert!(matches!(error, Error::Unconfirmed(_)), "{error}");
 }
+
+#[tokio::test]
+async fn moved_file_gets_its_last_commits() {
+    let dir = tempfile::tempdir().unwrap();
+    let [path, moved] = ["notes.db", "moved.db"].map(|name| dir.path().join(name));
+    let (_db, mut writer) = open(&path, &[FIRST]).await.unwrap();
+    insert(&mut writer, 1).unwrap();
+
+    fs::rename(&path, &moved).unwrap();
+    writer.close().unwrap();
+    assert!(Snapshot::begin(&moved).unwrap().has_rows("notes").unwrap());
+}

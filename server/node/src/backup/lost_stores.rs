@@ -17,6 +17,7 @@ pub(super) fn check(data: &Path) -> Result<()> {
         let loss = match entry.loss {
             // Until it restarts, the node can have another file open than the one that is there now.
             Some(Loss::Missing) => entry.loss,
+            _ if entry.is_unused => entry.loss,
             _ => entry.compare(&find(data, &entry)?),
         };
         losses.extend(loss.map(|loss| format!("store {}: {}", entry.name, entry.explain(loss))));

@@ -3,10 +3,11 @@
 //! It asks at the start and the end, regularly, and for each list of what needs attention. Traces and log lines have no
 //! id: they expire anyway, and deleting their files is a way to make room.
 
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cleave_ingress::error::Failure;
 use cleave_sql::{Identity, Inspector, System};
@@ -25,6 +26,8 @@ use crate::config::{DATA_FOLDERS, DATABASES_FOLDER};
 
 /// Pause between two regular checks.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// The same for the databases of handlers, each of which needs a new connection.
+const DATABASE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why the stores are checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,8 +63,9 @@ struct State {
     registry: Registry,
     /// The content of the file, once this process has written it.
     written: Option<Registry>,
-    /// Number of accepted losses. A check that began before the last one is outdated.
-    acceptances: u64,
+    /// For each store, the start of the newest check that it has answered, or the time at which its loss was accepted.
+    /// Answers to earlier checks are outdated.
+    known_at: HashMap<String, Instant>,
 }
 
 impl StoreMonitor {
@@ -74,7 +78,7 @@ impl StoreMonitor {
         let state = State {
             registry,
             written: None,
-            acceptances: 0,
+            known_at: HashMap::new(),
         };
         Arc::new(Self {
             data: data.to_owned(),
@@ -124,9 +128,10 @@ impl StoreMonitor {
 
     /// Asks all stores, and returns the losses.
     pub(crate) async fn check(self: &Arc<Self>, occasion: Occasion) -> Vec<Concern> {
-        let (known, acceptances) = {
+        let begun = Instant::now();
+        let (known, known_at) = {
             let state = self.state.lock().await;
-            (state.registry.clone(), state.acceptances)
+            (state.registry.clone(), state.known_at.clone())
         };
         let engines = join_all(
             self.queues
@@ -137,13 +142,13 @@ impl StoreMonitor {
         let databases = join_all(
             self.databases
                 .iter()
-                .map(|one| observe_database(one, &known, occasion)),
+                .map(|one| observe_database(one, &known, &known_at, occasion)),
         );
         let (mut all, databases) = tokio::join!(engines, databases);
         all.extend(databases);
 
         let monitor = Arc::clone(self);
-        let recorded = spawn_blocking(move || monitor.record(all, acceptances, occasion)).await;
+        let recorded = spawn_blocking(move || monitor.record(all, begun, occasion)).await;
         recorded.unwrap_or_else(|_| describe_losses(&known))
     }
 
@@ -204,11 +209,16 @@ impl StoreMonitor {
     }
 
     /// Updates the registry and its file. Returns the losses. Blocks.
-    fn record(&self, mut all: Vec<Observation>, acceptances: u64, occasion: Occasion) -> Vec<Concern> {
+    fn record(&self, mut all: Vec<Observation>, begun: Instant, occasion: Occasion) -> Vec<Concern> {
         let mut state = self.state.blocking_lock();
         let before = describe_losses(&state.registry);
-        if state.acceptances != acceptances {
-            return before;
+        for seen in all.iter_mut().filter(|seen| seen.found != Found::NoAnswer) {
+            let newest = state.known_at.entry(seen.name.clone()).or_insert(begun);
+            if *newest > begun {
+                seen.found = Found::NoAnswer;
+            } else {
+                *newest = begun;
+            }
         }
 
         let folders = [OBJECTS, DATA_FOLDERS].into_iter();
@@ -253,7 +263,7 @@ impl StoreMonitor {
             .map_err(|error| Failure::store_unavailable(not_written(&error)))?;
         state.written = Some(registry.clone());
         state.registry = registry;
-        state.acceptances += 1;
+        state.known_at.insert(name.to_owned(), Instant::now());
         tracing::info!("the loss of the store `{name}` is accepted");
         Ok(())
     }
@@ -266,12 +276,33 @@ impl StoreMonitor {
     }
 }
 
-async fn observe_database(database: &Inspector, known: &Registry, occasion: Occasion) -> Observation {
+async fn observe_database(
+    database: &Inspector,
+    known: &Registry,
+    known_at: &HashMap<String, Instant>,
+    occasion: Occasion,
+) -> Observation {
     let name = format!("database.{}", database.name());
+    let place = match database.system() {
+        System::Sqlite => Place::File {
+            path: format!("{DATABASES_FOLDER}/{}.db", database.name()),
+        },
+        System::Postgres => Place::DatabaseServer,
+    };
+    if occasion == Occasion::Regular
+        && known_at
+            .get(&name)
+            .is_some_and(|at| at.elapsed() < DATABASE_INTERVAL)
+    {
+        let found = Found::NoAnswer;
+        return Observation { name, place, found };
+    }
+
     // A lost database in a server gets no new id, because the operator may be loading a dump with the old one.
     let is_replaced = occasion == Occasion::Start && database.system() == System::Sqlite;
     let new_id = (is_replaced || !known.contains(&name)).then(|| StoreId::random().to_string());
-    let found = match database.identify(new_id, occasion.timeout()).await {
+    let known_id = known.id(&name).map(StoreId::as_str);
+    let found = match database.identify(known_id, new_id, occasion.timeout()).await {
         Ok(Identity::Id(id)) => Found::Id(id.into()),
         Ok(Identity::NoId) => Found::NoId,
         Ok(Identity::NoFile) => Found::NoFile,
@@ -279,12 +310,6 @@ async fn observe_database(database: &Inspector, known: &Registry, occasion: Occa
             tracing::debug!(%error, "the id of `{name}` cannot be read");
             Found::NoAnswer
         }
-    };
-    let place = match database.system() {
-        System::Sqlite => Place::File {
-            path: format!("{DATABASES_FOLDER}/{}.db", database.name()),
-        },
-        System::Postgres => Place::DatabaseServer,
     };
     Observation { name, place, found }
 }

@@ -39,6 +39,9 @@ pub(crate) struct Entry {
     pub(crate) place: Place,
     pub(crate) id: StoreId,
     pub(crate) loss: Option<Loss>,
+    /// True for a database that no handler may use at the moment.
+    #[serde(default)]
+    pub(crate) is_unused: bool,
     /// True if this process has used it. Then only the end of a move takes it away.
     #[serde(skip)]
     was_used: bool,
@@ -115,6 +118,7 @@ impl Entry {
             place,
             id,
             loss: None,
+            is_unused: false,
             was_used: true,
         }
     }
@@ -133,7 +137,7 @@ impl Entry {
     pub(crate) fn explain(&self, loss: Loss) -> String {
         let text = match loss {
             Loss::Missing => {
-                "its file is missing, empty or replaced; put it back or restore a backup, or restart the node and"
+                "its file is missing, empty or replaced; put it back and restart the node, restore a backup, or restart and"
             }
             Loss::Replaced => {
                 "it was deleted, emptied or exchanged for another one; put it back or restore a backup, or"
@@ -228,6 +232,33 @@ impl Registry {
         self.stores.iter().any(|entry| entry.name == name)
     }
 
+    pub(super) fn id(&self, name: &str) -> Option<&StoreId> {
+        self.stores
+            .iter()
+            .find(|entry| entry.name == name)
+            .map(|entry| &entry.id)
+    }
+
+    /// Renames the write-ahead logs of missing files. SQLite would delete them, and with them the last commits of a file
+    /// that was only moved.
+    pub(super) fn save_orphaned_logs(&self, data: &Path) -> Result<()> {
+        for entry in &self.stores {
+            let Place::File { path } = &entry.place else {
+                continue;
+            };
+            let log = data.join(format!("{path}-wal"));
+            if is_missing(&data.join(path)) && !is_missing(&log) {
+                let saved = atomic_file::set_aside(&log, &log.with_added_extension("old"));
+                let saved = saved.with_context(|| format!("cannot rename `{}`", log.display()))?;
+                tracing::warn!(
+                    "`{}` has the last changes of the lost `{path}`; if you put that back, rename this to `{path}-wal`",
+                    saved.display()
+                );
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn losses(&self) -> impl Iterator<Item = (&Entry, Loss)> {
         self.stores.iter().filter_map(|entry| Some((entry, entry.loss?)))
     }
@@ -257,6 +288,7 @@ impl Registry {
             if let Some(index) = former.iter().position(|entry| entry.name == seen.name) {
                 let mut entry = former.remove(index);
                 entry.loss = entry.compare(&seen.found);
+                entry.is_unused = false;
                 self.stores.push(entry);
             } else {
                 has_unknown_server |= seen.place.is_queue_server() && seen.found == Found::NoAnswer;
@@ -272,7 +304,8 @@ impl Registry {
             {
                 entry.loss = Some(Loss::Abandoned);
             }
-            if entry.loss.is_some() || is_undecided {
+            entry.is_unused = !entry.place.is_queue_server() && entry.name != QUEUE_FILE;
+            if entry.loss.is_some() || is_undecided || entry.is_unused {
                 self.stores.push(entry);
             }
         }

@@ -45,8 +45,14 @@ pub(super) fn checkpoint(connection: &Connection) -> rusqlite::Result<u64> {
 
 pub(super) async fn postgres_id(
     connection: &mut PgConnection,
+    known_id: Option<&str>,
     new_id: Option<&str>,
 ) -> sqlx::Result<Option<String>> {
+    // Another user can have created the table since the numbers were read.
+    if known_id.is_some_and(|id| id.contains('/')) {
+        return sqlx::query_scalar(NUMBERS).fetch_optional(connection).await;
+    }
+
     let (has_table, may_create): (bool, bool) = sqlx::query_as(TABLE_AND_RIGHT)
         .fetch_one(&mut *connection)
         .await?;

@@ -4,7 +4,7 @@ use super::*;
 
 async fn identify(settings: &DatabaseSettings, new_id: Option<&str>) -> Identity {
     let inspector = Inspector::new(settings);
-    let found = inspector.identify(new_id.map(str::to_owned), Duration::from_secs(60));
+    let found = inspector.identify(None, new_id.map(str::to_owned), Duration::from_secs(60));
     found.await.expect("the database answers")
 }
 

@@ -1,4 +1,4 @@
-//! The [`StoreId`] as a table with one row.
+//! The [`StoreId`] as a table.
 //!
 //! No migration creates it, because a node of the previous release does not start with a newer version of the schema.
 
@@ -8,7 +8,8 @@ use sqlx::postgres::PgConnection;
 use super::{Result, schema};
 use crate::StoreId;
 
-const READ: &str = "SELECT id FROM cleave.store";
+/// A dump that is loaded into an emptied database adds the former id, which then counts again.
+const READ: &str = "SELECT id FROM cleave.store ORDER BY created_at LIMIT 1";
 
 pub(in crate::postgres) async fn store_id(connection: &mut PgConnection) -> Result<StoreId> {
     let has_table: bool = sqlx::query_scalar("SELECT to_regclass('cleave.store') IS NOT NULL")
@@ -23,10 +24,10 @@ pub(in crate::postgres) async fn store_id(connection: &mut PgConnection) -> Resu
 
     let mut transaction = connection.begin().await?;
     schema::lock(&mut transaction).await?;
-    sqlx::raw_sql("CREATE TABLE IF NOT EXISTS cleave.store (id text PRIMARY KEY)")
+    sqlx::raw_sql("CREATE TABLE IF NOT EXISTS cleave.store (id text PRIMARY KEY, created_at timestamptz NOT NULL DEFAULT now())")
         .execute(&mut *transaction)
         .await?;
-    sqlx::query("INSERT INTO cleave.store SELECT $1 WHERE NOT EXISTS (SELECT FROM cleave.store)")
+    sqlx::query("INSERT INTO cleave.store (id) SELECT $1 WHERE NOT EXISTS (SELECT FROM cleave.store)")
         .bind(StoreId::random().to_string())
         .execute(&mut *transaction)
         .await?;

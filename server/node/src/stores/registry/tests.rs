@@ -92,3 +92,15 @@ fn file_of_an_earlier_release_is_missed_without_an_id() {
         );
     }
 }
+
+#[test]
+fn database_is_remembered_while_no_handler_uses_it() {
+    let registry = &mut Registry::default();
+    let database = |id| Observation {
+        place: Place::DatabaseServer,
+        ..server("database.app", id)
+    };
+    start(registry, &[database("1")]);
+    assert_eq!(start(registry, &[]), []);
+    assert_eq!(start(registry, &[database("2")]), [Loss::Replaced]);
+}
