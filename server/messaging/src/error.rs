@@ -4,6 +4,8 @@ use std::error::Error as StdError;
 
 use protocol::QueueName;
 
+use crate::records::store::lacks_space;
+use crate::redis::failure::MEMORY_IS_FULL;
 use crate::{BODY_BYTES_MAX, Durability, EngineKind};
 
 /// Result of an operation of an engine.
@@ -49,6 +51,11 @@ impl Error {
     pub(crate) fn failed(engine: EngineKind, source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
         let source = source.into();
         Self::Failed { engine, source }
+    }
+
+    /// Returns true if a server has answered that it has reached its limit in bytes.
+    pub fn is_lack_of_space(&self) -> bool {
+        lacks_space(self) || self.reason().contains(MEMORY_IS_FULL)
     }
 
     /// Returns the text without the name of the engine.

@@ -17,7 +17,7 @@ mod address;
 mod admin;
 mod batch;
 mod events;
-mod failure;
+pub(crate) mod failure;
 mod ids;
 mod keys;
 mod link;

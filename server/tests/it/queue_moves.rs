@@ -198,6 +198,9 @@ fn move_with_too_large_message_is_refused_or_can_be_reversed() {
     let stuck: QueueMove = home.api.get("/api/v1/queues/orders/move");
     assert_eq!((stuck.copied, stuck.remaining), (1, Some(3)));
 
+    let recent = run(&home, &["queue", "rm", "orders", "--since", "1m", "-y"]);
+    assert!(recent.stderr.contains("is moving"), "{}", recent.stderr);
+
     server.kill();
     start_move(&home, "sqlite");
     server.restart();
@@ -255,4 +258,21 @@ fn store_is_recognized_with_another_host_name_and_password() {
     run(&home, &["queue", "move", "orders"]).ok();
     home.wait_queue("orders", |queue| !queue.paused);
     assert_eq!(messages(&home), before);
+}
+
+#[test]
+#[ignore = "needs redis"]
+fn move_that_has_filled_redis_can_be_reversed() {
+    let server = servers::redis(&[("maxmemory", "4mb")]);
+    let mut home = Home::with(&["currency"]).start();
+    let sent = Vec::from_iter(100_000..100_050);
+    send_sizes(&home, &sent);
+    let refused = refusal(&home, &server.url());
+    assert!(refused.contains("`maxmemory`"), "{refused}");
+
+    restart_in_move(&mut home, ["sqlite", &server.url()]);
+    wait_until_stuck(&home);
+    assert_eq!(sizes(&home).len(), sent.len());
+    run(&home, &["queue", "move", "orders", "--to", "sqlite"]).ok();
+    assert_eq!(sizes(&home), sent);
 }

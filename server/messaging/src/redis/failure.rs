@@ -94,13 +94,12 @@ pub(super) enum Consequence {
     Reconnect,
 }
 
+pub(crate) const MEMORY_IS_FULL: &str =
+    "its memory is full; raise `maxmemory`, or process or delete messages";
+
 /// Errors that concern the whole server: code, consequence and explanation.
 const SERVER_ERRORS: [(&str, Consequence, &str); 6] = [
-    (
-        "OOM",
-        Consequence::Refusing,
-        "its memory is full; raise `maxmemory`, or process or delete messages",
-    ),
+    ("OOM", Consequence::Refusing, MEMORY_IS_FULL),
     (
         "MISCONF",
         Consequence::Refusing,

@@ -323,7 +323,9 @@ fn guarantee(routes: &Routes, destination: Option<&Destination>) -> Guarantee {
 /// Connects to a server only to read the id of its store. Returns `None` if that fails.
 pub(super) async fn read_store_id(url: &EngineUrl, settings: &QueueSettings) -> Option<StoreId> {
     let options = options_without_topics(&settings.options, |_| false);
-    let engine = connect(url, options, settings).await.ok()?;
+    let engine = unless_slow(url, Box::pin(connect(url, options, settings)))
+        .await
+        .ok()?;
     let connected = ConnectedEngine::new(engine, Some(url.clone()));
     let id = connected.call(|engine| engine.store_id()).await;
     connected.close().await;

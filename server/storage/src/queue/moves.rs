@@ -105,13 +105,27 @@ impl Queues {
     pub(super) async fn stuck_moves(&self, routes: &Routes) -> Vec<(QueueName, String)> {
         let mut stuck = Vec::new();
         for queue in routes.moving() {
-            if let Some(problem) = routes.old_route(queue).and_then(|old| old.problem())
+            if let Some(old) = routes.old_route(queue)
+                && let Some(problem) = old.problem()
                 && let Some(record) = self.shared.moves.get(queue).await
             {
+                let effect = if record.sections.hold_target() {
+                    ", and no messages are processed"
+                } else {
+                    ""
+                };
+                let remedy = if old.engine.problem().is_some() {
+                    format!(
+                        "to give up the messages in the former engine, stop Cleave, delete the queue's entry in \
+                         `{MOVES_FILE}`, and write the new engine into cleave.toml"
+                    )
+                } else {
+                    let from = shell_word(&record.from.shown());
+                    format!("to reverse it, run `cleave queue move {queue} --to {from}`")
+                };
                 let text = format!(
-                    "its move to {} is stuck: {problem}; to reverse it, run `cleave queue move {queue} --to {}`",
-                    record.to.shown(),
-                    shell_word(&record.from.shown())
+                    "its move to {} is stuck{effect}: {problem}; {remedy}",
+                    record.to.shown()
                 );
                 stuck.push((queue.clone(), text));
             }

@@ -5,9 +5,13 @@
 local id, changes, body = ARGV[2], cjson.decode(ARGV[3]), ARGV[4]
 local m = read(id)
 if not m or m[STATE] == 'leased' or m[STATE] == 'done' then return 0 end
+-- A move must be able to release its copies while the memory is full.
+if not body then redis.call('HDEL', INFO, '') end
 if body then
   redis.call('HSET', BODIES, id, body)
   m[HAS_BODY], m[BYTES] = 1, #body
+  -- A late success concerns the old body.
+  if m[LEASE] > 0 then m[LEASE] = m[LEASE] + 1 end
 end
 m[PRIORITY] = changes.priority or m[PRIORITY]
 m[TRIES] = changes.tries or m[TRIES]

@@ -14,7 +14,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use messaging::{Edit, Error, History, MessageId, NewMessage, QueueOptions, Result, StoredMessage};
+use messaging::{
+    Edit, Engine, EngineKind, Error, History, MessageId, NewMessage, QueueOptions, Result, StoredMessage,
+};
 use protocol::HandlerName;
 use protocol::api::queues::MessageState;
 use protocol::builtin::queue::on_message;
@@ -39,6 +41,7 @@ struct Unsent {
     original: MessageId,
     order_key: Option<String>,
     error: Error,
+    may_have_copy: bool,
 }
 
 impl Copier {
@@ -78,11 +81,12 @@ impl Copier {
                 original,
                 order_key,
                 error,
+                may_have_copy,
             }) = sent.failure
             else {
                 continue;
             };
-            uncertain.push(original);
+            uncertain.extend(may_have_copy.then_some(original));
             match error {
                 Error::Invalid { .. } | Error::TooLarge { .. } => {
                     leftovers.refuse(order_key, format!("message {original}: {error}"));
@@ -110,10 +114,17 @@ impl Copier {
         for stored in messages {
             let original = stored.message.id;
             let order_key = stored.message.order_key.clone();
+            // A history is added to a copy that is already stored.
+            let has_history = stored.message.attempt > 0 || !stored.attempts.is_empty();
             match self.send_copy(stored, batch_id).await {
                 Ok(copied) => sent.copies.push(copied),
                 Err(error) => {
+                    let is_refused = matches!(
+                        error,
+                        Error::Invalid { .. } | Error::TooLarge { .. } | Error::Refused { .. }
+                    );
                     sent.failure = Some(Unsent {
+                        may_have_copy: has_history || !is_refused,
                         original,
                         order_key,
                         error,
@@ -209,30 +220,22 @@ impl Copier {
 
     /// Sends an empty probe with the dedupe key of each uncertain copy. Returns the ids of the copies, or else of the probes.
     async fn find_unrecorded(&self, record: &MoveRecord) -> Result<Vec<MessageId>> {
-        let mut uncertain = self.uncertain(record).await?;
+        let uncertain = self.uncertain(record).await?;
         let connected = self.engine(record.sides.copies);
-        let mut found = Vec::new();
+        // Redis stores concurrent messages with one script, which a full server refuses as a whole.
+        let is_redis = connected.guarantee().engine == EngineKind::Redis;
+        let together = if is_redis { 1 } else { BATCH_MAX as usize };
 
-        // A full engine still recognizes duplicates. So it has no copy if it refuses the probe between two answers.
-        for _ in 0..2 {
+        let mut found = Vec::new();
+        for originals in uncertain.chunks(together) {
             let mut probes = Vec::new();
-            for original in &uncertain {
+            for original in originals {
                 let probe = self.probe(record.id, *original);
-                probes.push(connected.call(|engine| engine.enqueue(probe)));
+                probes.push(connected.call(|engine| Box::pin(send_probe(engine, probe))));
             }
-            let answers = join_all(probes).await;
-            for (original, answer) in std::mem::take(&mut uncertain).into_iter().zip(answers) {
-                match answer {
-                    Ok(id) => found.push(id),
-                    Err(Error::Refused { .. } | Error::Invalid { .. }) => {}
-                    Err(Error::Failed { .. }) => uncertain.push(original),
-                    Err(error) => return Err(error),
-                }
+            for answer in join_all(probes).await {
+                found.extend(answer?);
             }
-            if uncertain.is_empty() {
-                break;
-            }
-            connected.call(|engine| engine.status()).await?;
         }
         Ok(found)
     }
@@ -280,6 +283,15 @@ impl Copier {
             .call(|engine| engine.edit(&self.queue, copied.copy, edit))
             .await;
         edited.map(drop)
+    }
+}
+
+/// Returns the id that the dedupe key of a probe has. A full engine still recognizes duplicates, so a refusal means none.
+async fn send_probe(engine: &dyn Engine, probe: NewMessage) -> Result<Option<MessageId>> {
+    match engine.enqueue(probe).await {
+        Err(Error::Refused { .. } | Error::Invalid { .. }) => Ok(None),
+        Err(error) if error.is_lack_of_space() => Ok(None),
+        sent => sent.map(Some),
     }
 }
 

@@ -4,7 +4,6 @@
 //! messages that the target refuses. Each change happens in the turn of the move, so commands and a reversal get theirs
 //! between two batches. `batch` has the steps of one batch, and `reversal` what a reversed move does first.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,8 +18,12 @@ use super::record::{MoveFile, MoveRecord};
 use super::sections::{Section, Side};
 use crate::queue::engines::{ConnectedEngine, OldRoute};
 
-/// Number of messages that are copied at a time. With the largest bodies, they need 128 MiB.
+/// Number of messages that are copied at a time.
 pub(super) const BATCH_MAX: u32 = if cfg!(test) { 16 } else { 128 };
+/// Size from which a batch takes no more messages, so that it also ends on a slow link.
+const BATCH_BYTES_MAX: u64 = 2 << 20;
+/// Number of messages that are read at a time. Their sizes are not known before.
+const READS_MAX: usize = 4;
 /// Time until all machines that share the old engine have noticed the pause.
 const PAUSE_DELAY: Duration = Duration::from_secs(2);
 /// Time between two passes, while attempts are running on the old engine.
@@ -63,9 +66,9 @@ impl Copier {
         // Senders with order keys wait only for the messages that arrive during this pass.
         let whole = Section::whole(Side::Source);
         let until = newest_id(source, &self.queue).await?;
-        self.pass(Section { until, ..whole }, None).await?;
+        self.pass(Section { until, ..whole }, &|_| true).await?;
         loop {
-            let leftovers = self.pass(whole, None).await?;
+            let leftovers = self.pass(whole, &|_| true).await?;
             // Other machines can still send to a shared engine, and process their messages there. Otherwise, an empty pass
             // proves that no sender was missed.
             if leftovers.are_none() && (is_shared || leftovers.moved == 0) {
@@ -95,15 +98,16 @@ impl Copier {
         tokio::time::sleep(pause).await;
     }
 
-    /// Copies the messages of a section once, or only those with one of `keys`. If the section is open, senders with order
+    /// Copies the messages of a section once, if `wants` accepts their key. If the section is open, senders with order
     /// keys wait during each batch. So they cannot be faster than the copies, and the last copy is followed by their first
     /// message for the new engine.
-    pub(super) async fn pass(&self, section: Section, keys: Option<&HashSet<String>>) -> Result<Leftovers> {
+    pub(super) async fn pass(
+        &self,
+        section: Section,
+        wants: &(dyn Fn(Option<&str>) -> bool + Sync),
+    ) -> Result<Leftovers> {
         let connected = self.engine(section.side);
-        let is_wanted = |stored: &StoredMessage| {
-            let key = stored.message.order_key.as_ref();
-            keys.is_none_or(|keys| key.is_some_and(|key| keys.contains(key)))
-        };
+        let is_wanted = |stored: &StoredMessage| wants(stored.message.order_key.as_deref());
         let leased = Selection {
             state: Some(MessageState::Leased),
             ..self.all()
@@ -123,25 +127,34 @@ impl Copier {
                 .call(|engine| engine.ids_after(&self.queue, after, BATCH_MAX))
                 .await?;
             ids.retain(|id| *id <= section.until);
-            let Some(last) = ids.last() else {
+            if ids.is_empty() {
                 if let Some(key_engine) = &mut key_engine {
                     let side = if leftovers.have_keys() { Side::Source } else { Side::Target };
                     **key_engine = Some(Arc::clone(self.engine(side)));
                 }
                 return Ok(leftovers);
-            };
-            after = *last;
+            }
 
-            let mut reads = Vec::new();
-            for id in ids {
-                reads.push(connected.call(move |engine| engine.message(&self.queue, id)));
-            }
             let mut movable = Vec::new();
-            for stored in join_all(reads).await {
-                movable.extend(
-                    stored?.filter(|stored| is_wanted(stored) && leftovers.can_move(&stored.message)),
-                );
+            let mut bytes = 0;
+            for ids in ids.chunks(READS_MAX) {
+                let mut reads = Vec::new();
+                for &id in ids {
+                    reads.push(connected.call(move |engine| engine.message(&self.queue, id)));
+                    after = id;
+                }
+                for stored in join_all(reads).await {
+                    let Some(stored) = stored? else { continue };
+                    bytes += stored.message.body_bytes;
+                    if is_wanted(&stored) && leftovers.can_move(&stored.message) {
+                        movable.push(stored);
+                    }
+                }
+                if bytes >= BATCH_BYTES_MAX {
+                    break;
+                }
             }
+
             self.move_batch(section.side, movable, &mut leftovers).await?;
             if leftovers.moved + leftovers.refused > 0 {
                 self.old.set_problem(leftovers.describe_refused());

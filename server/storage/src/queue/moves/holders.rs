@@ -29,6 +29,11 @@ impl Holders {
         &'a self,
         operation: impl Fn(&'a dyn Engine) -> BoxFuture<'a, Result<u64>>,
     ) -> Result<u64> {
+        // Otherwise a lost source would fail the command after half of it.
+        if let Some(source) = self.engines.get(1) {
+            source.call(|engine| engine.status()).await?;
+        }
+
         let mut sum = 0;
         for connected in &self.engines {
             sum += connected.call(&operation).await?;
@@ -159,6 +164,13 @@ impl Queues {
     /// Deletes selected messages. Returns their number.
     pub async fn delete(&self, selection: &Selection) -> Result<u64> {
         let holders = self.holders_of(selection).await?;
+        if holders.moving.is_some() && selection.since_ms.is_some() {
+            return Err(Error::Invalid {
+                queue: selection.queue.clone(),
+                reason: "the queue is moving, and its copies count as sent just now; select without `since`"
+                    .to_owned(),
+            });
+        }
         holders.sum(|engine| engine.delete(selection)).await
     }
 

@@ -62,6 +62,12 @@ impl Copier {
         Ok(())
     }
 
+    /// Returns true if a reversal would keep the source paused until the messages are back.
+    pub(super) async fn source_has_keys(&self) -> Result<bool> {
+        let keys = self.order_keys(vec![Section::whole(Side::Source)], 1).await?;
+        Ok(!keys.is_empty())
+    }
+
     /// Resumes the target at once if its sections have no order keys.
     pub(super) async fn release_target_without_keys(&self) -> Result<()> {
         let held: Vec<_> = self.record().await?.sections.of(Side::Target).collect();
@@ -71,7 +77,7 @@ impl Copier {
         self.end_sections(|section| section.side == Side::Target).await
     }
 
-    /// Copies the sections, one after the other. Messages without order keys that cannot move yet are left to later passes.
+    /// Copies the sections, one after the other. Messages without order keys follow when the target has resumed.
     pub(super) async fn copy_sections(&self) -> Result<()> {
         loop {
             let sections = self.record().await?.sections;
@@ -85,7 +91,10 @@ impl Copier {
             };
 
             if keys.as_ref().is_none_or(|keys| !keys.is_empty()) {
-                let leftovers = self.pass(first, keys.as_ref()).await?;
+                let wants = |key: Option<&str>| {
+                    key.is_some_and(|key| keys.as_ref().is_none_or(|keys| keys.contains(key)))
+                };
+                let leftovers = self.pass(first, &wants).await?;
                 if leftovers.have_keys() {
                     self.wait_for(&leftovers).await;
                     continue;

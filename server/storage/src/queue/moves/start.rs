@@ -77,9 +77,12 @@ impl Queues {
         engine: &Arc<ConnectedEngine>,
         to: EngineAddress,
     ) -> Result<Arc<Routes>, MoveError> {
-        let in_use = configured(self.settings(), queue)
-            .into_iter()
-            .find(|address| engine.has_address(address));
+        // The engine may have been connected with another password, and only that one has been tried.
+        let records = self.shared.moves.all().await;
+        let mut known = configured(self.settings(), queue);
+        known.push(&to);
+        known.extend(records.values().flat_map(|record| [&record.to, &record.from]));
+        let in_use = known.into_iter().find(|address| engine.has_address(address));
         let target = Target {
             engine,
             address: in_use.cloned().unwrap_or(to),
@@ -170,6 +173,14 @@ impl Queues {
         }
 
         let _turn = copier.old.turn().await?;
+        // A paused engine that fills up would never drain.
+        if copier.source_has_keys().await?
+            && let Some(reason) =
+                find_obstacle(queue, [&copier.target, source], self.options(queue).messages_max).await?
+        {
+            return Err(refused(queue, reason));
+        }
+
         // The source may have no such queue yet, and could then not keep its pause.
         if let Some(known) = copier.watched().or_else(|| self.declared(queue)) {
             self.pause_in(
