@@ -25,7 +25,9 @@ use tokio::time::sleep;
 
 use crate::config::Config;
 use accepted::{Accepted, Component};
-pub(crate) use accepted::{MIGRATED_FOLDER, MIGRATIONS_FILE, Migrated};
+pub(crate) use accepted::{
+    ComponentStatus, MIGRATED_FOLDER, MIGRATIONS_FILE, Migrated, keep_held_migrations,
+};
 pub(crate) use migrations::Deployment;
 
 /// Maximum number of files that a message names.
@@ -146,13 +148,55 @@ impl Databases {
             document
                 .handlers
                 .insert(handler.clone(), Component::File(file_hash.to_owned()));
+            document.remember(handler, file_hash);
+            document
+                .incompatible
+                .retain(|name, hash| name != handler || hash != file_hash);
             document.databases.extend(migrated);
         });
     }
 
-    /// Returns true if this is the last accepted component of a handler.
-    pub(crate) fn is_accepted(&self, handler: &HandlerName, file_hash: &str, version_hash: &str) -> bool {
-        self.accepted.has(handler, file_hash, version_hash)
+    /// Adds the files that other deployments have got accepted since these ran.
+    pub(crate) fn with_accepted(&self, mut migrated: Migrated) -> Migrated {
+        for (database, checksums) in &mut migrated {
+            checksums.extend(self.accepted.checksums(database).unwrap_or_default());
+        }
+        migrated
+    }
+
+    pub(crate) fn status(
+        &self,
+        handler: &HandlerName,
+        file_hash: &str,
+        version_hash: &str,
+    ) -> ComponentStatus {
+        self.accepted.status(handler, file_hash, version_hash)
+    }
+
+    /// Returns true if this is the accepted component of a handler, or an earlier one.
+    pub(crate) fn was_accepted(&self, handler: &HandlerName, file_hash: &str) -> bool {
+        self.accepted.knows(handler, file_hash)
+    }
+
+    /// Remembers a file that does not fit its callers, because a start has no other version to compare it with.
+    pub(crate) fn set_incompatible(&self, handler: &HandlerName, file_hash: &str) {
+        self.accepted.update(|document| {
+            document
+                .incompatible
+                .insert(handler.clone(), file_hash.to_owned());
+        });
+    }
+
+    pub(crate) async fn has_pending(&self, names: &[DatabaseName]) -> bool {
+        for database in self.named(names) {
+            if Box::pin(database.pending())
+                .await
+                .is_ok_and(|files| !files.is_empty())
+            {
+                return true;
+            }
+        }
+        false
     }
 
     /// Holds the pending migrations for a handler whose version is refused, and names them in the rejection.
@@ -172,22 +216,22 @@ impl Databases {
         }
 
         let remedy = format!(
-            "{}; the next deployment of `{handler}` applies what is still pending: {}",
+            "{}; the next new version of `{handler}` applies what is still pending: {}",
             rejection.remedy,
             quoted(&held)
         );
         Rejection::new(rejection.reason, remedy)
     }
 
-    /// Names the migrations that deployments of a handler leave out.
-    pub(crate) fn warnings(&self, names: &[DatabaseName], handler: &HandlerName) -> Vec<String> {
+    /// Names the migrations that are held for refused versions.
+    pub(crate) fn warnings(&self, names: &[DatabaseName]) -> Vec<String> {
         let mut warnings = Vec::new();
         for database in self.named(names) {
             let Some(folder) = &database.migrations else {
                 continue;
             };
             for file in self.accepted.refused(&database.settings.name).into_values() {
-                if file.handler != *handler && folder.join(&file.name).exists() {
+                if folder.join(&file.name).exists() {
                     warnings.push(format!(
                         "the migration `{}` waits for `{}`, whose new version was refused",
                         file.name, file.handler
@@ -256,8 +300,9 @@ impl Databases {
                 command(first_user)
             ),
             Some(handler) => format!(
-                "{files} {verb} pending, and a version of `{handler}` was refused; deploy a corrected one, remove {them}, \
-                 or apply {them} under the present version with {}",
+                "{files} {verb} pending, and a version of `{handler}` was refused; remove {them}, or apply {them} \
+                 with `cleave deploy FILE --name {handler}` of the new version; for the former version, add a comment to \
+                 {them} and run {}",
                 command(&handler)
             ),
         })

@@ -285,9 +285,81 @@ fn files_of_a_refused_version_wait_for_its_handler() {
 
     app.copy("signed");
     app.crash();
+    app.home.wait_serving("price");
+    assert_eq!(app.applied(), [1]);
+
+    app.home.kill();
+    app.copy("first/price");
+    app.home.restart();
     assert_eq!(app.applied(), [1]);
     assert!(app.deploy("three"));
     assert_eq!((ask(&app.home, 1), app.applied()), (3, vec![1, 2, 3]));
+}
+
+#[test]
+fn going_back_applies_no_file_of_a_refused_version() {
+    let mut app = Application::start(None);
+    app.archive("backup");
+    assert!(app.deploy("three"));
+    app.write_migration(2, "");
+    assert!(!app.deploy("signed"));
+    assert!(app.deploy("three") && app.deploy("first/price"));
+    assert_eq!(app.applied(), [1]);
+
+    app.home.kill();
+    app.archive("restore");
+    app.home.restart();
+    assert!(app.deploy("first/price") && app.deploy("three"));
+    assert_eq!(app.applied(), [1]);
+
+    app.write_migration(2, "/* fits the former version */");
+    assert!(app.deploy("three"));
+    assert_eq!(app.applied(), [1, 2]);
+}
+
+#[test]
+fn refusal_at_a_start_holds_files_against_other_handlers() {
+    let mut app = Application::start(None);
+    let reader = app.home.folder().join("reader.wasm");
+    app.home.kill();
+    app.write_migration(2, "");
+    cleave_core::atomic_file::write(&reader, b"damaged").unwrap();
+    app.copy("three");
+    app.home.restart();
+    assert_eq!(ask(&app.home, 1), 3);
+
+    app.home.install_component("reader", "guests/sql-client");
+    app.home.wait_serving("reader");
+    assert!(!app.deploy("two"), "a new version may need the file");
+    assert_eq!(app.applied(), [1]);
+}
+
+#[test]
+fn handler_that_an_earlier_release_rejected_migrates_when_it_is_corrected() {
+    let mut app = Application::start(None);
+    app.home.kill();
+    std::fs::remove_file(app.home.data().join("migrations.json")).unwrap();
+    cleave_core::atomic_file::write(&app.home.folder().join("price.wasm"), b"damaged").unwrap();
+    app.home.restart();
+    app.write_migration(2, "");
+    app.copy("three");
+    app.home.wait_serving("price");
+    assert_eq!(app.applied(), [1, 2]);
+}
+
+#[test]
+fn new_database_gets_what_was_accepted_during_a_canary() {
+    let mut app = Application::start(None);
+    assert!(app.start_canary("three"));
+    app.write_migration(2, "");
+    let reader = app.home.folder().join("reader.wasm").display().to_string();
+    cleave(&["deploy", &reader, "--server", &app.home.url()]).ok();
+    canary(&app.home, &["promote", "price"]).ok();
+
+    app.home.kill();
+    std::fs::remove_dir_all(app.home.data().join("databases")).unwrap();
+    app.home.restart();
+    assert_eq!(app.applied(), [1, 2]);
 }
 
 #[test]

@@ -19,17 +19,47 @@ use crate::former_names;
 pub(crate) const MIGRATIONS_FILE: &str = "migrations.json";
 /// Folder in which earlier releases kept the last migrated version of each handler.
 pub(crate) const MIGRATED_FOLDER: &str = "migrated";
+/// Number of accepted components that are remembered for each handler.
+const KNOWN_MAX: usize = 20;
 
 /// The migrations of a deployment, by the names of their databases.
 pub(crate) type Migrated = BTreeMap<String, Checksums>;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Document {
     pub(super) handlers: BTreeMap<HandlerName, Component>,
     /// The files of the last accepted deployment.
     pub(super) databases: Migrated,
     /// The files of each database that were pending when a version was refused, by their checksums.
     pub(super) refused: BTreeMap<String, BTreeMap<String, RefusedFile>>,
+    /// The hashes of each handler's accepted files, oldest first.
+    known: BTreeMap<HandlerName, Vec<String>>,
+    /// The hash of each handler's last file in the handlers directory that did not fit its callers.
+    pub(super) incompatible: BTreeMap<HandlerName, String>,
+}
+
+impl Document {
+    pub(super) fn remember(&mut self, handler: &HandlerName, file_hash: &str) {
+        let known = self.known.entry(handler.clone()).or_default();
+        known.retain(|hash| hash != file_hash);
+        known.push(file_hash.to_owned());
+        if known.len() > KNOWN_MAX {
+            known.remove(0);
+        }
+    }
+}
+
+/// What is known about a component.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ComponentStatus {
+    /// The last accepted one of its handler.
+    Accepted,
+    /// The handler has served without a record, so the file that a start finds counts as accepted.
+    Unrecorded,
+    /// It was copied into the handlers directory, and did not fit its callers.
+    Incompatible,
+    Other,
 }
 
 /// The accepted component of a handler.
@@ -40,7 +70,7 @@ pub(super) enum Component {
     File(String),
     /// The hash of its version, from [`MIGRATED_FOLDER`].
     Version(String),
-    /// The handler has served without a record, so its present file counts as accepted.
+    /// The handler has served without a record.
     Unknown,
 }
 
@@ -62,8 +92,7 @@ impl Accepted {
     /// Reads the file. Without one, it begins with the handlers that have served in this data directory.
     pub(super) fn open(data: &Path) -> Self {
         let path = data.join(MIGRATIONS_FILE);
-        let read = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Document>(&bytes)?));
-        let document = read.unwrap_or_else(|error| {
+        let document = read(&path).unwrap_or_else(|error| {
             if error.kind() != ErrorKind::NotFound {
                 let path = path.display();
                 tracing::warn!(
@@ -82,13 +111,32 @@ impl Accepted {
         }
     }
 
-    pub(super) fn has(&self, handler: &HandlerName, file_hash: &str, version_hash: &str) -> bool {
-        match self.document.lock().handlers.get(handler) {
-            Some(Component::File(hash)) => hash == file_hash,
-            Some(Component::Version(hash)) => hash == version_hash,
-            Some(Component::Unknown) => true,
-            None => false,
+    pub(super) fn status(
+        &self,
+        handler: &HandlerName,
+        file_hash: &str,
+        version_hash: &str,
+    ) -> ComponentStatus {
+        let document = self.document.lock();
+        let is_incompatible = document
+            .incompatible
+            .get(handler)
+            .is_some_and(|hash| hash == file_hash);
+        match document.handlers.get(handler) {
+            Some(Component::File(hash)) if hash == file_hash => ComponentStatus::Accepted,
+            Some(Component::Version(hash)) if hash == version_hash => ComponentStatus::Accepted,
+            Some(Component::Unknown) => ComponentStatus::Unrecorded,
+            _ if is_incompatible => ComponentStatus::Incompatible,
+            _ => ComponentStatus::Other,
         }
+    }
+
+    pub(super) fn knows(&self, handler: &HandlerName, file_hash: &str) -> bool {
+        let document = self.document.lock();
+        document
+            .known
+            .get(handler)
+            .is_some_and(|known| known.iter().any(|hash| hash == file_hash))
     }
 
     pub(super) fn checksums(&self, database: &str) -> Option<Checksums> {
@@ -117,8 +165,33 @@ impl Accepted {
     }
 }
 
+/// Adds the held files of a data directory to an unpacked backup, because a restore leaves them in their folder.
+pub(crate) fn keep_held_migrations(data: &Path, unpacked: &Path) {
+    let replaced = read(&data.join(MIGRATIONS_FILE)).unwrap_or_default();
+    if replaced.refused.is_empty() {
+        return;
+    }
+
+    Accepted::open(unpacked).update(|document| {
+        for (database, files) in replaced.refused {
+            document.refused.entry(database).or_default().extend(files);
+        }
+        for (handler, hashes) in replaced.known {
+            for hash in hashes {
+                document.remember(&handler, &hash);
+            }
+        }
+    });
+}
+
+fn read(path: &Path) -> io::Result<Document> {
+    Ok(serde_json::from_slice(&fs::read(path)?)?)
+}
+
 fn inherited(data: &Path) -> Document {
-    let handlers = former_names::read(data).into_iter().map(|name| {
+    let mut names = former_names::read(data);
+    names.retain(|name| data.join(format!("handlers/{name}.wasm")).exists());
+    let handlers = names.into_iter().map(|name| {
         let migrated = fs::read_to_string(data.join(MIGRATED_FOLDER).join(name.as_str()));
         let hash = migrated.ok().filter(|hash| !hash.is_empty());
         (name, hash.map_or(Component::Unknown, Component::Version))

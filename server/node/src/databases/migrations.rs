@@ -28,8 +28,8 @@ pub(crate) struct Deployment {
     pub(crate) handler: HandlerName,
     /// True if the handler has a version that can go on serving.
     pub(crate) is_replacement: bool,
-    /// True for a new file that the node finds at its start. It applies no file of any refused version.
-    pub(crate) is_at_start: bool,
+    /// True if the version is refused when a file is held, because it may need that file.
+    pub(crate) needs_all_files: bool,
     /// The handlers whose refused versions keep their files.
     pub(crate) holders: BTreeSet<HandlerName>,
 }
@@ -62,10 +62,14 @@ impl Database {
             }
             applied?;
 
-            let held: BTreeSet<String> = held.into_values().collect();
+            // A file that was moved away is still held when it returns.
+            let released = migrations
+                .files()
+                .filter(|file| !held.contains_key(&file.number()));
+            let released: BTreeSet<&String> = released.map(|file| &file.name).collect();
             self.accepted.update(|document| {
                 let refused = document.refused.entry(self.settings.name.clone()).or_default();
-                refused.retain(|checksum, _| held.contains(checksum));
+                refused.retain(|_, file| !released.contains(&file.name));
             });
             Ok(wanted)
         })
@@ -118,7 +122,7 @@ impl Database {
     async fn held_files(&self, migrations: &Migrations, deployment: &Deployment) -> Result<Checksums, Error> {
         let database = &self.settings.name;
         let mut refused = self.accepted.refused(database);
-        refused.retain(|_, file| deployment.is_at_start || deployment.holders.contains(&file.handler));
+        refused.retain(|_, file| deployment.holders.contains(&file.handler));
         if refused.is_empty() {
             return Ok(Checksums::new());
         }
@@ -132,10 +136,11 @@ impl Database {
         {
             let name = &file.name;
             match (refused.get(&file.checksum), first) {
-                (Some(own), _) if deployment.is_at_start && own.handler == deployment.handler => {
+                (Some(RefusedFile { handler, .. }), _) if deployment.needs_all_files => {
                     return Err(Error::Misconfigured(format!(
-                        "the migration `{name}` of the database `{database}` came with a refused version, so a start \
-                         does not apply it; remove the file unless this version needs it"
+                        "the migration `{name}` of the database `{database}` came with a refused version of \
+                         `{handler}`; deploy a corrected `{handler}` first, or move the file away if `{}` does not need it",
+                        deployment.handler
                     )));
                 }
                 (Some(RefusedFile { handler, .. }), _) => {
@@ -145,7 +150,7 @@ impl Database {
                 (None, Some((earlier, handler))) => {
                     return Err(Error::Misconfigured(format!(
                         "the migration `{name}` of the database `{database}` follows `{}`, which came with a refused \
-                         version of `{handler}`; remove that file, or apply it with `cleave deploy` of `{handler}`",
+                         version of `{handler}`; remove that file, or deploy a corrected `{handler}`",
                         earlier.name
                     )));
                 }

@@ -51,7 +51,7 @@ impl Handlers {
         handler.warnings.extend(self.public.api().notes(name).cloned());
         handler
             .warnings
-            .extend(self.databases.warnings(&handler.grants.databases, name));
+            .extend(self.databases.warnings(&handler.grants.databases));
         let artifact = entry.version.as_ref().map(Version::artifact);
         if let Some(artifact) = artifact {
             handler

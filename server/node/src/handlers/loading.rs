@@ -30,6 +30,8 @@ pub(super) struct Loading {
     _replaced: DropGuard,
     /// Progress of the compilation. `None` while the file is read, and if its code is cached.
     pub(super) compiling: Option<Arc<CompileProgress>>,
+    /// True for a new component that has passed its checks at the start.
+    pub(super) is_ready_to_migrate: bool,
 }
 
 /// A file to load.
@@ -59,6 +61,7 @@ impl Handlers {
         let loading = Loading {
             _replaced: replaced.clone().drop_guard(),
             compiling: None,
+            is_ready_to_migrate: false,
         };
         let mut table = self.table.write();
         table.entries.entry(name.clone()).or_default().loading = Some(loading);
@@ -71,7 +74,7 @@ impl Handlers {
     pub(crate) async fn finish_load(&self, load: FileLoad) {
         let loaded = async {
             let mut version = self.load(&load.path, &load.name, Some(&load)).await;
-            if self.version(&load.name).is_some() {
+            if version.is_err() && !self.was_file_accepted(&load).await {
                 version = self.hold_if_refused(&load.name, version).await;
             }
             let version = version?;
@@ -81,6 +84,43 @@ impl Handlers {
         let loaded = load.replaced.run_until_cancelled(loaded).await;
         if let Some(outcome) = loaded {
             self.record_load_result(&load, outcome);
+        }
+    }
+
+    async fn was_file_accepted(&self, load: &FileLoad) -> bool {
+        let hash = self.hash_file(&load.path).await;
+        hash.is_ok_and(|hash| self.databases.was_accepted(&load.name, &hash))
+    }
+
+    /// Waits for the checks of the other files that share a database with a handler. A refusal holds the pending files.
+    pub(super) async fn wait_for_other_checks(&self, name: &HandlerName) {
+        let mut changes = self.changes();
+        if let Some(entry) = self.table.write().entries.get_mut(name)
+            && let Some(loading) = &mut entry.loading
+        {
+            loading.is_ready_to_migrate = true;
+        }
+        self.notify_changed();
+
+        let databases = self.config.grants(name).databases;
+        let shares_database = |other: &HandlerName| {
+            self.config
+                .grants(other)
+                .databases
+                .iter()
+                .any(|database| databases.contains(database))
+        };
+        loop {
+            let is_waiting = self.table.read().entries.iter().any(|(other, entry)| {
+                entry
+                    .loading
+                    .as_ref()
+                    .is_some_and(|loading| !loading.is_ready_to_migrate)
+                    && shares_database(other)
+            });
+            if !is_waiting || changes.changed().await.is_err() {
+                return;
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! The step of a deployment between its checks and the switch: the migration of the handler's databases.
 //!
-//! A version that fails a check changes no database, and the pending files are held for its handler. The start of an
-//! accepted component is no deployment: it applies no file that came later.
+//! A version that fails a check changes no database, and the pending files are held for the next new component of its
+//! handler. The start of an accepted component is no deployment: it applies no file that came later.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,14 +11,17 @@ use protocol::HandlerName;
 use protocol::api::attention::Concern;
 
 use super::{Handlers, Version};
-use crate::databases::{Deployment, Migrated};
+use crate::databases::{ComponentStatus, Deployment, Migrated};
 
 impl Handlers {
     /// Checks and migrates the databases of a handler for a version that a user deploys.
     pub(super) async fn migrate(&self, name: &HandlerName, version: &Version) -> Result<Migrated, Rejection> {
         let databases = self.config.grants(name).databases;
-        let migrated = self.databases.deploy(&databases, &self.deployment(name)).await;
-        if self.is_accepted(name, version) {
+        let migrated = self
+            .databases
+            .deploy(&databases, &self.deployment(name, version))
+            .await;
+        if self.was_accepted(name, version) {
             return migrated;
         }
         self.hold_if_refused(name, migrated).await
@@ -47,32 +50,39 @@ impl Handlers {
         version: &Version,
     ) -> Result<MigrationState, Rejection> {
         let databases = self.config.grants(name).databases;
-        let is_accepted = self.is_accepted(name, version);
+        let status = self.status(name, version);
+        let is_at_start = !self.is_initial_scan_done();
+        let is_accepted =
+            status == ComponentStatus::Accepted || status == ComponentStatus::Unrecorded && is_at_start;
         // An upload has migrated already. Files that appeared since then are not its migrations.
         let is_uploaded = self.is_uploaded(name, path).await;
-        let mut deployment = self.deployment(name);
         let migrated = match self.version(name) {
             _ if databases.is_empty() || is_uploaded && is_accepted => Migrated::new(),
             None if is_accepted => {
                 self.databases.resume(&databases, name).await;
                 Migrated::new()
             }
-            None => {
-                deployment.is_at_start = !self.is_initial_scan_done();
-                self.databases.deploy(&databases, &deployment).await?
+            None if is_at_start && self.databases.has_pending(&databases).await => {
+                if status == ComponentStatus::Incompatible {
+                    // The file of the accepted version is gone, so this one serves. It does not become the accepted one.
+                    tracing::warn!(handler = %name, "`{name}.wasm` was refused, and serves without its migrations");
+                    self.databases.resume(&databases, name).await;
+                    return Ok(MigrationState::Done);
+                }
+                if !self.was_accepted(name, version) {
+                    self.wait_for_other_checks(name).await;
+                }
+                self.migrate(name, version).await?
             }
-            Some(active) if active.artifact().hash == version.artifact().hash => {
-                // This is also how a user takes back a refused file.
-                deployment.holders.insert(name.clone());
-                self.databases.deploy(&databases, &deployment).await?
-            }
-            Some(_) => {
+            Some(active) if active.artifact().hash != version.artifact().hash => {
                 // The table reports the refusal, and checks again when a caller changes.
-                let _ = self
-                    .hold_if_refused(name, self.check_replaces(name, version))
-                    .await;
+                if let Err(rejection) = self.check_replaces(name, version) {
+                    self.databases.set_incompatible(name, &version.file_hash);
+                    self.databases.refuse(&databases, name, rejection).await;
+                }
                 return Ok(MigrationState::Waiting);
             }
+            _ => self.migrate(name, version).await?,
         };
         self.databases.accept(name, &version.file_hash, migrated);
         Ok(MigrationState::Done)
@@ -135,23 +145,40 @@ impl Handlers {
         self.databases.concerns(&users).await
     }
 
-    fn is_accepted(&self, name: &HandlerName, version: &Version) -> bool {
+    fn status(&self, name: &HandlerName, version: &Version) -> ComponentStatus {
         self.databases
-            .is_accepted(name, &version.file_hash, &version.artifact().hash)
+            .status(name, &version.file_hash, &version.artifact().hash)
     }
 
-    fn deployment(&self, name: &HandlerName) -> Deployment {
+    fn was_accepted(&self, name: &HandlerName, version: &Version) -> bool {
+        self.status(name, version) == ComponentStatus::Accepted
+            || self.databases.was_accepted(name, &version.file_hash)
+    }
+
+    fn deployment(&self, name: &HandlerName, version: &Version) -> Deployment {
         let is_replacement = self.version(name).is_some();
+        let is_new = !self.was_accepted(name, version);
         let table = self.table.read();
-        // A version that was refused can fit its callers together with this one.
-        let holders = table.entries.iter().filter(|(other, entry)| {
-            *other != name && (entry.pending_version.is_none() || entry.migration == MigrationState::Waiting)
+        // New versions that have passed their checks together share their files.
+        let others = table.entries.iter().filter(|(other, entry)| {
+            let has_passed = entry.migration != MigrationState::Waiting
+                && entry
+                    .pending_version
+                    .as_ref()
+                    .is_some_and(|pending| !self.was_accepted(other, pending))
+                || entry
+                    .loading
+                    .as_ref()
+                    .is_some_and(|loading| loading.is_ready_to_migrate);
+            *other != name && !(is_new && has_passed)
         });
+        let holders = others.map(|(other, _)| other).chain((!is_new).then_some(name));
         Deployment {
             handler: name.clone(),
             is_replacement,
-            is_at_start: false,
-            holders: holders.map(|(other, _)| other.clone()).collect(),
+            // At the start, a refusal would leave the handler without a version.
+            needs_all_files: is_new && (is_replacement || self.is_initial_scan_done()),
+            holders: holders.cloned().collect(),
         }
     }
 }

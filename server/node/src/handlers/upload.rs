@@ -32,17 +32,18 @@ impl Handlers {
         self.hold_if_refused(name, self.check_replaces(name, &version))
             .await?;
         let migrated = match self.migrations_of_promotion(name, bytes) {
-            Some(migrated) => migrated,
+            Some(migrated) => self.databases.with_accepted(migrated),
             None => self.migrate(name, &version).await?,
         };
-        self.databases.accept(name, &version.file_hash, migrated);
 
         let modified = modified_time(&temporary.0).await;
         if let Some(entry) = self.table.write().entries.get_mut(name) {
             entry.uploaded = modified;
         }
-        let renamed = tokio::fs::rename(&temporary.0, folder.join(format!("{name}.wasm"))).await;
+        // Without an await, so that a cancelled upload cannot end between these two steps.
+        let renamed = std::fs::rename(&temporary.0, folder.join(format!("{name}.wasm")));
         renamed.map_err(|error| write_rejection(folder, name, &error))?;
+        self.databases.accept(name, &version.file_hash, migrated);
         Ok(version.short_hash().to_owned())
     }
 

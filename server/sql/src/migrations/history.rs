@@ -48,7 +48,7 @@ impl<'d> History<'d> {
         wanted: &Checksums,
     ) -> Result<Vec<&'m MigrationFile>, InvalidInput> {
         self.check_ended(migrations)?;
-        self.check_numbers(migrations)?;
+        self.check_numbers(migrations, wanted)?;
         self.check_texts(migrations)?;
 
         let new = wanted
@@ -85,7 +85,7 @@ impl<'d> History<'d> {
         ))
     }
 
-    fn check_numbers(&self, migrations: &Migrations) -> Result<(), InvalidInput> {
+    fn check_numbers(&self, migrations: &Migrations, wanted: &Checksums) -> Result<(), InvalidInput> {
         let mut by_checksum = HashMap::new();
         let mut by_title = HashMap::new();
         for (number, record) in &self.records {
@@ -99,7 +99,10 @@ impl<'d> History<'d> {
         }
 
         let database = self.database;
-        for file in migrations.files().filter(|file| !self.is_applied(file)) {
+        let files = migrations
+            .files()
+            .filter(|file| wanted.contains_key(&file.number()));
+        for file in files.filter(|file| !self.is_applied(file)) {
             let name = &file.name;
             if let Some(former) = file
                 .checksums()

@@ -101,6 +101,13 @@ impl<C: Driver> Run<'_, C> {
                     "the migration `{name}` of the database `{database}` {reason}"
                 ))
             })?;
+            if let Some(line) = up.down_line {
+                tracing::info!(
+                    database,
+                    "leaving out the down section in line {line} of `{}`",
+                    file.name
+                );
+            }
             completed.push((file, complete(&file.migration, &up, self.system)));
         }
 

@@ -1,7 +1,7 @@
 //! `UpSection`: a migration without the statements that revert it. Pure.
 //!
 //! Many tools keep both directions in one file, below comments such as `-- +goose Up` and `-- Down`. A comment that may
-//! or may not be such a marker is an error, because either guess can lose data.
+//! or may not be such a marker is an error, because either guess can lose data. So a plain `-- Down` needs a plain `-- Up`.
 
 mod marker;
 
@@ -27,6 +27,8 @@ pub(crate) struct UpSection {
     pub(crate) text: String,
     /// True if a comment asks to run it without a transaction.
     pub(crate) has_no_transaction: bool,
+    /// The line in which the first down section begins.
+    pub(crate) down_line: Option<usize>,
 }
 
 impl UpSection {
@@ -79,8 +81,11 @@ struct Reader<'t> {
     is_in_statement: bool,
     /// The first comment that begins a part which runs.
     up_marker: Option<&'t str>,
+    has_plain_up: bool,
     /// Position of the comment that begins the present part, if that reverts and the comment is not that of a tool.
     plain_down: Option<usize>,
+    /// Position of the first such comment with statements below it.
+    plain_cut: Option<usize>,
     /// Numbers of the tokens that run, and of those that do not.
     kept: usize,
     dropped: usize,
@@ -128,17 +133,24 @@ impl<'t> Reader<'t> {
                 }
                 self.begin(Part::Up, at);
                 self.up_marker.get_or_insert(comment);
+                self.has_plain_up |= !marker.is_of_tool;
             }
             Meaning::Down if self.part == Part::Up => {
                 self.begin(Part::Down, at);
                 self.plain_down = (!marker.is_of_tool).then_some(at);
                 self.suspect = None;
+                self.section.down_line = self.section.down_line.or_else(|| Some(self.line(at)));
             }
             Meaning::Down => {
-                // The tool would have run the statements above its own marker.
-                if let Some(plain) = self.plain_down.filter(|_| marker.is_of_tool && self.dropped > 0) {
+                // If this is the real marker, the statements above it are meant to run.
+                if let Some(plain) = self.plain_down.filter(|_| self.dropped > 0) {
                     return Err(self.unclear_comment(plain));
                 }
+            }
+            Meaning::DownHeading
+                if self.part == Part::Up && (marker.is_of_tool || self.up_marker.is_some()) =>
+            {
+                self.unclear = Some((at, marker.meaning));
             }
             // The header of a file often describes its rollback.
             _ if self.part == Part::Down || self.kept == 0 => {}
@@ -154,6 +166,7 @@ impl<'t> Reader<'t> {
         self.is_in_statement = !token.is(";");
         if self.part == Part::Down {
             self.dropped += 1;
+            self.plain_cut = self.plain_cut.or(self.plain_down);
             return Ok(());
         }
         match self.unclear.take() {
@@ -196,6 +209,9 @@ impl<'t> Reader<'t> {
         if self.kept == 0 && self.dropped > 0 && self.up_marker.is_none() {
             return Err("has only statements that revert; write `-- Up` above those that are to run".into());
         }
+        if let Some(at) = self.plain_cut.filter(|_| !self.has_plain_up) {
+            return Err(self.unclear_comment(at));
+        }
 
         self.leave_out(self.text.len()..self.text.len());
         Ok(self.section)
@@ -206,8 +222,12 @@ impl<'t> Reader<'t> {
         before.is_empty() || before.ends_with(['\n', '\r'])
     }
 
+    fn line(&self, at: usize) -> usize {
+        self.text[..at].matches('\n').count() + 1
+    }
+
     fn unclear_comment(&self, at: usize) -> InvalidInput {
-        let line = self.text[..at].matches('\n').count() + 1;
+        let line = self.line(at);
         invalid!(
             "has a comment in line {line} that may mark an up or a down section; write `-- migrate:up` or \
              `-- migrate:down` if it does, or reword it"

@@ -197,7 +197,7 @@ async fn postgres_serves_reads_while_a_migration_waits_and_then_uses_the_new_typ
 #[tokio::test]
 async fn down_files_and_sections_never_run() {
     let (_folder, database) = sqlite().await;
-    let add = &b"INSERT INTO t SELECT count(*), 'a' FROM t;\r\n-- Down\r\nDROP TABLE t;\r\n"[..];
+    let add = &b"-- Up\r\nINSERT INTO t SELECT count(*), 'a' FROM t;\r\n-- Down\r\nDROP TABLE t;\r\n"[..];
     let pairs = [
         ("2_a.up.sql", "2_a.DOWN.SQL"),
         ("V3__a.sql", "U3__a.sql"),
@@ -235,6 +235,15 @@ async fn renumbered_file_does_not_run_again() {
             "{error}"
         );
     }
+
+    // A file that is only pending does not keep others from running.
+    let pending = tempfile::tempdir().unwrap();
+    std::fs::write(pending.path().join("3_prices.sql"), cents).unwrap();
+    let migrations = Migrations::read(pending.path()).unwrap();
+    migrations
+        .apply_only(settings, &Default::default())
+        .await
+        .unwrap();
 
     let error = migrate(settings, &merged).await.unwrap_err();
     let advice = error.split('`').find(|part| part.starts_with("UPDATE")).unwrap();

@@ -72,22 +72,30 @@ fn of_tool(comment: &str, words: &[&str]) -> Option<Meaning> {
     let has_sign =
         |tool: &str| comment.contains(&format!("+{tool}")) || comment.contains(&format!("{tool}:"));
     let is_tool = |name: &str| match name {
-        "goose" | "migrate" => words.len() == 2 || has_sign(name),
+        "goose" if words.len() == 2 => true,
+        "goose" | "migrate" => has_sign(name),
         _ => words.len() == 2 && comment.contains(&format!("+{name}")),
     };
     Some(match *words {
         // goose, dbmate, sql-migrate and their ports
         [tool, "up", ..] if is_tool(tool) => Meaning::Up,
-        [tool, "down", ..] if is_tool(tool) => Meaning::Down,
+        [tool, "down"]
+        | [tool, "down", "notransaction"]
+        | [tool, "down", "transaction", "true" | "false"]
+            if is_tool(tool) =>
+        {
+            Meaning::Down
+        }
+        [tool, "down", ..] if is_tool(tool) => Meaning::DownHeading,
         // Play
         ["ups", ..] if comment.contains("!ups") => Meaning::Up,
         ["downs", ..] if comment.contains("!downs") => Meaning::Down,
         // MyBatis and dbdeploy
-        ["undo", ..] if comment.contains("@undo") => Meaning::Down,
+        ["undo"] if comment.contains("@undo") => Meaning::Down,
+        ["undo", ..] if comment.contains("@undo") => Meaning::DownHeading,
         _ if ends_sentence(comment) => return None,
-        // node-pg-migrate and tern
-        ["up", "migration"] => Meaning::Up,
-        ["down", "migration"] | ["create", "above", "drop", "below"] => Meaning::Down,
+        // tern
+        ["create", "above", "drop", "below"] => Meaning::Down,
         // Liquibase, whose rollbacks are comments
         ["changeset", ..] => Meaning::Other,
         _ => return None,
@@ -97,6 +105,11 @@ fn of_tool(comment: &str, words: &[&str]) -> Option<Meaning> {
 fn of_heading(comment: &str, words: &[&str]) -> Option<Meaning> {
     let is_filler = |word: &str| FILLERS.contains(&word) || word.bytes().all(|byte| byte.is_ascii_digit());
     let is_rollback = |word: &str| ROLLBACK_WORDS.contains(&word);
+    // "down 10%" and "down the migration" can be parts of a sentence.
+    let is_bare = words
+        .iter()
+        .all(|word| ["down", "downs", "migration", "migrate"].contains(word) || is_rollback(word));
+    let down = if is_bare { Meaning::Down } else { Meaning::DownHeading };
     let begins_with_down = words.first() == Some(&"down");
     let words: Vec<&str> = words.iter().copied().filter(|word| !is_filler(word)).collect();
     let is_heading = |first: &str| {
@@ -117,8 +130,8 @@ fn of_heading(comment: &str, words: &[&str]) -> Option<Meaning> {
     Some(match words[..] {
         ["down"] if ends_sentence(comment) => Meaning::DownSentence,
         ["up"] if !ends_sentence(comment) => Meaning::Up,
-        ["down" | "downs"] => Meaning::Down,
-        ["down", other] | [other, "down"] if is_rollback(other) => Meaning::Down,
+        ["down" | "downs"] => down,
+        ["down", other] | [other, "down"] if is_rollback(other) => down,
         // Its statements are inside of the block.
         _ if comment.starts_with("/*") && comment.contains(';') => return None,
         ["down", ..] if is_heading("down") => Meaning::DownHeading,

@@ -23,8 +23,8 @@ fn down_sections_of_migrations_are_left_out() {
         ("-- +micrate Up", "-- +micrate Down"),
         ("-- Up Migration", "-- Down Migration"),
         ("-----\n-- Up\n-----", "-----\n-- Down\n-----"),
-        ("", "--down"),
-        ("", "-- ==== DOWN (rollback) ===="),
+        ("--up", "--down"),
+        ("-- ==== UP ====", "-- ==== DOWN (rollback) ===="),
         ("/* up */", "/*\n * down\n */"),
         ("", "---- create above / drop below ----"),
         ("-- // first", "-- //@UNDO"),
@@ -76,6 +76,17 @@ fn unclear_comments_of_migrations_are_refused() {
             "line 4",
         ),
         ("SELECT 1;\n-- down\nSELECT 2;\n-- +goose Down", "line 2"),
+        ("-- up 5%\nSELECT 1;\n-- down 10%\nSELECT 2", "line 3"),
+        ("-- Up\nSELECT 1;\n-- down the migration\nSELECT 2", "line 3"),
+        ("SELECT 1;\n-- Round them\n-- down\nSELECT 2", "line 3"),
+        ("SELECT 1;\n-- This has no\n-- down migration\nSELECT 2", "line 3"),
+        ("SELECT 1;\n-- migrate: down payments\nSELECT 2", "line 2"),
+        ("-- +goose Up\nSELECT 1;\n-- down\nSELECT 2", "line 3"),
+        (
+            "-- Up\nSELECT 1;\n-- down\nSELECT 2;\n-- Down\nSELECT 3",
+            "line 3",
+        ),
+        ("-- Up\n-- Down 2\nDROP TABLE t", "line 2"),
         ("-- Down\nDROP TABLE t", "only statements that revert"),
     ] {
         let error = running(text, System::Sqlite).expect_err(text).to_string();
