@@ -78,7 +78,7 @@ pub enum Settlement {
 ///   it is unknown whether it took effect.
 /// - A leased message belongs to its consumer until the lease ends. Then the attempt counts as failed with
 ///   [`crate::lease_expired`], and a later settlement returns [`Settled::Stale`] and changes nothing. The exception is
-///   [`Settlement::Done`]: it ends the message, even a dead one, unless that has been leased again.
+///   [`Settlement::Done`]: it ends the message, even a dead one, unless that has been leased again or has a new body.
 /// - Ready messages are leased by priority, then by age.
 /// - Messages with the same order key are leased in the order in which they were sent, one at a time. Other messages do
 ///   not wait for them. A dead message does not hold up its successors.

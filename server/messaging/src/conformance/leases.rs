@@ -9,7 +9,7 @@ use super::case::{
     CLOCK_DIFFERENCE_MAX, Case, CaseResult, Context, HOUR, LONG, SHORT, case, ensure, ensure_eq, eventually,
     fixed, lease_next,
 };
-use crate::{Fence, NewMessage, Settled, Settlement, lease_expired};
+use crate::{Edit, Fence, NewMessage, Settled, Settlement, lease_expired};
 
 pub fn cases() -> Vec<Case> {
     vec![
@@ -18,6 +18,7 @@ pub fn cases() -> Vec<Case> {
         case!(failure_after_the_lease_is_stale),
         case!(success_after_the_lease_ends_the_message),
         case!(success_cannot_replace_a_failure),
+        case!(late_success_spares_a_new_body),
         case!(extended_lease_ends_later),
         case!(extension_can_end_a_lease_early),
     ]
@@ -171,6 +172,30 @@ async fn success_after_the_lease_ends_the_message(context: &Context) -> CaseResu
     ensure!(
         left.is_empty(),
         "a late success leaves no message behind: {left:?}"
+    );
+    Ok(())
+}
+
+async fn late_success_spares_a_new_body(context: &Context) -> CaseResult {
+    let id = context.send(context.message()).await?;
+    let late = context.lease_shortly().await?;
+    eventually(|| async {
+        let edit = Edit {
+            body: Some("new".into()),
+            ..Edit::default()
+        };
+        ensure!(
+            context.engine.edit(&context.queue, id, edit).await?,
+            "a lease expires"
+        );
+        Ok(())
+    })
+    .await?;
+
+    ensure_eq!(
+        context.finish(&late).await?,
+        Settled::Stale,
+        "the new body has not been processed"
     );
     Ok(())
 }

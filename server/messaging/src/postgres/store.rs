@@ -149,8 +149,14 @@ pub(super) async fn lease(
     let rows = sqlx::query(
         "SELECT _id, _lease, _attempt, _tries, _until_ms, _timeout_ms, _enqueued_ms, _due_ms, _order_key, _topic, \
          _envelope, \
-         CASE WHEN sum(octet_length(_body)) OVER (ORDER BY _priority DESC, _id) - octet_length(_body) < $4 THEN _body END \
-         FROM cleave.lease($1, $2, $3) ORDER BY _priority DESC, _id", ) .bind(queue.as_str()) .bind(i64::from(count)) .bind(to_ms(length)).bind(ANSWER_BYTES_MAX as i64)
+         CASE WHEN sum(octet_length(_body)) OVER (ORDER BY _priority DESC, _id) - octet_length(_body) < $4 \
+           THEN _body END \
+         FROM cleave.lease($1, $2, $3) ORDER BY _priority DESC, _id",
+    )
+    .bind(queue.as_str())
+    .bind(i64::from(count))
+    .bind(to_ms(length))
+    .bind(ANSWER_BYTES_MAX as i64)
     .fetch_all(connection)
     .await?;
     let mut leases = Vec::with_capacity(rows.len());

@@ -227,6 +227,8 @@ impl Queues {
                     self.check_size(name, message.payload.len())?;
                 }
                 let head = &mut message.head;
+                // A late success concerns the old body.
+                head.lease_number += u32::from(edit.body.is_some() && head.lease_number > 0);
                 head.priority = edit.priority.unwrap_or(head.priority);
                 head.tries = edit.tries.unwrap_or(head.tries);
                 if let (Some(delay), Phase::Ready) = (edit.delay, head.phase) {

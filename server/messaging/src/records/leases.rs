@@ -1,6 +1,6 @@
 //! Leases messages of [`Queues`], and settles or ends their leases.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use protocol::QueueName;
@@ -10,6 +10,7 @@ use super::index::QueueRate;
 use super::names::Kind;
 use super::queues::{CHANGES_MAX, Queues};
 use super::record::{Content, Head, Phase};
+use super::store::OPERATION_TIMEOUT;
 use crate::{Fence, Lease, MessageId, Result, Settled, Settlement, lease_expired};
 
 /// Time after its end at which other machines end the lease of a machine that has not done so.
@@ -28,6 +29,7 @@ impl Queues {
         }
         let starts = self.take_starts(name, picked.ids.len() as u32).await?;
         picked.truncate(starts as usize);
+        let begun = Instant::now();
         let attempts: Vec<_> = picked
             .ids
             .iter()
@@ -40,6 +42,10 @@ impl Queues {
                 Ok(lease) => leases.extend(lease),
                 Err(error) => failure = Some(error),
             }
+        }
+        // If the follower is far behind, another machine can already have the message or the next one of its key.
+        if begun.elapsed() > OPERATION_TIMEOUT {
+            leases.retain(|lease: &Lease| lease.until_ms > self.clock.now_ms());
         }
         match failure {
             Some(error) if leases.is_empty() => return Err(error),

@@ -42,7 +42,7 @@ pub(crate) struct Queues {
     pub store: Store,
     pub(super) index: Index,
     pub clock: Clock,
-    /// Messages that are being read or changed.
+    /// Messages that are being read.
     reads: Window,
     /// New messages that are being written.
     pub(super) sends: Window,
@@ -131,7 +131,10 @@ impl Queues {
             let Some(seq) = self.record_of(name, id).await? else {
                 return Ok(None);
             };
-            if let Some(record) = self.read_record(seq).await? {
+            let record = self.read_record(seq).await?;
+            drop(transfer);
+
+            if let Some(record) = record {
                 let mut message = Change {
                     head: record.head()?,
                     payload: record.data.payload.clone(),
@@ -145,7 +148,6 @@ impl Queues {
                     return Ok(Some(result));
                 }
             }
-            drop(transfer);
             self.set_missing(name, id, seq);
             if tries > 1 {
                 self.index.wait_for_successor(name, id, seq).await;

@@ -207,9 +207,10 @@ pub(in crate::postgres) async fn edit(
     if let Some(history) = &edit.history {
         set_history(connection, queue, id, history).await?;
     }
+    // A new body raises the number of the lease, because a late success concerns the old one.
     let result = sqlx::query(
         "UPDATE cleave.messages m SET body = coalesce($3, m.body), priority = coalesce($4, m.priority), \
-           tries = coalesce($5, m.tries), \
+           tries = coalesce($5, m.tries), lease = m.lease + ($3 IS NOT NULL AND m.lease > 0)::integer, \
            due_ms = CASE WHEN $6 IS NULL OR m.state = 5 THEN m.due_ms ELSE cleave.now_ms() + $6 END, \
            state = CASE WHEN $6 IS NULL OR m.state IN (3, 5) THEN m.state WHEN $6 > 0 THEN 2 ELSE 0 END \
          WHERE m.id = $1 AND m.queue = $2 AND m.state IN (0, 2, 3, 5)",

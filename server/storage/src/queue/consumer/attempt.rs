@@ -170,7 +170,12 @@ impl Attempt {
     /// Returns how long settling is tried. After the lease, engines accept only a success whose effects are stored.
     fn settling_time(&self) -> Duration {
         let is_complete = matches!(self.outcome, AttemptOutcome::Done) && self.effects.is_none();
-        if is_complete && !self.context.tasks.is_cancelled() {
+        // Unsettled attempts hold up a queue that has moved away from a lost engine.
+        let is_current = Arc::ptr_eq(
+            &self.lease.engine,
+            &self.context.queues.connected(&self.context.queue),
+        );
+        if is_complete && is_current && !self.context.tasks.is_cancelled() {
             SUCCESS_KEPT
         } else {
             self.context.lease

@@ -165,17 +165,19 @@ pub(crate) fn set_history(connection: &Connection, id: MessageId, history: &Hist
     )
 }
 
-/// Changes a message.
+/// Changes a message. A new body raises the number of its lease, because a late success concerns the old one.
 pub(crate) fn edit(connection: &Connection, edited: &Edited<'_>) -> Result<()> {
     connection.execute(
         "UPDATE messages SET state = ?2, due_at = coalesce(?3, due_at), priority = coalesce(?4, priority), \
-         tries = coalesce(?5, tries), in_lane = order_key IS NOT NULL AND ?2 < 7 WHERE id = ?1",
+         tries = coalesce(?5, tries), lease = lease + (?6 AND lease > 0), \
+         in_lane = order_key IS NOT NULL AND ?2 < 7 WHERE id = ?1",
         (
             edited.id,
             edited.state as i64,
             edited.due_ms,
             edited.priority,
             edited.tries,
+            edited.body.is_some(),
         ),
     )?;
     connection.execute(
