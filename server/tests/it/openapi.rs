@@ -144,6 +144,8 @@ impl Checker<'_> {
         self.get(&endpoints::MESSAGE.at("notes").at(&id));
         self.get(&endpoints::MESSAGES.at("notes"));
         self.get(&endpoints::QUEUE.at("notes"));
+        std::fs::remove_dir_all(self.home.data().join("blobs")).expect("the folder exists");
+        self.send(&endpoints::ACCEPT_LOSS, &json!({"store": "blobs"}));
         self.send(&endpoints::DOCTOR, &json!({}));
         self.send(&endpoints::PLACE, &json!({"mode": "together"}));
     }
