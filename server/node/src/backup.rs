@@ -9,6 +9,7 @@ mod archive;
 mod create;
 mod data_folders;
 mod lost_stores;
+mod queue_moves;
 mod restore;
 
 use std::fs::{self, DirBuilder};

@@ -49,5 +49,6 @@ pub use agent::args::JoinArgs;
 pub use agent::join;
 pub use browser::open as open_browser;
 pub use child::child;
+pub use cleave_storage::queue::TARGET_LOST;
 pub use home::args::{NodeArgs, UpArgs, quoted};
 pub use home::up;

@@ -29,7 +29,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 The backup has handlers, state, queues, objects, the key of the cluster, machines and tokens, as
 they are at one moment. It does not have cleave.toml, or data in other servers, which it names.
 Run it on the machine of the node, as its user or as root. The node continues to serve.
-It fails while a store is lost; see `cleave accept-loss --help`.
+It fails while a queue moves, and while a store is lost; see `cleave accept-loss --help`.
 
 EXAMPLES:
   cleave backup shop.tar.gz                           of the running node
@@ -137,6 +137,9 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Error> {
     print(&format!("restored {}\n", describe(&restored.manifest, &note)))?;
     if let Some(replaced) = &restored.replaced {
         print(&format!("the former data is in {}\n", replaced.display()))?;
+    }
+    for warning in &restored.warnings {
+        eprint_line(&format!("warning: {warning}"));
     }
     print(&format!(
         "start it with `cleave up --data {}`\n",

@@ -19,6 +19,7 @@ mod engines;
 mod fake_handler;
 mod home_engine;
 mod import;
+mod left_behind;
 mod listing;
 mod moves;
 mod outbox;
@@ -33,6 +34,7 @@ mod stores;
 mod test_harness;
 #[cfg(test)]
 mod tests;
+mod used_servers;
 mod work;
 
 use std::collections::{BTreeMap, HashMap};
@@ -66,7 +68,7 @@ pub use engines::OpenError;
 pub use import::{has_data, import_state};
 pub use listing::{HandlerProblem, QueueListing};
 pub use messaging::Error;
-pub use moves::{MoveError, servers_of_moves};
+pub use moves::{MoveError, StoredMove, TARGET_LOST, stored_moves};
 pub use receiver::Receiver;
 pub use schedule::{Destination, Schedule, ScheduleRunner, parse_cron, parse_time_zone};
 pub use sender::current_sender;
@@ -109,6 +111,7 @@ struct Shared {
     /// Progress of the schedules that have sent a message since the start.
     schedules: Mutex<HashMap<QueueName, ScheduleProgress>>,
     moves: Arc<MoveFile>,
+    used_servers: used_servers::UsedServers,
     starting_move: tokio::sync::Mutex<()>,
 }
 
@@ -139,7 +142,7 @@ impl Queues {
         tasks: &Tasks,
     ) -> std::result::Result<Self, OpenError> {
         let moves = moves::read_moves(file, &settings).await?;
-        Self::open_with(HomeStorage::File(file), moves, settings, clock, tasks).await
+        Self::open_with(HomeStorage::File(file), file, moves, settings, clock, tasks).await
     }
 
     /// The same for a cluster whose home node can be replaced. Its database has everything that `file` has otherwise.
@@ -151,11 +154,12 @@ impl Queues {
         tasks: &Tasks,
     ) -> std::result::Result<Self, OpenError> {
         let moves = moves::read_no_moves(file).await?;
-        Self::open_with(HomeStorage::Cluster(lease), moves, settings, clock, tasks).await
+        Self::open_with(HomeStorage::Cluster(lease), file, moves, settings, clock, tasks).await
     }
 
     async fn open_with(
         storage: HomeStorage<'_>,
+        file: &Path,
         moves: MoveFile,
         settings: QueueSettings,
         clock: Clock,
@@ -174,6 +178,7 @@ impl Queues {
             edge_queues: ArcSwap::default(),
             schedules: Mutex::default(),
             moves: Arc::new(moves),
+            used_servers: used_servers::UsedServers::read(file),
             starting_move: tokio::sync::Mutex::default(),
         };
         let queues = Self {

@@ -7,6 +7,7 @@ use messaging::conformance::servers::{self, Server};
 use protocol::api::queues::{Message, QueueMove};
 use serde_json::{Value, json};
 
+use crate::attention::wait_concern;
 use crate::support::{CommandOutput, Home, Req, cleave, wait_for};
 
 /// Number of messages with order keys, and of these keys.
@@ -275,4 +276,116 @@ fn move_that_has_filled_redis_can_be_reversed() {
     assert_eq!(sizes(&home).len(), sent.len());
     run(&home, &["queue", "move", "orders", "--to", "sqlite"]).ok();
     assert_eq!(sizes(&home), sent);
+}
+
+/// Runs `backup` or `restore` on the data directory.
+fn run_on_data(home: &Home, command: &str) -> CommandOutput {
+    let data = home.data().display().to_string();
+    cleave(&[command, &format!("{data}.tgz"), "--force", "--data", &data])
+}
+
+#[test]
+#[ignore = "needs redis"]
+fn backup_is_refused_during_a_move_and_restore_names_a_later_one() {
+    let mut server = servers::redis(&[]);
+    let url = format!("redis://default:hunter2@{}", server.host());
+    let mut home = Home::with(&[]).start();
+    send_sizes(&home, &[1, 2]);
+    run_on_data(&home, "backup").ok();
+
+    server.kill();
+    restart_in_move(&mut home, ["sqlite", &url]);
+    let online = run(&home, &["backup", "-"]);
+    home.interrupt();
+    for output in [online, run_on_data(&home, "backup")] {
+        let refused = output.failed(1).stderr;
+        assert!(refused.contains("`orders` moves"), "{refused}");
+    }
+
+    server.restart();
+    home.restart();
+    run(&home, &["queue", "move", "orders"]).ok();
+    home.interrupt();
+    let said = run_on_data(&home, "restore").ok().stderr;
+    assert!(
+        said.contains("cleave queue move orders --to") && !said.contains("hunter2"),
+        "{said}"
+    );
+
+    home.restart();
+    run(&home, &["queue", "move", "orders", "--to", &url]).ok();
+    run_on_data(&home, "backup").ok();
+    home.interrupt();
+    let said = run_on_data(&home, "restore").ok().stderr;
+    assert!(!said.contains("warning"), "{said}");
+}
+
+#[test]
+#[ignore = "needs redis"]
+fn move_stops_when_its_target_is_emptied() {
+    let mut source = servers::redis(&[]);
+    let mut target = servers::redis(&[]);
+    let rules = format!("[queue.orders]\nengine = '{}'", source.url());
+    let mut home = Home::with(&[]).rules(&rules).start();
+    send_sizes(&home, &[1, 2, 3]);
+    let first = messages(&home)[0].id;
+    source.kill();
+    start_move(&home, &target.url());
+
+    // The loss comes between the copy of a message and the deletion of its original.
+    home.kill();
+    let file = home.data().join("queue-moves.json");
+    let mut records: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+    records["orders"]["batch"] = json!([{"original": first, "copy": 1, "due_ms": 0, "is_dead": false}]);
+    records["orders"]["copied"] = json!(1);
+    std::fs::write(&file, records.to_string()).unwrap();
+    target.restart_empty();
+    source.restart();
+    home.restart();
+
+    let stopped = run(&home, &["queue", "move", "orders"]).failed(1).stderr;
+    assert!(stopped.contains("was emptied"), "{stopped}");
+    wait_concern(&home, "queue", "orders", "was emptied");
+    let state: QueueMove = home.api.get("/api/v1/queues/orders/move");
+    assert_eq!((state.copied, state.remaining), (0, Some(3)));
+
+    for engine in [source.url(), target.url()] {
+        run(&home, &["queue", "move", "orders", "--to", &engine]).ok();
+        assert_eq!(sizes(&home), [1, 2, 3]);
+    }
+}
+
+#[test]
+#[ignore = "needs redis"]
+fn only_own_messages_count_as_left_in_a_shared_server() {
+    let server = servers::redis(&[]);
+    let url = server.url();
+    let without = format!("[queue.other]\nengine = '{url}'\n");
+    let with = |engine: &str| format!("{without}[queue.orders]\nengine = '{engine}'");
+    let restart = |home: &mut Home, rules: &str| {
+        home.interrupt();
+        std::fs::write(home.rules_file(), rules).unwrap();
+        home.restart();
+    };
+    let assert_none_left = |home: &Home| {
+        let concerns = home.api.send(Req::get("/api/v1/attention")).text();
+        assert!(!concerns.contains("will not be processed"), "{concerns}");
+    };
+
+    let neighbour = Home::with(&[]).rules(&with(&url)).start();
+    send_sizes(&neighbour, &[1]);
+    let mut home = Home::with(&[]).rules(&with("sqlite")).start();
+    assert_none_left(&home);
+
+    restart(&mut home, &with(&url));
+    send_sizes(&home, &[2]);
+    restart(&mut home, &without);
+    wait_concern(&home, "queue", "orders", "2 messages in `redis://");
+
+    restart(&mut home, &with(&url.replace("127.0.0.1", "localhost")));
+    assert_none_left(&home);
+
+    run(&home, &["queue", "move", "orders", "--to", "sqlite"]).ok();
+    send_sizes(&neighbour, &[3]);
+    assert_none_left(&home);
 }

@@ -46,6 +46,7 @@ enum Command {
     MoveBack,
     Restart,
     Settle,
+    TryBackup,
 }
 
 /// A message that the queue must have, or that has run since the last check.
@@ -163,6 +164,7 @@ impl Operator {
             Command::MoveBack => self.move_to(self.former.clone().expect("the queue has moved")),
             Command::Restart => self.restart(),
             Command::Settle => self.settle(),
+            Command::TryBackup => self.try_backup(),
         }
 
         let delayed = self.jobs.values().filter(|job| job.key == Some(DELAYED));
@@ -282,6 +284,29 @@ impl Operator {
         });
     }
 
+    /// Tries a backup, which must fail during a move, and only then. The move can end meanwhile.
+    fn try_backup(&self) {
+        let is_moving = || {
+            let response = self.home.api.send(Req::get("/api/v1/queues/jobs/move"));
+            response.status != 404 && !response.expect::<QueueMove>().is_complete
+        };
+        let folder = tempfile::tempdir().expect("a directory for the backup");
+        let file = folder.path().join("backup.tar.gz");
+
+        let was_moving = is_moving();
+        let output = cleave(&["backup", &file.to_string_lossy(), "--server", &self.home.url()]);
+        if output.code == Some(0) {
+            assert!(!is_moving(), "a backup was made during a move");
+        } else {
+            assert!(
+                was_moving && output.stderr.contains("`jobs` moves"),
+                "{}",
+                output.stderr
+            );
+            assert!(!file.exists());
+        }
+    }
+
     /// Makes a backup of a settled queue, with some waiting messages.
     fn back_up(&mut self) -> Backup {
         println!("backup in {}", self.engine);
@@ -328,10 +353,11 @@ impl Operator {
     fn visit(&mut self, engine: String) {
         use Command::{
             DeleteDead, DeleteId, DeleteKey, MoveBack, Pause, Purge, Restart, Resume, Retry, Settle,
+            TryBackup,
         };
 
         let mut commands = vec![
-            DeleteKey, DeleteDead, DeleteId, Retry, Retry, Pause, Resume, Restart, Settle,
+            DeleteKey, DeleteDead, DeleteId, Retry, Retry, Pause, Resume, Restart, Settle, TryBackup,
         ];
         commands.extend([MoveBack; 2]);
         commands.extend(self.random.random_bool(0.5).then_some(Purge));
@@ -339,6 +365,7 @@ impl Operator {
 
         self.send();
         self.move_to(engine);
+        self.try_backup();
         for command in commands {
             self.send();
             self.execute(command);

@@ -12,12 +12,12 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use cleave_core::clock::Clock;
 use cleave_db::Snapshot;
 use cleave_runtime::host::blobstore::service::ObjectSnapshot;
-use cleave_storage::queue::servers_of_moves;
+use cleave_storage::queue::stored_moves;
 
 use super::archive::{self, Manifest};
 use super::{
     DATABASES, DATABASES_FOLDER, FOLDERS, OBJECTS, Progress, QUEUE_FILES, RESTORING, TRACE_DATABASES,
-    TemporaryFolder, create_private_folder, data_folders, is_plain_file, lost_stores, names_in,
+    TemporaryFolder, create_private_folder, data_folders, is_plain_file, lost_stores, names_in, queue_moves,
     sql_databases,
 };
 use crate::origin::Origin;
@@ -53,6 +53,7 @@ pub fn create(
     let mut databases = begin_snapshots(data, &DATABASES)?;
     databases.extend(begin_snapshots(data, &sql_databases(data)?)?);
     drop(pause);
+    queue_moves::check(data, &copies)?;
 
     if with_traces {
         databases.extend(begin_snapshots(data, &TRACE_DATABASES)?);
@@ -176,7 +177,7 @@ fn servers(data: &Path) -> Result<Option<Vec<String>>> {
     let Some(Origin { mut servers, .. }) = Origin::read(data)? else {
         return Ok(None);
     };
-    servers.extend(servers_of_moves(&data.join("queue.db"))?);
+    servers.extend(stored_moves(data)?.values().filter_map(|moved| moved.to.server()));
     Ok(Some(servers.into_iter().collect()))
 }
 

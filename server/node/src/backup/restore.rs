@@ -17,7 +17,7 @@ use walkdir::WalkDir;
 use super::archive::{self, Manifest};
 use super::{
     DATABASES, Progress, TRACE_DATABASES, TemporaryFolder, create_private_folder, is_backed_up, names_in,
-    sql_databases,
+    queue_moves, sql_databases,
 };
 use crate::data_lock::DataLock;
 use crate::databases::keep_held_migrations;
@@ -47,6 +47,8 @@ pub struct Restored {
     pub is_copy: bool,
     /// Folder with the former data, if there was any.
     pub replaced: Option<PathBuf>,
+    /// Queues whose messages are not where the backup expects them.
+    pub warnings: Vec<String>,
 }
 
 /// Restores a backup into a data directory, which is created if it is missing.
@@ -101,6 +103,7 @@ fn restore_locked(
         );
     }
     let is_copy = set_identity(&unpacked.0, options.as_copy)?;
+    let warnings = if is_copy { Vec::new() } else { queue_moves::warnings(data, &unpacked.0) };
     keep_held_migrations(data, &unpacked.0);
     progress.begin("writing to the disk", 0);
     give_to_owner(data, &unpacked.0).context("cannot give the files to the owner of the data directory")?;
@@ -113,6 +116,7 @@ fn restore_locked(
         manifest,
         is_copy,
         replaced,
+        warnings,
     })
 }
 

@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use cleave_node::TARGET_LOST;
 use protocol::QueueName;
 use protocol::api::endpoints;
 use protocol::api::queues::{MoveRequest, QueueMove};
-use protocol::format::{count, plural};
+use protocol::format::{count, plural, shell_word};
 
 use crate::cli::Remote;
-use crate::cli::error::Error;
+use crate::cli::error::{Error, failed};
 use crate::cli::output::{eprint_line, prefixed};
 
 /// Additional time to connect to the new engine, and to check the messages.
@@ -56,6 +57,7 @@ pub(super) async fn run(args: &MoveArgs) -> Result<(), Error> {
     };
     let mut reported = (Instant::now(), None);
     while !state.is_complete {
+        check_target(&args.queue, &state)?;
         let (at, problem) = &reported;
         if !args.remote.json && (at.elapsed() >= REPORT_INTERVAL || *problem != state.problem) {
             eprint_line(&progress(&args.queue, &state));
@@ -65,6 +67,24 @@ pub(super) async fn run(args: &MoveArgs) -> Result<(), Error> {
         state = client.fetch(&last_move).await?;
     }
     args.remote.print(&state, &result(&args.queue, &state))
+}
+
+/// Fails if the new engine has lost its data, because waiting would not help.
+fn check_target(queue: &QueueName, state: &QueueMove) -> Result<(), Error> {
+    if state
+        .problem
+        .as_ref()
+        .is_some_and(|problem| problem.contains(TARGET_LOST))
+    {
+        return Err(failed!(
+            "`{queue}` has stopped moving to {}: {TARGET_LOST} ({} moved); the others are still in the former engine; \
+             put the data back, or run `cleave queue move {queue} --to {}`",
+            state.to,
+            count(state.copied),
+            shell_word(&state.from)
+        ));
+    }
+    Ok(())
 }
 
 fn progress(queue: &QueueName, state: &QueueMove) -> String {

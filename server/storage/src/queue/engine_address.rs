@@ -75,7 +75,7 @@ impl EngineAddress {
     }
 
     /// Returns the value for people, without secrets.
-    pub(super) fn shown(&self) -> String {
+    pub fn shown(&self) -> String {
         match self {
             Self::Url(url) => url.address.to_string(),
             _ => self.as_written(),
@@ -100,7 +100,7 @@ impl EngineAddress {
 
     /// Returns true if both values differ at most in passwords and limits. Only the ids of the stores can tell whether other
     /// spellings lead to the same one.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
+    pub fn is_same(&self, other: &Self) -> bool {
         let place = |address: &Self| address.resolve().map(|url| url.as_ref().map(EngineUrl::place));
         self == other || matches!((place(self), place(other)), (Ok(one), Ok(other)) if one == other)
     }

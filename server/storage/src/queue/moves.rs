@@ -4,6 +4,7 @@
 //! - New messages go to the new engine at once. Those with an order key follow when the old engine has no earlier ones
 //!   left, so their order holds.
 //! - `copier` brings the old messages. No message is lost or doubled, even if the node is killed meanwhile.
+//! - `lost_store` stops the move if the new engine loses its data.
 //! - `holders` applies the commands of an operator to both engines.
 //! - The node remembers the move, so that the next start uses the new engine and continues to copy. The record is deleted
 //!   when `cleave.toml` names the new engine.
@@ -14,12 +15,14 @@ mod check;
 mod copier;
 mod holders;
 mod leftovers;
+mod lost_store;
 mod pages;
 mod record;
 mod reversal;
 mod sections;
 mod start;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +33,12 @@ use protocol::api::queues::QueueMove;
 use protocol::format::shell_word;
 
 use super::Queues;
+use super::engine_address::EngineAddress;
 use super::engines::{OpenError, Routes};
 use super::settings::section;
 
 pub(super) use addresses::read_moves;
+pub use lost_store::TARGET_LOST;
 pub(super) use record::{MOVES_FILE, MoveFile, MoveRecord};
 
 use copier::Copier;
@@ -71,11 +76,26 @@ pub(super) async fn read_no_moves(database: &Path) -> std::result::Result<MoveFi
     })
 }
 
-/// Returns the servers that have messages of moved queues. `database` is the file of the engine for one machine.
-pub fn servers_of_moves(database: &Path) -> std::result::Result<Vec<String>, OpenError> {
-    let records = MoveFile::read_records(&database.with_file_name(MOVES_FILE))?.into_values();
-    let engines = records.flat_map(|record| [Some(record.to), (!record.is_complete).then_some(record.from)]);
-    Ok(engines.filter_map(|engine| engine?.server()).collect())
+/// The last move of a queue, as a data directory has recorded it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredMove {
+    pub from: EngineAddress,
+    pub to: EngineAddress,
+    pub is_complete: bool,
+    /// Distinguishes moves between the same engines.
+    batch_id: u64,
+}
+
+/// Reads the moves of a data directory, whose node may be running.
+pub fn stored_moves(data: &Path) -> std::result::Result<BTreeMap<QueueName, StoredMove>, OpenError> {
+    let to_move = |record: MoveRecord| StoredMove {
+        from: record.from,
+        to: record.to,
+        is_complete: record.is_complete,
+        batch_id: record.id,
+    };
+    let records = MoveFile::read_records(&data.join(MOVES_FILE))?.into_iter();
+    Ok(records.map(|(queue, record)| (queue, to_move(record))).collect())
 }
 
 impl Queues {
@@ -204,6 +224,8 @@ impl Queues {
         let _starting = self.shared.starting_move.lock().await;
         let _turn = copier.old.turn().await?;
         let queue = &copier.queue;
+        copier.check_target().await?;
+
         // Other machines may still use the queue there.
         let was_paused = copier.record().await?.was_paused;
         copier
@@ -211,6 +233,10 @@ impl Queues {
             .engine
             .call(|engine| engine.pause(queue, was_paused))
             .await?;
+        let source = copier.old.engine.call(|engine| engine.store_id()).await?;
+        let used = &self.shared.used_servers;
+        used.update(&source, |queues| queues.retain(|known| known != queue))
+            .await;
         copier.update_record(|record| record.is_complete = true).await?;
 
         copier.old.end();

@@ -1,19 +1,16 @@
-//! `QueueStore`: the stores behind the engines, for the node that remembers their ids. Also finds the messages that a
-//! change of `engine` has left behind.
+//! `QueueStore`: the stores behind the engines, for the node that remembers their ids.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use cleave_db::Db;
-use messaging::{QueueStatus, Result, StoreId};
+use messaging::{Result, StoreId};
 use protocol::QueueName;
-use protocol::api::attention::Concern;
-use protocol::format::plural;
 
 use super::Queues;
 use super::engines::ConnectedEngine;
 use super::home_engine::HomeEngine;
-use super::settings::full_key;
+use super::moves::count_all;
 
 /// The store of one engine.
 #[derive(Debug)]
@@ -22,7 +19,7 @@ pub struct QueueStore {
     pub server: Option<String>,
     /// The queues whose new messages the server gets.
     pub queues: HashSet<QueueName>,
-    engine: Arc<ConnectedEngine>,
+    pub(super) engine: Arc<ConnectedEngine>,
 }
 
 impl QueueStore {
@@ -37,7 +34,7 @@ impl QueueStore {
             .queues
             .iter()
             .filter_map(|queue| all.get(queue))
-            .any(|status| unfinished(status) > 0))
+            .any(|status| count_all(status) > 0))
     }
 }
 
@@ -75,49 +72,4 @@ impl Queues {
             HomeEngine::Postgres(_) => None,
         }
     }
-
-    /// Returns the queues that have messages in the database with the state of the handlers, but use another engine.
-    pub async fn left_behind(&self) -> Result<Vec<Concern>> {
-        let home = self.shared.engines.home();
-        let engine = home.engine();
-        let is_elsewhere = |queue: &&QueueName| {
-            let routes = self.shared.engines.routes();
-            !routes.of_queue(queue).is_home() && routes.old_route(queue).is_none()
-        };
-        let stored = Arc::clone(&engine.watch().borrow());
-        let mut queues: Vec<_> = stored.keys().filter(is_elsewhere).collect();
-        if queues.is_empty() {
-            return Ok(Vec::new());
-        }
-        queues.sort();
-
-        // If another node can become home, queues cannot move.
-        let alternative = if home.is_shared() {
-            ""
-        } else {
-            ", or until `cleave queue move` has moved them"
-        };
-        let status = engine.status().await?;
-        let to_concern = |queue: &QueueName| {
-            let count = status.get(queue).map(unfinished).filter(|count| *count > 0)?;
-            let text = format!(
-                "{} in `{}` will not be processed, because the queue has another engine now; set `{} = \"sqlite\"` until \
-                 they are done or deleted{alternative}",
-                plural(count, "message", "messages"),
-                engine.guarantee().address,
-                full_key("queue", queue.as_str(), "engine")
-            );
-            Some(Concern::new("queue", queue, text))
-        };
-        // A move can have begun meanwhile.
-        Ok(queues
-            .into_iter()
-            .filter(is_elsewhere)
-            .filter_map(to_concern)
-            .collect())
-    }
-}
-
-fn unfinished(status: &QueueStatus) -> u64 {
-    status.ready + status.waiting + status.leased + status.dead
 }

@@ -121,6 +121,10 @@ impl ConnectedEngine {
         address.resolve().is_ok_and(|url| url == self.url)
     }
 
+    pub(in crate::queue) fn has_url_of(&self, other: &Self) -> bool {
+        self.url == other.url
+    }
+
     /// Returns false if the server has never answered. Then only its kind and its address are known.
     pub(in crate::queue) fn is_known(&self) -> bool {
         self.engine().is_ok()

@@ -105,7 +105,8 @@ impl Copier {
         })
         .await?;
         let ended = self.end_batch().await;
-        failure.map_or(ended, Err)
+        failure.map_or(ended, Err)?;
+        self.check_target().await
     }
 
     /// Stores copies, one after the other, until one fails.
@@ -167,9 +168,12 @@ impl Copier {
 
     /// Finishes or undoes what is left of the last batch. Afterwards, each message is stored exactly once.
     pub(super) async fn end_batch(&self) -> Result<()> {
-        let record = self.record().await?;
+        let mut record = self.record().await?;
         if record.batch.is_empty() && record.sending.as_ref().is_some_and(Vec::is_empty) {
             return Ok(());
+        }
+        if self.is_batch_lost(&record).await? {
+            self.abandon_batch(&mut record).await?;
         }
         self.delete_originals(&record).await?;
 

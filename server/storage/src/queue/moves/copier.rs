@@ -55,6 +55,7 @@ impl Copier {
         source.call(|engine| engine.pause(&self.queue, true)).await?;
         self.close_sections().await?;
         self.end_batch().await?;
+        self.check_target().await?;
         drop(turn);
 
         let is_shared = source.guarantee().engine != EngineKind::Sqlite;

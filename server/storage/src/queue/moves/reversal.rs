@@ -25,6 +25,12 @@ impl Copier {
             record.was_paused = watched.paused;
         }
 
+        if try_ask(self.is_batch_lost(&record)).await == Some(true) {
+            self.abandon_batch(&mut record).await?;
+        }
+        // The operator has chosen the source as it is now, even if it has lost its data.
+        record.from_store = Some(source.call(|engine| engine.store_id()).await?);
+
         // The source may resume before the other engine answers, and must not deliver what that has taken over.
         if record.sides.originals == Side::Source {
             self.delete_originals(&record).await?;
