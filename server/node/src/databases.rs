@@ -94,26 +94,45 @@ impl Databases {
         names: &[DatabaseName],
         deployment: &Deployment,
     ) -> Result<Migrated, Rejection> {
-        let mut migrated = Migrated::new();
-        for database in self.named(names) {
+        let databases = self.named(names);
+        // No file runs before all databases are checked. The first one is checked as it migrates.
+        for &database in databases.iter().skip(1) {
             let own_database = Arc::clone(database);
             let own_deployment = deployment.clone();
-            let applied = async move { own_database.apply_deployed(&own_deployment).await };
-            match self.migrate_in_task(Box::pin(applied)).await {
+            let checked = async move { own_database.check_deployed(&own_deployment).await };
+            match self.migrate_in_task(Box::pin(checked)).await {
+                Err(Error::Unreachable(_)) if database.can_wait(deployment) => {}
+                checked => checked.map_err(|error| to_rejection(&error, &[]))?,
+            }
+        }
+
+        let mut migrated = Migrated::new();
+        let mut changes = Vec::new();
+        for database in databases {
+            let own_database = Arc::clone(database);
+            let own_deployment = deployment.clone();
+            let files = Arc::new(parking_lot::Mutex::new(Vec::new()));
+            let own_files = Arc::clone(&files);
+            let on_applied = move |name: &str| own_files.lock().push(name.to_owned());
+            let applied = async move { own_database.apply_deployed(&own_deployment, &on_applied).await };
+            let outcome = self.migrate_in_task(Box::pin(applied)).await;
+
+            let files = std::mem::take(&mut *files.lock());
+            if !files.is_empty() {
+                changes.push(format!(
+                    "{} to the database `{}`",
+                    quoted(&files),
+                    database.settings.name
+                ));
+            }
+            match outcome {
                 Ok(checksums) => {
                     migrated.insert(database.settings.name.clone(), checksums);
                 }
                 Err(Error::Unreachable(reason)) if database.can_wait(deployment) => {
                     self.migrate_later(database, &reason);
                 }
-                Err(error) => {
-                    let error = error.to_string();
-                    let (reason, remedy) = error.split_once("; ").unwrap_or((&error, "correct that"));
-                    return Err(Rejection::new(
-                        reason,
-                        format!("{remedy}; then deploy the handler again"),
-                    ));
-                }
+                Err(error) => return Err(to_rejection(&error, &changes)),
             }
         }
         Ok(migrated)
@@ -191,7 +210,7 @@ impl Databases {
         for database in self.named(names) {
             if Box::pin(database.pending())
                 .await
-                .is_ok_and(|files| !files.is_empty())
+                .is_ok_and(|pending| !pending.files.is_empty())
             {
                 return true;
             }
@@ -206,19 +225,25 @@ impl Databases {
         handler: &HandlerName,
         rejection: Rejection,
     ) -> Rejection {
-        let mut held = Vec::new();
+        let mut pending = Vec::new();
+        let mut unknown = Vec::new();
         for database in self.named(names) {
-            // Nothing runs from a folder that cannot be read.
-            held.extend(Box::pin(database.hold_pending(handler)).await.unwrap_or_default());
+            let held = Box::pin(database.hold_pending(handler)).await;
+            let files = if held.are_pending { &mut pending } else { &mut unknown };
+            files.extend(held.names);
         }
-        if held.is_empty() {
+        if pending.is_empty() && unknown.is_empty() {
             return rejection;
         }
 
+        let lists = [
+            (!pending.is_empty()).then(|| quoted(&pending)),
+            (!unknown.is_empty()).then(|| describe_unknown(&unknown)),
+        ];
         let remedy = format!(
             "{}; the next new version of `{handler}` applies what is still pending: {}",
             rejection.remedy,
-            quoted(&held)
+            Vec::from_iter(lists.into_iter().flatten()).join("; ")
         );
         Rejection::new(rejection.reason, remedy)
     }
@@ -277,9 +302,15 @@ impl Databases {
     /// Names the pending files with the command that applies them, or says why the folder cannot be used.
     async fn describe_pending(&self, database: &Database, users: &[HandlerName]) -> Option<String> {
         let first_user = users.first()?;
-        let pending: Vec<String> = match Box::pin(database.pending()).await {
-            Ok(pending) if pending.is_empty() => return None,
-            Ok(pending) => pending.into_values().collect(),
+        let pending = match Box::pin(database.pending()).await {
+            Ok(pending) if pending.files.is_empty() => return None,
+            Ok(pending) => pending,
+            Err(error) => return Some(error.to_string()),
+        };
+        let names = Vec::from_iter(pending.files.values().cloned());
+        let holders = match database.holders(&pending).await {
+            Ok(_) if pending.applied.is_none() => return Some(describe_unknown(&names)),
+            Ok(holders) => holders,
             Err(error) => return Some(error.to_string()),
         };
 
@@ -290,11 +321,10 @@ impl Databases {
                 shell_word(&component(handler).to_string_lossy())
             )
         };
-        let mut refused = self.accepted.refused(&database.settings.name).into_values();
-        let held = refused.find(|file| pending.contains(&file.name) && component(&file.handler).exists());
-        let files = quoted(&pending);
-        let (verb, them) = if pending.len() == 1 { ("is", "it") } else { ("are", "them") };
-        Some(match held.map(|file| file.handler) {
+        let holder = holders.into_iter().find(|handler| component(handler).exists());
+        let files = quoted(&names);
+        let (verb, them) = if names.len() == 1 { ("is", "it") } else { ("are", "them") };
+        Some(match holder {
             None => format!(
                 "{files} {verb} pending; apply {them} with {}",
                 command(first_user)
@@ -346,6 +376,30 @@ impl Databases {
         self.tasks
             .spawn("migrations", self.tasks.token().run_until_cancelled_owned(retry));
     }
+}
+
+/// `changes` names the files that the deployment has applied before the error.
+fn to_rejection(error: &Error, changes: &[String]) -> Rejection {
+    let error = error.to_string();
+    let (reason, remedy) = error.split_once("; ").unwrap_or((&error, "correct that"));
+    let remedy = format!("{remedy}; then deploy the handler again");
+    if changes.is_empty() {
+        return Rejection::new(reason, remedy);
+    }
+    Rejection::new(
+        format!(
+            "{reason}; this deployment has already applied {}",
+            changes.join(", and ")
+        ),
+        remedy,
+    )
+}
+
+fn describe_unknown(files: &[String]) -> String {
+    format!(
+        "it is not known whether the database has {}, because it does not answer",
+        quoted(files)
+    )
 }
 
 fn quoted(files: &[String]) -> String {

@@ -77,8 +77,6 @@ struct Entry {
     is_stopped: bool,
     /// Latest load of the file, until it ends.
     loading: Option<Loading>,
-    /// Modification time of the last uploaded file. Its upload has migrated the databases.
-    uploaded: Option<SystemTime>,
 }
 
 impl Entry {
@@ -100,6 +98,9 @@ struct HandlerTable {
     /// Files whose names cannot be handler names, with the reason.
     invalid_file_names: BTreeMap<String, Rejection>,
     resolution: Resolution,
+    /// Modification times of the last uploaded files, whose uploads have migrated the databases. A new handler has no
+    /// entry yet.
+    uploaded: BTreeMap<HandlerName, SystemTime>,
     /// Handlers and hashes of pending versions whose migrations are to be started.
     due_migrations: Vec<(HandlerName, String)>,
     /// Last known provider of each import, kept after the provider was removed.

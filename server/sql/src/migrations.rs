@@ -7,7 +7,7 @@ mod history;
 mod run;
 mod store;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::iter;
@@ -27,7 +27,8 @@ use crate::connection::Connector;
 use crate::postgres::PostgresConnection;
 use crate::{Error, System, sqlite};
 pub use folder::list;
-use run::Run;
+use history::{History, Row};
+use run::{Mode, Run};
 
 /// The table in which sqlx records the applied migrations.
 pub(crate) const MIGRATIONS_TABLE: &str = "_sqlx_migrations";
@@ -58,6 +59,10 @@ impl MigrationFile {
         self.migration.version
     }
 
+    fn order(&self) -> (i64, i64) {
+        folder::order(&self.name, self.number())
+    }
+
     /// Returns the checksums that this text can have. `sqlx migrate` computes one with the line ends that it finds.
     fn checksums(&self) -> impl Iterator<Item = String> {
         let with_windows_line_ends = move || {
@@ -86,7 +91,9 @@ impl Migrations {
 
     /// Returns the files in the order in which they run.
     pub fn files(&self) -> impl Iterator<Item = &MigrationFile> {
-        self.0.values()
+        let mut files = Vec::from_iter(self.0.values());
+        files.sort_by_cached_key(|file| file.order());
+        files.into_iter()
     }
 
     pub fn checksums(&self) -> Checksums {
@@ -97,11 +104,36 @@ impl Migrations {
 
     /// Checks that handlers can use the database, and applies the new migrations. Creates a missing SQLite file.
     pub async fn apply(&self, settings: &DatabaseSettings) -> Result<(), Error> {
-        self.apply_only(settings, &self.checksums()).await
+        self.apply_only(settings, &self.checksums(), &|_| {}).await
     }
 
     /// Like [`Self::apply`], but only for some files. Fails if one of them is neither applied nor in the folder.
-    pub async fn apply_only(&self, settings: &DatabaseSettings, wanted: &Checksums) -> Result<(), Error> {
+    pub async fn apply_only(
+        &self,
+        settings: &DatabaseSettings,
+        wanted: &Checksums,
+        on_applied: &(dyn Fn(&str) + Sync),
+    ) -> Result<(), Error> {
+        self.run(settings, wanted, Mode::Apply(on_applied)).await
+    }
+
+    /// Does all that [`Self::apply_only`] does before its first file.
+    pub async fn check(&self, settings: &DatabaseSettings, wanted: &Checksums) -> Result<(), Error> {
+        self.run(settings, wanted, Mode::Check).await
+    }
+
+    /// Fails if a database with these records would refuse the folder.
+    pub fn compare(&self, applied: &Applied) -> Result<(), Error> {
+        let history = History::new(&applied.database, applied.rows.clone());
+        run::plan(&history, self, &self.checksums(), applied.system).map(drop)
+    }
+
+    async fn run(
+        &self,
+        settings: &DatabaseSettings,
+        wanted: &Checksums,
+        mode: Mode<'_>,
+    ) -> Result<(), Error> {
         match Connector::new(settings) {
             Connector::Sqlite => {
                 create_file(Path::new(&settings.address)).map_err(|error| {
@@ -111,20 +143,52 @@ impl Migrations {
                 let script = AssertSqlSafe(sqlite::store::migration_settings(settings));
                 let prepared = run.connection.execute(script).await;
                 prepared.map_err(|error| explain_sqlite(settings, &error))?;
-                run.apply(self, wanted).await
+                run.apply(self, wanted, mode).await
             }
             Connector::Postgres(server) => {
                 let connection = PostgresConnection::open(&server, settings).await?;
-                postgres_run(connection, settings).apply(self, wanted).await
+                postgres_run(connection, settings).apply(self, wanted, mode).await
             }
         }
     }
 }
 
-/// Returns the numbers of the migrations that a database has. Changes nothing, and waits for no migration.
-pub async fn applied(settings: &DatabaseSettings) -> Result<BTreeSet<i64>, Error> {
+/// The records of a database's migrations.
+pub struct Applied {
+    database: String,
+    system: System,
+    rows: Vec<Row>,
+}
+
+impl Applied {
+    pub fn checksums(&self) -> Checksums {
+        self.rows
+            .iter()
+            .map(|(number, _, checksum, _)| (*number, to_hex(checksum)))
+            .collect()
+    }
+}
+
+/// Returns the checksums of the readable files by their names, even in a folder that [`list`] refuses. Blocks.
+pub fn readable_files(folder: &Path) -> BTreeMap<String, String> {
+    let with_checksum = |name: String| {
+        let migration = read_file(&folder.join(&name), 0, "").ok()?;
+        Some((name, to_hex(&migration.checksum)))
+    };
+    folder::candidates(folder)
+        .into_iter()
+        .filter_map(with_checksum)
+        .collect()
+}
+
+/// Returns the migrations that a database has. Changes nothing, and waits for no migration.
+pub async fn applied(settings: &DatabaseSettings) -> Result<Applied, Error> {
     match Connector::new(settings) {
-        Connector::Sqlite if !Path::new(&settings.address).exists() => Ok(BTreeSet::new()),
+        Connector::Sqlite if !Path::new(&settings.address).exists() => Ok(Applied {
+            database: settings.name.clone(),
+            system: System::Sqlite,
+            rows: Vec::new(),
+        }),
         Connector::Sqlite => sqlite_run(settings).await?.applied().await,
         Connector::Postgres(server) => {
             let connection = PostgresConnection::open(&server, settings).await?;

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cleave_sql::Error;
-use cleave_sql::migrations::{self, Checksums, MigrationFile, Migrations};
+use cleave_sql::migrations::{self, Applied, Checksums, MigrationFile, Migrations};
 use protocol::{HandlerName, InvalidInput};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -34,6 +34,23 @@ pub(crate) struct Deployment {
     pub(crate) holders: BTreeSet<HandlerName>,
 }
 
+/// The files that are neither accepted nor known to be applied.
+#[derive(Default)]
+pub(super) struct Pending {
+    /// Their names, by their numbers.
+    pub(super) files: BTreeMap<i64, String>,
+    /// `None` if the database has not answered. It is not asked if all files are accepted.
+    pub(super) applied: Option<Applied>,
+}
+
+/// The files that a refusal has held.
+#[derive(Default)]
+pub(super) struct Held {
+    pub(super) names: Vec<String>,
+    /// False if the database has not answered, so that some of them may be applied.
+    pub(super) are_pending: bool,
+}
+
 impl Database {
     /// Applies the accepted files that the database lacks.
     pub(super) async fn apply_accepted(&self) -> Result<(), Error> {
@@ -43,20 +60,32 @@ impl Database {
                 Some(accepted) => accepted,
                 None => self.adopt(&migrations).await?,
             };
-            Box::pin(migrations.apply_only(&self.settings, &wanted)).await
+            Box::pin(migrations.apply_only(&self.settings, &wanted, &|_| {})).await
         })
         .await
     }
 
-    /// Applies the files of a deployment, and returns them.
-    pub(super) async fn apply_deployed(&self, deployment: &Deployment) -> Result<Checksums, Error> {
+    /// Fails if the database would refuse a deployment before its first file.
+    pub(super) async fn check_deployed(&self, deployment: &Deployment) -> Result<(), Error> {
         self.exclusively(async {
             let migrations = self.read_folder(Migrations::read).await?;
-            let held = self.held_files(&migrations, deployment).await?;
-            let mut wanted = migrations.checksums();
-            wanted.retain(|number, _| !held.contains_key(number));
+            let wanted = self.wanted_files(&migrations, deployment).await?;
+            Box::pin(migrations.check(&self.settings, &wanted)).await
+        })
+        .await
+    }
 
-            let applied = Box::pin(migrations.apply_only(&self.settings, &wanted)).await;
+    /// Applies the files of a deployment, and returns them. `on_applied` gets the name of each new one.
+    pub(super) async fn apply_deployed(
+        &self,
+        deployment: &Deployment,
+        on_applied: &(dyn Fn(&str) + Sync),
+    ) -> Result<Checksums, Error> {
+        self.exclusively(async {
+            let migrations = self.read_folder(Migrations::read).await?;
+            let wanted = self.wanted_files(&migrations, deployment).await?;
+
+            let applied = Box::pin(migrations.apply_only(&self.settings, &wanted, on_applied)).await;
             if matches!(applied, Err(Error::Unreachable(_))) && self.can_wait(deployment) {
                 self.accept(&wanted);
             }
@@ -65,7 +94,7 @@ impl Database {
             // A file that was moved away is still held when it returns.
             let released = migrations
                 .files()
-                .filter(|file| !held.contains_key(&file.number()));
+                .filter(|file| wanted.contains_key(&file.number()));
             let released: BTreeSet<&String> = released.map(|file| &file.name).collect();
             self.accepted.update(|document| {
                 let refused = document.refused.entry(self.settings.name.clone()).or_default();
@@ -81,54 +110,111 @@ impl Database {
         !deployment.is_replacement || self.migrations.is_none()
     }
 
-    /// Returns the names of the files that are neither accepted nor applied, by their numbers.
-    pub(super) async fn pending(&self) -> Result<BTreeMap<i64, String>, Error> {
+    pub(super) async fn pending(&self) -> Result<Pending, Error> {
         let Some(accepted) = self.accepted.checksums(&self.settings.name) else {
-            return Ok(BTreeMap::new());
+            return Ok(Pending::default());
         };
         let mut files = self.read_folder(migrations::list).await?;
         files.retain(|number, _| !accepted.contains_key(number));
-        if !files.is_empty() {
-            let applied = self.known_applied().await;
-            files.retain(|number, _| !applied.contains(number));
+        if files.is_empty() {
+            return Ok(Pending::default());
         }
-        Ok(files)
+
+        let applied = self.known_applied().await;
+        let recorded = applied.as_ref().map(Applied::checksums).unwrap_or_default();
+        files.retain(|number, _| !recorded.contains_key(number));
+        Ok(Pending { files, applied })
     }
 
-    /// Holds the pending files for a handler whose version was refused. Returns their names.
-    pub(super) async fn hold_pending(&self, handler: &HandlerName) -> Result<Vec<String>, Error> {
-        let pending = self.pending().await?;
+    /// Returns the handlers with whose refused versions pending files came. Fails if no deployment could apply them.
+    pub(super) async fn holders(&self, pending: &Pending) -> Result<Vec<HandlerName>, Error> {
         let migrations = self.read_folder(Migrations::read).await?;
+        if let Some(applied) = &pending.applied {
+            migrations.compare(applied)?;
+        }
+
+        let files = migrations
+            .files()
+            .filter(|file| pending.files.contains_key(&file.number()));
+        let (names, checksums): (BTreeSet<_>, BTreeSet<_>) =
+            files.map(|file| (&file.name, &file.checksum)).unzip();
+        let mut refused = self.accepted.refused(&self.settings.name);
+        refused.retain(|checksum, file| checksums.contains(checksum) || names.contains(&file.name));
+        Ok(refused.into_values().map(|file| file.handler).collect())
+    }
+
+    /// Holds the pending files for a handler whose version was refused.
+    pub(super) async fn hold_pending(&self, handler: &HandlerName) -> Held {
+        let Some(mut known) = self.accepted.checksums(&self.settings.name) else {
+            return Held::default();
+        };
+        let files = self
+            .read_folder(|folder| Ok(migrations::readable_files(folder)))
+            .await;
+        let mut files = files.unwrap_or_default();
+        let applied = if let Ok(pending) = self.pending().await {
+            let names = BTreeSet::from_iter(pending.files.into_values());
+            files.retain(|name, _| names.contains(name));
+            pending.applied
+        } else {
+            // The numbers of an invalid folder say nothing. So each known text stands for one file.
+            let applied = self.known_applied().await;
+            let mut recorded = applied.as_ref().map(Applied::checksums).unwrap_or_default();
+            recorded.append(&mut known);
+            let mut texts = BTreeSet::from_iter(recorded.into_values());
+            files.retain(|_, checksum| !texts.remove(checksum.as_str()));
+            applied
+        };
+
         let mut names = Vec::new();
+        self.accepted.update(|document| {
+            let refused = document.refused.entry(self.settings.name.clone()).or_default();
+            for (name, checksum) in files {
+                let held = refused.entry(checksum).or_insert_with(|| RefusedFile {
+                    name: name.clone(),
+                    handler: handler.clone(),
+                });
+                names.extend((held.handler == *handler).then_some(name));
+            }
+        });
+        Held {
+            names,
+            are_pending: applied.is_some(),
+        }
+    }
+
+    /// Gives held files their present names.
+    fn rename_held(&self, migrations: &Migrations, pending: &BTreeMap<i64, String>) {
         self.accepted.update(|document| {
             let refused = document.refused.entry(self.settings.name.clone()).or_default();
             for file in migrations
                 .files()
                 .filter(|file| pending.contains_key(&file.number()))
             {
-                let held = refused
-                    .entry(file.checksum.clone())
-                    .or_insert_with(|| RefusedFile {
-                        name: file.name.clone(),
-                        handler: handler.clone(),
-                    });
-                names.extend((held.handler == *handler).then(|| file.name.clone()));
+                if let Some(held) = refused.get_mut(&file.checksum) {
+                    held.name.clone_from(&file.name);
+                }
             }
         });
-        Ok(names)
     }
 
-    /// Returns the files that a deployment must leave out. Fails if it cannot do without them.
-    async fn held_files(&self, migrations: &Migrations, deployment: &Deployment) -> Result<Checksums, Error> {
+    /// Returns the files of a deployment without the held ones. Fails if it cannot do without those.
+    async fn wanted_files(
+        &self,
+        migrations: &Migrations,
+        deployment: &Deployment,
+    ) -> Result<Checksums, Error> {
         let database = &self.settings.name;
+        let mut wanted = migrations.checksums();
         let mut refused = self.accepted.refused(database);
-        refused.retain(|_, file| deployment.holders.contains(&file.handler));
         if refused.is_empty() {
-            return Ok(Checksums::new());
+            return Ok(wanted);
         }
 
-        let pending = self.pending().await?;
-        let mut held = Checksums::new();
+        let pending = self.pending().await?.files;
+        self.rename_held(migrations, &pending);
+        refused.retain(|_, file| deployment.holders.contains(&file.handler));
+
         let mut first = None::<(&MigrationFile, &HandlerName)>;
         for file in migrations
             .files()
@@ -145,7 +231,7 @@ impl Database {
                 }
                 (Some(RefusedFile { handler, .. }), _) => {
                     first.get_or_insert((file, handler));
-                    held.insert(file.number(), file.checksum.clone());
+                    wanted.remove(&file.number());
                 }
                 (None, Some((earlier, handler))) => {
                     return Err(Error::Misconfigured(format!(
@@ -157,14 +243,14 @@ impl Database {
                 (None, None) => {}
             }
         }
-        Ok(held)
+        Ok(wanted)
     }
 
     /// Accepts the files of a database without a record: those that it has, or all if it is new.
     async fn adopt(&self, migrations: &Migrations) -> Result<Checksums, Error> {
-        let applied = Box::pin(migrations::applied(&self.settings)).await?;
+        let applied = Box::pin(migrations::applied(&self.settings)).await?.checksums();
         let mut checksums = migrations.checksums();
-        checksums.retain(|number, _| applied.is_empty() || applied.contains(number));
+        checksums.retain(|number, _| applied.is_empty() || applied.contains_key(number));
         self.accept(&checksums);
         Ok(checksums)
     }
@@ -177,10 +263,10 @@ impl Database {
         });
     }
 
-    /// Returns the numbers of the applied files, or none if the database does not answer.
-    async fn known_applied(&self) -> BTreeSet<i64> {
+    /// Returns `None` if the database does not answer.
+    async fn known_applied(&self) -> Option<Applied> {
         let listed = timeout(LIST_TIMEOUT, Box::pin(migrations::applied(&self.settings))).await;
-        listed.ok().and_then(Result::ok).unwrap_or_default()
+        listed.ok().and_then(Result::ok)
     }
 
     /// Runs migrations while no others run, and remembers their failure.

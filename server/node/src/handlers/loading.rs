@@ -249,6 +249,7 @@ impl Handlers {
 
     /// Removes a handler whose file was deleted.
     fn remove(&self, name: &HandlerName) {
+        self.table.write().uploaded.remove(name);
         let removed = self.table.write().entries.remove(name);
         if removed.is_some() {
             tracing::info!(handler = %name, "handler `{name}` was removed");

@@ -36,9 +36,8 @@ impl Handlers {
             None => self.migrate(name, &version).await?,
         };
 
-        let modified = modified_time(&temporary.0).await;
-        if let Some(entry) = self.table.write().entries.get_mut(name) {
-            entry.uploaded = modified;
+        if let Some(modified) = modified_time(&temporary.0).await {
+            self.table.write().uploaded.insert(name.clone(), modified);
         }
         // Without an await, so that a cancelled upload cannot end between these two steps.
         let renamed = std::fs::rename(&temporary.0, folder.join(format!("{name}.wasm")));
@@ -49,12 +48,7 @@ impl Handlers {
 
     /// Returns true if a handler's file is that of its last upload.
     pub(super) async fn is_uploaded(&self, name: &HandlerName, path: &Path) -> bool {
-        let uploaded = self
-            .table
-            .read()
-            .entries
-            .get(name)
-            .and_then(|entry| entry.uploaded);
+        let uploaded = self.table.read().uploaded.get(name).copied();
         uploaded.is_some() && uploaded == modified_time(path).await
     }
 

@@ -10,6 +10,8 @@ use protocol::{InvalidInput, invalid};
 
 /// Maximum depth of subfolders. It ends a cycle of links.
 const DEPTH_MAX: usize = 8;
+/// Number of digits in a date with its time, such as `20240313170000`.
+const TIME_DIGITS: usize = 14;
 /// Names of a migration that has a folder of its own, as with Diesel and Prisma.
 const NAMES_IN_FOLDER: [&str; 2] = ["up.sql", "migration.sql"];
 const UP_WORDS: [&str; 3] = ["up", "do", "upgrade"];
@@ -19,14 +21,9 @@ const DOWN_WORDS: [&str; 5] = ["down", "undo", "downgrade", "rollback", "revert"
 pub fn list(folder: &Path) -> Result<BTreeMap<i64, String>, InvalidInput> {
     let mut names = Vec::new();
     find_sql_files(folder, "", &mut names)?;
-    names.sort();
-    let all: HashSet<Vec<String>> = names.iter().map(|name| words(name)).collect();
 
     let mut migrations = BTreeMap::new();
-    for name in names {
-        if is_down_file(&name) || reverts_another(&words(&name), &all) {
-            continue;
-        }
+    for name in without_down_files(names) {
         let number =
             number(&name).map_err(|reason| invalid!("`{}` {reason}", folder.join(&name).display()))?;
         if let Some(other) = migrations.insert(number, name.clone()) {
@@ -36,6 +33,22 @@ pub fn list(folder: &Path) -> Result<BTreeMap<i64, String>, InvalidInput> {
         }
     }
     Ok(migrations)
+}
+
+/// Returns the paths that can become migrations when an invalid folder is corrected. Blocks.
+pub(super) fn candidates(folder: &Path) -> Vec<String> {
+    let mut names = Vec::new();
+    // `list` reports what cannot be read.
+    let _ = find_sql_files(folder, "", &mut names);
+    without_down_files(names)
+}
+
+/// Returns the key by which migrations are sorted. Only newer versions of Diesel add a counter to the time.
+pub(super) fn order(name: &str, number: i64) -> (i64, i64) {
+    let digits = number.to_string();
+    let is_dated = name.contains('/') && starts_with_date(&digits);
+    let time = digits.get(..TIME_DIGITS).filter(|_| is_dated);
+    (time.and_then(|time| time.parse().ok()).unwrap_or(number), number)
 }
 
 /// Returns the part of a name behind its number, as it is recorded.
@@ -56,6 +69,7 @@ pub(super) fn words(name: &str) -> Vec<String> {
         .collect()
 }
 
+/// Goes on after a subfolder that cannot be read, and returns the first error.
 fn find_sql_files(folder: &Path, prefix: &str, names: &mut Vec<String>) -> Result<(), InvalidInput> {
     let shown = folder.display();
     if prefix.matches('/').count() > DEPTH_MAX {
@@ -65,6 +79,7 @@ fn find_sql_files(folder: &Path, prefix: &str, names: &mut Vec<String>) -> Resul
     }
 
     let unreadable = |error| invalid!("the folder `{shown}` cannot be read: {error}");
+    let mut outcome = Ok(());
     for entry in fs::read_dir(folder).map_err(unreadable)? {
         let path = entry.map_err(unreadable)?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -72,12 +87,22 @@ fn find_sql_files(folder: &Path, prefix: &str, names: &mut Vec<String>) -> Resul
             continue;
         }
         if path.is_dir() {
-            find_sql_files(&path, &format!("{prefix}{name}/"), names)?;
+            // After an error, links are not followed: several cycles would multiply the work.
+            if outcome.is_ok() || !path.is_symlink() {
+                outcome = outcome.and(find_sql_files(&path, &format!("{prefix}{name}/"), names));
+            }
         } else if name.to_ascii_lowercase().ends_with(".sql") {
             names.push(format!("{prefix}{name}"));
         }
     }
-    Ok(())
+    outcome
+}
+
+fn without_down_files(mut names: Vec<String>) -> Vec<String> {
+    let all: HashSet<Vec<String>> = names.iter().map(|name| words(name)).collect();
+    names.retain(|name| !is_down_file(name) && !reverts_another(&words(name), &all));
+    names.sort();
+    names
 }
 
 /// Returns true for names such as `1_a.down.sql`, `1.undo.a.sql`, `1_a/down.sql` and Flyway's `U1__a.sql`.
@@ -105,9 +130,8 @@ fn reverts_another(words: &[String], all: &HashSet<Vec<String>>) -> bool {
 fn number(name: &str) -> Result<i64, &'static str> {
     let digits = match name.split_once('/') {
         None => name.split(['_', '-', '.']).next().unwrap_or_default().to_owned(),
-        // Diesel writes dashes into the time.
         Some((folder, file)) if NAMES_IN_FOLDER.contains(&file.to_ascii_lowercase().as_str()) => {
-            folder.split('_').next().unwrap_or_default().replace('-', "")
+            folder_digits(folder)
         }
         Some(_) => {
             return Err(
@@ -117,4 +141,32 @@ fn number(name: &str) -> Result<i64, &'static str> {
     };
     let number = digits.strip_prefix('V').unwrap_or(&digits).parse().ok();
     number.ok_or("has no number; name it like `0001_create_orders.sql`")
+}
+
+/// Returns the number in the name of a folder. A date always gets a whole time, however that is written.
+fn folder_digits(folder: &str) -> String {
+    let mut parts = folder.split('_').map(|part| part.replace('-', ""));
+    let first = parts.next().unwrap_or_default();
+    let mut time = first.clone();
+    for part in parts {
+        if time.len() + part.len() > TIME_DIGITS || !part.bytes().all(|byte| byte.is_ascii_digit()) {
+            break;
+        }
+        time.push_str(&part);
+    }
+
+    // In `20_240313_a`, the number is 20.
+    if first.len() >= 4 && starts_with_date(&time) {
+        format!("{time:0<TIME_DIGITS$}")
+    } else {
+        first
+    }
+}
+
+fn starts_with_date(digits: &str) -> bool {
+    let pair = |index: usize| digits.get(index..index + 2)?.parse::<u8>().ok();
+    matches!(
+        (pair(0), pair(4), pair(6)),
+        (Some(20), Some(1..=12), Some(1..=31))
+    )
 }

@@ -19,7 +19,7 @@ struct Record {
 }
 
 pub(super) struct History<'d> {
-    database: &'d str,
+    pub(super) database: &'d str,
     records: BTreeMap<i64, Record>,
 }
 

@@ -3,7 +3,6 @@
 //! A file in a transaction is recorded in that transaction. Any other one is first recorded as begun, the way sqlx does
 //! it for databases without such transactions, so that neither Cleave nor `sqlx migrate` repeats it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use protocol::builtin::settings::DatabaseSettings;
@@ -13,7 +12,7 @@ use sqlx::{
 };
 
 use super::history::{History, Row, how_to_go_on};
-use super::{Checksums, MIGRATIONS_TABLE, MigrationFile, Migrations, explain_sqlite, store};
+use super::{Applied, Checksums, MIGRATIONS_TABLE, MigrationFile, Migrations, explain_sqlite, store};
 use crate::statement::{Commits, UpSection};
 use crate::{Error, System, postgres, sqlite};
 
@@ -28,6 +27,14 @@ pub(super) struct Run<'s, C> {
     pub(super) connection: C,
     pub(super) settings: &'s DatabaseSettings,
     pub(super) system: System,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Mode<'m> {
+    /// Ends before the first file.
+    Check,
+    /// Reports the name of each file that has been applied.
+    Apply(&'m (dyn Fn(&str) + Sync)),
 }
 
 /// A connection of sqlx. With a bound on `Executor` instead, the compiler cannot tell that a run is `Send`.
@@ -70,37 +77,46 @@ impl Driver for PgConnection {
 }
 
 impl<C: Driver> Run<'_, C> {
-    pub(super) async fn apply(mut self, migrations: &Migrations, wanted: &Checksums) -> Result<(), Error> {
-        let applied = self.apply_new(migrations, wanted).await;
+    pub(super) async fn apply(
+        mut self,
+        migrations: &Migrations,
+        wanted: &Checksums,
+        mode: Mode<'_>,
+    ) -> Result<(), Error> {
+        let applied = self.apply_new(migrations, wanted, mode).await;
         let _ = self.connection.close().await;
         applied
     }
 
-    pub(super) async fn applied(mut self) -> Result<BTreeSet<i64>, Error> {
+    pub(super) async fn applied(mut self) -> Result<Applied, Error> {
         let rows = self.connection.rows().await;
         let rows = rows.map_err(|error| self.explain(error.into()));
         let _ = self.connection.close().await;
-        Ok(rows?.into_iter().map(|(number, ..)| number).collect())
+        Ok(Applied {
+            database: self.settings.name.clone(),
+            system: self.system,
+            rows: rows?,
+        })
     }
 
-    async fn apply_new(&mut self, migrations: &Migrations, wanted: &Checksums) -> Result<(), Error> {
+    async fn apply_new(
+        &mut self,
+        migrations: &Migrations,
+        wanted: &Checksums,
+        mode: Mode<'_>,
+    ) -> Result<(), Error> {
         if migrations.0.is_empty() && wanted.is_empty() {
             return Ok(());
         }
         let database = &self.settings.name;
         let rows = self.lock_and_read().await;
         let history = History::new(database, rows.map_err(|error| self.explain(error))?);
-        let new = history.new_files(migrations, wanted);
+        let planned = plan(&history, migrations, wanted, self.system)?;
+        let Mode::Apply(on_applied) = mode else {
+            return Ok(());
+        };
 
-        // All files are checked before the first one runs.
-        let mut completed = Vec::new();
-        for file in new.map_err(|reason| Error::Misconfigured(reason.into()))? {
-            let up = UpSection::of(file.migration.sql.as_str(), self.system).map_err(|reason| {
-                let name = &file.name;
-                Error::Misconfigured(format!(
-                    "the migration `{name}` of the database `{database}` {reason}"
-                ))
-            })?;
+        for (file, up) in planned {
             if let Some(line) = up.down_line {
                 tracing::info!(
                     database,
@@ -108,16 +124,14 @@ impl<C: Driver> Run<'_, C> {
                     file.name
                 );
             }
-            completed.push((file, complete(&file.migration, &up, self.system)));
-        }
-
-        for (file, migration) in completed {
             let name = &file.name;
             tracing::info!(
                 database,
                 "applying the migration `{name}` to the database `{database}`"
             );
+            let migration = complete(&file.migration, &up, self.system);
             self.apply_file(file, &migration).await?;
+            on_applied(name);
         }
         Ok(())
     }
@@ -201,6 +215,30 @@ impl<C: Driver> Run<'_, C> {
             System::Postgres => postgres::explain(self.settings, &error),
         }
     }
+}
+
+/// Checks the new files, and returns them in their order. The comments of applied files do not matter.
+pub(super) fn plan<'m>(
+    history: &History<'_>,
+    migrations: &'m Migrations,
+    wanted: &Checksums,
+    system: System,
+) -> Result<Vec<(&'m MigrationFile, UpSection)>, Error> {
+    let new = history.new_files(migrations, wanted);
+    let mut new = new.map_err(|reason| Error::Misconfigured(reason.into()))?;
+    new.sort_by_cached_key(|file| file.order());
+
+    let mut planned = Vec::new();
+    for file in new {
+        let up = UpSection::of(file.migration.sql.as_str(), system).map_err(|reason| {
+            Error::Misconfigured(format!(
+                "the migration `{}` of the database `{}` {reason}",
+                file.name, history.database
+            ))
+        })?;
+        planned.push((file, up));
+    }
+    Ok(planned)
 }
 
 /// Adds what the statements of a file need in their database. The checksum stays that of the whole file.

@@ -218,6 +218,72 @@ async fn down_files_and_sections_never_run() {
 }
 
 #[tokio::test]
+async fn dated_folders_run_by_their_time_and_files_keep_their_numbers() {
+    let (_folder, database) = sqlite().await;
+    let names = [
+        "9_a/up.sql",
+        "20_240313_b/up.sql",
+        "2025-03-13_170000_c.sql",
+        "20250313_170000_d.sql",
+        "2024-03-06-170000_e/up.sql",
+        "2024-03-13_170000_f/up.sql",
+        "2024_03_13_180000_g/up.sql",
+        "2024-03-14_2fa/up.sql",
+        "2024-03-15-120000-0000_h/up.sql",
+        "2024-03-15-120000-0001_i/up.sql",
+        "20240316_j/migration.sql",
+        "2024-03-17-120000_1_k/up.sql",
+    ];
+    let texts = names.map(|name| format!("UPDATE t SET v = v || '{name}'"));
+    let files = Vec::from_iter(names.into_iter().zip(texts.iter().map(String::as_bytes)));
+    Client::new(&database).ok("INSERT INTO t VALUES (0, '')").await;
+    migrate(database.settings(), &files).await.unwrap();
+    assert_eq!(
+        Client::new(&database).value("SELECT v FROM t").await,
+        text(&names.concat())
+    );
+
+    let applied = crate::migrations::applied(database.settings()).await.unwrap();
+    assert!(
+        applied
+            .checksums()
+            .into_keys()
+            .take(5)
+            .eq([1, 9, 20, 2025, 20_250_313])
+    );
+}
+
+#[tokio::test]
+async fn unclear_comment_matters_only_until_its_file_is_applied() {
+    let (_folder, database) = sqlite().await;
+    let settings = database.settings();
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("2_a.sql"), "SELECT 1;\n-- Rollback\nSELECT 2;").unwrap();
+    let migrations = Migrations::read(folder.path()).unwrap();
+    migrations
+        .check(settings, &migrations.checksums())
+        .await
+        .unwrap_err();
+
+    // Earlier releases have run and recorded the whole file, as sqlx does.
+    let mut migrator = sqlx::migrate::Migrator::new(folder.path()).await.unwrap();
+    let mut connection = sqlx::SqliteConnection::connect(&settings.address).await.unwrap();
+    migrator
+        .set_ignore_missing(true)
+        .run(&mut connection)
+        .await
+        .unwrap();
+
+    std::fs::write(folder.path().join("3_b.sql"), "SELECT 3").unwrap();
+    let migrations = Migrations::read(folder.path()).unwrap();
+    migrations
+        .compare(&crate::migrations::applied(settings).await.unwrap())
+        .unwrap();
+    migrations.check(settings, &migrations.checksums()).await.unwrap();
+    migrations.apply(settings).await.unwrap();
+}
+
+#[tokio::test]
 async fn renumbered_file_does_not_run_again() {
     let (_folder, database) = sqlite().await;
     let settings = database.settings();
@@ -241,7 +307,7 @@ async fn renumbered_file_does_not_run_again() {
     std::fs::write(pending.path().join("3_prices.sql"), cents).unwrap();
     let migrations = Migrations::read(pending.path()).unwrap();
     migrations
-        .apply_only(settings, &Default::default())
+        .apply_only(settings, &Default::default(), &|_| {})
         .await
         .unwrap();
 
