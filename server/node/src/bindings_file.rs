@@ -1,10 +1,14 @@
 //! `BindingsFile`: stores the schemas that functions are bound to, so that their field numbers outlast a restart.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use cleave_core::atomic_file;
 use cleave_grpc::history::Histories;
+use messaging::StoreId;
+use serde_json::{Map, Value};
+
+use crate::stores::document_id;
 
 /// The file for gRPC services that handlers call.
 pub(crate) const SERVICE_BINDINGS: &str = "service-bindings.json";
@@ -14,6 +18,7 @@ pub(crate) const PUBLIC_BINDINGS: &str = "public-bindings.json";
 /// A file of the data directory, with its content.
 pub(crate) struct BindingsFile {
     path: PathBuf,
+    id: StoreId,
     stored: Histories,
     /// The reason why the last change is not stored.
     problem: Option<String>,
@@ -22,16 +27,17 @@ pub(crate) struct BindingsFile {
 impl BindingsFile {
     /// Reads the file, if it exists.
     pub(crate) fn open(path: PathBuf) -> anyhow::Result<Self> {
-        let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(&path)?)?);
-        let stored = path.exists().then(read).transpose().with_context(|| {
+        let content = path.exists().then(|| read(&path)).transpose().with_context(|| {
             format!(
                 "cannot read `{}`; restore it, or delete it to bind all gRPC fields by their present names",
                 path.display()
             )
         })?;
+        let (id, stored) = content.unwrap_or_default();
         Ok(Self {
             path,
-            stored: stored.unwrap_or_default(),
+            id: id.unwrap_or_else(StoreId::random),
+            stored,
             problem: None,
         })
     }
@@ -50,8 +56,11 @@ impl BindingsFile {
         if self.stored == *histories {
             return;
         }
-        let text = serde_json::to_vec_pretty(histories).expect("the keys of all maps are texts");
-        let Err(error) = atomic_file::write_private(&self.path, &text) else {
+
+        let mut document = serde_json::to_value(histories).expect("the keys of all maps are texts");
+        document[document_id::KEY] = self.id.as_str().into();
+        let text = format!("{document:#}");
+        let Err(error) = atomic_file::write_private(&self.path, text.as_bytes()) else {
             self.stored.clone_from(histories);
             return;
         };
@@ -65,4 +74,13 @@ impl BindingsFile {
         }
         self.problem = Some(problem);
     }
+}
+
+fn read(path: &Path) -> anyhow::Result<(Option<StoreId>, Histories)> {
+    let mut document: Map<String, Value> = serde_json::from_slice(&std::fs::read(path)?)?;
+    let id = document.remove(document_id::KEY).unwrap_or_default();
+    Ok((
+        serde_json::from_value(id)?,
+        serde_json::from_value(document.into())?,
+    ))
 }

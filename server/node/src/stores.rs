@@ -3,6 +3,7 @@
 //! Invariants: if one database cannot be opened, the others are closed before the error is returned, so that no
 //! write-ahead log is left. Closing first writes everything that was accepted.
 
+pub(crate) mod document_id;
 pub(crate) mod folder_id;
 mod monitor;
 pub(crate) mod registry;

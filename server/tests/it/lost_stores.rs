@@ -25,7 +25,7 @@ fn send(home: &Home) -> bool {
     home.api.send(request).status.is_success()
 }
 
-fn lost(home: &Home) -> Vec<String> {
+pub(crate) fn lost(home: &Home) -> Vec<String> {
     let all = home.api.fetch(&endpoints::ATTENTION).items.into_iter();
     all.filter(|concern| concern.text.contains("accept-loss"))
         .map(|concern| concern.name)
@@ -75,6 +75,51 @@ fn lost_files_stop_backups_until_each_loss_is_accepted() {
         cleave(&[&["restore", archive.to_str().unwrap(), "--data", &data], options].concat()).ok();
         home.restart();
         assert_eq!(lost(&home), [""; 0], "{options:?}");
+    }
+}
+
+/// Checks that a JSON file of a running node is missed, although the next start writes a new one.
+pub(crate) fn check_deleted_document(home: &mut Home, name: &str) {
+    let file = home.data().join(name);
+    home.interrupt();
+    let content = fs::read(&file).expect("the node has written the file");
+    fs::remove_file(&file).expect("the file exists");
+    back_up(home).failed(1);
+    home.restart();
+    assert_eq!(lost(home), [name]);
+
+    home.interrupt();
+    fs::write(&file, content).expect("the folder is writable");
+    home.restart();
+    assert_eq!(lost(home), [""; 0]);
+
+    fs::remove_file(&file).expect("the file exists");
+    run(home, &["accept-loss", name]).ok();
+    assert_eq!(lost(home), [""; 0]);
+}
+
+#[test]
+fn deleted_record_of_migrations_needs_attention() {
+    check_deleted_document(&mut Home::with(&[]).rules(DATABASE).start(), "migrations.json");
+}
+
+#[test]
+fn renamed_database_needs_attention_until_its_file_follows() {
+    let mut home = Home::with(&[]).rules(DATABASE).start();
+    let folder = home.data().join("databases");
+    for (name, moved, losses) in [
+        ("b", None, &["database.app"][..]),
+        ("b", None, &["database.app"][..]),
+        ("b", Some("app.db"), &[][..]),
+        ("c", Some("b.db"), &[][..]),
+    ] {
+        home.interrupt();
+        fs::write(home.rules_file(), DATABASE.replace("app", name)).unwrap();
+        if let Some(moved) = moved {
+            fs::rename(folder.join(moved), folder.join(format!("{name}.db"))).unwrap();
+        }
+        home.restart();
+        assert_eq!(lost(&home), losses, "{name} {moved:?}");
     }
 }
 

@@ -8,7 +8,7 @@ use messaging::conformance::servers;
 use tempfile::TempDir;
 
 use crate::canaries::{Files, ask, canary};
-use crate::support::{Home, Req, cleave};
+use crate::support::{CommandOutput, Home, Req, cleave};
 
 const FIRST: &str = "CREATE TABLE applied (number bigint); INSERT INTO applied VALUES (1);";
 
@@ -65,9 +65,17 @@ impl Application {
     }
 
     fn deploy(&self, file: &str) -> bool {
+        self.run_deploy(file).code == Some(0)
+    }
+
+    fn run_deploy(&self, file: &str) -> CommandOutput {
         let file = self.files.path(file);
-        let output = cleave(&["deploy", &file, "--name", "price", "--server", &self.home.url()]);
-        output.code == Some(0)
+        cleave(&["deploy", &file, "--name", "price", "--server", &self.home.url()])
+    }
+
+    fn rename_migration(&self, from: &str, to: &str) {
+        let folder = self.migrations.path();
+        std::fs::rename(folder.join(from), folder.join(to)).expect("the file was written");
     }
 
     fn status(&self) -> String {
@@ -186,9 +194,22 @@ fn copied_file_migrates_only_when_it_fits_its_callers() {
 
 #[test]
 fn deployment_of_the_active_version_migrates_only_before_it_answers() {
+    check_migrates_only_before_answer(&Application::start(None));
+}
+
+#[test]
+fn first_deployment_migrates_only_before_it_answers() {
     let app = Application::start(None);
+    for handler in ["front", "price"] {
+        cleave(&["handler", "rm", handler, "--server", &app.home.url()]).ok();
+    }
+    check_migrates_only_before_answer(&app);
+}
+
+fn check_migrates_only_before_answer(app: &Application) {
     app.write_migration(2, "");
     assert!(app.deploy("first/price"));
+    assert!(!app.status().contains("migration app:"));
     app.write_migration(3, "");
     // On a busy machine, the uploaded file is reported late. Closing it reports it once more.
     let folder = app.home.folder();
@@ -196,10 +217,10 @@ fn deployment_of_the_active_version_migrates_only_before_it_answers() {
         std::fs::File::options()
             .append(true)
             .open(folder.join("price.wasm"))
-            .unwrap(),
+            .expect("the file was uploaded"),
     );
     // Files are reported in order, so a later one shows that it was loaded.
-    std::fs::copy(folder.join("reader.wasm"), folder.join("later.wasm")).unwrap();
+    std::fs::copy(folder.join("reader.wasm"), folder.join("later.wasm")).expect("the folder is writable");
     app.home.wait_serving("later");
     assert_eq!(app.applied(), [1, 2]);
 }
@@ -208,11 +229,15 @@ fn deployment_of_the_active_version_migrates_only_before_it_answers() {
 fn restore_applies_no_later_file_and_status_names_the_command_that_does() {
     for has_record in [true, false] {
         let mut app = Application::start(None);
+        app.home.interrupt();
         if !has_record {
             // As in the backups of earlier releases.
-            std::fs::remove_file(app.home.data().join("migrations.json")).unwrap();
+            for file in ["migrations.json", "identity/stores.json"] {
+                std::fs::remove_file(app.home.data().join(file)).unwrap();
+            }
         }
         app.archive("backup");
+        app.home.restart();
         app.write_migration(2, "");
         assert!(app.deploy("three"));
         app.home.kill();
@@ -222,6 +247,7 @@ fn restore_applies_no_later_file_and_status_names_the_command_that_does() {
         assert_eq!((ask(&app.home, 1), app.applied()), (1, vec![1]));
 
         let status = app.status();
+        assert!(!status.contains("accept-loss"), "{status}");
         assert!(status.contains("`2.sql` is pending"), "{status}");
         let file = status
             .split('`')
@@ -399,5 +425,87 @@ fn standby_knows_the_accepted_and_the_refused_migrations() {
     app.home.wait_serving("reader");
     app.home.wait_serving("price");
     assert_eq!(app.applied(), [1]);
+    assert_eq!(crate::lost_stores::lost(&app.home), [""; 0]);
     assert!(app.status().contains("a version of `price` was refused"));
+}
+
+#[test]
+fn all_databases_are_checked_first_and_a_failure_names_the_applied_files() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = |name: &str| folder.path().join(name);
+    std::fs::write(file("1.sql"), FIRST).unwrap();
+    let mut app = Application::start(None);
+    let rules = std::fs::read_to_string(app.home.rules_file()).unwrap();
+    let rules = rules.replace("[\"app\"]", "['app', 'other']");
+    let rules = format!("{rules}\n[database.other]\nmigrations = {:?}", folder.path());
+    std::fs::write(app.home.rules_file(), rules).unwrap();
+    app.crash();
+
+    app.write_migration(2, "");
+    std::fs::rename(file("1.sql"), file("9.sql")).unwrap();
+    assert!(app.run_deploy("three").failed(1).stderr.contains("renumbered"));
+    assert_eq!(app.applied(), [1]);
+
+    std::fs::rename(file("9.sql"), file("1.sql")).unwrap();
+    std::fs::write(file("3.sql"), "SELECT 1").unwrap();
+    std::fs::write(file("4.sql"), "DROP TABLE missing").unwrap();
+    let error = app.run_deploy("three").failed(1).stderr;
+    let changes = "applied `2.sql` to the database `app`, and `3.sql` to the database `other`";
+    assert!(error.contains(changes), "{error}");
+}
+
+#[test]
+fn status_knows_renumbered_files() {
+    let app = Application::start(None);
+    app.rename_migration("1.sql", "9.sql");
+    let status = app.status();
+    assert!(
+        status.contains("renumbered") && !status.contains("pending"),
+        "{status}"
+    );
+    app.rename_migration("9.sql", "1.sql");
+
+    app.write_migration(2, "");
+    assert!(!app.deploy("signed"));
+    app.rename_migration("2.sql", "3.sql");
+    assert!(app.status().contains("a version of `price` was refused"));
+    assert!(
+        app.run_deploy("first/price")
+            .ok()
+            .stderr
+            .contains("`3.sql` waits")
+    );
+    assert_eq!(app.applied(), [1]);
+}
+
+#[test]
+fn refusal_holds_the_files_of_an_invalid_folder() {
+    let app = Application::start(None);
+    for (number, invalid) in [(2, "1_same_number.sql"), (3, "no_number.sql")] {
+        let name = format!("{number}.sql");
+        app.write_migration(number, "");
+        app.rename_migration(&name, invalid);
+        assert!(!app.deploy("three"));
+        app.rename_migration(invalid, &name);
+        assert!(app.deploy("first/price"));
+        assert_eq!(app.applied(), [1]);
+    }
+    assert!(app.deploy("three"));
+    assert_eq!(app.applied(), [1, 2, 3]);
+}
+
+#[test]
+#[ignore = "needs postgres"]
+fn files_of_a_database_that_does_not_answer_are_not_known() {
+    let mut server = servers::postgres(&[]);
+    let app = Application::start(Some(server.url()));
+    app.write_migration(2, "");
+    app.write_migration(3, "DROP TABLE missing;");
+    assert!(!app.deploy("three"));
+    server.kill();
+    let error = app.run_deploy("signed").failed(1).stderr;
+    assert!(
+        error.contains("not known whether the database has `2.sql`"),
+        "{error}"
+    );
 }

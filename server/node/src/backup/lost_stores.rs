@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use cleave_db::Snapshot;
 
-use crate::stores::folder_id;
 use crate::stores::registry::{Entry, Found, Loss, Place, Registry, is_missing};
+use crate::stores::{document_id, folder_id};
 
 /// Fails if a store of a data directory is lost.
 pub(super) fn check(data: &Path) -> Result<()> {
@@ -34,7 +34,10 @@ pub(super) fn check(data: &Path) -> Result<()> {
 pub(super) fn forget_folders(copies: &Path) -> Result<()> {
     let mut registry = Registry::read(copies)?;
     if !registry.stores.is_empty() {
-        registry.stores.retain(|entry| entry.place != Place::Folder);
+        // A document can have been created after the others were copied.
+        registry
+            .stores
+            .retain(|entry| !matches!(entry.place, Place::Folder | Place::Document));
         registry.write(copies)?;
     }
     Ok(())
@@ -48,6 +51,8 @@ fn find(data: &Path, entry: &Entry) -> Result<Found> {
             let id = id.map_err(|error| anyhow!("{error}; keep your earlier backups"))?;
             Ok(id.map_or(Found::NoId, |id| Found::Id(id.into())))
         }
+        Place::Document => document_id::read(&data.join(&entry.name))
+            .with_context(|| format!("cannot read `{}`", entry.name)),
         Place::Folder => {
             folder_id::read(&data.join(&entry.name)).with_context(|| format!("cannot read `{}`", entry.name))
         }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use cleave_core::atomic_file;
 use cleave_sql::migrations::Checksums;
+use messaging::StoreId;
 use parking_lot::Mutex;
 use protocol::HandlerName;
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,9 @@ pub(crate) type Migrated = BTreeMap<String, Checksums>;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Document {
+    /// See [`crate::stores::document_id`].
+    #[serde(rename = "_cleave_store")]
+    id: Option<StoreId>,
     pub(super) handlers: BTreeMap<HandlerName, Component>,
     /// The files of the last accepted deployment.
     pub(super) databases: Migrated,
@@ -197,6 +201,7 @@ fn inherited(data: &Path) -> Document {
         (name, hash.map_or(Component::Unknown, Component::Version))
     });
     Document {
+        id: Some(StoreId::random()),
         handlers: handlers.collect(),
         ..Document::default()
     }

@@ -19,8 +19,8 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::folder_id;
 use super::registry::{CLUSTER, Found, Loss, Observation, Place, QUEUE_FILE, Registry};
+use super::{document_id, folder_id};
 use crate::backup::OBJECTS;
 use crate::config::{DATA_FOLDERS, DATABASES_FOLDER};
 
@@ -175,6 +175,10 @@ impl StoreMonitor {
             };
         }
 
+        if let Some(id) = &id {
+            self.queues.remember_queues(&store, id).await;
+        }
+
         let may_have_data = if store.server.is_none() {
             true
         } else if occasion == Occasion::Shutdown && id.is_some() {
@@ -223,6 +227,11 @@ impl StoreMonitor {
 
         let folders = [OBJECTS, DATA_FOLDERS].into_iter();
         all.extend(folders.filter_map(|name| self.observe_folder(name, &state.registry)));
+        all.extend(document_id::FILES.map(|name| Observation {
+            name: name.to_owned(),
+            place: Place::Document,
+            found: document_id::read(&self.data.join(name)).unwrap_or(Found::NoAnswer),
+        }));
         state.registry.update(&all);
         let mut losses = describe_losses(&state.registry);
         for loss in losses

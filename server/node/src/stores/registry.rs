@@ -3,6 +3,8 @@
 //! A loss lasts until the store with the remembered id is back, or the operator accepts it. A store that does not answer
 //! keeps its state. The file has no secrets.
 
+mod renames;
+
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -12,6 +14,7 @@ use cleave_core::atomic_file;
 use messaging::StoreId;
 use serde::{Deserialize, Serialize};
 
+use super::document_id;
 use crate::origin::Origin;
 use crate::quoted;
 
@@ -42,6 +45,9 @@ pub(crate) struct Entry {
     /// True for a database that no handler may use at the moment.
     #[serde(default)]
     pub(crate) is_unused: bool,
+    /// True for a database that was used until this start. Its successor can answer later.
+    #[serde(skip)]
+    is_newly_unused: bool,
     /// True if this process has used it. Then only the end of a move takes it away.
     #[serde(skip)]
     was_used: bool,
@@ -57,6 +63,8 @@ pub(crate) enum Place {
     },
     /// A folder of the data directory, with the name of the store.
     Folder,
+    /// A JSON file of the data directory, with the name of the store.
+    Document,
     DatabaseServer,
     /// A queue engine, or the database of a cluster. Its name can change with its address.
     QueueServer {
@@ -102,7 +110,7 @@ impl Place {
     }
 
     fn is_local(&self) -> bool {
-        matches!(self, Self::File { .. } | Self::Folder)
+        matches!(self, Self::File { .. } | Self::Folder | Self::Document)
     }
 
     /// Returns true if messages or state would wait there unnoticed.
@@ -118,6 +126,7 @@ impl Entry {
             place,
             id,
             loss: None,
+            is_newly_unused: false,
             is_unused: false,
             was_used: true,
         }
@@ -136,6 +145,7 @@ impl Entry {
     /// Describes a loss with its remedy.
     pub(crate) fn explain(&self, loss: Loss) -> String {
         let text = match loss {
+            _ if self.place == Place::Document => document_id::explain_loss(&self.name),
             Loss::Missing => {
                 "its file is missing, empty or replaced; put it back and restart the node, restore a backup, or restart and"
             }
@@ -222,6 +232,10 @@ impl Registry {
         {
             return;
         }
+
+        // The documents have just come from the cluster, in the place of this node's own.
+        self.stores
+            .retain(|entry| entry.place != Place::Document || entry.loss.is_some());
         self.stores.retain(|entry| entry.place.is_local());
         self.stores
             .extend(shared.stores.into_iter().filter(|entry| !entry.place.is_local()));
@@ -274,6 +288,8 @@ impl Registry {
 
     /// Compares the registry with all stores that the node uses.
     pub(super) fn update(&mut self, all: &[Observation]) {
+        self.follow_renames(all);
+
         let mut former = std::mem::take(&mut self.stores);
         let (same, others): (Vec<_>, Vec<_>) = all
             .iter()

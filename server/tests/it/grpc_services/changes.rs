@@ -159,6 +159,15 @@ fn random_compatible_changes_and_restarts_keep_the_value_of_each_number() {
 }
 
 #[test]
+fn deleted_bindings_need_attention() {
+    let store = Store::start();
+    store.set_fields("uint32 price = 1;");
+    let mut home = Home::with(&[]).more_rules(&store.rules()).start();
+    deploy(&home, &store.build("first", false));
+    crate::lost_stores::check_deleted_document(&mut home, "service-bindings.json");
+}
+
+#[test]
 fn each_generation_keeps_its_numbers_on_children_and_after_a_restore() {
     let store = Store::start();
     store.set_fields("uint32 price = 1;");

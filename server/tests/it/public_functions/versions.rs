@@ -82,6 +82,8 @@ fn own_file_may_rename_its_fields() {
     home.wait_serving("ruler");
     let size = Client::new(&home).call(&old, MEASURE, &json!({}));
     assert_eq!(size.unwrap(), json!({"width": 10, "height": 20}));
+
+    crate::lost_stores::check_deleted_document(&mut home, "public-bindings.json");
 }
 
 #[test]
