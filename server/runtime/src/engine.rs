@@ -142,6 +142,7 @@ fn engine_config(kind: EngineKind, pooling: bool) -> Config {
             .total_core_instances(4 * instances)
             .total_memories(2 * instances)
             .total_tables(2 * instances)
+            .total_gc_heaps(instances)
             .total_stacks(stacks)
             .max_memory_size(MEMORY_BYTES_MAX as usize)
             .table_elements(TABLE_ELEMENTS_MAX as usize)

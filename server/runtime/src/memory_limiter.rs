@@ -1,5 +1,5 @@
 //! `MemoryLimiter`: limits the total size of an instance's memories, that of its tables, and that of the messages which
-//! the host keeps for it.
+//! the host keeps for it. The heap of garbage-collected objects and exceptions is one of the memories.
 //!
 //! wasmtime's own limiter applies the limit to each memory separately, so a component of several modules could use it
 //! several times. A denied growth is remembered for the error message of the trap.

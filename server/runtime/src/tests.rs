@@ -3,6 +3,7 @@
 mod blobs;
 mod bound_functions;
 mod bursts;
+mod gc_heap;
 pub(crate) mod guests;
 mod http_exchanges;
 mod keyvalue;

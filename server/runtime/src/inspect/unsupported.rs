@@ -4,59 +4,33 @@
 //! that Cleave does not have is no reason: see `host/unsupported.rs`.
 
 use cleave_core::rejection::Rejection;
-use wasmparser::{CompositeInnerType, Payload, SubType, TypeRef};
+use wasmparser::{Payload, TypeRef};
 use wit_parser::{Resolve, WorldId, WorldItem};
 
 use crate::artifact::Artifact;
 use crate::host::wasi::has_released_version;
 
-/// A feature with its remedy.
-type Feature = (&'static str, &'static str);
-
-const THREADS: Feature = (
-    "the threads",
-    "build it for one thread, without `-pthread` or the target feature `atomics`; Cleave runs several instances",
-);
-const GARBAGE_COLLECTION: Feature = (
-    "the garbage collection",
-    "build it with a compiler that brings its own, for example for Go, JavaScript or Python",
-);
-const EXCEPTIONS: Feature = (
-    "the exceptions",
-    "build it without `-fwasm-exceptions`, or with a compiler that does not need them",
-);
-
-/// Rejects a section of a core module with a feature that the engine does not have.
+/// Rejects a section of a core module that needs threads.
 pub(super) fn check_section(section: &Payload<'_>) -> Result<(), Rejection> {
-    match unsupported_feature(section) {
-        None => Ok(()),
-        Some((feature, remedy)) => Err(Rejection::new(
-            format!("it uses {feature} of WebAssembly, which Cleave does not support"),
-            remedy,
-        )),
+    if has_shared_memory(section) {
+        return Err(Rejection::new(
+            "it uses the threads of WebAssembly, which Cleave does not support",
+            "build it for one thread, without `-pthread` or the target feature `atomics`; Cleave runs several instances",
+        ));
     }
+    Ok(())
 }
 
-fn unsupported_feature(section: &Payload<'_>) -> Option<Feature> {
+fn has_shared_memory(section: &Payload<'_>) -> bool {
     match section {
         Payload::MemorySection(memories) => {
-            let mut memories = memories.clone().into_iter().flatten();
-            memories.any(|memory| memory.shared).then_some(THREADS)
+            memories.clone().into_iter().flatten().any(|memory| memory.shared)
         }
         Payload::ImportSection(imports) => {
             let mut imports = imports.clone().into_imports().flatten();
-            let is_shared =
-                imports.any(|import| matches!(import.ty, TypeRef::Memory(memory) if memory.shared));
-            is_shared.then_some(THREADS)
+            imports.any(|import| matches!(import.ty, TypeRef::Memory(memory) if memory.shared))
         }
-        Payload::TypeSection(types) => {
-            let is_function = |ty: &SubType| matches!(ty.composite_type.inner, CompositeInnerType::Func(_));
-            let mut groups = types.clone().into_iter().flatten();
-            let is_plain = groups.all(|group| group.types().all(is_function));
-            (!is_plain).then_some(GARBAGE_COLLECTION)
-        }
-        Payload::TagSection(_) => Some(EXCEPTIONS),
-        _ => None,
+        _ => false,
     }
 }
 
@@ -137,15 +111,13 @@ mod tests {
     }
 
     #[test]
-    fn missing_features_are_named() {
-        for (module, feature) in [
-            ("(memory 1 2 shared)", "threads"),
-            (r#"(import "env" "memory" (memory 1 2 shared))"#, "threads"),
-            ("(type (struct (field i32)))", "garbage collection"),
-            ("(tag (param i32))", "exceptions"),
+    fn threads_are_named() {
+        for module in [
+            "(memory 1 2 shared)",
+            r#"(import "env" "memory" (memory 1 2 shared))"#,
         ] {
             let rejection = rejection(&format!("(component (core module {module}))"));
-            assert!(rejection.contains(feature), "{module}: {rejection}");
+            assert!(rejection.contains("threads"), "{module}: {rejection}");
         }
     }
 }
