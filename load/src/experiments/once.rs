@@ -1,6 +1,7 @@
 //! Sends the setup and each operation of a scenario one time, as the first user of a run does, and describes the steps.
 //!
 //! The description is short, and has no secrets and no control characters. A secret of any step is hidden in all of them.
+//! Secrets are hidden in the data before it becomes a line, because one can equal a word of the description.
 
 use std::sync::LazyLock;
 use std::time::Instant;
@@ -131,20 +132,18 @@ fn show(sent: &SentStep, scenario: &Scenario, secrets: &Secrets) -> ShownStep {
     if let Some(request) = &sent.request {
         let headers = request.headers();
         let body = request.body();
-        shown
-            .request
-            .push(format!("{} {}", request.method(), request.uri()));
-        shown.request.extend(header_lines(headers, |_| true));
+        let target = hide(&request.uri().to_string(), secrets);
+        shown.request.push(format!("{} {target}", request.method()));
+        shown.request.extend(header_lines(headers, |_| true, secrets));
         shown
             .request
             .extend(body_line(headers, body, body.len() as u64, secrets));
     }
     if let Some(response) = &sent.response {
         let headers = &response.headers;
+        let is_shown = |name: &str| RESPONSE_HEADERS.contains(&name);
         shown.response.push(describe_status(response.code()));
-        shown
-            .response
-            .extend(header_lines(headers, |name| RESPONSE_HEADERS.contains(&name)));
+        shown.response.extend(header_lines(headers, is_shown, secrets));
         shown
             .response
             .extend(body_line(headers, &sent.body, response.body_bytes, secrets));
@@ -154,7 +153,11 @@ fn show(sent: &SentStep, scenario: &Scenario, secrets: &Secrets) -> ShownStep {
         .extend(sent.has_ignored_cookie.then(|| IGNORED_COOKIE.to_owned()));
     for capture in sent.step.captures.iter().filter(|_| sent.failure.is_none()) {
         let index = capture.variable;
-        let value = if secrets.has_variable(index) { REDACTED } else { &sent.values[index].text };
+        let value = if secrets.has_variable(index) {
+            REDACTED.to_owned()
+        } else {
+            hide(&sent.values[index].text, secrets)
+        };
         shown
             .captures
             .push(format!("{}: {value}", scenario.variables[index].name));
@@ -166,18 +169,37 @@ fn show(sent: &SentStep, scenario: &Scenario, secrets: &Secrets) -> ShownStep {
         .chain(&mut shown.response)
         .chain(&mut shown.captures)
     {
-        *line = format::truncated(&one_line(&hide_fields(&secrets.hide(line, &[]))), width);
+        *line = format::truncated(&one_line(line), width);
     }
     shown
 }
 
-fn header_lines(headers: &HeaderMap, is_shown: fn(&str) -> bool) -> impl Iterator<Item = String> {
-    let shown = headers.iter().filter(move |(name, _)| is_shown(name.as_str()));
-    shown.map(|(name, value)| match name.as_str() {
+fn header_lines(headers: &HeaderMap, is_shown: fn(&str) -> bool, secrets: &Secrets) -> Vec<String> {
+    let shown = headers.iter().filter(|(name, _)| is_shown(name.as_str()));
+    let lines = shown.map(|(name, value)| {
+        let value = String::from_utf8_lossy(value.as_bytes());
         // The names and attributes of cookies help to find a fault.
-        name if is_secret_name(name) && !name.ends_with("cookie") => format!("{name}: {REDACTED}"),
-        name => format!("{name}: {}", String::from_utf8_lossy(value.as_bytes())),
-    })
+        let value = match name.as_str() {
+            "cookie" => Vec::from_iter(value.split(';').map(hide_cookie)).join(";"),
+            "set-cookie" => {
+                let (cookie, attributes) = value.split_at(value.find(';').unwrap_or(value.len()));
+                hide_cookie(cookie) + &hide(attributes, secrets)
+            }
+            name if is_secret_name(name) => REDACTED.to_owned(),
+            _ => hide(&value, secrets),
+        };
+        format!("{name}: {value}")
+    });
+    lines.collect()
+}
+
+/// Hides the value of `NAME=VALUE`, unless it is empty.
+fn hide_cookie(cookie: &str) -> String {
+    match cookie.split_once('=') {
+        Some((_, "" | "\"\"")) => cookie.to_owned(),
+        Some((name, _)) => format!("{name}={REDACTED}"),
+        None => REDACTED.to_owned(),
+    }
 }
 
 /// Returns the size and the text of a body: none of binary data and uploads, and no markup of HTML.
@@ -198,7 +220,17 @@ fn body_line(headers: &HeaderMap, body: &[u8], bytes: u64, secrets: &Secrets) ->
         _ if text.trim_start().starts_with(['{', '[']) => hide_in_json(&text),
         _ => text.into_owned(),
     };
-    (bytes > 0).then(|| format!("({}) {text}", format::size(bytes)))
+    (bytes > 0).then(|| format!("({}) {}", format::size(bytes), hide(&text, secrets)))
+}
+
+/// Hides the secrets in something that was sent or received. Each becomes one placeholder, even if several rules find
+/// parts of it.
+fn hide(data: &str, secrets: &Secrets) -> String {
+    static PLACEHOLDERS: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(?:\[redacted(?:[0-9a-f]{8})?\]){2,}").expect("the expression is valid")
+    });
+    let hidden = hide_fields(&secrets.hide(data, &[]));
+    PLACEHOLDERS.replace_all(&hidden, REDACTED).into_owned()
 }
 
 /// Hides the values with a secret name in JSON, forms and queries, however short they are.

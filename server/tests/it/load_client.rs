@@ -55,6 +55,10 @@ impl State {
                     body.to_string(),
                 )
             }
+            "/visit" => (
+                response.header("set-cookie", "csrf=0123456789abcdef-stork-55; Path=/"),
+                "token=fedcba9876543210-stork-55".to_owned(),
+            ),
             "/denied" => (response.status(401), String::new()),
             _ if self.uses == 0
                 || headers
@@ -185,6 +189,27 @@ fn once_shows_each_step_without_secrets() {
         );
     }
     assert!(!application.stored().exists());
+}
+
+#[test]
+fn once_hides_secrets_only_in_the_data_and_only_once() {
+    let application = Application::start();
+    let form = r#"{ key = "status", pin = "POST", otp = "cookie", pwd = "place" }"#;
+    let steps = format!(
+        r#"{{ method = "POST", path = "/visit", form = {form} }},
+           {{ path = "/moved", capture = {{ place = {{ header = "location" }} }} }}"#
+    );
+    let text = application.load(&[&steps], "--once").ok().stdout;
+    for expected in [
+        "> POST /visit",
+        ") key=[redacted]&",
+        "< status 200",
+        "< set-cookie: csrf=[redacted]; Path=/",
+        ") token=[redacted]\n",
+        "captured place: /page/17",
+    ] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
 }
 
 #[test]
