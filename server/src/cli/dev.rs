@@ -9,6 +9,7 @@ mod batch;
 mod build;
 mod install;
 mod packages;
+mod process_tree;
 mod rust_target;
 mod session;
 mod sources;
@@ -19,16 +20,18 @@ mod watcher;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cleave_core::shutdown_signals::ShutdownSignals;
 use cleave_node::NodeArgs;
 use cleave_node::dev::{self, DevNode};
 use common::error_chain;
 use protocol::HandlerName;
 
 use super::client;
-use super::error::{Error, failed};
+use super::error::{Error, INTERRUPTED, failed};
 use super::output::{eprint_line, list, print, write_with_folders};
 use super::project::{Build, CONFIG, Project, wit_deps};
 use session::{Session, Target};
+use sources::Sources;
 
 /// Arguments of `cleave dev`.
 #[derive(Debug, Args)]
@@ -84,20 +87,35 @@ pub(super) struct DevArgs {
 }
 
 pub(super) async fn run(mut args: DevArgs) -> Result<(), Error> {
-    let mut project = load(&args).await?;
+    let signals = ShutdownSignals::listen().and_then(ShutdownSignals::with_hangup);
+    let mut signals = signals.map_err(Error::failed)?;
+
+    let mut project = until_signal(&mut signals, load(&args)).await?;
     if args.once {
-        return build_once(&project, args.output.as_deref()).await;
+        return until_signal(&mut signals, build_once(&project, args.output.as_deref())).await;
     }
     if args.rebuild {
         project
             .chosen()
             .try_for_each(|build| sources::forget(&project, build))?;
     }
-    while let Some(changed) = Box::pin(serve(&args, &project)).await? {
+    while let Some(changed) = Box::pin(serve(&args, &project, &mut signals)).await? {
         project = changed;
         args.open = false;
     }
     Ok(())
+}
+
+/// Cancels a step at a signal, which ends its tools. They would go on if the signal ended this process.
+async fn until_signal<T>(
+    signals: &mut ShutdownSignals,
+    step: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    tokio::select! {
+        biased;
+        () = signals.next() => Err(Error::Exited(INTERRUPTED as u8)),
+        result = step => result,
+    }
 }
 
 /// Reads the project, and provides the tools of the chosen handlers.
@@ -148,6 +166,7 @@ async fn build_once(project: &Project, output: Option<&Path>) -> Result<(), Erro
         if has_several {
             eprint_line(&format!("building {}", build.handler));
         }
+        let sources = Sources::read(project, build);
         let built = build::run(build).await.and_then(|()| build::component(build));
         let component = built.map_err(|error| build.locate(error))?;
         let name = format!("{}.wasm", build.handler);
@@ -157,6 +176,8 @@ async fn build_once(project: &Project, output: Option<&Path>) -> Result<(), Erro
             None => build.root.join(name),
         };
         write_with_folders(&file, component)?;
+        // Not earlier, because that file can replace the output of the build.
+        sources.set_built();
         print(&format!("{}\n", file.display()))?;
     }
     Ok(())
@@ -164,7 +185,11 @@ async fn build_once(project: &Project, output: Option<&Path>) -> Result<(), Erro
 
 /// Serves the project until the process is interrupted, or until its configuration changes. Then it returns the changed
 /// project.
-async fn serve(args: &DevArgs, project: &Project) -> Result<Option<Project>, Error> {
+async fn serve(
+    args: &DevArgs,
+    project: &Project,
+    signals: &mut ShutdownSignals,
+) -> Result<Option<Project>, Error> {
     if let Some(server) = &args.server {
         let sections = project.node_sections();
         if !sections.is_empty() {
@@ -176,7 +201,7 @@ async fn serve(args: &DevArgs, project: &Project) -> Result<Option<Project>, Err
             ));
         }
         let session = Session::new(args, project, server, Target::Running);
-        return session.run().await.map(Some);
+        return until_signal(signals, session.run()).await.map(Some);
     }
     if project.config.store.is_some() {
         eprint_line(

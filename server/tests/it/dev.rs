@@ -11,7 +11,9 @@ use wit_parser::abi::{AbiVariant, WasmType};
 use wit_parser::{Resolve, WorldItem};
 
 use crate::demo::DemoProcess;
-use crate::support::{Client, ClosedPort, Req, Slot, cleave_in, read_component, wait_for};
+use crate::support::{
+    Client, ClosedPort, Home, Req, Slot, cleave_in, is_alive, read_component, send_signal, wait_for,
+};
 
 const PROJECT: &str = r#"
 [dev]
@@ -84,13 +86,53 @@ fn new_creates_a_project_once() {
 }
 
 #[test]
-fn dev_once_writes_only_the_component() {
+fn dev_once_writes_the_component_and_starts_no_node() {
     let project = project();
     let ran = cleave_in(project.path(), &["dev", "--once"]).ok();
     assert!(ran.stdout.ends_with("stock.wasm\n"), "{}", ran.stdout);
     let written = std::fs::read(project.path().join("stock.wasm")).unwrap();
     assert!(written == read_component("catalog"));
-    assert!(!project.path().join(".cleave").exists());
+    assert!(!project.path().join(".cleave/node").exists());
+}
+
+#[test]
+fn dev_does_not_repeat_the_build_of_once() {
+    let _slot = Slot::take();
+    let project = tempfile::tempdir().unwrap();
+    let root = project.path();
+    // As in JavaScript, the component of `money` replaces the output of its build, and differs from it.
+    let money = counted_build(root, "money", "currency").replace("out.wasm", "money.wasm");
+    let config = counted_build(root, "stock", "catalog") + &money + "files = { \"/app\" = \"pages\" }\n";
+    write(&root.join("cleave.toml"), config);
+    write(&root.join("money/pages/index.html"), "");
+    cleave_in(root, &["dev", "--once"]).ok();
+
+    let mut dev = start_dev(root, &FREE_PORTS);
+    dev.wait_for_output("stock serves version");
+    dev.wait_for_output("money serves version");
+    assert_eq!(read(root.join("builds")), "stock\nmoney\n");
+}
+
+#[test]
+fn signal_ends_the_tools_of_a_build() {
+    let home = Home::with(&["currency"]).start();
+    let project = tempfile::tempdir().unwrap();
+    let root = project.path();
+    // The compiler is a grandchild of the build, and ends by itself only with the project.
+    let compiler = "echo compiler $$; while [ -e cleave.toml ]; do sleep 1; done";
+    write(&root.join("compiler.sh"), compiler);
+    let config = "[dev]\nhandler = \"stock\"\ncomponent = \"out.wasm\"\n\
+                  build = [\"sh\", \"-c\", \"(sh compiler.sh; true); true\"]\n";
+    write(&root.join("cleave.toml"), config);
+
+    for arguments in [&FREE_PORTS[..], &["--once"], &["--server", &home.url()]] {
+        let mut dev = start_dev(root, arguments);
+        let compiler: u32 = dev.wait_for_output("compiler ").parse().unwrap();
+        send_signal(dev.id(), libc::SIGTERM);
+        wait_for(&format!("the end of the compiler with {arguments:?}"), || {
+            (!is_alive(compiler)).then_some(()).ok_or_else(|| dev.output())
+        });
+    }
 }
 
 #[test]

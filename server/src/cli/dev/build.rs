@@ -7,7 +7,7 @@ use cleave_runtime::componentize::componentize;
 use cleave_runtime::files::add_folders;
 use tokio::process::Command;
 
-use super::tools;
+use super::{process_tree, tools};
 use crate::cli::error::{Error, failed};
 use crate::cli::project::Build;
 use crate::cli::project::wit_packages::read_folder;
@@ -26,13 +26,11 @@ pub(super) async fn run(build: &Build) -> Result<(), Error> {
         // Some tools do not create the folder of their output. If this fails, the build reports it.
         let _ = std::fs::create_dir_all(folder);
     }
-    let status = Command::new(path)
-        .args(arguments)
+    let mut tool = Command::new(path);
+    tool.args(arguments)
         .current_dir(&build.root)
-        .stdin(std::process::Stdio::null())
-        .kill_on_drop(true)
-        .status()
-        .await;
+        .stdin(std::process::Stdio::null());
+    let status = process_tree::run(&mut tool).await;
     let command = dev.build.join(" ");
     match status {
         Ok(status) if status.success() => Ok(()),

@@ -11,7 +11,7 @@ use std::process::{ExitStatus, Stdio};
 use tokio::process::Command;
 
 use super::packages::{Manager, Packages};
-use super::tools;
+use super::{process_tree, tools};
 use crate::cli::error::{Error, failed};
 use crate::cli::output::eprint_line;
 use crate::cli::project::{Build, Project};
@@ -117,13 +117,12 @@ fn remedy(command: &str) -> &'static str {
 pub(super) async fn run(command: &str, directory: &Path) -> Result<ExitStatus, Error> {
     let mut words = command.split(' ');
     let program = tools::require(words.next().unwrap_or_default(), directory)?;
-    Command::new(program)
-        .args(words)
+    let mut tool = Command::new(program);
+    tool.args(words)
         .current_dir(directory)
         .stdin(Stdio::null())
-        .stdout(io::stderr())
-        .kill_on_drop(true)
-        .status()
+        .stdout(io::stderr());
+    process_tree::run(&mut tool)
         .await
         .map_err(|error| failed!("cannot run `{command}`: {error}"))
 }

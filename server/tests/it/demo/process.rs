@@ -31,6 +31,10 @@ impl DemoProcess {
         }
     }
 
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     pub(crate) fn output(&self) -> String {
         self.lines.lock().join("\n")
     }
