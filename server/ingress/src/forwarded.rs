@@ -8,11 +8,12 @@ use std::net::{IpAddr, SocketAddr};
 
 use http::header::{CONNECTION, HOST, VIA};
 use http::{HeaderMap, HeaderName, HeaderValue};
+use protocol::http_call::FORWARDED_FOR;
 
 use super::connections::Peer;
 use super::ip_network::{IpNetwork, any_contains};
 
-pub(super) const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+pub(super) const X_FORWARDED_FOR: HeaderName = HeaderName::from_static(FORWARDED_FOR);
 pub const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 /// Headers of some proxies with the same meaning. Handlers get only one form.

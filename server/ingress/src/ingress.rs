@@ -33,14 +33,14 @@ use http::header::LOCATION;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use protocol::api::START_ID_HEADER;
-use protocol::http_call::{self, HEADERS_MAX};
+use protocol::http_call::{self, FORWARDED_PREFIX, HEADERS_MAX, KEPT_PREFIX};
 use protocol::span::Value;
 use protocol::{CallError, ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext, TraceId};
 use request::{
     ClientState, RequestBody, TRACEPARENT, check_transfer_coding, forwarded_headers, request_authority,
 };
 use response::{HandlerResponse, ResponseBody};
-use routes::{Target, X_FORWARDED_PREFIX, outer_prefix};
+use routes::{Target, outer_prefix};
 use upgrade::Upgrade;
 
 use super::Context;
@@ -226,7 +226,11 @@ async fn forward_to_handler(
     {
         return refusal;
     }
-    let headers = match handler_headers(request, trace, prefix) {
+    let kept_prefix = match prefix.strip_prefix(outer_prefix) {
+        Some(own) if context.ingress_routes.keeps_prefix(&handler) => own.to_owned(),
+        _ => String::new(),
+    };
+    let headers = match handler_headers(request, trace, prefix, kept_prefix) {
         Ok(headers) => headers,
         Err(failure) => return failure.into(),
     };
@@ -273,9 +277,14 @@ fn handler_headers(
     request: &Request<()>,
     trace: TraceContext,
     prefix: String,
+    kept_prefix: String,
 ) -> Result<http_call::Headers, Failure> {
     let mut headers = forwarded_headers(request.headers());
-    let own = [(TRACEPARENT, trace.to_header()), (X_FORWARDED_PREFIX, prefix)];
+    let own = [
+        (TRACEPARENT, trace.to_header()),
+        (FORWARDED_PREFIX, prefix),
+        (KEPT_PREFIX, kept_prefix),
+    ];
     for (name, value) in own.into_iter().filter(|(_, value)| !value.is_empty()) {
         // A request with the maximum number of headers is still forwarded.
         if headers.len() < HEADERS_MAX {

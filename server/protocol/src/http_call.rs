@@ -26,6 +26,14 @@ pub const FUNCTION: &str = "handle";
 /// End of the host names by which handlers reach each other: `http://NAME.cleave.internal/`.
 pub const HOST_SUFFIX: &str = ".cleave.internal";
 
+/// Request header with the address of a client on another machine.
+pub const FORWARDED_FOR: &str = "x-forwarded-for";
+/// Request header with the prefix below which the handler is reachable. Web frameworks use it for links and redirects.
+pub const FORWARDED_PREFIX: &str = "x-forwarded-prefix";
+/// The last header of a request whose path still begins with the prefix of its route. It has that prefix. The ingress
+/// sets it for the runtime, and no handler gets it.
+pub const KEPT_PREFIX: &str = "cleave-kept-prefix";
+
 /// Returns the path of the function.
 pub fn function() -> FunctionPath {
     let interface = InterfaceName::parse(INTERFACE).expect("the constant is an interface name");

@@ -64,6 +64,8 @@ pub(super) struct Deployed {
     markers: Arc<Markers>,
     /// True if the application starts with the first call of an instance, which is then a cold start.
     pub(super) starts_late: bool,
+    /// True if requests get the headers of Spin.
+    pub(super) is_for_spin: bool,
     /// True if an instance has answered more than one HTTP request.
     is_reused: AtomicBool,
     functions: FxHashMap<Arc<FunctionPath>, ExportedEntry>,
@@ -216,6 +218,7 @@ impl Deployed {
             turns: Turns::new(&name, policy.limits, shedding),
             name,
             functions: index_functions(&artifact),
+            is_for_spin: link_context.markers.has(&artifact.hash, Marker::SpinHeaders),
             artifact,
             role: Role::stable(),
             policy,

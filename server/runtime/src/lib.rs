@@ -57,6 +57,7 @@ mod scheduling;
 mod serve;
 mod settings;
 mod shared;
+mod spin_headers;
 mod start_gate;
 mod store_state;
 mod ticker;
@@ -266,11 +267,14 @@ impl Runtime {
         self.usable_artifact(&self.register_component(wasm), wasm)
     }
 
-    /// Stores a component and the marker of its toolchain. Returns its hash.
+    /// Stores a component and the markers of its toolchain. Returns its hash.
     fn register_component(&self, wasm: &[u8]) -> String {
         let hash = blake3::hash(wasm).to_hex().to_string();
         if let Some(marker) = inspect::toolchain::marker(wasm) {
             self.markers.set(&hash, marker);
+        }
+        if spin_headers::are_expected_by(wasm) {
+            self.markers.set(&hash, Marker::SpinHeaders);
         }
         // Other machines may need the component even if this one has its code.
         if let Some(store) = &self.component_store {

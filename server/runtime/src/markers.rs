@@ -16,16 +16,19 @@ pub(super) enum Marker {
     SingleUse,
     /// The application starts with the first call of an instance, not when that is created.
     LateStart,
+    /// The component may read the headers that Spin adds to requests.
+    SpinHeaders,
 }
 
 impl Marker {
-    pub(super) const ALL: [Self; 2] = [Self::SingleUse, Self::LateStart];
+    pub(super) const ALL: [Self; 3] = [Self::SingleUse, Self::LateStart, Self::SpinHeaders];
 
     /// Returns the extension of the marker's files.
     pub(super) fn extension(self) -> &'static str {
         match self {
             Self::SingleUse => "single-use",
             Self::LateStart => "late-start",
+            Self::SpinHeaders => "spin-headers",
         }
     }
 }

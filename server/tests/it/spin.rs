@@ -1,6 +1,7 @@
-//! Components for Spin: its key-value store and its variables, and imports that Cleave does not have.
+//! Components for Spin: its key-value store, its variables and its headers, and imports that Cleave does not have.
 
 mod guests;
+mod headers;
 
 use http::Method;
 use protocol::api::handlers::ImportKind;

@@ -25,7 +25,7 @@ pub(crate) use closed_port::ClosedPort;
 pub(crate) use command::{CommandOutput, cleave, cleave_in, finish};
 pub(crate) use common::polling::{WATCHDOG, wait_for};
 pub(crate) use components::{
-    SHOP, blob_user, component, componentize, faulty_consumer, large_component, message_forwarder,
+    SHOP, blob_user, component, componentize, contracts, faulty_consumer, large_component, message_forwarder,
     read_component, rejecting_consumer, settings_reader, trapping_email,
 };
 pub(crate) use events::Events;

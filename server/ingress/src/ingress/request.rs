@@ -19,10 +19,9 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Version};
 use http_body::{Body, Frame};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use protocol::http_call::Headers;
+use protocol::http_call::{FORWARDED_PREFIX, Headers, KEPT_PREFIX};
 use tokio::sync::Notify;
 
-use super::routes::X_FORWARDED_PREFIX;
 use crate::error::Failure;
 use crate::{Context, body, session_cookie};
 
@@ -264,7 +263,14 @@ pub(super) fn check_transfer_coding(headers: &HeaderMap) -> Result<(), Failure> 
 pub(super) fn forwarded_headers(headers: &HeaderMap) -> Headers {
     let named = connection_header_names(headers.get_all(CONNECTION).iter().map(HeaderValue::as_bytes));
     let is_own = |name: &HeaderName| {
-        [TRACEPARENT, X_FORWARDED_PREFIX, IDENTITY, EXPECT.as_str()].contains(&name.as_str())
+        [
+            TRACEPARENT,
+            FORWARDED_PREFIX,
+            KEPT_PREFIX,
+            IDENTITY,
+            EXPECT.as_str(),
+        ]
+        .contains(&name.as_str())
     };
     let forwarded = headers
         .iter()

@@ -15,12 +15,10 @@ use std::str::FromStr;
 use http::uri::Authority;
 use http::{HeaderMap, Uri};
 use protocol::api::policies::ROOT_ROUTE;
+use protocol::http_call::FORWARDED_PREFIX;
 use protocol::{HandlerName, InvalidInput, TraceId, invalid};
 
 use crate::error::Failure;
-
-/// Request header with the prefix below which the handler is reachable. Web frameworks use it for links and redirects.
-pub(super) const X_FORWARDED_PREFIX: &str = "x-forwarded-prefix";
 
 /// A host, a path, or both, such as `blog.localhost/admin`. The default matches every request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -186,6 +184,26 @@ impl IngressRoutes {
         self
     }
 
+    /// Returns a path that leads to a handler on any host without routes of its own: `/`, a route, or `/~NAME/`.
+    pub fn path_to(&self, handler: &HandlerName) -> String {
+        let leads_there = |path: &String| {
+            let target = path.parse().ok().and_then(|uri| self.resolve(&uri, "", "").ok());
+            matches!(target, Some(Target::Handler { name, .. }) if name == *handler)
+        };
+
+        let routes = self
+            .routes
+            .iter()
+            .map(|(pattern, _)| format!("{}/", pattern.path));
+        let mut paths = std::iter::once("/".to_owned()).chain(routes.rev());
+        paths.find(leads_there).unwrap_or_else(|| format!("/~{handler}/"))
+    }
+
+    /// Returns true if the paths of a handler's requests begin with the prefix of their route.
+    pub(super) fn keeps_prefix(&self, name: &HandlerName) -> bool {
+        self.keep_prefix.contains(name)
+    }
+
     /// Returns the destination of a request to `authority`. `outer_prefix` is that of a proxy in front of Cleave.
     pub(super) fn resolve(&self, uri: &Uri, authority: &str, outer_prefix: &str) -> Result<Target, Failure> {
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
@@ -230,7 +248,7 @@ impl IngressRoutes {
     }
 
     fn target(&self, name: &HandlerName, prefix: &str, rest: &str, outer_prefix: &str) -> Target {
-        let path = if self.keep_prefix.contains(name) {
+        let path = if self.keeps_prefix(name) {
             format!("{prefix}{rest}")
         } else if rest.starts_with('/') {
             rest.to_owned()
@@ -259,7 +277,7 @@ fn find<'r, T>(
 /// Returns the prefix that a proxy in front of Cleave has removed from the path, without a slash at its end. Handlers
 /// put it in front of links, so it must not lead to another host.
 pub(super) fn outer_prefix(headers: &HeaderMap) -> &str {
-    let value = headers.get(X_FORWARDED_PREFIX);
+    let value = headers.get(FORWARDED_PREFIX);
     let prefix = value
         .and_then(|value| value.to_str().ok())
         .unwrap_or_default()
@@ -413,6 +431,17 @@ mod tests {
     }
 
     #[test]
+    fn path_to_a_handler_is_one_that_leads_there() {
+        let routes = routes(&[("/api", "api"), ("blog.localhost/x", "blog")], &[]);
+        for (handler, path) in [("frontend", "/"), ("api", "/api/"), ("blog", "/~blog/")] {
+            assert_eq!(routes.path_to(&name(handler)), path);
+        }
+
+        let routes = routes.with_folders([(RoutePattern::default(), "site".into())].into_iter());
+        assert_eq!(routes.path_to(&name("frontend")), "/~frontend/");
+    }
+
+    #[test]
     fn handler_can_keep_its_prefix() {
         let routes = routes(&[("/api", "api")], &["api"]);
         for (url, expected) in [
@@ -458,7 +487,7 @@ mod tests {
             ("/a, /b", ""),
             ("evil.example", ""),
         ] {
-            headers.insert(X_FORWARDED_PREFIX, HeaderValue::from_static(given));
+            headers.insert(FORWARDED_PREFIX, HeaderValue::from_static(given));
             assert_eq!(outer_prefix(&headers), expected, "{given}");
         }
         let to = |url: &str| routes.resolve(&url.parse().unwrap(), "localhost", "/cleave");

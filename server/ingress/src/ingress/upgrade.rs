@@ -9,6 +9,7 @@ use http::header::{SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use hyper::upgrade::OnUpgrade;
 use protocol::api::handlers::{Handler, HandlerState};
+use protocol::http_call::FORWARDED_PREFIX;
 use protocol::{CallError, ErrorCode, HandlerName};
 use tokio_tungstenite::tungstenite::handshake::server::create_response;
 
@@ -17,7 +18,7 @@ use super::functions::Exchange;
 use super::guard::{self, Refused};
 use super::request::{IDENTITY, TRACEPARENT, forwarded_headers, request_authority};
 use super::response::ResponseBody;
-use super::routes::{Target, X_FORWARDED_PREFIX, outer_prefix};
+use super::routes::{Target, outer_prefix};
 use crate::Context;
 use crate::error::{Failure, UPGRADE_REQUIRED};
 use crate::websocket::events::{self, OpenRequest};
@@ -98,12 +99,9 @@ impl Upgrade {
         if context.origins.is_from_any_site(request) {
             headers.retain(|(name, _)| name != "cookie" && name != "authorization");
         }
-        let own = [
-            (TRACEPARENT, trace.to_header()),
-            (X_FORWARDED_PREFIX, self.prefix),
-        ]
-        .into_iter()
-        .filter(|(_, value)| !value.is_empty());
+        let own = [(TRACEPARENT, trace.to_header()), (FORWARDED_PREFIX, self.prefix)]
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty());
         headers.extend(own.map(|(name, value)| (name.to_owned(), value.into())));
         let mut open = OpenRequest {
             path: self.path,

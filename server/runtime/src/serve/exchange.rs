@@ -26,6 +26,7 @@ use crate::instance::FinishedCall;
 use crate::instance_stats::TerminationReason;
 use crate::pool::Checkout;
 use crate::shared::{EndedCall, HttpAnswer, HttpJob, JobWork, SharedPool, run_job};
+use crate::spin_headers;
 use crate::store_state::{CallContext, CallName};
 use crate::wait_queue::Place;
 
@@ -313,7 +314,8 @@ impl HttpExchange {
         }
     }
 
-    fn incoming_request(&self, head: Request, progress: &Arc<Progress>) -> IncomingRequest {
+    fn incoming_request(&self, mut head: Request, progress: &Arc<Progress>) -> IncomingRequest {
+        spin_headers::prepare(&mut head, &self.call.caller, self.deployed.is_for_spin);
         IncomingRequest {
             head,
             rest: self.call.body.clone(),

@@ -116,7 +116,7 @@ fn encode(functions: &str, exports: &str) -> Vec<u8> {
 }
 
 /// Returns the packages that handlers use.
-fn contracts() -> wit_parser::Resolve {
+pub(crate) fn contracts() -> wit_parser::Resolve {
     let mut resolve = wit_parser::Resolve::default();
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../handlers/wit");
     resolve.push_dir(&directory).expect("the contracts can be read");

@@ -28,6 +28,9 @@ use crate::request_body::request_body;
 const WHOLE_BYTES_MAX: usize = 64 << 10;
 const WHOLE_TIMEOUT: Duration = Duration::from_millis(20);
 
+/// What components for Spin write in place of [`HOST_SUFFIX`].
+const SPIN_SUFFIX: &str = ".spin.internal";
+
 /// Returns the handler that a URL names, or the reason why `caller` may not send a request to it. Returns `None` for
 /// other hosts.
 pub(super) fn callee(
@@ -36,7 +39,9 @@ pub(super) fn callee(
     grants: &Grants,
 ) -> Option<Result<HandlerName, String>> {
     let host = uri.host()?.trim_end_matches('.').to_ascii_lowercase();
-    let name = host.strip_suffix(HOST_SUFFIX)?;
+    let name = host
+        .strip_suffix(HOST_SUFFIX)
+        .or_else(|| host.strip_suffix(SPIN_SUFFIX))?;
     let Some(callee) = HandlerName::parse(name).ok().filter(|name| !name.is_reserved()) else {
         return Some(Err(format!("no handler can have the name `{name}`")));
     };
