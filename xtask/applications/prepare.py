@@ -35,6 +35,12 @@ HONO_CHECK = """
   }
 """
 
+# The top level of a module runs during the build.
+JSX_CHECK = """
+import { page } from "./page.%sx";
+if (String(page("<Ada>")) !== "<h1>Hello, &lt;Ada&gt;!</h1>") throw new Error("the example of JSX has a wrong result");
+"""
+
 
 def blocks(page: str, languages: str) -> list[str]:
     text = (ROOT / f"docs/handlers/{page}.md").read_text()
@@ -71,6 +77,11 @@ def check_commands() -> None:
             sys.exit(f"the manual has the command `{line}`, but the README of the project has not")
 
 
+def add_jsx() -> None:
+    write(f"src/page.{LANGUAGE}x", blocks("javascript", "jsx")[0])
+    insert_after(f"src/component.{LANGUAGE}", 'from "./cleave.js";', JSX_CHECK % LANGUAGE)
+
+
 def add_examples() -> None:
     found = examples(PAGES[LANGUAGE])
     match PROJECT.name:
@@ -83,6 +94,9 @@ def add_examples() -> None:
             fetch = examples("http")[0].replace("//notes.", "//hono.")
             insert_after("src/app.js", "createApp({ ", "catalog, ")
             insert_after("src/app.js", "new Hono();\n", found[2] + HONO_CHECK % fetch)
+            add_jsx()
+        case "ts-service":
+            add_jsx()
         case "go-function":
             path = "export_local_go_function_greeter/greeter.go"
             imported, _, statements = found[0].replace("/greeter/", "/go-function/").partition("\n")
