@@ -105,13 +105,21 @@ impl Shop {
     pub(super) fn call(&self, sample: &Sample) -> Result<()> {
         let name = sample.name;
         let answer = if sample.is_http {
-            get(&self.ingress, &format!("/~{name}/"))?
+            get(&self.ingress, &format!("/~{name}/?name=Ada"))?
         } else if sample.is_websocket {
             greeting_over_websocket(&self.ingress, name)?
         } else {
             self.cleave(&["call", &format!("local:{name}/greeter"), "greet", "[\"Ada\"]"])?
         };
         ensure!(answer.contains("Hello"), "unexpected answer: {answer}");
+
+        // Go's garbage collector must not start while the host allocates an argument.
+        if name == "go-function" {
+            let arguments = format!("[\"{}\"]", "a".repeat(60_000));
+            for _ in 0..100 {
+                self.cleave(&["call", "local:go-function/greeter", "greet", &arguments])?;
+            }
+        }
         Ok(())
     }
 }

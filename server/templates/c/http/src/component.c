@@ -8,6 +8,7 @@
 // The maximum of `blocking-write-and-flush`.
 #define WRITE_BYTES_MAX 4096
 
+// Returns the path without its query.
 static char *path_of(wasi_http_types_borrow_incoming_request_t request) {
   handler_string_t path;
   if (!wasi_http_types_method_incoming_request_path_with_query(request, &path)) {
@@ -15,6 +16,7 @@ static char *path_of(wasi_http_types_borrow_incoming_request_t request) {
   }
   char *text = strndup((const char *)path.ptr, path.len);
   handler_string_free(&path);
+  text[strcspn(text, "?")] = '\0';
   return text;
 }
 

@@ -8,6 +8,7 @@ import (
 
 	types "example.com/{{name}}/bindings/wasi_http_types"
 	streams "example.com/{{name}}/bindings/wasi_io_streams"
+	witRuntime "go.bytecodealliance.org/pkg/wit/runtime"
 	wit "go.bytecodealliance.org/pkg/wit/types"
 )
 
@@ -25,6 +26,9 @@ var methods = map[uint8]string{
 
 // Serve passes a request to the handler and writes its response.
 func Serve(handler http.Handler, incoming *types.IncomingRequest, out *types.ResponseOutparam) {
+	// The bindings pin what the host returns, and would never release it.
+	defer witRuntime.Unpin()
+
 	body := &requestBody{request: incoming}
 	defer body.Close()
 	writer := &responseWriter{out: out, header: http.Header{}}
@@ -78,6 +82,7 @@ func (b *requestBody) Read(buffer []byte) (int, error) {
 		b.stream = b.body.Stream().Ok()
 	}
 	data := b.stream.BlockingRead(uint64(len(buffer)))
+	witRuntime.Unpin()
 	if data.IsOk() {
 		return copy(buffer, data.Ok()), nil
 	}
