@@ -112,7 +112,7 @@ struct Cli {
 enum Command {
     /// Start a shop of ten handlers to try, in a temporary directory
     Demo(cleave_node::demo::DemoArgs),
-    /// Start a node and serve the handlers of its data directory
+    /// Start a node that serves files, or its data directory
     Up(cleave_node::UpArgs),
     /// Join a cluster: this machine then runs handlers for another one
     Join(cleave_node::JoinArgs),
@@ -286,7 +286,11 @@ fn dispatch(name: &str, command: Command) -> ExitCode {
         Command::Node(args) if args.is_child() => return cleave_node::child(),
         Command::Demo(args) => return demo::run(&args),
         Command::Record(args) => return record::run(&args),
-        Command::Up(args) => return run_multi_threaded(cleave_node::up(args)),
+        Command::Up(args) => {
+            // It is deleted after the async runtime has ended, when no task can write to it any more.
+            let mut temporary = None;
+            return run_multi_threaded(cleave_node::up(args, &mut temporary));
+        }
         Command::Join(args) => return run_multi_threaded(cleave_node::join(args)),
         Command::Load(args) => return run_multi_threaded(load::run(*args)),
         // These are boxed, because they contain the futures of a whole run.

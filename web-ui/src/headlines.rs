@@ -333,6 +333,7 @@ mod tests {
         Handler {
             name: HandlerName::parse(name).unwrap(),
             file: None,
+            source_file: None,
             state,
             version: String::new(),
             size_bytes: 0,
@@ -353,6 +354,7 @@ mod tests {
             nodes: Vec::new(),
             stats: HandlerStats::default(),
             warnings: Vec::new(),
+            next_steps: Vec::new(),
         }
     }
 

@@ -148,6 +148,7 @@ impl FakeHome {
         Handler {
             name: name("till"),
             file: None,
+            source_file: None,
             state: HandlerState::Serving,
             version: "0123456789ab".into(),
             size_bytes: if self.is_large.load(Ordering::SeqCst) { 2 } else { 1 },
@@ -168,6 +169,7 @@ impl FakeHome {
             nodes: vec![NodeName::home()],
             stats: Default::default(),
             warnings: Vec::new(),
+            next_steps: Vec::new(),
         }
     }
 }

@@ -47,6 +47,8 @@ fn replace(path: &Path, write_temporary: impl FnOnce(&Path) -> io::Result<()>) -
     // Two threads may write the same file at the same time.
     let writer = format!("{}.{:08x}", std::process::id(), rand::random::<u32>());
     let name = path.file_name().unwrap_or_default().to_string_lossy();
+    // The name of a file has at most 255 bytes.
+    let name = &name[..name.floor_char_boundary(200)];
     let temporary = path.with_file_name(format!(".{name}.{writer}"));
     write_temporary(&temporary)
         .and_then(|()| fs::rename(&temporary, path))

@@ -6,6 +6,7 @@
 //! string beyond 2^53 (both accepted); `list<u8>` → `{"base64": "…"}` or array; NaN and infinities → strings; char → a
 //! string of one character. Errors contain a JSON pointer.
 
+mod example;
 mod raw_json;
 mod read;
 #[cfg(test)]
@@ -20,6 +21,7 @@ use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::wit_type::{FunctionType, WitType};
+pub use example::example_arguments;
 use raw_json::{Json, Object};
 
 /// The forms that a value can have.

@@ -23,6 +23,7 @@ use protocol::format::size;
 use crate::bindings_file::{PUBLIC_BINDINGS, SERVICE_BINDINGS};
 use crate::config::{DATA_FOLDERS, DATABASES_FOLDER};
 use crate::databases::{MIGRATED_FOLDER, MIGRATIONS_FILE};
+use crate::handler_files::HANDLER_FILES;
 use crate::handlers::public::PROTOS_FILE;
 
 pub use archive::{Content, Manifest};
@@ -44,7 +45,13 @@ pub(crate) const OBJECTS: &str = "blobs";
 fn is_plain_file(name: &str) -> bool {
     matches!(
         name,
-        "handlers.seen" | "demo.b3sums" | MIGRATIONS_FILE | PROTOS_FILE | PUBLIC_BINDINGS | SERVICE_BINDINGS
+        "handlers.seen"
+            | "demo.b3sums"
+            | HANDLER_FILES
+            | MIGRATIONS_FILE
+            | PROTOS_FILE
+            | PUBLIC_BINDINGS
+            | SERVICE_BINDINGS
     ) || name.starts_with("audit.log")
 }
 

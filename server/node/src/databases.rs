@@ -24,6 +24,7 @@ use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use crate::config::Config;
+use crate::handler_files::HandlerFiles;
 use accepted::{Accepted, Component};
 pub(crate) use accepted::{
     ComponentStatus, MIGRATED_FOLDER, MIGRATIONS_FILE, Migrated, keep_held_migrations,
@@ -39,7 +40,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) struct Databases {
     databases: BTreeMap<DatabaseName, Arc<Database>>,
     accepted: Arc<Accepted>,
-    handlers_folder: PathBuf,
+    data: PathBuf,
     tasks: Tasks,
 }
 
@@ -61,7 +62,6 @@ struct Database {
 impl Databases {
     pub(crate) fn new(config: &Config, data: &Path, settings: Vec<DatabaseSettings>, tasks: Tasks) -> Self {
         let accepted = Arc::new(if settings.is_empty() { Accepted::default() } else { Accepted::open(data) });
-        let handlers_folder = data.join("handlers");
         let database = |settings: DatabaseSettings| {
             let name = DatabaseName::parse(&settings.name).ok()?;
             let database = Database {
@@ -79,7 +79,7 @@ impl Databases {
         Self {
             databases: settings.into_iter().filter_map(database).collect(),
             accepted,
-            handlers_folder: std::path::absolute(&handlers_folder).unwrap_or(handlers_folder),
+            data: std::path::absolute(data).unwrap_or_else(|_| data.to_owned()),
             tasks,
         }
     }
@@ -314,7 +314,8 @@ impl Databases {
             Err(error) => return Some(error.to_string()),
         };
 
-        let component = |handler: &HandlerName| self.handlers_folder.join(format!("{handler}.wasm"));
+        let handler_files = HandlerFiles::read(&self.data);
+        let component = |handler: &HandlerName| handler_files.path(handler);
         let command = |handler: &HandlerName| {
             format!(
                 "`cleave deploy {}`",

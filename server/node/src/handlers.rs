@@ -3,12 +3,13 @@
 //! Each file loads in a task of its own, see `loading.rs`, and its databases migrate after all checks, see
 //! `migration.rs`. After each change, all imports are resolved again.
 //!
-//! If a new file is rejected or incompatible with its callers, the previous version stays active. A file whose name
-//! cannot be a handler name is listed as rejected, under a similar valid name.
+//! If a new file is rejected or incompatible with its callers, the previous version stays active. A file whose
+//! handler name belongs to another file is listed as rejected, under a similar name, see `file_names.rs`.
 
 mod canaries;
 mod delivery;
 mod describe;
+mod file_names;
 mod loading;
 mod migration;
 pub(crate) mod public;
@@ -16,6 +17,7 @@ mod stop;
 mod upload;
 
 use std::collections::{BTreeMap, HashSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
@@ -40,6 +42,8 @@ use super::event_log::EventLog;
 use super::grpc_services::GrpcServices;
 use super::local_node::LocalNode;
 use crate::config::{Config, EdgeName, EdgeRule};
+use crate::handler_files::HandlerFiles;
+use file_names::MisnamedFile;
 use loading::{Loading, READS_MAX};
 use migration::MigrationState;
 use public::PublicInterfaces;
@@ -67,6 +71,8 @@ impl Version {
 
 #[derive(Default)]
 struct Entry {
+    /// Name of the handler's file in the directory.
+    file: String,
     version: Option<Version>,
     /// Version in the directory that cannot replace the active one yet.
     pending_version: Option<Version>,
@@ -95,8 +101,8 @@ impl Entry {
 #[derive(Default)]
 struct HandlerTable {
     entries: BTreeMap<HandlerName, Entry>,
-    /// Files whose names cannot be handler names, with the reason.
-    invalid_file_names: BTreeMap<String, Rejection>,
+    /// Files that are rejected for their names.
+    misnamed_files: BTreeMap<PathBuf, MisnamedFile>,
     resolution: Resolution,
     /// Modification times of the last uploaded files, whose uploads have migrated the databases. A new handler has no
     /// entry yet.
@@ -189,7 +195,7 @@ impl HandlerTable {
                     );
                 }
                 Some(reason) if entry.rejection.as_ref() != Some(reason) => {
-                    tracing::warn!(handler = %name, version, "`{name}.wasm` cannot replace the running version: {reason}");
+                    tracing::warn!(handler = %name, version, "`{}` cannot replace the running version: {reason}", entry.file);
                     let text = format!("version {version} cannot replace the running version: {reason}");
                     event_log.record_handler(name, EventKind::HandlerRefused, text);
                 }
@@ -212,6 +218,8 @@ pub(super) struct Handlers {
     clock: Clock,
     event_log: Arc<EventLog>,
     table: RwLock<HandlerTable>,
+    /// It is never locked together with the table.
+    files: Mutex<HandlerFiles>,
     /// The running or the last canary of each handler. It is locked after the table.
     canaries: Mutex<BTreeMap<HandlerName, canaries::Release>>,
     changes: watch::Sender<u64>,
@@ -232,6 +240,7 @@ pub(super) struct Handlers {
 impl Handlers {
     pub(super) fn new(
         node: &LocalNode,
+        data: &Path,
         config: Arc<Config>,
         clock: Clock,
         event_log: Arc<EventLog>,
@@ -250,6 +259,7 @@ impl Handlers {
             grpc_services: Arc::clone(&node.grpc_services),
             public,
             table: RwLock::default(),
+            files: Mutex::new(HandlerFiles::read(data)),
             canaries: Mutex::default(),
             changes,
             switched: Notify::new(),

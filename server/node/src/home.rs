@@ -10,12 +10,13 @@ pub(crate) mod args;
 mod canaries;
 mod context;
 mod failover;
+mod given_files;
 mod initial_scan;
 mod inventory;
 mod listeners;
+pub(crate) mod up;
 
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -23,7 +24,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use cleave_api::serve_ui;
 use cleave_core::clock::Clock;
-use cleave_core::console::{self, print_line};
+use cleave_core::console::print_line;
 use cleave_core::dispatch::Dispatcher;
 use cleave_core::shutdown::Tasks;
 use cleave_core::shutdown_signals::ShutdownSignals;
@@ -37,16 +38,12 @@ use cleave_router::edges::Edges;
 use cleave_runtime::folder::Folder;
 use cleave_storage::queue::{ConsumerConfig, Consumers, QueueEdge, ScheduleRunner};
 use cleave_transport::CertificateAuthority;
-use common::error_chain;
-use failover::Standby;
-use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use protocol::NodeName;
 use protocol::api::placement::Placement;
 use protocol::control::Control;
 use tokio::sync::mpsc;
 
-use super::data_lock::DataLock;
 use super::databases::Databases;
 use super::handlers::Handlers;
 use super::handlers::public::PublicInterfaces;
@@ -65,84 +62,11 @@ use crate::cluster::machines::MachineRegistry;
 use crate::cluster::{ClusterConfig, open_cluster_store};
 use crate::config::{self, Config};
 use crate::policies::HomePolicies;
-use args::UpArgs;
 
 /// Maximum time for listeners to finish requests in progress.
 const LISTENER_DRAIN_MAX: Duration = Duration::from_secs(10);
 /// Maximum time for each further step of the shutdown.
 const BACKEND_DRAIN_MAX: Duration = Duration::from_secs(10);
-
-/// Runs home until Ctrl-C. A second Ctrl-C exits immediately.
-pub fn up(args: UpArgs) -> LocalBoxFuture<'static, ExitCode> {
-    Box::pin(run(args).map(|outcome| match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            console::print(&format!("cleave up: {}", error_chain::describe(&*error)));
-            ExitCode::FAILURE
-        }
-    }))
-}
-
-async fn run(args: UpArgs) -> anyhow::Result<()> {
-    let mut config = load_config(&args)?;
-    if args.otlp {
-        config.otlp.open();
-    }
-    config.cluster.listen = args.listen.or(config.cluster.listen);
-    let placement = initial_placement(&config, args.node.placement.as_deref())?;
-    let _lock = DataLock::acquire(&args.data)?;
-    origin::check_restored(&args.data, &mut config)?;
-    let standby = Box::pin(failover::stand_by(&args.data, &config)).await?;
-    let (home, interrupts) = match standby {
-        Standby::NotNeeded => {
-            let home = Box::pin(start(&args, config, placement, None)).await?;
-            // Before the addresses are printed, because the user may press Ctrl-C from then on.
-            (home, ShutdownSignals::listen()?.with_hangup()?)
-        }
-        Standby::Ended(cluster, mut interrupts) => {
-            let starting = Box::pin(start(&args, config, placement, Some(Arc::clone(&cluster))));
-            match failover::finish_or_release(starting, &cluster, interrupts.next()).await? {
-                Some(home) => (home, interrupts),
-                None => return Ok(()),
-            }
-        }
-        Standby::Interrupted => return Ok(()),
-    };
-    home.print_addresses().await;
-    if args.open {
-        home.open_browser("");
-    }
-    home.run(interrupts).await
-}
-
-/// Binds the listeners and starts the node.
-async fn start(
-    args: &UpArgs,
-    config: Config,
-    placement: Placement,
-    cluster: Option<Arc<ClusterHome>>,
-) -> anyhow::Result<Arc<Home>> {
-    let ui = Sockets::bind(args.node.ui.unwrap_or(config.ui.listen), "--ui").await?;
-    let ingress = Sockets::bind(args.node.ingress.unwrap_or(config.ingress.listen), "--ingress").await?;
-    let start = HomeConfig {
-        data: args.data.clone(),
-        config,
-        placement,
-        ui,
-        ingress,
-        cluster,
-    };
-    Box::pin(start.run()).await
-}
-
-fn load_config(args: &UpArgs) -> anyhow::Result<Config> {
-    let default = Path::new("cleave.toml");
-    match &args.config {
-        Some(path) => Ok(Config::load(path)?),
-        None if default.exists() => Ok(Config::load(default)?),
-        None => Ok(Config::default()),
-    }
-}
 
 /// Returns the initial placement: that of `--placement`, with missing parts from the configuration.
 pub(super) fn initial_placement(config: &Config, argument: Option<&str>) -> anyhow::Result<Placement> {
@@ -304,6 +228,7 @@ impl Home {
         };
         let handlers = Arc::new(Handlers::new(
             &cluster.local_node,
+            data,
             Arc::clone(&config),
             clock.clone(),
             Arc::clone(&cluster.nodes.event_log),

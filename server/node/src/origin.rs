@@ -187,7 +187,8 @@ fn servers(config: &Config) -> BTreeSet<String> {
     queue_servers(config).chain(config.database_servers()).collect()
 }
 
-fn queue_servers(config: &Config) -> impl Iterator<Item = String> {
+/// Returns the servers that store messages or state of the node.
+pub(crate) fn queue_servers(config: &Config) -> impl Iterator<Item = String> {
     let consumers = config.queue.consumers.values();
     let engines = consumers.filter_map(|queue| queue.engine.as_ref());
     let store = config.store.iter().map(|store| &store.engine);

@@ -27,6 +27,7 @@ pub mod logs;
 pub mod machines;
 pub mod map;
 mod message_selector;
+pub mod next_steps;
 pub mod nodes;
 #[cfg(test)]
 mod openapi_tests;

@@ -3,6 +3,7 @@
 //! Names are cheap to clone (`Arc<str>`). A value of these types is always valid, because parsing and deserialization
 //! check it. Only in traces, a `HandlerName` can also be the name of a foreign service (`traced`).
 
+pub mod file_name;
 pub mod traced;
 
 use std::fmt;
@@ -100,7 +101,7 @@ macro_rules! name {
 }
 
 name!(
-    /// Name of a handler, which is the stem of its file name. Reserved names are valid here, because they appear as
+    /// Name of a handler, which is derived from its file name. Reserved names are valid here, because they appear as
     /// callers, but [`HandlerName::is_reserved`] prevents their deployment. So are external callees: `db:orders`,
     /// `grpc:currency` and `tcp:localhost:6379`.
     HandlerName,

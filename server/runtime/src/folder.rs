@@ -18,6 +18,7 @@ use cleave_core::rejection::Rejection;
 use notify::event::{AccessKind, AccessMode, EventKind, ModifyKind};
 use notify::{RecommendedWatcher, RecursiveMode, Watcher};
 use protocol::HandlerName;
+use protocol::name::file_name::wasm_stem;
 use tokio::sync::{Notify, mpsc};
 
 /// The time without another write after which an open file counts as complete.
@@ -346,73 +347,45 @@ fn is_complete(kind: &EventKind) -> Option<bool> {
 }
 
 fn is_handler_file(path: &Path) -> bool {
-    let visible = path
-        .file_name()
-        .is_some_and(|name| !name.as_encoded_bytes().starts_with(b"."));
-    visible
-        && path
-            .extension()
-            .is_some_and(|extension| extension == "wasm" || extension == "cwasm")
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    !name.starts_with('.') && (wasm_stem(&name).is_some() || is_compiled(path))
 }
 
-/// Returns the handler's name, which is the file name without its extension.
-pub fn handler_name(path: &Path) -> Result<HandlerName, Rejection> {
-    if path.extension().is_some_and(|extension| extension == "cwasm") {
+fn is_compiled(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "cwasm")
+}
+
+/// Returns the name of the handler in a file.
+pub fn handler_name(path: &Path) -> HandlerName {
+    HandlerName::from_file_name(&path.file_name().unwrap_or_default().to_string_lossy())
+}
+
+/// Rejects a file of the folder whose name shows that it cannot be a handler.
+pub fn check_file_name(path: &Path) -> Result<(), Rejection> {
+    if is_compiled(path) {
         return Err(Rejection::new(
             "the file is compiled code (a `.cwasm`), which is unsafe and never loaded from a folder",
             "add the `.wasm` that it was compiled from",
         ));
     }
-    let stem = path
-        .file_stem()
-        .map(|stem| stem.to_string_lossy().into_owned())
-        .unwrap_or_default();
-    let name = HandlerName::parse(&stem).map_err(|error| {
-        Rejection::new(
-            format!("the file name is not a valid handler name: {error}"),
-            rename_remedy(&stem),
-        )
-    })?;
-    if name.is_reserved() {
+    if path.file_name().is_some_and(|name| name.to_str().is_none()) {
         return Err(Rejection::new(
-            format!("`{name}` is a reserved name"),
-            rename_remedy(&stem),
+            "its name is not UTF-8, so backups and other home nodes would lack it",
+            "rename the file, or send it with `cleave deploy`",
         ));
     }
-    Ok(name)
+    Ok(())
 }
 
-fn rename_remedy(stem: &str) -> String {
-    format!(
-        "rename the file, for example to `{}.wasm`",
-        suggest_handler_name(stem, |_| false)
-    )
-}
-
-/// Returns an unused handler name similar to a file's stem, and not a reserved one.
-pub fn suggest_handler_name(stem: &str, is_taken: impl Fn(&HandlerName) -> bool) -> HandlerName {
-    let mut base = String::new();
-    for character in stem.chars().map(|character| character.to_ascii_lowercase()) {
-        match character {
-            'a'..='z' | '0'..='9' => base.push(character),
-            _ if base.is_empty() || base.ends_with('-') => {}
-            _ => base.push('-'),
-        }
-    }
-    // Leave space for a prefix and a number.
-    base.truncate(protocol::name::NAME_BYTES_MAX - 16);
-    let base = base.trim_end_matches('-');
-    let base = match base.chars().next() {
-        Some('a'..='z') => base.to_owned(),
-        Some(_) => format!("handler-{base}"),
-        None => "handler".to_owned(),
-    };
-    let numbered = (2..).map(|number| format!("{base}-{number}"));
-    std::iter::once(base.clone())
+/// Returns a handler name that resembles the name of a file, and is not taken.
+pub fn free_handler_name(path: &Path, is_taken: impl Fn(&HandlerName) -> bool) -> HandlerName {
+    let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+    let numbered = (2_u64..).map(|number| format!("{stem}-{number}"));
+    std::iter::once(stem.to_string())
         .chain(numbered)
-        .filter_map(|name| HandlerName::parse(&name).ok())
-        .find(|name| !name.is_reserved() && !is_taken(name))
-        .expect("one of infinitely many names is free")
+        .map(|name| HandlerName::from_file_name(&name))
+        .find(|name| !is_taken(name))
+        .expect("one of so many names is free")
 }
 
 #[cfg(test)]

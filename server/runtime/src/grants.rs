@@ -4,6 +4,8 @@
 //! interfaces is checked here, and each capability checks its own (`host.rs`). Messages name the setting in
 //! `cleave.toml` that adds the grant.
 
+mod suggestions;
+
 use cleave_core::rejection::Rejection;
 use protocol::api::handlers::ImportKind;
 use protocol::control::Limits;
@@ -11,6 +13,7 @@ use protocol::{FunctionPath, Grants, HandlerName, InterfaceName};
 
 use super::artifact::Artifact;
 use super::host::CAPABILITIES;
+pub use suggestions::suggested_grants;
 
 /// The limits and grants of a handler.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,7 +37,8 @@ impl From<Limits> for HandlerPolicy {
 pub fn check_imports(artifact: &Artifact, handler: &HandlerName, grants: &Grants) -> Result<(), Rejection> {
     for import in &artifact.imports {
         let name = &import.name;
-        if import.kind == ImportKind::Handler && !grants.allows_interface(name) {
+        let is_required = import.kind == ImportKind::Handler && import.alternative.is_none();
+        if is_required && !grants.allows_interface(name) {
             let mut list: Vec<&str> = grants
                 .interfaces
                 .iter()

@@ -3,6 +3,8 @@
 //! Any problem is returned as a `Rejection`. Home loads its folder and `cleave check` its arguments through this
 //! module, so both report the same. Everything here blocks, so do not call it on async threads.
 
+mod download;
+
 use std::borrow::Cow;
 use std::fs::FileType;
 use std::os::unix::fs::FileTypeExt as _;
@@ -157,7 +159,8 @@ pub fn read_file(path: &Path) -> Result<Vec<u8>, Rejection> {
             "check its path, its owner and its permissions",
         )
     };
-    let metadata = std::fs::metadata(path).map_err(unreadable)?;
+    let metadata = std::fs::metadata(path)
+        .map_err(|error| download::address_rejection(path).unwrap_or_else(|| unreadable(error)))?;
     check_regular_file(&metadata.file_type())?;
     check_size(metadata.len())?;
     std::fs::read(path).map_err(unreadable)

@@ -1,22 +1,20 @@
-//! `cleave check`: reports the exports, imports and problems of components, without a running node.
+//! `cleave check`: reports the exports, imports and problems of components, and how to reach them, without a running node.
 //!
 //! Components are loaded and resolved as on a node, with the given files as the only handlers. The exit code is 1 if
 //! any file is rejected or a policy does not fit them. A missing import is only a warning.
 
 mod against;
 mod report;
+mod trial;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use clap::Args;
 use cleave_core::clock::Clock;
-use cleave_core::dispatch::{Call, Dispatch, ReplyFuture};
 use cleave_core::rejection::Rejection;
-use cleave_core::telemetry::{Recorder, unsampled_context};
+use cleave_core::telemetry::Recorder;
 use cleave_grpc::public::PublicApi;
 use cleave_node::config::{Config, known_edges};
 use cleave_node::demo::DataDirectory;
@@ -26,16 +24,18 @@ use cleave_runtime::catalog::{self, Artifacts};
 use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
 use cleave_runtime::{HandlerPolicy, Runtime, folder};
-use protocol::{CallError, ErrorCode, HandlerName, NodeName, http_call};
+use protocol::{HandlerName, NodeName};
 
 use super::error::{Error, failed};
 use super::output::{eprint_line, print, print_json};
 use report::Report;
+use trial::Trial;
 
 /// Arguments of `cleave check`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Imports are resolved among the given files, so pass all files that belong together.
+Each file is compiled and started once, as in a deployment. The report says how to reach it, and what it lacks. Imports are
+resolved among the given files, so pass all files that belong together.
 
 EXAMPLES:
   cleave check my.wasm
@@ -65,9 +65,6 @@ pub(super) struct CheckArgs {
     json: bool,
 }
 
-/// Deadline of each test request to an HTTP handler.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// A file with the result of its check.
 struct Checked {
     file: PathBuf,
@@ -82,6 +79,8 @@ struct ValidComponent {
     terms: HandlerPolicy,
     /// True if an instance can answer only one HTTP request.
     is_single_use: bool,
+    /// Reason why a test request crashed it, unless the limits of a check can be the cause.
+    crash: Option<String>,
 }
 
 pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
@@ -90,17 +89,18 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let rules = Arc::clone(&config);
     let scratch = DataDirectory::open(None)?;
     let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
-    let runtime = cleave_wasi::runtime(scratch.path(), Arc::new(RejectAll), recorder);
+    let trial = Arc::new(Trial::new(&config));
+    let runtime = cleave_wasi::runtime(scratch.path(), Arc::clone(&trial) as _, recorder);
     let runtime = Arc::new(runtime.map_err(Error::failed)?);
     if let Some(old) = &args.against {
-        return against::run(args, old, &runtime, &config).await;
+        return against::run(args, old, &runtime, &trial, &config).await;
     }
     // Compiling uses all cores for seconds, so it must not block the async runtime.
     let compiling = Arc::clone(&runtime);
     let checked = tokio::task::spawn_blocking(move || check(&compiling, files, &rules)).await;
     let mut checked = checked.map_err(|error| failed!("the check failed: {error}"))?;
-    start_once(&runtime, &mut checked).await;
-    detect_single_use(&runtime, &mut checked).await;
+    trial.start_all(&runtime, &mut checked).await;
+    trial.send_requests(&runtime, &mut checked).await;
     let known: Artifacts = valid(&checked)
         .map(|good| (good.name.clone(), Arc::clone(&good.accepted.artifact)))
         .collect();
@@ -197,7 +197,7 @@ fn terms(config: &Config, name: &HandlerName) -> HandlerPolicy {
 }
 
 fn check_file(runtime: &Runtime, file: &Path, config: &Config) -> Result<ValidComponent, Rejection> {
-    let name = folder::handler_name(file)?;
+    let name = folder::handler_name(file);
     let terms = terms(config, &name);
     let folders = config.folder_sources(&name);
     let wit = config.wit_folder(&name);
@@ -208,85 +208,8 @@ fn check_file(runtime: &Runtime, file: &Path, config: &Config) -> Result<ValidCo
         accepted,
         terms,
         is_single_use: false,
+        crash: None,
     })
-}
-
-/// Starts an instance of each component, and rejects those that fail. Those with settings are accepted without that,
-/// because the sources of their settings may exist only where the node runs.
-async fn start_once(runtime: &Runtime, checked: &mut [Checked]) {
-    for checked in checked {
-        if let Ok(good) = &checked.outcome {
-            let artifact = &good.accepted.artifact;
-            let terms = good.terms.clone();
-            if let Err(rejection) = runtime.try_start(&good.name, artifact, terms).await {
-                checked.outcome = Err(rejection);
-            }
-        }
-    }
-}
-
-/// Sends two requests to each HTTP handler, because the file does not show if one instance can answer both. All imports
-/// are missing, and no host is reachable.
-async fn detect_single_use(runtime: &Runtime, checked: &mut [Checked]) {
-    let good = checked
-        .iter_mut()
-        .filter_map(|checked| checked.outcome.as_mut().ok());
-    for good in good.filter(|good| good.accepted.artifact.http) {
-        let terms = HandlerPolicy {
-            limits: good.terms.limits,
-            ..HandlerPolicy::default()
-        };
-        if runtime
-            .deploy(&good.name, &good.accepted.artifact, terms)
-            .is_err()
-        {
-            continue;
-        }
-        for _ in 0..2 {
-            if runtime.dispatch(request(&good.name)).await.is_err() {
-                break;
-            }
-        }
-        good.is_single_use = runtime.is_single_use(&good.accepted.artifact);
-        runtime.undeploy(&good.name);
-    }
-}
-
-/// Builds the call for `GET /`.
-fn request(handler: &HandlerName) -> Call {
-    let request = http_call::Request {
-        method: "GET".to_owned(),
-        scheme: "http".to_owned(),
-        authority: "localhost".to_owned(),
-        path: "/".to_owned(),
-        headers: Vec::new(),
-        body: Bytes::new(),
-    };
-    Call {
-        caller: HandlerName::ingress(),
-        handler: Some(handler.clone()),
-        function: Arc::new(http_call::function()),
-        type_hash: None,
-        args: request.encode(),
-        deadline: Instant::now() + RESPONSE_TIMEOUT,
-        trace: unsampled_context(),
-        hop: 0,
-        lift_ns: 0,
-        body: None,
-    }
-}
-
-/// Dispatcher that rejects every call. Handlers cannot call each other during a check.
-struct RejectAll;
-
-impl Dispatch for RejectAll {
-    fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
-        let error = CallError::new(
-            ErrorCode::NotFound,
-            format!("`{}` cannot be called during a check", call.function),
-        );
-        Box::pin(async move { Err(error) })
-    }
 }
 
 #[cfg(test)]

@@ -4,15 +4,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use cleave_runtime::folder::handler_name;
 use cleave_runtime::load_component::read_file;
 use protocol::HandlerName;
 use protocol::api::endpoints;
 use protocol::api::handlers::Handler;
+use protocol::api::next_steps::describe_steps;
 
 use super::Remote;
-use super::client::Client;
+use super::client::{Client, option_for};
 use super::error::{ApiError, Error, failed, usage};
-use super::output::{eprint_line, print, print_json};
+use super::output::{eprint_line, prefixed, print, print_json};
 
 /// Time in which the node must have compiled a component.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -21,7 +23,8 @@ const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The node keeps the file in its handlers folder. A new version replaces the one before without a failed call. If the
-node rejects a file, the version before keeps serving, and the files behind it are not sent.
+node rejects a file, the version before keeps serving, and the files behind it are not sent. The answer says how to
+reach each handler, and what it lacks.
 
 EXAMPLES:
   cleave deploy cart.wasm                 as the handler `cart`
@@ -33,7 +36,7 @@ pub(super) struct DeployArgs {
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
 
-    /// Name of the handler [default: that of the file, without `.wasm`]
+    /// Name of the handler [default: derived from the file, such as `my-app` for my_app.wasm]
     #[arg(long, value_name = "HANDLER")]
     name: Option<HandlerName>,
 
@@ -45,7 +48,7 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
     // A mistake in one argument must not leave a part of the files deployed.
     let mut components = Vec::new();
     for file in &args.files {
-        let name = args.name.clone().map_or_else(|| name_of(file), Ok)?;
+        let name = args.name.clone().unwrap_or_else(|| handler_name(file));
         if components.iter().any(|(earlier, _)| *earlier == name) {
             return Err(usage!(
                 "several files would become the handler `{name}`; deploy each one with its own --name"
@@ -53,6 +56,7 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
         }
         components.push((name, read(file)?));
     }
+
     let client = args.remote.client();
     let mut deployed = Vec::new();
     for (file, (name, component)) in args.files.iter().zip(components) {
@@ -65,19 +69,35 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
                 other => other,
             })?;
         if !args.remote.json {
-            print(&format!("{name} serves version {}\n", handler.version))?;
+            let is_renamed = !file.ends_with(name.default_file_name());
+            let source = prefixed(" from ", is_renamed.then(|| file.display()));
+            print(&format!("{name} serves version {}{source}\n", handler.version))?;
         }
         deployed.push(name);
     }
+
     // Only now it is known which imports stay missing.
-    let mut handlers = client.fetch(&endpoints::HANDLERS).await?.items;
-    handlers.retain(|handler| deployed.contains(&handler.name));
-    for handler in &handlers {
-        for warning in &handler.warnings {
-            eprint_line(&format!("warning: {}: {warning}", handler.name));
+    deployed.sort();
+    let mut handlers = Vec::new();
+    for name in &deployed {
+        let handler = client.fetch(&endpoints::HANDLER.at(name)).await?.handler;
+        if !args.remote.json {
+            let heading = if deployed.len() > 1 { format!("{name}\n") } else { String::new() };
+            print(&(heading + &steps_text(&handler, &args.remote.server)))?;
         }
+        for warning in &handler.warnings {
+            eprint_line(&format!("warning: {name}: {warning}"));
+        }
+        handlers.push(handler);
     }
     if args.remote.json { print_json(&handlers) } else { Ok(()) }
+}
+
+/// Returns the next steps of a handler, without those that its warnings have.
+fn steps_text(handler: &Handler, server: &str) -> String {
+    let steps = handler.next_steps.iter();
+    let steps = steps.filter(|step| !handler.warnings.contains(&step.text));
+    describe_steps(steps, &option_for(server))
 }
 
 /// Reads the file of a component.
@@ -96,10 +116,4 @@ pub(super) async fn upload(
     Ok(client
         .upload(&endpoint, "application/wasm", component.into())
         .await?)
-}
-
-fn name_of(file: &Path) -> Result<HandlerName, Error> {
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
-    HandlerName::parse(name.strip_suffix(".wasm").unwrap_or(&name))
-        .map_err(|error| usage!("`{}`: {error}; choose one with --name", file.display()))
 }

@@ -132,6 +132,12 @@ fn handler_notes(handler: &Handler) -> Vec<String> {
     if let HandlerState::Rejected { reason, remedy } = &handler.state {
         notes.push(format!("{reason}; {remedy}"));
     }
+    notes.extend(
+        handler
+            .source_file
+            .iter()
+            .map(|file| format!("its file is `{file}`")),
+    );
     notes.extend(non_default_policy(handler));
     notes.extend_from_slice(&handler.warnings);
     notes.extend(describe_unsupported(&handler.imports));

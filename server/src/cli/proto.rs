@@ -152,7 +152,7 @@ fn interfaces_by_file(
 ) -> Result<BTreeMap<PathBuf, Vec<Arc<Interface>>>, Error> {
     let mut by_file: BTreeMap<PathBuf, Vec<Arc<Interface>>> = BTreeMap::new();
     for file in &args.files {
-        let wit_folder = handler_name(file).ok().and_then(|name| config.wit_folder(&name));
+        let wit_folder = config.wit_folder(&handler_name(file));
         let exported = exported_interfaces(file, wit_folder.as_deref());
         for interface in exported.map_err(|rejection| failed!("`{}`: {rejection}", file.display()))? {
             let path = match config.public_proto(&interface.name) {

@@ -1,5 +1,9 @@
 //! Adding, changing and deleting handler files, valid and invalid ones.
 
+mod file_names;
+mod given_files;
+mod next_steps;
+
 use http::Method;
 use protocol::api::handlers::{Handler, HandlerState};
 use serde_json::{Value, json};
@@ -201,7 +205,7 @@ fn rejects_invalid_files_and_serves_the_rest() {
         ("text", "text, not a WebAssembly component"),
         ("cut", "cut short"),
         ("empty", "empty"),
-        ("compiled", "`.cwasm`"),
+        ("compiled", "compiled code"),
         ("module", "core module without component metadata"),
     ] {
         let reason = wait_rejected(&home, name);
@@ -212,13 +216,11 @@ fn rejects_invalid_files_and_serves_the_rest() {
     }
     assert_eq!(greeting(&home), json!("Hello, Ada!"));
 
-    // Files with names that no handler can have are listed too, under their file names.
-    drop("home.wasm", &component_bytes);
-    drop("No_Name.wasm", &component_bytes);
+    // Files that are rejected for their names are listed too, under their file names.
+    drop("Text.wasm", &component_bytes);
     drop("hello.cwasm", b"\x7fELF\x02\x01\x01\0 and so on");
     for (name, file, expected) in [
-        ("home-2", "home.wasm", "reserved name"),
-        ("no-name", "No_Name.wasm", "is not a valid handler name"),
+        ("text-2", "Text.wasm", "belongs to `text.wasm`"),
         ("hello-2", "hello.cwasm", "never loaded from a folder"),
     ] {
         let reason = wait_rejected(&home, name);

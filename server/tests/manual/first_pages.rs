@@ -115,6 +115,7 @@ fn repeats_first_handler(block: &[String]) -> bool {
 fn run(reader: &mut Reader, command: &str) {
     match Vec::from_iter(command.split_whitespace()).as_slice() {
         ["cleave", "record", .., "runserver"] => record_django(reader, command),
+        ["cleave", "up", "app.wasm"] => serve_file(reader, command),
         ["cleave", "load", "--split" | "--compare", ..] => measure(reader, command),
         ["cleave", "predict", "--traces", "traces/", ..] => {
             write_traces(&reader.directory().join("traces"));
@@ -161,6 +162,19 @@ fn visit_home_page(reader: &mut Reader) -> String {
         let id = traces["items"][0]["trace_id"].as_str();
         id.map(str::to_owned).ok_or_else(|| traces.to_string())
     })
+}
+
+/// Runs the command with a component of the shop, runs the call that it prints, and presses Ctrl-C.
+fn serve_file(reader: &mut Reader, command: &str) {
+    let mut terminal = reader.open_terminal();
+    terminal.run(
+        r#"cleave demo --export "$HERE/exported"; cp "$HERE/exported/data/handlers/currency.wasm" app.wasm"#,
+    );
+
+    terminal.start(&format!("{command} --ui 127.0.0.1:0 --ingress 127.0.0.1:0"));
+    let printed = terminal.read_until(|line| line.contains("cleave call app "));
+    reader.run(printed.lines().last().expect("it has printed the call"), None);
+    terminal.interrupt();
 }
 
 /// Runs the command in a Django project, uses the application, and presses Ctrl-C.

@@ -62,7 +62,10 @@ impl Content {
     fn add(&mut self, name: &Path, bytes: u64) {
         self.files += 1;
         self.bytes = self.bytes.saturating_add(bytes);
-        let is_component = name.extension().is_some_and(|extension| extension == "wasm");
+        let is_component = name
+            .to_str()
+            .and_then(protocol::name::file_name::wasm_stem)
+            .is_some();
         self.handlers += u64::from(name.starts_with("handlers") && is_component);
         self.objects += u64::from(name.starts_with(OBJECTS));
         self.has_queues |= name == "queue.db";

@@ -21,18 +21,21 @@ use cleave_storage::queue::has_data;
 use common::error_chain;
 use messaging::postgres::home::{HomeFiles, HomeLease, StoredFile};
 use parking_lot::Mutex;
+use protocol::name::file_name::wasm_stem;
 
 use super::cluster_document;
 use super::sealing_key::SealingKey;
 use crate::bindings_file::{PUBLIC_BINDINGS, SERVICE_BINDINGS};
 use crate::databases::MIGRATIONS_FILE;
+use crate::handler_files::HANDLER_FILES;
 use crate::handlers::public::PROTOS_FILE;
 use crate::stores::registry::SHARED_STORES_FILE;
 
 const AUTHORITY: &str = "identity/authority.pem";
 /// Files beside the handlers, in the data directory.
-const OTHER_FILES: [&str; 8] = [
+const OTHER_FILES: [&str; 9] = [
     AUTHORITY,
+    HANDLER_FILES,
     SHARED_STORES_FILE,
     "handlers.seen",
     "schedules.sent",
@@ -299,7 +302,8 @@ impl fmt::Debug for ClusterFiles {
 /// are never written.
 fn is_cluster_file(name: &str) -> bool {
     let handler = name.strip_prefix(HANDLERS);
-    let is_component = |file: &str| file.ends_with(".wasm") && !file.starts_with('.') && !file.contains('/');
+    let is_component =
+        |file: &str| wasm_stem(file).is_some() && !file.starts_with('.') && !file.contains('/');
     OTHER_FILES.contains(&name) || handler.is_some_and(is_component)
 }
 

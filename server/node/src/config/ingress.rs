@@ -82,6 +82,17 @@ impl Config {
         IngressRoutes::new(root, routes, keep_prefix).with_folders(folders)
     }
 
+    /// Gives a handler the requests without a route, unless the file names one.
+    pub(crate) fn set_default_root(&mut self, handler: &HandlerName) {
+        if self
+            .handler_refs
+            .iter()
+            .all(|named| !named.key.starts_with("ingress.root"))
+        {
+            self.ingress.root = handler.clone();
+        }
+    }
+
     /// Returns the rate limits for the listener.
     pub(crate) fn route_limits(&self) -> RouteLimits {
         let root = (RoutePattern::default(), self.ingress.root.clone());

@@ -16,6 +16,7 @@ use protocol::HandlerName;
 use serde::{Deserialize, Serialize};
 
 use crate::former_names;
+use crate::handler_files::HandlerFiles;
 
 pub(crate) const MIGRATIONS_FILE: &str = "migrations.json";
 /// Folder in which earlier releases kept the last migrated version of each handler.
@@ -194,7 +195,8 @@ fn read(path: &Path) -> io::Result<Document> {
 
 fn inherited(data: &Path) -> Document {
     let mut names = former_names::read(data);
-    names.retain(|name| data.join(format!("handlers/{name}.wasm")).exists());
+    let files = HandlerFiles::read(data);
+    names.retain(|name| files.path(name).exists());
     let handlers = names.into_iter().map(|name| {
         let migrated = fs::read_to_string(data.join(MIGRATED_FOLDER).join(name.as_str()));
         let hash = migrated.ok().filter(|hash| !hash.is_empty());

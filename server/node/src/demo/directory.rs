@@ -16,7 +16,7 @@ const PREFIX: &str = "cleave-demo-";
 const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
 const DELETE_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Data directory of a demo, or the temporary files of `cleave record`.
+/// Data directory of a demo or of `cleave up FILE`, or the temporary files of `cleave record`.
 #[derive(Debug)]
 pub struct DataDirectory {
     path: PathBuf,

@@ -1,18 +1,18 @@
 //! Describes the handlers for the API.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use cleave_runtime::catalog::Resolution;
-use cleave_runtime::{HandlerPolicy, describe, folder, grants};
+use cleave_runtime::{HandlerPolicy, describe, grants};
 use protocol::api::handlers::{Caller, Handler, HandlerState, RefusedFile};
 use protocol::control::InstancePolicy;
 use protocol::{HandlerName, InterfaceName};
 
+use super::file_names::file_name;
 use super::{Entry, Handlers, Version, configured_terms};
 
 impl Handlers {
-    /// Returns all handlers for the API, without nodes and metrics. Files with invalid names come last.
+    /// Returns all handlers for the API, without nodes and metrics. Files that are rejected for their names come last.
     pub(crate) fn list(&self) -> Vec<Handler> {
         let table = self.table.read();
         let mut listed: Vec<Handler> = table
@@ -21,16 +21,14 @@ impl Handlers {
             .map(|(name, entry)| self.to_api_handler(name, entry, &table.resolution))
             .collect();
         self.add_callers(&mut listed);
-        for (file, rejection) in &table.invalid_file_names {
-            let stem = Path::new(file).file_stem().unwrap_or_default().to_string_lossy();
-            let is_taken = |name: &HandlerName| listed.iter().any(|other| other.name == *name);
-            let name = folder::suggest_handler_name(&stem, is_taken);
+        for (name, path, rejection) in table.misnamed_files() {
             let entry = Entry {
                 rejection: Some(rejection.clone()),
                 ..Entry::default()
             };
             listed.push(Handler {
-                file: Some(file.clone()),
+                file: Some(file_name(path)),
+                source_file: None,
                 ..describe_entry(&name, &entry, &table.resolution, HandlerPolicy::default())
             });
         }
@@ -133,6 +131,7 @@ fn describe_entry(
     Handler {
         name: name.clone(),
         file: None,
+        source_file: Some(entry.file.clone()).filter(|file| *file != name.default_file_name()),
         state,
         version: version
             .map(|version| version.short_hash().to_owned())
@@ -159,5 +158,6 @@ fn describe_entry(
         nodes: Vec::new(),
         stats: Default::default(),
         warnings,
+        next_steps: Vec::new(),
     }
 }

@@ -17,6 +17,7 @@ use protocol::api::event_log::EventKind;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::file_names::file_name;
 use super::{Handlers, MigrationState, Version, configured_terms};
 
 /// Interval at which subscribers are notified of the progress.
@@ -36,27 +37,17 @@ pub(super) struct Loading {
 
 /// A file to load.
 pub(crate) struct FileLoad {
-    path: PathBuf,
-    name: HandlerName,
+    pub(crate) path: PathBuf,
+    pub(crate) name: HandlerName,
     replaced: CancellationToken,
 }
 
 impl Handlers {
-    /// Lists a file that was created or changed as loading. Returns `None` if there is nothing to load: the file was
-    /// deleted, or its name is invalid.
+    /// Lists a file that was created or changed as loading, or the successor of a deleted one. Returns `None` if there is
+    /// nothing to load.
     pub(crate) fn begin_load(&self, path: PathBuf) -> Option<FileLoad> {
-        let name = match folder::handler_name(&path) {
-            Ok(name) => name,
-            Err(rejection) => {
-                self.record_invalid_file_name(&path, &rejection);
-                return None;
-            }
-        };
-        // A dangling link counts as existing, because its target may be about to be built again.
-        if path.symlink_metadata().is_err() {
-            self.remove(&name);
-            return None;
-        }
+        let path = self.file_to_load(path)?;
+        let name = folder::handler_name(&path);
         let replaced = CancellationToken::new();
         let loading = Loading {
             _replaced: replaced.clone().drop_guard(),
@@ -64,17 +55,20 @@ impl Handlers {
             is_ready_to_migrate: false,
         };
         let mut table = self.table.write();
-        table.entries.entry(name.clone()).or_default().loading = Some(loading);
+        let entry = table.entries.entry(name.clone()).or_default();
+        entry.loading = Some(loading);
+        entry.file = file_name(&path);
         drop(table);
         self.notify_changed();
         Some(FileLoad { path, name, replaced })
     }
 
-    /// Loads a file, and activates its version if its callers can use it.
-    pub(crate) async fn finish_load(&self, load: FileLoad) {
+    /// Loads a file, and activates its version if its callers can use it. Returns true if that is the first version of a
+    /// handler, and nobody has uploaded it.
+    pub(crate) async fn finish_load(&self, load: &FileLoad) -> bool {
         let loaded = async {
-            let mut version = self.load(&load.path, &load.name, Some(&load)).await;
-            if version.is_err() && !self.was_file_accepted(&load).await {
+            let mut version = self.load(&load.path, &load.name, Some(load)).await;
+            if version.is_err() && !self.was_file_accepted(load).await {
                 version = self.hold_if_refused(&load.name, version).await;
             }
             let version = version?;
@@ -82,9 +76,12 @@ impl Handlers {
             Ok((version, migration))
         };
         let loaded = load.replaced.run_until_cancelled(loaded).await;
-        if let Some(outcome) = loaded {
-            self.record_load_result(&load, outcome);
-        }
+        let Some(outcome) = loaded else { return false };
+
+        let is_first = outcome.is_ok() && self.version(&load.name).is_none();
+        let is_copied = is_first && !self.is_uploaded(&load.name, &load.path).await;
+        self.record_load_result(load, outcome);
+        is_copied
     }
 
     async fn was_file_accepted(&self, load: &FileLoad) -> bool {
@@ -231,7 +228,7 @@ impl Handlers {
                 entry.version = Some(version);
             }
             (Err(rejection), _) => {
-                self.log_rejection(name, &rejection);
+                self.log_rejection(name, &entry.file, &rejection);
                 entry.rejection = Some(rejection);
             }
         }
@@ -241,36 +238,10 @@ impl Handlers {
         self.notify_changed();
     }
 
-    pub(super) fn log_rejection(&self, name: &HandlerName, rejection: &Rejection) {
-        tracing::warn!(handler = %name, "`{name}.wasm` is rejected: {rejection}");
+    pub(super) fn log_rejection(&self, name: &HandlerName, file: &str, rejection: &Rejection) {
+        tracing::warn!(handler = %name, "`{file}` is rejected: {rejection}");
         self.event_log
             .record_handler(name, EventKind::HandlerRefused, rejection.to_string());
-    }
-
-    /// Removes a handler whose file was deleted.
-    fn remove(&self, name: &HandlerName) {
-        self.table.write().uploaded.remove(name);
-        let removed = self.table.write().entries.remove(name);
-        if removed.is_some() {
-            tracing::info!(handler = %name, "handler `{name}` was removed");
-            self.event_log
-                .record_handler(name, EventKind::HandlerGone, "its file was deleted");
-            self.resolve();
-        }
-    }
-
-    fn record_invalid_file_name(&self, path: &Path, rejection: &Rejection) {
-        let Some(file) = path.file_name() else { return };
-        let file = file.to_string_lossy().into_owned();
-        let mut table = self.table.write();
-        if path.symlink_metadata().is_ok() {
-            tracing::warn!("`{file}` is rejected: {rejection}");
-            table.invalid_file_names.insert(file, rejection.clone());
-        } else {
-            table.invalid_file_names.remove(&file);
-        }
-        drop(table);
-        self.notify_changed();
     }
 
     /// Returns the handlers whose files are being loaded.

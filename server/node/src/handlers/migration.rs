@@ -10,6 +10,7 @@ use cleave_core::rejection::Rejection;
 use protocol::HandlerName;
 use protocol::api::attention::Concern;
 
+use super::file_names::file_name;
 use super::{Handlers, Version};
 use crate::databases::{ComponentStatus, Deployment, Migrated};
 
@@ -65,7 +66,7 @@ impl Handlers {
             None if is_at_start && self.databases.has_pending(&databases).await => {
                 if status == ComponentStatus::Incompatible {
                     // The file of the accepted version is gone, so this one serves. It does not become the accepted one.
-                    tracing::warn!(handler = %name, "`{name}.wasm` was refused, and serves without its migrations");
+                    tracing::warn!(handler = %name, "`{}` was refused, and serves without its migrations", file_name(path));
                     self.databases.resume(&databases, name).await;
                     return Ok(MigrationState::Done);
                 }
@@ -123,7 +124,7 @@ impl Handlers {
                 entry.migration = MigrationState::Done;
             }
             Err(rejection) => {
-                self.log_rejection(name, &rejection);
+                self.log_rejection(name, &entry.file, &rejection);
                 entry.pending_version = None;
                 entry.rejection = Some(rejection);
             }

@@ -40,10 +40,16 @@ impl Handlers {
             self.table.write().uploaded.insert(name.clone(), modified);
         }
         // Without an await, so that a cancelled upload cannot end between these two steps.
-        let renamed = std::fs::rename(&temporary.0, folder.join(format!("{name}.wasm")));
-        renamed.map_err(|error| write_rejection(folder, name, &error))?;
+        self.replace_file(name, &temporary)?;
         self.databases.accept(name, &version.file_hash, migrated);
         Ok(version.short_hash().to_owned())
+    }
+
+    /// Replaces the handler's file, whatever its name is. Meanwhile, no other file can get the handler name.
+    fn replace_file(&self, name: &HandlerName, temporary: &TemporaryFile) -> Result<(), Rejection> {
+        let files = self.files.lock();
+        let target = files.path(name);
+        std::fs::rename(&temporary.0, &target).map_err(|error| write_rejection(&target, &error))
     }
 
     /// Returns true if a handler's file is that of its last upload.
@@ -59,7 +65,7 @@ impl Handlers {
         name: &HandlerName,
         bytes: &[u8],
     ) -> Result<(Version, TemporaryFile), Rejection> {
-        let failed = |error| write_rejection(folder, name, &error);
+        let failed = |error| write_rejection(&self.files.lock().path(name), &error);
         let number = rand::random::<u32>();
         let temporary = TemporaryFile(folder.join(format!(".{name}.{number:08x}.upload")));
         tokio::fs::create_dir_all(folder).await.map_err(failed)?;
@@ -84,8 +90,7 @@ async fn modified_time(path: &Path) -> Option<SystemTime> {
     tokio::fs::metadata(path).await.ok()?.modified().ok()
 }
 
-fn write_rejection(folder: &Path, name: &HandlerName, error: &std::io::Error) -> Rejection {
-    let target = folder.join(format!("{name}.wasm"));
+fn write_rejection(target: &Path, error: &std::io::Error) -> Rejection {
     Rejection::new(
         format!("`{}` cannot be written: {error}", target.display()),
         "check the permissions of the directory",

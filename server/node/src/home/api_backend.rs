@@ -184,16 +184,16 @@ impl Home {
                 Rejection::new(reason, "check the database of [store] and try again")
             })?;
         }
-        Ok(deployed)
+        Ok(self.with_next_steps(deployed))
     }
 }
 
-fn has_version(inventory: &Inventory, name: &HandlerName, version: &str) -> bool {
+pub(super) fn has_version(inventory: &Inventory, name: &HandlerName, version: &str) -> bool {
     let mut handlers = inventory.handlers.iter();
     handlers.any(|handler| handler.name == *name && handler.artifact.starts_with(version))
 }
 
-fn is_serving(handler: &Handler) -> bool {
+pub(super) fn is_serving(handler: &Handler) -> bool {
     handler.state == HandlerState::Serving && !handler.nodes.is_empty()
 }
 
@@ -289,7 +289,7 @@ impl HomeApi for Home {
             .map(|version| (version.accepted.wit.clone(), version.accepted.interfaces.clone()))
             .unwrap_or_default();
         Some(HandlerDetail {
-            handler,
+            handler: self.with_next_steps(handler),
             wit,
             interfaces,
         })
@@ -380,8 +380,13 @@ impl HomeApi for Home {
     }
 
     fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>> {
-        let path = self.handlers_folder().join(format!("{name}.wasm"));
+        let path = self.handlers.listed_path(&name);
         async move {
+            if let Some(waiting) = self.handlers.waiting_file(&name) {
+                let reason = format!("`{}` would become the handler `{name}`", waiting.display());
+                return Err(Rejection::new(reason, "remove or rename that file first"));
+            }
+
             let mut changes = self.handlers.changes();
             match std::fs::remove_file(&path) {
                 Ok(()) => {}
@@ -392,7 +397,8 @@ impl HomeApi for Home {
                 }
             }
             let removal = tokio::time::timeout(DEPLOY_TIMEOUT, async {
-                while self.handlers.names().contains(&name) && changes.changed().await.is_ok() {}
+                let is_listed = || self.handlers.names().contains(&name) || self.handlers.is_misnamed(&path);
+                while is_listed() && changes.changed().await.is_ok() {}
             });
             removal.await.map(|()| true).map_err(|_| {
                 let reason =

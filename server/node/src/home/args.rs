@@ -1,4 +1,4 @@
-//! `cleave up`: starts a node with its listeners and runs it until Ctrl-C.
+//! The arguments of `cleave up`.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -13,19 +13,27 @@ use crate::config::cluster_address;
 Components in DATA/handlers are served as soon as they are dropped there. Ctrl-C finishes the
 requests in progress, then exits; press it again to exit immediately.
 
+A FILE is served again when it changes, and is never modified. The first one that serves HTTP gets the path `/`, unless
+the configuration has a `root`.
+
 EXAMPLES:
   cleave up                                   everything in one process
+  cleave up app.wasm                          serve a file, and print how to reach it
   cleave up --placement apart                 one process per handler
   cleave up --listen 10.0.0.1:7443            a cluster that other machines can join
   cleave up --data /tmp/try --ui 127.0.0.1:0  another data directory, any free port")]
 pub struct UpArgs {
+    /// Components to serve, each as a handler that is named after its file
+    #[arg(value_name = "FILE")]
+    pub files: Vec<PathBuf>,
+
     /// Configuration file [default: ./cleave.toml, if it exists]
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
-    /// Directory for handlers, queues, state and traces
-    #[arg(long, value_name = "DIR", default_value = "./data")]
-    pub data: PathBuf,
+    /// Directory for handlers, queues, state and traces [default: ./data; with files, a temporary one]
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
 
     #[command(flatten)]
     pub node: NodeArgs,

@@ -19,7 +19,7 @@ impl Home {
     /// Loads the files that exist at the start. Returns while large components still compile. Fails if the
     /// configuration does not fit the loaded handlers; problems with the large ones are only logged later.
     pub(super) async fn load_existing(self: &Arc<Self>, files: Vec<PathBuf>) -> anyhow::Result<()> {
-        self.load_files(files);
+        self.load_files(files, true);
         self.handlers.wait_for_loads(|_| true).await;
         // Problems are reported when all but the large components are loaded, so that the list is complete.
         if !self.handlers.loading().is_empty() && self.check_config().is_ok() {
@@ -39,20 +39,30 @@ impl Home {
         Ok(())
     }
 
-    /// Loads each file in a task of its own.
-    fn load_files(self: &Arc<Self>, files: Vec<PathBuf>) {
+    /// Loads each file in a task of its own. After the start, it also announces new handlers.
+    fn load_files(self: &Arc<Self>, files: Vec<PathBuf>, is_start: bool) {
         for file in files {
-            let Some(load) = self.handlers.begin_load(file) else {
-                // A deleted handler needs no loading, but its routes end.
+            let is_deleted = file.symlink_metadata().is_err();
+            let load = self.handlers.begin_load(file);
+            if is_deleted || load.is_none() {
+                // The routes of a deleted handler end, also while its successor loads.
                 self.handlers.notify_switched();
-                continue;
-            };
+            }
+            let Some(load) = load else { continue };
+
             let home = Arc::clone(self);
             self.listener_tasks.spawn("load-handler", async move {
                 let token = home.listener_tasks.token();
-                let loaded = home.handlers.finish_load(load);
-                if token.run_until_cancelled(loaded).await.is_some() {
-                    home.handlers.notify_switched();
+                let Some(is_new) = token.run_until_cancelled(home.handlers.finish_load(&load)).await else {
+                    return;
+                };
+                home.handlers.notify_switched();
+
+                // The page Labs installs dozens of files at once, and says itself how to use them.
+                if is_new && !is_start && !home.config.lab_handlers.contains(&load.name) {
+                    token
+                        .run_until_cancelled(home.announce(&load.name, &load.path))
+                        .await;
                 }
             });
         }
@@ -70,7 +80,7 @@ impl Home {
                     self.start_migrations();
                     self.publish_loaded();
                 }
-                changed = folder.changed() => self.load_files(changed),
+                changed = folder.changed() => self.load_files(changed, false),
             }
         }
     }

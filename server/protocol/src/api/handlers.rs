@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use super::next_steps::{NextStep, NextStepKind};
 use super::wit::Interface;
 use crate::control::{InstanceEnds, InstancePolicy, Limits};
 use crate::grants::Grants;
@@ -183,11 +184,14 @@ pub struct RefusedFile {
 /// A handler in a list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Handler {
-    /// Stem of the file name. If that is not a valid handler name, a similar valid one.
+    /// Name that is derived from the file name. If the file cannot have that name, a similar one.
     pub name: HandlerName,
-    /// File name, if its stem is not a valid handler name. Such a file is always rejected.
+    /// Name of a file that is rejected for its name, for example because another file has the same handler name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
+    /// The handler's file in the handlers folder, if that is not `NAME.wasm`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_file: Option<String>,
     #[serde(flatten)]
     pub state: HandlerState,
     /// Progress, while the file is compiled. An older version may be running.
@@ -239,12 +243,21 @@ pub struct Handler {
     pub stats: HandlerStats,
     /// Problems: failed calls that would trap, a shadowed interface, a rejected newer file.
     pub warnings: Vec<String>,
+    /// Ways to reach it, and what it lacks. Only the answer to a deployment and `handlers/{name}` have them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub next_steps: Vec<NextStep>,
 }
 
 impl Handler {
-    /// Returns the name for people: the file name if its stem is not a valid handler name, else the handler's name.
+    /// Returns the name for people: the handler's name, or that of a file that is rejected for its name.
     pub fn display_name(&self) -> &str {
         self.file.as_deref().unwrap_or(self.name.as_str())
+    }
+
+    /// Returns the name of its file in the handlers folder.
+    pub fn file_name(&self) -> String {
+        let other = self.file.as_ref().or(self.source_file.as_ref());
+        other.cloned().unwrap_or_else(|| self.name.default_file_name())
     }
 
     /// Describes the state in a few words. It is `serving` if all is well.

@@ -5,38 +5,15 @@ use std::collections::BTreeSet;
 use super::*;
 
 #[test]
-fn handler_name_is_the_file_stem() {
-    assert_eq!(handler_name(Path::new("/x/cart.wasm")).unwrap().as_str(), "cart");
-    assert!(handler_name(Path::new("/x/My Cart.wasm")).is_err());
-    assert!(
-        handler_name(Path::new("/x/queue.wasm"))
-            .unwrap_err()
-            .reason
-            .contains("reserved")
-    );
-}
-
-#[test]
-fn suggests_valid_name_for_every_file() {
-    let near = |stem: &str, taken: &[&str]| {
-        suggest_handler_name(stem, |name| taken.contains(&name.as_str())).to_string()
+fn rejected_file_is_listed_under_a_free_name() {
+    let free = |file: &str, taken: &[&str]| {
+        free_handler_name(Path::new(file), |name| taken.contains(&name.as_str())).to_string()
     };
-    for (stem, name) in [
-        ("My Cart", "my-cart"),
-        ("No_Name", "no-name"),
-        ("queue", "queue-2"),
-        ("9 lives", "handler-9-lives"),
-        ("--", "handler"),
-        ("Käse", "k-se"),
-        ("", "handler"),
-    ] {
-        assert_eq!(near(stem, &[]), name, "{stem}");
-    }
-    assert_eq!(near("My Cart", &["my-cart", "my-cart-2"]), "my-cart-3");
-    assert!(HandlerName::parse(&near(&"9 x".repeat(200), &[])).is_ok());
-    let rejection = handler_name(Path::new("/x/My Cart.wasm")).unwrap_err();
-    assert!(rejection.remedy.contains("`my-cart.wasm`"), "{rejection}");
-    assert!(handler_name(Path::new("/x/cart.cwasm")).is_err());
+    assert_eq!(free("/x/cart.cwasm", &[]), "cart");
+    assert_eq!(free("/x/My Cart.wasm", &["my-cart", "my-cart-2"]), "my-cart-3");
+
+    let longest = "x".repeat(protocol::name::NAME_BYTES_MAX);
+    assert_ne!(free(&format!("{longest}.WASM"), &[&longest]), longest);
 }
 
 const WAIT: Duration = Duration::from_secs(30);

@@ -14,7 +14,7 @@ use protocol::HandlerName;
 use protocol::api::endpoints;
 use serde_json::json;
 
-use super::{CheckArgs, terms};
+use super::{CheckArgs, Trial, terms};
 use crate::cli::client;
 use crate::cli::error::{Error, failed, usage};
 use crate::cli::output::{list, print, print_json};
@@ -30,6 +30,7 @@ pub(super) async fn run(
     args: &CheckArgs,
     against: &str,
     runtime: &Runtime,
+    trial: &Trial,
     config: &Config,
 ) -> Result<(), Error> {
     let [file] = args.files.as_slice() else {
@@ -58,7 +59,10 @@ pub(super) async fn run(
         Ok(new) => {
             changes = Changes::between(&old.contract, &Contract::of(&new.artifact));
             warnings = grants::import_warnings(&new.artifact, &old.name, &old.terms.grants);
-            runtime.try_start(&old.name, &new.artifact, old.terms).await.err()
+            trial
+                .start(runtime, &old.name, &new.artifact, old.terms)
+                .await
+                .err()
         }
         Err(rejection) => Some(rejection),
     };
@@ -116,13 +120,10 @@ async fn from_node(server: &str, name: HandlerName) -> Result<Old, Error> {
 /// configuration has limits or grants.
 fn from_file(runtime: &Runtime, old: &Path, new: &Path, config: &Config) -> Result<Old, Error> {
     let failed = |rejection: Rejection| failed!("`{}`: {rejection}", old.display());
-    let names = [old, new]
-        .into_iter()
-        .filter_map(|file| folder::handler_name(file).ok());
-    let name = names
-        .min_by_key(|name| terms(config, name) == HandlerPolicy::default())
-        .map_or_else(|| folder::handler_name(old), Ok)
-        .map_err(failed)?;
+    let [old_name, new_name] = [old, new].map(folder::handler_name);
+    let name = std::cmp::min_by_key(old_name, new_name, |name| {
+        terms(config, name) == HandlerPolicy::default()
+    });
     let terms = terms(config, &name);
     let loaded = load(runtime, old, &name, &terms, config).map_err(failed)?;
     Ok(Old {

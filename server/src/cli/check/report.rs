@@ -1,23 +1,27 @@
 //! Result of `cleave check` as text and as JSON. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
 
 use cleave_grpc::public::PublicApi;
 use cleave_node::config::Config;
+use cleave_node::next_steps::NextSteps;
+use cleave_node::quoted;
 use cleave_placement::plan::ineffective_groups;
 use cleave_runtime::catalog::Resolution;
 use cleave_runtime::message_consumer::{consumer_problem, is_consumer};
 use cleave_runtime::{HandlerPolicy, describe, grants};
 use protocol::api::handlers::{
-    Engine, Export, Import, ImportKind, MissingImport, Remotability, describe_unsupported,
+    Engine, Export, Import, ImportKind, MissingImport, NextStep, Remotability, describe_unsupported,
 };
+use protocol::api::next_steps::describe_steps;
 use protocol::control::InstancePolicy;
 use protocol::format::plural;
 use protocol::{HandlerName, InterfaceName, QueueName};
 use serde_json::{Value, json};
 
 use super::{Checked, ValidComponent};
-use crate::cli::output::{list, size};
+use crate::cli::output::{list, size, to_safe};
 
 /// Input of a report.
 #[derive(Clone, Copy)]
@@ -32,18 +36,19 @@ impl<'a> Report<'a> {
     pub(super) fn text(self) -> String {
         let parts = self.checked.iter().map(|checked| match &checked.outcome {
             Ok(good) => self.component_text(checked, good),
-            Err(rejection) => format!(
+            Err(rejection) => to_safe(&format!(
                 "{}  rejected\n  reason    {}\n  remedy    {}\n",
                 checked.file.display(),
                 rejection.reason,
                 rejection.remedy
-            ),
+            )),
         });
         let count = self.checked.len();
         let rejected = count - super::valid(self.checked).count();
+        let served = super::valid(self.checked).filter(|good| good.crash.is_none());
         let mut sum = format!(
             "{} of {count} can be served ({} with missing imports), {rejected} rejected\n",
-            count - rejected,
+            served.count(),
             self.resolution.missing.len(),
         );
         for (interface, affected) in self.affected() {
@@ -89,13 +94,13 @@ impl<'a> Report<'a> {
 
     fn component_text(self, checked: &Checked, good: &ValidComponent) -> String {
         let Self { resolution, .. } = self;
-        let has_missing = resolution.missing.contains_key(&good.name);
         let mut text = format!(
-            "{}  {}  {}, compiled in {} ms\n",
+            "{}  {}  {}, compiled in {} ms\n  handler   {}\n",
             checked.file.display(),
-            if has_missing { "ok, with missing imports" } else { "ok" },
+            self.verdict(good),
             size(checked.size_bytes),
-            good.accepted.compile_ms
+            good.accepted.compile_ms,
+            good.name
         );
         let engine = good.accepted.artifact.engine;
         if engine == Engine::Concurrent {
@@ -142,7 +147,8 @@ impl<'a> Report<'a> {
             let bytes = size(folder.size_bytes);
             text.push_str(&format!("  files     {}  {files}, {bytes}\n", folder.path));
         }
-        if let Some(unsupported) = describe_unsupported(&good.imports(resolution)) {
+        let unsupported = describe_unsupported(&good.imports(resolution));
+        if let Some(unsupported) = &unsupported {
             text.push_str(&format!("  note      {unsupported}\n"));
         }
         let pairs =
@@ -150,10 +156,41 @@ impl<'a> Report<'a> {
         let HandlerPolicy { limits, grants } = &good.terms;
         text.push_str(&format!("  limits    {}\n", pairs(&limits.to_config_values())));
         text.push_str(&format!("  granted   {}\n", pairs(&grants.to_config_values())));
-        for warning in self.warnings(good) {
+        let warnings = self.warnings(good);
+        for warning in &warnings {
             text.push_str(&format!("  warning   {warning}\n"));
         }
-        text
+
+        let mut steps = self.next_steps(good);
+        steps.retain(|step| !warnings.contains(&step.text) && unsupported.as_ref() != Some(&step.text));
+        let file = quoted(&checked.file);
+        text + &format!("after `cleave deploy {file}`\n{}", describe_steps(&steps, ""))
+    }
+
+    /// Returns the result for a component that a deployment accepts.
+    fn verdict(self, good: &ValidComponent) -> &'static str {
+        if good.crash.is_some() {
+            "crashes at a request"
+        } else if self.resolution.missing.contains_key(&good.name) {
+            "ok, with missing imports"
+        } else {
+            "ok"
+        }
+    }
+
+    fn next_steps(self, good: &ValidComponent) -> Vec<NextStep> {
+        // A node on another address also listens on loopback.
+        let listen = self.config.ingress.listen;
+        let ip = if listen.ip().is_loopback() { listen.ip() } else { Ipv4Addr::LOCALHOST.into() };
+        let steps = NextSteps {
+            name: &good.name,
+            artifact: &good.accepted.artifact,
+            imports: &good.imports(self.resolution),
+            missing: &self.missing(good),
+            config: self.config,
+            ingress_url: &format!("http://{}", SocketAddr::new(ip, listen.port())),
+        };
+        steps.list()
     }
 
     pub(super) fn json(self) -> Value {
@@ -179,6 +216,7 @@ impl<'a> Report<'a> {
                     "limits": good.terms.limits,
                     "grants": good.terms.grants,
                     "warnings": self.warnings(good),
+                    "next_steps": self.next_steps(good),
                 })
             }
             Err(rejection) => json!({
@@ -224,7 +262,11 @@ impl<'a> Report<'a> {
         });
         let warnings = warnings.cloned().chain(missing).chain(denied);
         let left_out = self.public.notes(&good.name).cloned();
-        warnings.chain(left_out).chain(unprocessed).collect()
+        let crash = good
+            .crash
+            .iter()
+            .map(|reason| format!("the test request `GET /` failed: {reason}"));
+        warnings.chain(left_out).chain(unprocessed).chain(crash).collect()
     }
 }
 

@@ -29,12 +29,13 @@ fn checks_files_and_resolves_imports_among_them() {
         write("numbers.wasm", &wat::parse_str(VALID).unwrap()),
         write("needy.wasm", &wat::parse_str(WITH_IMPORTS).unwrap()),
         write("text.wasm", b"hello"),
-        write("Bad_Name.wasm", &wat::parse_str(VALID).unwrap()),
+        write("Numbers.wasm", &wat::parse_str(VALID).unwrap()),
         folder.path().join("gone.wasm"),
         write("mute.wasm", &wat::parse_str("(component)").unwrap()),
     ];
     let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
-    let runtime = cleave_wasi::runtime(&folder.path().join("code"), Arc::new(RejectAll), recorder).unwrap();
+    let trial = Arc::new(Trial::new(&Config::default()));
+    let runtime = cleave_wasi::runtime(&folder.path().join("code"), trial, recorder).unwrap();
     let checked = check(&runtime, files, &Config::default());
     let judged: Vec<bool> = checked.iter().map(|checked| checked.outcome.is_ok()).collect();
     assert_eq!(judged, [true, true, false, false, false, false]);
@@ -94,9 +95,11 @@ async fn handler_with_settings_needs_none_of_them() {
     let config = "[handler.numbers]\nsecrets = { key = \"env:CLEAVE_TEST_VARIABLE_THAT_IS_NOT_SET\" }\n";
     let config = Config::parse(config).unwrap();
     let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
-    let runtime = cleave_wasi::runtime(&folder.path().join("code"), Arc::new(RejectAll), recorder).unwrap();
+    let trial = Arc::new(Trial::new(&config));
+    let runtime =
+        cleave_wasi::runtime(&folder.path().join("code"), Arc::clone(&trial) as _, recorder).unwrap();
     let mut checked = check(&runtime, vec![file], &config);
-    start_once(&runtime, &mut checked).await;
+    trial.start_all(&runtime, &mut checked).await;
     let rejection = checked[0].outcome.as_ref().err();
     assert!(rejection.is_none(), "{rejection:?}");
 }

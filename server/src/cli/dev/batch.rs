@@ -28,10 +28,13 @@ pub(super) async fn deploy(
     folder: &Path,
     builds: &[&Build],
 ) -> Result<Vec<Handler>, Error> {
+    let listed = client.fetch(&endpoints::HANDLERS).await?.items;
     let mut hashes = Vec::new();
     for build in builds {
         let mut component = build::component(build)?;
-        let file = folder.join(format!("{}.wasm", build.handler));
+        let known = listed.iter().find(|handler| handler.name == build.handler);
+        let source = known.and_then(|handler| handler.source_file.clone());
+        let file = folder.join(source.unwrap_or_else(|| build.handler.default_file_name()));
         atomic_file::write(&file, &component).map_err(Error::writing(&file))?;
         // The version also covers the folders that the node adds.
         let folders = config.folder_sources(&build.handler);

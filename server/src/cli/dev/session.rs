@@ -8,16 +8,17 @@ use std::time::Instant;
 
 use cleave_embedded::is_shop_interface;
 use cleave_node::config::Config;
+use cleave_runtime::describe::describe_missing;
 use protocol::HandlerName;
-use protocol::api::handlers::Handler;
-use protocol::api::{Status, endpoints};
-use protocol::builtin::websocket;
+use protocol::api::endpoints;
+use protocol::api::handlers::{Handler, NextStepKind};
+use protocol::api::next_steps::describe_steps;
 
 use super::activity::Activity;
 use super::sources::Sources;
 use super::watcher::{Change, Watcher};
 use super::{DevArgs, batch, build, install, load, start};
-use crate::cli::client::{Client, default_server, for_server};
+use crate::cli::client::{Client, default_server, for_server, option_for};
 use crate::cli::deploy;
 use crate::cli::error::{ApiError, Error};
 use crate::cli::output::{eprint_line, list, log_text, print};
@@ -85,24 +86,20 @@ impl<'p> Session<'p> {
     /// Runs until the configuration changes, and returns the changed project. Fails if the node cannot be reached.
     pub(super) async fn run(&self) -> Result<Project, Error> {
         let watcher = Watcher::start(self.project)?;
-        let status = self.client.fetch(&endpoints::STATUS).await?;
+        // Before the first build, which can take minutes.
+        self.client.fetch(&endpoints::STATUS).await?;
         let handlers: Vec<_> = self.project.chosen().map(|build| build.handler.clone()).collect();
         let activity = Activity {
             client: &self.client,
             handlers: &handlers,
         };
         tokio::select! {
-            changed = self.rebuild(&status, &watcher, &handlers) => changed,
+            changed = self.rebuild(&watcher, &handlers) => changed,
             Err(error) = activity.print() => Err(error),
         }
     }
 
-    async fn rebuild(
-        &self,
-        status: &Status,
-        watcher: &Watcher,
-        all: &[HandlerName],
-    ) -> Result<Project, Error> {
+    async fn rebuild(&self, watcher: &Watcher, all: &[HandlerName]) -> Result<Project, Error> {
         let mut deployments = Deployments::default();
         let mut changes: BTreeSet<_> = all.iter().cloned().map(Change::Sources).collect();
         // The file was not watched while the node started.
@@ -122,7 +119,7 @@ impl<'p> Session<'p> {
                 let has_failed = self.update(&changes, &mut deployments).await?;
                 // The node can run in this process, where the copies of the components would count as its memory.
                 cleave_runtime::release_memory();
-                self.print_handlers(status, &before, &deployments.served).await?;
+                self.print_handlers(&before, &deployments.served).await?;
                 if has_failed {
                     eprint_line("waiting for a change");
                 }
@@ -263,7 +260,6 @@ impl<'p> Session<'p> {
     /// Prints the missing imports of the handlers that serve, and the links of those that did not serve before.
     async fn print_handlers(
         &self,
-        status: &Status,
         before: &BTreeSet<HandlerName>,
         served: &BTreeSet<HandlerName>,
     ) -> Result<(), Error> {
@@ -276,7 +272,8 @@ impl<'p> Session<'p> {
         {
             self.print_missing_imports(handler);
             if !before.contains(&handler.name) {
-                text.push_str(&self.links(handler, status));
+                let detail = self.client.fetch(&endpoints::HANDLER.at(&handler.name)).await?;
+                text.push_str(&self.links(&detail.handler));
             }
         }
         if !text.is_empty() && self.server != default_server() {
@@ -302,28 +299,37 @@ impl<'p> Session<'p> {
         }
     }
 
-    fn links(&self, handler: &Handler, status: &Status) -> String {
+    fn links(&self, handler: &Handler) -> String {
         let name = &handler.name;
         let mut text = String::new();
         if self.project.chosen().count() > 1 {
             text.push_str(&format!("{name}\n"));
         }
-        if handler.http {
-            let is_root = self.target == Target::Own && self.project.config.ingress.root == *name;
-            let path = if is_root { "/".to_owned() } else { format!("/~{name}/") };
-            text.push_str(&format!("  page     http://{}{path}\n", status.ingress));
-        }
-        if handler
-            .exports
-            .iter()
-            .any(|export| export.interface.as_str() == websocket::EVENTS)
-        {
-            text.push_str(&format!("  socket   ws://{}/~{name}/\n", status.ingress));
+
+        let of_kind = |kinds: &'static [NextStepKind]| {
+            handler
+                .next_steps
+                .iter()
+                .filter(move |step| kinds.contains(&step.kind))
+        };
+        for url in of_kind(&[NextStepKind::Open]).filter_map(|step| step.code.as_ref()) {
+            let label = if url.starts_with("ws") { "socket" } else { "page" };
+            text.push_str(&format!("  {label:<9}{url}\n"));
         }
         if !handler.exports.is_empty() {
             let exports = handler.exports.iter().map(|export| export.interface.as_str());
             text.push_str(&format!("  exports  {}\n", list(exports)));
         }
-        text + &format!("  handler  {}/handlers/{name}\n", self.server)
+        text.push_str(&format!("  handler  {}/handlers/{name}\n", self.server));
+
+        // Missing imports are printed after each deployment, and not only after the first one.
+        let missing = Vec::from_iter(handler.missing.iter().map(describe_missing));
+        let steps = of_kind(&[
+            NextStepKind::Command,
+            NextStepKind::Configure,
+            NextStepKind::Provide,
+        ]);
+        let steps = steps.filter(|step| !missing.contains(&step.text));
+        text + &describe_steps(steps, &option_for(&self.server))
     }
 }

@@ -170,13 +170,6 @@ fn check_deploy_and_remove(terminal: &Terminal) {
 
     let file = terminal.workspace.work().join("new_ad.wasm");
     std::fs::write(&file, "a letter").expect("the folder is writable");
-    assert!(
-        terminal
-            .run("deploy new_ad.wasm")
-            .failed(2)
-            .stderr
-            .contains("--name")
-    );
     terminal.run("deploy new_ad.wasm --name ad").failed(1);
     std::fs::copy(component("ad"), &file).expect("the folder is writable");
     let deployed = terminal.run("deploy new_ad.wasm --name ad --json").ok().json();

@@ -1,0 +1,146 @@
+//! `Trial`: starts the components of a check, and sends requests to those that serve HTTP.
+//!
+//! It is also their router, which serves only their settings. Handlers cannot call each other during a check.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use cleave_core::dispatch::{Call, Dispatch, ReplyFuture};
+use cleave_core::rejection::Rejection;
+use cleave_core::telemetry::unsampled_context;
+use cleave_node::config::Config;
+use cleave_runtime::artifact::Artifact;
+use cleave_runtime::host::settings::service::SettingsDispatch;
+use cleave_runtime::{HandlerPolicy, Runtime};
+use protocol::builtin::settings;
+use protocol::{CallError, ErrorCode, Grants, HandlerName, http_call};
+
+use super::Checked;
+
+/// Deadline of each test request to an HTTP handler.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) struct Trial {
+    settings: SettingsDispatch,
+    /// Handlers whose settings are complete. The start of others is tried only until it asks for them, because their
+    /// sources, folders and databases may exist only where the node runs.
+    with_settings: BTreeSet<HandlerName>,
+    /// True if a call was refused since the last test request began.
+    has_refused: AtomicBool,
+}
+
+impl Trial {
+    pub(super) fn new(config: &Config) -> Self {
+        let mut settings = config.read_settings().unwrap_or_default();
+        settings.retain(|name, _| {
+            let grants = config.grants(name);
+            grants.data_folder.is_none() && grants.databases.is_empty()
+        });
+
+        Self {
+            with_settings: settings.keys().cloned().collect(),
+            settings: SettingsDispatch::new(settings),
+            has_refused: AtomicBool::new(false),
+        }
+    }
+
+    /// Starts an instance of a component, as a deployment does.
+    pub(super) async fn start(
+        &self,
+        runtime: &Runtime,
+        name: &HandlerName,
+        artifact: &Arc<Artifact>,
+        terms: HandlerPolicy,
+    ) -> Result<(), Rejection> {
+        let started = runtime.try_start(name, artifact, terms).await;
+        started.map_err(|Rejection { reason, remedy }| {
+            Rejection::new(self.settings.secrets().redact(&reason), remedy)
+        })
+    }
+
+    /// Rejects the components that cannot start.
+    pub(super) async fn start_all(&self, runtime: &Runtime, checked: &mut [Checked]) {
+        for checked in checked {
+            let Ok(good) = &checked.outcome else { continue };
+            let started = self.start(runtime, &good.name, &good.accepted.artifact, good.terms.clone());
+            if let Err(rejection) = started.await {
+                checked.outcome = Err(rejection);
+            }
+        }
+    }
+
+    /// Sends two requests to each HTTP handler, because the file does not show if one instance can answer both, or any.
+    /// All imports are missing, and no host is reachable.
+    pub(super) async fn send_requests(&self, runtime: &Runtime, checked: &mut [Checked]) {
+        let good = checked
+            .iter_mut()
+            .filter_map(|checked| checked.outcome.as_mut().ok());
+        for good in good.filter(|good| good.accepted.artifact.http) {
+            let terms = HandlerPolicy::from(good.terms.limits);
+            if runtime
+                .deploy(&good.name, &good.accepted.artifact, terms)
+                .is_err()
+            {
+                continue;
+            }
+
+            self.has_refused.store(false, Ordering::Relaxed);
+            match runtime.dispatch(request(&good.name)).await {
+                Ok(_) => drop(runtime.dispatch(request(&good.name)).await),
+                Err(error) => {
+                    let is_as_deployed =
+                        good.terms.grants == Grants::default() && !self.has_refused.load(Ordering::Relaxed);
+                    good.crash =
+                        (error.code == ErrorCode::Trapped && is_as_deployed).then_some(error.message);
+                }
+            }
+
+            good.is_single_use = runtime.is_single_use(&good.accepted.artifact);
+            runtime.undeploy(&good.name);
+        }
+    }
+}
+
+impl Dispatch for Trial {
+    fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
+        if call.function.interface.as_str() == settings::INTERFACE
+            && self.with_settings.contains(&call.caller)
+        {
+            return self.settings.dispatch(call);
+        }
+
+        self.has_refused.store(true, Ordering::Relaxed);
+        let error = CallError::new(
+            ErrorCode::NotFound,
+            format!("`{}` cannot be called during a check", call.function),
+        );
+        Box::pin(async move { Err(error) })
+    }
+}
+
+/// Builds the call for `GET /`.
+fn request(handler: &HandlerName) -> Call {
+    let request = http_call::Request {
+        method: "GET".to_owned(),
+        scheme: "http".to_owned(),
+        authority: "localhost".to_owned(),
+        path: "/".to_owned(),
+        headers: Vec::new(),
+        body: Bytes::new(),
+    };
+    Call {
+        caller: HandlerName::ingress(),
+        handler: Some(handler.clone()),
+        function: Arc::new(http_call::function()),
+        type_hash: None,
+        args: request.encode(),
+        deadline: Instant::now() + RESPONSE_TIMEOUT,
+        trace: unsampled_context(),
+        hop: 0,
+        lift_ns: 0,
+        body: None,
+    }
+}

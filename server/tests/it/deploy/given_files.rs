@@ -1,0 +1,139 @@
+//! `cleave up FILE…`.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use super::file_names::answering;
+use super::next_steps::{failing_start, shell};
+use crate::demo::DemoProcess;
+use crate::support::{Client, Req, Slot, cleave, finish, read_component, wait_for};
+
+/// A working directory, and a directory for temporary files.
+struct Workspace {
+    work: tempfile::TempDir,
+    temporary: tempfile::TempDir,
+    _slot: Slot,
+}
+
+impl Workspace {
+    fn new() -> Self {
+        Self {
+            work: tempfile::tempdir().expect("a directory"),
+            temporary: tempfile::tempdir().expect("a directory"),
+            _slot: Slot::take(),
+        }
+    }
+
+    fn write(&self, file: &str, content: &[u8]) -> PathBuf {
+        let path = self.work.path().join(file);
+        fs::write(&path, content).expect("a file is written");
+        path
+    }
+
+    fn up(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_cleave"));
+        command
+            .args(["up", "--ui=127.0.0.1:0", "--ingress=127.0.0.1:0"])
+            .args(arguments)
+            .current_dir(&self.work)
+            .env("TMPDIR", self.temporary.path())
+            .stdin(Stdio::null());
+        command
+    }
+}
+
+fn count_entries(directory: &tempfile::TempDir) -> usize {
+    fs::read_dir(directory).expect("the directory exists").count()
+}
+
+#[test]
+fn files_are_served_and_followed_and_never_changed() {
+    let workspace = Workspace::new();
+    let file = workspace.write("my_app.wasm", &answering(1));
+    workspace.write("site", &read_component("guests/http-echo"));
+    workspace.write("admin.wasm", &read_component("guests/http-echo"));
+    let mut running = DemoProcess::start(workspace.up(&["my_app.wasm", "site", "admin.wasm"]));
+    let server = format!("http://{}", running.wait_for_output("Cleave   http://"));
+    let address = running.wait_for_output("ingress  http://");
+
+    // The first file that serves HTTP has the root.
+    for (name, path) in [("site", "/"), ("admin", "/~admin/")] {
+        running.wait_for_output(&format!("{name} serves version"));
+        let url = format!("    http://{address}{path}");
+        wait_for(&url, || {
+            let output = running.output();
+            if output.lines().any(|line| line == url) { Ok(()) } else { Err(output) }
+        });
+        assert!(Client::new(&address).send(Req::get(path)).status.is_success());
+    }
+
+    let call = format!("cleave call {}", running.wait_for_output("cleave call "));
+    assert_eq!(shell(&call).ok().stdout, "1\n");
+    workspace.write("my_app.wasm", &answering(2));
+    wait_for("the new version", || {
+        let answer = shell(&call).stdout;
+        if answer == "2\n" { Ok(()) } else { Err(answer) }
+    });
+
+    let other = workspace.write("other.wasm", &answering(3));
+    cleave(&[
+        "deploy",
+        &other.to_string_lossy(),
+        "--name",
+        "my-app",
+        "--server",
+        &server,
+    ])
+    .ok();
+    cleave(&["handler", "rm", "admin", "--server", &server]).ok();
+    let (status, output) = running.stop_with_signal(libc::SIGINT);
+    assert!(status.success(), "{output}");
+    assert_eq!(fs::read(file).unwrap(), answering(2));
+    assert_eq!(count_entries(&workspace.work), 4);
+    assert_eq!(count_entries(&workspace.temporary), 0);
+}
+
+#[test]
+fn configuration_applies_and_a_data_directory_keeps_its_handlers() {
+    let workspace = Workspace::new();
+    workspace.write("one.wasm", &read_component("guests/http-echo"));
+    workspace.write("cleave.toml", b"[ingress]\nroot = \"absent\"\n");
+    for _ in 0..2 {
+        let mut running = DemoProcess::start(workspace.up(&["one.wasm", "--data", "kept"]));
+        running.wait_for_output("using the configuration in ./cleave.toml");
+        running.wait_for_output("/~one/");
+        running.stop_with_signal(libc::SIGINT);
+    }
+
+    let kept = workspace.write("kept/handlers/two.wasm", &answering(1));
+    workspace.write("two.wasm", &answering(2));
+    let refused = finish(&mut workspace.up(&["two.wasm", "--data", "kept"])).failed(1);
+    assert!(
+        refused.stderr.contains("`two` already has the file"),
+        "{refused:?}"
+    );
+    assert_eq!(fs::read(kept).unwrap(), answering(1));
+}
+
+#[test]
+fn ends_if_it_cannot_serve_the_files() {
+    let workspace = Workspace::new();
+    workspace.write("a_b.wasm", &answering(1));
+    workspace.write("a-b.wasm", &answering(2));
+    workspace.write("letter.wasm", b"a letter");
+    workspace.write("broken.wasm", &failing_start());
+    workspace.write("shared.toml", b"[queue]\nengine = \"redis://127.0.0.1:1\"\n");
+
+    for (arguments, expected) in [
+        (&["absent.wasm"][..], "`absent.wasm`: the file cannot be read"),
+        (&["a_b.wasm", "letter.wasm"], "`letter.wasm`: the file is text"),
+        (&["a_b.wasm", "a-b.wasm"], "would both become the handler `a-b`"),
+        (&["a_b.wasm", "--config", "shared.toml"], "choose one with --data"),
+        (&["broken.wasm"], "could not start"),
+    ] {
+        let ran = finish(&mut workspace.up(arguments)).failed(1);
+        assert!(ran.stderr.contains(expected), "{ran:?}");
+    }
+    assert_eq!(count_entries(&workspace.temporary), 0);
+}
