@@ -24,6 +24,7 @@ pub mod console;
 pub mod cpu_clock;
 pub mod dispatch;
 pub mod faults;
+pub mod file_head;
 pub mod histogram;
 pub mod json;
 pub mod open_files;

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use cleave_core::text;
+use cleave_core::{file_head, text};
 use prost::Message as _;
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost_types::{FileDescriptorProto, FileDescriptorSet};
+use protocol::file_kind::FileKind;
 use protocol::{InvalidInput, invalid};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
@@ -33,7 +34,7 @@ pub fn read_all(
         folders: includes.to_vec(),
     };
     for path in paths {
-        let source = read_text(path)?;
+        let source = read_text(path).map_err(|error| wrong_file(path).unwrap_or(error))?;
         let absolute = std::path::absolute(path).unwrap_or_else(|_| path.clone());
         resolver
             .folders
@@ -48,7 +49,15 @@ pub fn read_all(
             path: path.canonicalize().unwrap_or(absolute),
         });
     }
-    resolver.compile()
+    resolver
+        .compile()
+        .map_err(|error| paths.iter().find_map(|path| wrong_file(path)).unwrap_or(error))
+}
+
+/// Returns the error for a file that is known to be something else.
+fn wrong_file(path: &Path) -> Option<InvalidInput> {
+    let wrong = FileKind::Proto.mismatch(&file_head::of_file(path))?;
+    Some(invalid!("`{}`: {wrong}", path.display()))
 }
 
 /// Returns the name that protoc gives a file: its path below the first of the folders that has it.

@@ -31,7 +31,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cleave_core::telemetry::Sampling;
-use cleave_core::text;
+use cleave_core::{file_head, text};
 use cleave_db::Synchronous;
 use cleave_ingress::IpNetwork;
 use cleave_runtime::files::FolderSources;
@@ -43,6 +43,7 @@ use common::toml_document::Located;
 use protocol::api::edges::Delivery;
 use protocol::api::placement::{Mode, Placement};
 use protocol::control::Limits;
+use protocol::file_kind::{FileKind, WrongFile};
 use protocol::policy::EdgePolicy;
 use protocol::{
     DatabaseName, EdgePattern, Grants, HandlerName, InterfaceName, MachineName, TransportOptions, suggest,
@@ -297,6 +298,9 @@ pub enum Error {
     /// The file is too long.
     #[error("`{}` is longer than {CONFIG_BYTES_MAX} bytes, which is too long for a configuration file", path.display())]
     TooLong { path: PathBuf },
+    /// The file is of another kind, such as a component.
+    #[error("`{}`: {wrong}", path.display())]
+    WrongFile { path: PathBuf, wrong: WrongFile },
     /// The argument is neither a placement mode nor a file.
     #[error(
         "`{argument}` is not a placement; write `together`, `apart` or the path of a file with `[placement]`"
@@ -487,6 +491,17 @@ fn placement_file(path: &Path) -> Result<Placement, Error> {
 
 /// Returns the parsed content of a file and the name of its encoding.
 fn read_file<T>(path: &Path, parse: fn(&str) -> Result<T, Vec<Problem>>) -> Result<(T, &'static str), Error> {
+    parse_file(path, parse).map_err(|error| {
+        let wrong = FileKind::Config.mismatch(&file_head::of_file(path));
+        let path = path.to_owned();
+        wrong.map_or(error, |wrong| Error::WrongFile { path, wrong })
+    })
+}
+
+fn parse_file<T>(
+    path: &Path,
+    parse: fn(&str) -> Result<T, Vec<Problem>>,
+) -> Result<(T, &'static str), Error> {
     let file = File::open(path).map_err(text::Error::Read);
     let path = path.to_owned();
     let (encoding, problems) = match file.and_then(|file| text::read_named(file, CONFIG_BYTES_MAX)) {

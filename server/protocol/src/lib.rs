@@ -15,6 +15,7 @@ pub mod encoding_layout;
 mod enum_names;
 pub mod error;
 pub mod external;
+pub mod file_kind;
 pub mod format;
 pub mod frame;
 pub mod grants;

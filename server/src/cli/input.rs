@@ -4,7 +4,9 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use cleave_core::text;
+use cleave_core::{file_head, text};
+use protocol::file_kind::FileKind;
+use protocol::{InvalidInput, invalid};
 
 use super::error::{Error, usage};
 
@@ -28,6 +30,12 @@ pub(super) fn read(file: &Path, bytes_max: usize, limit: &str) -> Result<Vec<u8>
         ));
     }
     Ok(content)
+}
+
+/// Returns the error for a file that was refused, if it is known to be of another kind than the expected one.
+pub(super) fn wrong_file(file: &Path, expected: FileKind) -> Option<InvalidInput> {
+    let wrong = expected.mismatch(&file_head::of_file(file))?;
+    Some(invalid!("`{}`: {wrong}", file.display()))
 }
 
 /// Reads a text in any usual encoding, of at most `bytes_max` bytes.

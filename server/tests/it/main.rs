@@ -92,3 +92,4 @@ mod transports;
 mod upgrade;
 mod watching;
 mod websocket;
+mod wrong_files;

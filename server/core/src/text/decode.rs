@@ -8,6 +8,8 @@ use std::borrow::Cow;
 use std::fmt;
 use std::io::Read;
 
+use protocol::file_kind::FileKind;
+
 /// Error of reading a text.
 #[derive(Debug)]
 pub enum Error {
@@ -75,7 +77,15 @@ pub fn to_utf_8(bytes: &[u8]) -> Vec<u8> {
 
 fn decode_named(bytes: &[u8]) -> Result<(Cow<'_, str>, &'static str), Error> {
     let (encoding, rest) = Encoding::detect(bytes);
-    Ok((with_line_feeds(encoding.decode(rest)?), encoding.name()))
+    let text = encoding.decode(rest).map_err(|error| {
+        // Advice about encodings does not help with a file that is no text at all.
+        let binary = FileKind::of(bytes).filter(|kind| !kind.is_text());
+        binary.map_or(error, |kind| Error::Encoding {
+            line: 1,
+            reason: kind.instead_of("text").to_string(),
+        })
+    })?;
+    Ok((with_line_feeds(text), encoding.name()))
 }
 
 /// An encoding of Unicode, with the function that reads a code unit in its byte order.

@@ -11,9 +11,11 @@ use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use cleave_core::file_head;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use protocol::file_kind::{BACKUP_MANIFEST, FileKind, GZIP};
 use serde::{Deserialize, Serialize};
 use tar::{Archive, Builder, Entry, EntryType, Header};
 use walkdir::{DirEntry, WalkDir};
@@ -23,11 +25,11 @@ use super::{DATA_FOLDERS, DATABASES_FOLDER, OBJECTS, Progress, TemporaryFolder, 
 /// Latest version of the format. A backup without files and databases of handlers has version 1, which older releases
 /// can restore.
 const FORMAT: u32 = 2;
-const MANIFEST: &str = "cleave-backup.json";
 const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 /// Maximum size of the headers before a file, which are kept in memory.
 const HEADER_BYTES_MAX: u64 = 64 << 10;
 const BUFFER_BYTES: usize = 256 << 10;
+const DAMAGED: &str = "the backup is damaged or incomplete; use another one";
 
 /// Description of a backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,7 +130,7 @@ pub(super) fn write(
     let mut archive = Builder::new(GzEncoder::new(output, Compression::fast()));
     let json = serde_json::to_vec_pretty(manifest)?;
     let mut first = header(Some(json.len() as u64), manifest.created_unix_ms / 1_000);
-    archive.append_data(&mut first, MANIFEST, json.as_slice())?;
+    archive.append_data(&mut first, BACKUP_MANIFEST, json.as_slice())?;
     walk(sources, &mut |entry, name| {
         let metadata = entry.metadata()?;
         let bytes = metadata.is_file().then_some(metadata.len());
@@ -166,12 +168,12 @@ pub(super) fn unpack(
     folder: &TemporaryFolder,
     progress: &mut dyn Progress,
 ) -> Result<Manifest> {
-    const DAMAGED: &str = "the backup is damaged or incomplete; use another one";
+    let (head, input) = file_head::peek(input)?;
     let allowed = Cell::new(HEADER_BYTES_MAX + MANIFEST_BYTES_MAX);
     let mut archive = Archive::new(Limited(GzDecoder::new(input), &allowed));
     let mut entries = archive.entries()?;
     let first = entries.next().and_then(|entry| read_manifest(entry.ok()?));
-    let manifest = first.context("it is not a backup of Cleave; `cleave backup` makes one")?;
+    let manifest = first.with_context(|| why_no_manifest(&head))?;
     ensure!(
         (1..=FORMAT).contains(&manifest.format),
         "the backup has the format {} of Cleave {}; restore it with that version",
@@ -210,8 +212,21 @@ pub(super) fn unpack(
     Ok(manifest)
 }
 
+/// Returns the error for a file that does not begin with a manifest.
+fn why_no_manifest(head: &[u8]) -> String {
+    match FileKind::of(head) {
+        Some(FileKind::Backup) if head.starts_with(&GZIP) => DAMAGED.to_owned(),
+        // Some browsers decompress what they download.
+        Some(FileKind::Backup) => {
+            "the backup was decompressed; compress it again with `gzip FILE`".to_owned()
+        }
+        Some(kind) => kind.instead_of(FileKind::Backup.name()).to_string(),
+        None => "it is not a backup of Cleave; `cleave backup` makes one".to_owned(),
+    }
+}
+
 fn read_manifest(entry: Entry<'_, impl Read>) -> Option<Manifest> {
-    let is_manifest = *entry.path_bytes() == *MANIFEST.as_bytes();
+    let is_manifest = *entry.path_bytes() == *BACKUP_MANIFEST.as_bytes();
     is_manifest.then(|| serde_json::from_reader(io::BufReader::new(entry)).ok())?
 }
 

@@ -10,8 +10,9 @@ use load::node::placement::Side;
 use load_generator::client::Target;
 use protocol::InvalidInput;
 use protocol::api::placement::Mode;
+use protocol::file_kind::FileKind;
 
-use crate::cli::input::read_text;
+use crate::cli::input::{read_text, wrong_file};
 
 /// Most requests per second.
 const RATE_MAX: f64 = 1_000_000.0;
@@ -62,17 +63,19 @@ fn base_side(text: &str) -> Result<Side, InvalidInput> {
     match Mode::from_argument(text, Path::new(text).is_file()) {
         Some(mode) => Side::parse(mode.as_str(), &format!("mode = \"{mode}\"")),
         None => {
-            let toml = read_text(text, CONFIG_BYTES_MAX).map_err(|error| match error {
-                text::Error::Read(error) => {
-                    format!("neither `together` nor `apart`, nor a readable file: {error}")
-                }
-                error => error.to_string(),
-            })?;
-            let stem = Path::new(text)
-                .file_stem()
-                .and_then(|stem| stem.to_str())
-                .unwrap_or(text);
-            Side::parse(stem, &toml)
+            side_of_file(text).map_err(|error| wrong_file(Path::new(text), FileKind::Config).unwrap_or(error))
         }
     }
+}
+
+fn side_of_file(path: &str) -> Result<Side, InvalidInput> {
+    let toml = read_text(path, CONFIG_BYTES_MAX).map_err(|error| match error {
+        text::Error::Read(error) => format!("neither `together` nor `apart`, nor a readable file: {error}"),
+        error => error.to_string(),
+    })?;
+    let stem = Path::new(path)
+        .file_stem()
+        .and_then(|stem| stem.to_str())
+        .unwrap_or(path);
+    Side::parse(stem, &toml)
 }

@@ -4,8 +4,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cleave_core::clock::Clock;
+use cleave_core::file_head;
 use load::experiments::runs::{REPORT_BYTES_MAX, Store, earlier};
 use load::reports::report::Report;
+use protocol::file_kind::FileKind;
 use protocol::{InvalidInput, invalid};
 
 use crate::cli::error::{Error, failed};
@@ -51,7 +53,15 @@ impl FolderArgs {
             return read_text(selector, REPORT_BYTES_MAX)
                 .map_err(|error| invalid!("{error}"))
                 .and_then(|json| Report::from_json(json.as_bytes()))
-                .map_err(|reason| failed!("cannot read `{selector}`: {reason}"));
+                .map_err(
+                    |reason| match FileKind::of(&file_head::of_file(Path::new(selector))) {
+                        Some(kind) => failed!(
+                            "`{selector}`: {}",
+                            kind.instead_of("a report of `cleave load --json`")
+                        ),
+                        None => failed!("cannot read `{selector}`: {reason}"),
+                    },
+                );
         }
         let store = self.store()?;
         Ok(store.read(store.find(selector)?)?)

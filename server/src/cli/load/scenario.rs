@@ -5,8 +5,9 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cleave_core::text;
+use cleave_core::{file_head, text};
 use load_model::scenario::convert::{Converted, convert};
+use protocol::file_kind::FileKind;
 use protocol::format::shell_word;
 
 use crate::cli::error::{Error, usage};
@@ -45,15 +46,22 @@ impl ScenarioArgs {
     pub(super) fn run(&self) -> Result<(), Error> {
         let file = self.from.display();
         let is_piped = self.from == Path::new("-");
-        let text = text::read(input::open(&self.from)?, RECORDING_BYTES_MAX)
+        let (head, recording) = file_head::peek(input::open(&self.from)?)
             .map_err(|error| usage!("cannot read the recording `{file}`: {error}"))?;
+        let explain = |error| match FileKind::Recording.mismatch(&head) {
+            Some(wrong) => usage!("`{file}`: {wrong}"),
+            None => error,
+        };
+
+        let text = text::read(recording, RECORDING_BYTES_MAX)
+            .map_err(|error| explain(usage!("cannot read the recording `{file}`: {error}")))?;
         let name = self
             .from
             .file_stem()
             .filter(|_| !is_piped)
             .map_or_else(|| "recorded".into(), |stem| stem.to_string_lossy());
-        let converted =
-            convert(&text, &name, self.host.as_deref()).map_err(|problem| usage!("`{file}`: {problem}"))?;
+        let converted = convert(&text, &name, self.host.as_deref())
+            .map_err(|problem| explain(usage!("`{file}`: {problem}")))?;
         match &self.output {
             Some(path) => write_new(path, &converted.toml)?,
             None => output::print(&converted.toml)?,

@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use cleave_core::text;
 use cleave_node::config::CONFIG_BYTES_MAX;
 use load_model::scenario::{Inputs, Problems, Scenario};
+use protocol::file_kind::FileKind;
 use protocol::{InvalidInput, invalid};
 
-use crate::cli::input::read_text;
+use crate::cli::input::{read_text, wrong_file};
 use crate::cli::output::eprint_line;
 
 /// Largest CSV file or body of a scenario.
@@ -17,6 +18,10 @@ const INPUT_BYTES_MAX: u64 = 16 << 20;
 
 /// Reads a scenario file.
 pub(super) fn read_scenario(path: &Path) -> Result<Scenario, InvalidInput> {
+    parse_file(path).map_err(|error| wrong_file(path, FileKind::Scenario).unwrap_or(error))
+}
+
+fn parse_file(path: &Path) -> Result<Scenario, InvalidInput> {
     let text = read_text(path, CONFIG_BYTES_MAX)
         .map_err(|error| invalid!("cannot read the scenario `{}`: {error}", path.display()))?;
     let folder = Folder(path.parent().unwrap_or(path));
@@ -28,7 +33,10 @@ pub(super) fn read_scenario(path: &Path) -> Result<Scenario, InvalidInput> {
 pub(super) fn read_untrusted() -> Result<Scenario, InvalidInput> {
     let text = text::read(std::io::stdin().lock(), CONFIG_BYTES_MAX)
         .map_err(|error| invalid!("cannot read the scenario: {error}"))?;
-    Scenario::parse(&text).map_err(|problems| describe("the scenario", &text, problems))
+    Scenario::parse(&text).map_err(|problems| match FileKind::Scenario.mismatch(text.as_bytes()) {
+        Some(wrong) => invalid!("{wrong}"),
+        None => describe("the scenario", &text, problems),
+    })
 }
 
 fn describe(name: &str, text: &str, mut problems: Problems) -> InvalidInput {

@@ -8,6 +8,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::ops::Range;
 
 use flate2::bufread::MultiGzDecoder;
+use protocol::file_kind::GZIP;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Deserializer;
@@ -16,8 +17,6 @@ use serde_json::value::RawValue;
 use super::super::Error;
 use super::{PART_BYTES, text, unsupported};
 
-/// First bytes of a gzip file.
-const GZIP: [u8; 2] = [0x1f, 0x8b];
 /// Minimum number of bytes that are read at once.
 const READ_BYTES: usize = 4 << 20;
 /// Maximum number of elements of a list.
@@ -82,7 +81,7 @@ impl Documents {
             lists: Vec::new(),
         };
         documents.fill()?;
-        unsupported::check_binary(&documents.buffer)?;
+        unsupported::check_kind(&documents.buffer)?;
         if text::is_wide(&documents.buffer) {
             while !documents.is_complete {
                 documents.fill()?;

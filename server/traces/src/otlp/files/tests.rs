@@ -209,7 +209,7 @@ fn component_is_named_with_the_way_to_deploy_it() {
             .unwrap()
             .to_string();
         assert!(
-            error.contains("is WebAssembly") && error.contains("`cleave deploy FILE`"),
+            error.contains("is a WebAssembly component") && error.contains("`cleave deploy FILE`"),
             "{error}"
         );
     }

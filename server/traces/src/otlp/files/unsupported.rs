@@ -1,5 +1,7 @@
 //! Recognizes unsupported files, so that the error can name the format and a remedy.
 
+use protocol::file_kind::FileKind;
+
 use super::super::Error;
 use super::FIELD_NAMES_LISTED_MAX;
 
@@ -19,18 +21,11 @@ const CONSOLE_FORMATS: [(&str, &str); 6] = [
 /// Number of bytes that are searched for such a string.
 const SNIFF_BYTES_MAX: usize = 64 << 10;
 
-/// Fails if a file begins like a known binary format. Some of them would otherwise pass for UTF-16.
-pub(super) fn check_binary(file: &[u8]) -> Result<(), Error> {
-    let is_tar = file.get(257..262) == Some(b"ustar") && file.contains(&0);
-    let reason = if file.starts_with(b"\0asm") {
-        "the file is WebAssembly and has no traces; to run it as a handler, use `cleave deploy FILE`, or drop it on the \
-         page Handlers"
-    } else if is_tar || file.starts_with(b"PK\x03\x04") || file.starts_with(b"\x28\xb5\x2f\xfd") {
-        "the file is packed with tar, zip or zstd; unpack it first"
-    } else {
-        return Ok(());
-    };
-    Err(Error::File(reason.to_owned()))
+/// Fails if a file is of another known kind. A binary one would otherwise pass for UTF-16, and a recording for JSON
+/// without spans. No such file has spans: JSON with their keys counts as traces, and nothing else can be read.
+pub(super) fn check_kind(file: &[u8]) -> Result<(), Error> {
+    let wrong = FileKind::Traces.mismatch(file);
+    wrong.map_or(Ok(()), |wrong| Err(Error::File(wrong.to_string())))
 }
 
 /// Returns an error that names the format of a text that is not JSON, or `None` if the format is unknown.
