@@ -35,7 +35,6 @@ use cleave_placement::cluster::ClusterStore;
 use cleave_placement::cluster::access::Access;
 use cleave_placement::{ChildEvent, PlacementController};
 use cleave_router::edges::Edges;
-use cleave_runtime::folder::Folder;
 use cleave_storage::queue::{ConsumerConfig, Consumers, QueueEdge, ScheduleRunner};
 use cleave_transport::CertificateAuthority;
 use futures_util::future::LocalBoxFuture;
@@ -61,6 +60,7 @@ use crate::cluster::machine_placement::MachinePlacement;
 use crate::cluster::machines::MachineRegistry;
 use crate::cluster::{ClusterConfig, open_cluster_store};
 use crate::config::{self, Config};
+use crate::folder::Folder;
 use crate::policies::HomePolicies;
 
 /// Maximum time for listeners to finish requests in progress.

@@ -27,6 +27,7 @@ mod databases;
 pub mod demo;
 pub mod dev;
 mod event_log;
+pub mod folder;
 mod former_names;
 pub mod grpc_services;
 mod handler_files;

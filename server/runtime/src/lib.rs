@@ -28,7 +28,6 @@ pub mod engine;
 mod failure;
 mod fault_injection;
 pub mod files;
-pub mod folder;
 pub mod grants;
 mod guest_body;
 mod guest_exception;

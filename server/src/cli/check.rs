@@ -18,12 +18,13 @@ use cleave_core::telemetry::Recorder;
 use cleave_grpc::public::PublicApi;
 use cleave_node::config::{Config, known_edges};
 use cleave_node::demo::DataDirectory;
+use cleave_node::folder;
 use cleave_node::grpc_services::GrpcServices;
 use cleave_node::policies::resolve_policies;
 use cleave_runtime::catalog::{self, Artifacts};
 use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
-use cleave_runtime::{HandlerPolicy, Runtime, folder};
+use cleave_runtime::{HandlerPolicy, Runtime};
 use protocol::{HandlerName, NodeName};
 
 use super::error::{Error, failed};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use cleave_runtime::folder::handler_name;
+use cleave_node::folder::handler_name;
 use cleave_runtime::load_component::read_file;
 use protocol::HandlerName;
 use protocol::api::endpoints;

@@ -9,7 +9,7 @@ use cleave_core::wit_interface::Interface;
 use cleave_grpc::generate::{self, Changes};
 use cleave_grpc::proto_file::read_text;
 use cleave_node::config::Config;
-use cleave_runtime::folder::handler_name;
+use cleave_node::folder::handler_name;
 use cleave_runtime::load_component::exported_interfaces;
 use protocol::api::endpoints;
 use serde_json::json;

@@ -5,11 +5,11 @@
 use std::path::{Path, PathBuf};
 
 use cleave_core::rejection::Rejection;
-use cleave_runtime::folder;
 use protocol::HandlerName;
 use protocol::api::event_log::EventKind;
 
 use super::Handlers;
+use crate::folder;
 
 /// A file that is rejected for its name.
 pub(super) struct MisnamedFile {

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use cleave_core::rejection::Rejection;
 use cleave_runtime::compile_queue::CompileProgress;
-use cleave_runtime::folder;
 use cleave_runtime::load_component::{ComponentFile, read_file};
 use protocol::HandlerName;
 use protocol::api::event_log::EventKind;
@@ -19,6 +18,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::file_names::file_name;
 use super::{Handlers, MigrationState, Version, configured_terms};
+use crate::folder;
 
 /// Interval at which subscribers are notified of the progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow, bail};
 use cleave_core::console::print_line;
 use cleave_core::shutdown_signals::ShutdownSignals;
-use cleave_runtime::folder::handler_name;
 use cleave_runtime::inspect::inspect;
 use cleave_runtime::load_component::read_file;
 use common::address::Address;
@@ -22,6 +21,7 @@ use super::{Home, initial_placement};
 use crate::config::Config;
 use crate::data_lock::DataLock;
 use crate::demo::DataDirectory;
+use crate::folder::handler_name;
 use crate::handler_files::HandlerFiles;
 use crate::origin;
 

@@ -7,9 +7,10 @@ use std::path::Path;
 
 use cleave_core::rejection::Rejection;
 use cleave_node::config::Config;
+use cleave_node::folder;
 use cleave_runtime::catalog::changes::{Changes, Contract};
 use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
-use cleave_runtime::{HandlerPolicy, Runtime, folder, grants};
+use cleave_runtime::{HandlerPolicy, Runtime, grants};
 use protocol::HandlerName;
 use protocol::api::endpoints;
 use serde_json::json;
