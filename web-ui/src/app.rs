@@ -7,6 +7,7 @@
 mod api;
 mod browser_storage;
 mod components;
+mod files;
 mod focus;
 mod keyboard;
 mod live;
@@ -23,6 +24,7 @@ mod while_shown;
 use leptos::prelude::*;
 use wasm_bindgen::prelude::wasm_bindgen;
 
+use self::files::Files;
 use self::live::Live;
 use self::navigation::Navigation;
 use self::pages::map::LastChange;
@@ -43,7 +45,10 @@ pub fn start() {
 fn app() -> impl IntoView {
     let navigation = Navigation::start();
     provide_context(navigation);
-    provide_context(Live::start());
+    let live = Live::start();
+    provide_context(live);
+    let files = Files::start(navigation, live);
+    provide_context(files);
     provide_context(LastChange::new());
     let help = RwSignal::new(false);
     let search = RwSignal::new(false);
@@ -63,11 +68,13 @@ fn app() -> impl IntoView {
         <a class="skip" href="#main">"Skip to content"</a>
         {shell::sidebar(navigation, help, search)}
         <main id="main" tabindex="-1" data-page=move || place.with(Route::page)>
+            {files.status()}
             {page}
         </main>
         {shell::banner()}
         {pages::learn::bar::view(navigation)}
         {keyboard::help_dialog(help)}
         {search_dialog::dialog(search)}
+        {files.overlays()}
     }
 }

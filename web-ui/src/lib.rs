@@ -13,6 +13,7 @@ pub mod backlog;
 pub mod before_after;
 pub mod comparison;
 pub mod completion;
+pub mod deployment;
 pub mod edge_costs;
 pub mod edge_id;
 pub mod fault_form;

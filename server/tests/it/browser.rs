@@ -13,6 +13,7 @@ mod benchmark_probe;
 mod canary;
 mod chat;
 mod cleave;
+mod dropped_files;
 mod edges;
 mod first_steps;
 mod foreign;

@@ -10,6 +10,7 @@ pub mod foreign_edges;
 pub mod form;
 pub mod hold;
 pub mod log_lines;
+pub mod next_steps;
 pub mod period_fields;
 pub mod prose;
 pub mod step_list;

@@ -8,6 +8,8 @@ use protocol::api::problem::Problem;
 use protocol::api::traces::Imported;
 
 use crate::format;
+use crate::period::Period;
+use crate::route::{MapUrl, Route};
 
 /// What the files so far have added.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,16 +27,12 @@ pub struct ImportReport {
 impl ImportReport {
     /// Adds the result of one file.
     pub fn add(&mut self, file: &str, result: Result<Imported, Problem>) {
-        let file = format::escape_bidi(file.to_owned());
         let imported = match result {
             Ok(imported) => imported,
-            Err(problem) => {
-                return self
-                    .problems
-                    .push(format!("{file} was skipped: {}", problem.detail));
-            }
+            Err(problem) => return self.skip(file, &problem.detail),
         };
         if imported.refused > 0 {
+            let file = format::escape_bidi(file.to_owned());
             let spans = format::plural(imported.refused, "span was", "spans were");
             let reason = imported.reasons.first().map_or("", String::as_str);
             self.problems.push(format!("{file}: {spans} rejected: {reason}"));
@@ -49,13 +47,35 @@ impl ImportReport {
             .reduce(TimeRange::union);
     }
 
-    /// Returns the totals as a sentence.
-    pub fn summary(&self) -> String {
-        format!(
-            "Imported {} in {} from {}.",
-            format::plural(self.spans, "span", "spans"),
-            format::plural(self.traces.len() as u64, "trace", "traces"),
-            format::plural(self.files, "file", "files"),
-        )
+    /// Adds a file that was not imported.
+    pub fn skip(&mut self, file: &str, reason: &str) {
+        let file = format::escape_bidi(file.to_owned());
+        self.problems.push(format!("{file} was skipped: {reason}"));
+    }
+
+    /// Returns the totals as a sentence, unless all files were skipped.
+    pub fn summary(&self) -> Option<String> {
+        (self.files > 0).then(|| {
+            format!(
+                "Imported {} in {} from {}.",
+                format::plural(self.spans, "span", "spans"),
+                format::plural(self.traces.len() as u64, "trace", "traces"),
+                format::plural(self.files, "file", "files"),
+            )
+        })
+    }
+
+    /// Returns the route that shows the traces to a user on this page. The list of traces opens only a single one.
+    pub fn destination(&self, page: &str) -> Option<Route> {
+        let range = self.range?;
+        if page == "traces" {
+            let only = self.traces.first().filter(|_| self.traces.len() == 1);
+            return only.map(|id| Route::Trace(*id, None));
+        }
+
+        Some(Route::Map(MapUrl {
+            period: Period::Between(Some(range.since_unix_ms), Some(range.until_unix_ms)),
+            ..MapUrl::default()
+        }))
     }
 }

@@ -101,14 +101,11 @@ pub(super) async fn upload(page: &mut Page) {
     cleave::visit(page, "handlers").await;
     page.choose_file(".drop input", &component("examples/hello"))
         .await;
-    page.wait_for("[data-said='done']").await;
-    assert!(page.text(".drop-said").await.contains("is running on home"));
+    page.click("[data-action='deploy']").await;
+    assert!(page.text("[data-deployed]").await.contains("is running on home"));
+    page.click("[data-action='close-deploy']").await;
     page.wait_for("tr[data-handler='hello']").await;
     Gallery::new().take(page, "handlers-upload").await;
-    // Replacing a handler needs a confirmation.
-    page.choose_file(".drop input", &component("examples/hello"))
-        .await;
-    page.wait_for("[data-said='asks']").await;
     page.click("tr[data-handler='hello'] .row-link").await;
     page.wait_for("main[data-page='handler'] [data-action='delete']")
         .await;

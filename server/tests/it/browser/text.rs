@@ -13,7 +13,7 @@ const TRACES: u64 = 150;
 const STACK_TRACE: &str = "Traceback:\n  File \"库存.py\", line 7\nKeyError";
 
 /// Replaces every text by `<font>` elements, as the translator of Chrome does, also texts that appear later.
-const TRANSLATE: &str = "(() => {
+pub(super) const TRANSLATE: &str = "(() => {
     const translate = () => {
         const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
         const nodes = [];

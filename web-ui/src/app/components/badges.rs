@@ -111,9 +111,20 @@ pub fn copy_button(text: String, what: &'static str) -> AnyView {
         });
     };
     view! {
-        <button class="btn tiny" data-action="copy" aria-label=what title=what on:click=act>
+        <button class="btn tiny" type="button" data-action="copy" aria-label=what title=what on:click=act>
             {move || if copied.get() { "copied" } else { "copy" }}
         </button>
+    }
+    .into_any()
+}
+
+/// Returns a block of code, with a button that copies `text`.
+pub fn copyable(shown: AnyView, text: String, what: &'static str) -> AnyView {
+    view! {
+        <div class="command-line">
+            <pre class="command" translate="no"><code>{shown}</code></pre>
+            {copy_button(text, what)}
+        </div>
     }
     .into_any()
 }

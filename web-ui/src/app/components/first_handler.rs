@@ -7,8 +7,8 @@ use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
 use crate::format;
 
-/// Returns the instructions. `upload` says where to upload a file; it follows the word "or". `more` are further sections.
-pub fn first_handler(upload: impl IntoView, more: impl IntoView) -> AnyView {
+/// Returns the instructions. `more` are further sections.
+pub fn first_handler(more: impl IntoView) -> AnyView {
     let live = live();
     // The path of the handlers folder comes from the server. The command is shown once it is known.
     let copy = Memo::new(move |_| {
@@ -28,8 +28,7 @@ pub fn first_handler(upload: impl IntoView, more: impl IntoView) -> AnyView {
             <section>
                 <h2>"Install a handler"</h2>
                 <p class="soft">
-                    "A handler is a WebAssembly component. Copy its file into the handlers folder, or " {upload.into_any()}
-                    "; it starts within a second."
+                    "A handler is a WebAssembly component. Copy its file into the handlers folder, or drop it on any page."
                 </p>
                 {move || copy.get().map(command)}
             </section>
@@ -40,11 +39,5 @@ pub fn first_handler(upload: impl IntoView, more: impl IntoView) -> AnyView {
 }
 
 fn command(text: String) -> AnyView {
-    view! {
-        <div class="command-line">
-            <pre class="command"><code>{text.clone()}</code></pre>
-            {badges::copy_button(text, "Copy the command")}
-        </div>
-    }
-    .into_any()
+    badges::copyable(text.clone().into_any(), text, "Copy the command")
 }

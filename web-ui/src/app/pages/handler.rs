@@ -13,21 +13,22 @@ use leptos::prelude::*;
 use protocol::HandlerName;
 use protocol::api::endpoints;
 use protocol::api::event_log::LifecycleEvent;
-use protocol::api::handlers::{Handler, HandlerDetail, HandlerState, HandlerStats};
+use protocol::api::handlers::{Handler, HandlerDetail, HandlerState, HandlerStats, NextStep};
 use protocol::api::traces::TraceQuery;
 use protocol::control::InstanceEnds;
 
 use self::canary::Canaries;
-use super::handlers::{compile_time, instances, upload};
+use super::handlers::{compile_time, instances};
 use crate::activity::Subject;
 use crate::app::components::activity::activity;
-use crate::app::components::{async_state, badges, confirm, event_log, prose};
+use crate::app::components::{async_state, badges, confirm, event_log, next_steps, prose};
+use crate::app::files::files;
 use crate::app::live::{FetchState, fetch_into, fetch_items_into, follow, live};
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, shell};
 use crate::route::Route;
-use crate::{format, headlines};
+use crate::{deployment, format, headlines};
 
 /// The handler with its contract. It is fetched again for each version and placement.
 type Detail = RwSignal<FetchState<HandlerDetail>>;
@@ -38,11 +39,16 @@ pub fn page(name: HandlerName) -> AnyView {
     let detail: Detail = RwSignal::new(FetchState::Loading);
     let path = StoredValue::new(endpoints::HANDLER.at(&name));
     let read = move || fetch_into(detail, path.get_value());
-    // Fetches the handler again when a new version is deployed.
+    // Fetches the handler again when a new version is deployed, or the provider of an import.
     let wanted = name.clone();
     let version = Memo::new(move |_| {
         live.handler(&wanted, |found| {
-            (found.version.clone(), found.state.clone(), found.nodes.clone())
+            (
+                found.version.clone(),
+                found.state.clone(),
+                found.nodes.clone(),
+                found.missing.len(),
+            )
         })
     });
     Effect::new(move |was_deployed: Option<bool>| {
@@ -67,7 +73,7 @@ pub fn page(name: HandlerName) -> AnyView {
     let about = move || live.handler(&name, subtitle);
     view! {
         {badges::page_header(title, about, view! { <div class="buttons"><a class="btn" href=traces>"Traces"</a>{control}{remove}</div> })}
-        {upload::drop_zone(Some(newer))}
+        {files().card(Some(newer))}
         {async_state::single(detail, read, move || body(detail, &shown))}
     }
     .into_any()
@@ -111,11 +117,13 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
     let exported =
         Memo::new(move |_| detail.map(|detail| (detail.handler.exports.clone(), detail.wit.clone())));
     let imported = Memo::new(move |_| detail.map(|detail| detail.handler.imports.clone()));
+    let steps = Memo::new(move |_| detail.map_or_default(|detail| detail.handler.next_steps.clone()));
     let called = name.clone();
     let own = name.clone();
     let canary = Canaries::poll().of(name);
     view! {
         {part(warnings_card)}
+        {move || steps.with(|steps| next_steps_card(steps))}
         {canary::card(canary, name)}
         {part(facts)}
         <section class="card" aria-label="Activity"><h2>"Last hour"</h2>{activity(Subject::Handler(name.clone()))}</section>
@@ -181,9 +189,7 @@ fn warnings_card(handler: &Handler) -> AnyView {
         ),
         _ => ("", String::new()),
     };
-    let warnings: Vec<_> = handler
-        .warnings
-        .iter()
+    let warnings: Vec<_> = deployment::other_warnings(handler)
         .map(|warning| view! { <li>{prose::with_code(&format!("{}.", headlines::sentence_case(warning)))}</li> })
         .collect();
     view! {
@@ -191,6 +197,14 @@ fn warnings_card(handler: &Handler) -> AnyView {
         {(!warnings.is_empty()).then(|| view! { <section class="card note"><h2>"Warnings"</h2><ul>{warnings}</ul></section> })}
     }
     .into_any()
+}
+
+fn next_steps_card(steps: &[NextStep]) -> AnyView {
+    if steps.is_empty() {
+        return ().into_any();
+    }
+    view! { <section class="card" aria-label="Next steps"><h2>"Next steps"</h2>{next_steps::list(steps)}</section> }
+        .into_any()
 }
 
 fn facts(handler: &Handler) -> AnyView {

@@ -1,7 +1,5 @@
 //! Handlers page: state, exports and imports of all handlers, and the upload area.
 
-pub mod upload;
-
 use leptos::prelude::*;
 use protocol::HandlerName;
 use protocol::api::handlers::{Handler, HandlerState, Import, ImportKind};
@@ -10,6 +8,7 @@ use super::handler::canary::{self, Canaries};
 use crate::app::components::first_handler::first_handler;
 use crate::app::components::table::table;
 use crate::app::components::{async_state, badges, prose};
+use crate::app::files::files;
 use crate::app::live::{Live, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
@@ -19,10 +18,10 @@ pub fn page() -> AnyView {
     shell::set_title("Handlers");
     let live = live();
     let title = move || live.handlers.map_or("Handlers".to_owned(), |list| headline(list));
-    let empty = || first_handler("drop it on the card above", ());
+    let empty = || first_handler(());
     view! {
         {badges::page_header(title, "Every component in the handlers folder is a handler, named after its file.", ())}
-        {upload::drop_zone(None)}
+        {files().card(None)}
         <section class="card flush">
             {async_state::list(live.handlers, move || live.fetch_all(), empty, move || list(live))}
         </section>

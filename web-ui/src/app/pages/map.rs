@@ -39,9 +39,9 @@ use self::placement_toggle::PlacementToggle;
 pub use self::traffic::LastChange;
 use self::traffic::Traffic;
 use super::handler::canary::Canaries;
-use super::handlers::upload::drop_zone;
 use crate::app::components::first_handler::first_handler;
 use crate::app::components::{async_state, badges};
+use crate::app::files::files;
 use crate::app::live::{FetchState, Live, follow, live, store_result};
 use crate::app::navigation::{Navigation, is_remote, navigation};
 use crate::app::optional::{ListSignal, OptionalSignal};
@@ -113,7 +113,7 @@ fn handlers_page(services: ForeignState) -> AnyView {
             // Foreign services may still replace the instructions.
             return async_state::skeleton();
         }
-        view! { {first_handler("drop it below", services.import.offer())} {drop_zone(None)} }.into_any()
+        view! { {first_handler(foreign::invitation())} {files().card(None)} }.into_any()
     };
     let shown = move || {
         async_state::single(
@@ -125,8 +125,7 @@ fn handlers_page(services: ForeignState) -> AnyView {
     view! {
         {badges::page_header(move || title(view), move || subtitle(view), stats(view))}
         {steps.card()}
-        <div class="map-controls">{placement_toggle::bar(toggle)} {steps.switch()} {services.import.button()} {app_link(live)}</div>
-        {services.import.status()}
+        <div class="map-controls">{placement_toggle::bar(toggle)} {steps.switch()} {foreign::import_button()} {app_link(live)}</div>
         <div class="map-dock">{placement_change::panel(view)} {traffic::card(live, traffic)}</div>
         <div class="map-area">
             <div class="map-main">

@@ -7,7 +7,6 @@
 mod chips;
 mod facets;
 mod heatmap;
-mod import;
 mod list;
 mod live_tail;
 mod query_box;
@@ -26,6 +25,7 @@ use protocol::api::traces::{TraceQuery, TraceSummary};
 
 use crate::app::components::hold::Hold;
 use crate::app::components::{async_state, badges};
+use crate::app::files::files;
 use crate::app::live::{FetchState, Live, live};
 use crate::app::navigation::{Navigation, navigation};
 use crate::app::optional::OptionalSignal;
@@ -126,7 +126,7 @@ pub fn page() -> AnyView {
         <div class="query-bar">
             {field}
             {saved::view(traces)}
-            {import::button()}
+            {files().import_button("btn", "Import")}
         </div>
         {chips::view(traces, query_status)}
         {heatmap::view(traces)}

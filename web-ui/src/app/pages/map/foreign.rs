@@ -4,7 +4,6 @@
 //! period. Dragging changes only the address, which holds the plan.
 
 mod drawing;
-pub mod import;
 mod prediction;
 
 use std::time::Duration;
@@ -15,9 +14,9 @@ use protocol::api::endpoints;
 use protocol::api::foreign_edges::{ForeignEdges, ForeignEdgesQuery};
 use protocol::api::predictions::Prediction;
 
-use self::import::Import;
 use crate::app::api;
 use crate::app::components::{async_state, badges, foreign_edges, period_fields};
+use crate::app::files::files;
 use crate::app::live::{FetchState, fetch_repeatedly, follow, live, store_result};
 use crate::app::navigation::{Navigation, navigation};
 use crate::app::optional::OptionalSignal;
@@ -45,9 +44,8 @@ pub struct ForeignState {
     ranking: RwSignal<FetchState<Prediction>>,
     /// Prediction of the plan.
     prediction: RwSignal<FetchState<Prediction>>,
-    /// Incremented to request everything again.
+    /// Incremented to request everything again, also by each import.
     reloads: RwSignal<u32>,
-    pub import: Import,
 }
 
 impl ForeignState {
@@ -60,7 +58,7 @@ impl ForeignState {
         });
         let fetched: RwSignal<FetchState<ForeignEdges>> = RwSignal::new(FetchState::Loading);
         let edges = Memo::new(move |_| fetched.map(Clone::clone));
-        let reloads = RwSignal::new(0);
+        let reloads = files().imports();
         let state = Self {
             navigation,
             address,
@@ -74,7 +72,6 @@ impl ForeignState {
             ranking: RwSignal::new(FetchState::Loading),
             prediction: RwSignal::new(FetchState::Loading),
             reloads,
-            import: Import::start(navigation, reloads),
         };
         fetch_repeatedly(move || state.fetch_edges(), REFRESH_INTERVAL);
         Effect::new(move |previous: Option<()>| {
@@ -184,9 +181,27 @@ impl ForeignState {
 /// Returns the page without handlers.
 pub fn page(state: ForeignState) -> AnyView {
     view! {
-        {badges::page_header(move || state.title(), move || state.source(), state.import.button())}
-        {state.import.status()}
+        {badges::page_header(move || state.title(), move || state.source(), import_button())}
         {content(state)}
+    }
+    .into_any()
+}
+
+/// Returns the button that asks for trace files.
+pub fn import_button() -> AnyView {
+    files().import_button("btn small", "Import traces")
+}
+
+/// Returns the section for the page of a system without handlers.
+pub fn invitation() -> AnyView {
+    view! {
+        <section>
+            <h2>"Bring your own traces"</h2>
+            <p class="soft">
+                "Drop files of OpenTelemetry, Jaeger or Zipkin here. The map shows your services, and what merging or splitting them would do."
+            </p>
+            <p>{import_button()}</p>
+        </section>
     }
     .into_any()
 }

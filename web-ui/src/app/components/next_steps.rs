@@ -1,0 +1,38 @@
+//! What to do with a deployed handler: its address or a command that calls it, and what it lacks.
+
+use leptos::prelude::*;
+use protocol::api::handlers::{NextStep, NextStepKind};
+
+use super::{badges, prose};
+use crate::{deployment, headlines};
+
+/// Returns the steps, each with its code to copy.
+pub fn list(steps: &[NextStep]) -> AnyView {
+    let origin = window().location().origin().unwrap_or_default();
+    let items: Vec<_> = steps.iter().map(|step| item(step, &origin)).collect();
+    (!items.is_empty())
+        .then(|| view! { <ul class="next-steps">{items}</ul> })
+        .into_any()
+}
+
+fn item(step: &NextStep, origin: &str) -> AnyView {
+    let (kind, copy) = match step.kind {
+        NextStepKind::Open => ("open", "Copy the address"),
+        NextStepKind::Command => ("command", "Copy the command"),
+        NextStepKind::Configure => ("configure", "Copy the lines"),
+        NextStepKind::Provide => ("provide", "Copy the text"),
+    };
+    let code = deployment::step_code(step, origin).map(|code| {
+        let is_link = step.kind == NextStepKind::Open && code.starts_with("http");
+        let shown = if is_link {
+            view! { <a href=code.clone() target="_blank" rel="noopener">{code.clone()}</a> }.into_any()
+        } else {
+            code.clone().into_any()
+        };
+        badges::copyable(shown, code, copy)
+    });
+
+    let end = if code.is_some() { ':' } else { '.' };
+    let text = format!("{}{end}", headlines::sentence_case(&step.text));
+    view! { <li data-next-step=kind><p>{prose::with_code(&text)}</p>{code}</li> }.into_any()
+}

@@ -1,0 +1,226 @@
+//! `Offer`: a component that the user has dropped or chosen, and the rules for its deployment.
+
+use protocol::HandlerName;
+use protocol::api::handlers::{Handler, NextStep, NextStepKind};
+use protocol::api::problem::Problem;
+use protocol::file_kind::{FileKind, WrongFile};
+use protocol::name::file_name::wasm_stem;
+
+use crate::format;
+
+/// Addresses of the node that commands reach without `--server`.
+const DEFAULT_ORIGINS: [&str; 2] = ["http://127.0.0.1:7070", "http://localhost:7070"];
+
+/// What happens with a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Purpose {
+    Deploy,
+    Import,
+    /// Only a command takes it, or nothing.
+    Skip(WrongFile),
+}
+
+impl Purpose {
+    /// Decides by the first bytes. If they say nothing, the name decides, and the server gives the reason for a refusal.
+    pub fn of(file_name: &str, head: &[u8]) -> Self {
+        match FileKind::of(head) {
+            Some(FileKind::Component | FileKind::CoreModule) => Self::Deploy,
+            // The server reads more formats of traces than the first bytes show.
+            Some(FileKind::Traces | FileKind::Gzip) => Self::Import,
+            Some(other) => Self::Skip(other.instead_of("a component or a trace file")),
+            None if wasm_stem(file_name).is_some() => Self::Deploy,
+            None => Self::Import,
+        }
+    }
+}
+
+/// State of an offer.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Stage {
+    /// It needs the user's confirmation.
+    Offered,
+    Sending,
+    Compiling,
+    Deployed(Box<Handler>),
+    Failed(Problem),
+}
+
+/// A file in the dialog.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Offer {
+    pub id: u32,
+    pub file_name: String,
+    pub size_bytes: u64,
+    /// Content of the field for the handler's name.
+    pub name: String,
+    pub stage: Stage,
+}
+
+impl Offer {
+    /// Returns true if the next confirmation deploys it.
+    pub fn is_pending(&self) -> bool {
+        matches!(self.stage, Stage::Offered | Stage::Failed(_))
+    }
+
+    /// Returns the name of its handler, or the reason why it cannot have that name. `all` includes this offer.
+    pub fn handler(&self, all: &[Self]) -> Result<HandlerName, String> {
+        let text = self.name.trim();
+        if text.is_empty() {
+            return Err("Enter a name.".to_owned());
+        }
+
+        let name = HandlerName::parse(text).map_err(|error| format!("{error}."))?;
+        if name.is_reserved() {
+            return Err(format!("`{name}` is a reserved name. Choose another one."));
+        }
+
+        let mut others = all.iter().filter(|other| other.id != self.id);
+        match others.find(|other| other.name.trim() == text) {
+            Some(other) => Err(format!(
+                "`{}` has this name too. Choose another one, or remove a file.",
+                other.file_name
+            )),
+            None => Ok(name),
+        }
+    }
+}
+
+/// Returns the ids and handlers of all pending offers, or nothing if one of them has no valid name.
+pub fn plan(offers: &[Offer]) -> Vec<(u32, HandlerName)> {
+    let pending = offers.iter().filter(|offer| offer.is_pending());
+    let named = pending.map(|offer| Some((offer.id, offer.handler(offers).ok()?)));
+    named.collect::<Option<_>>().unwrap_or_default()
+}
+
+/// Returns the label of the button that confirms `count` deployments, of which `replacing` replace a handler.
+pub fn confirmation(count: usize, replacing: usize) -> String {
+    match (count.saturating_sub(replacing), replacing) {
+        (0 | 1, 0) => "Deploy".to_owned(),
+        (0, 1) => "Replace".to_owned(),
+        (new, 0) => format!("Deploy {new}"),
+        (0, _) => format!("Replace {replacing}"),
+        (new, _) => format!("Deploy {new}, replace {replacing}"),
+    }
+}
+
+/// Says what a deployment does to the handler of the same name.
+pub fn replacement(existing: &Handler) -> String {
+    let Handler { name, version, .. } = existing;
+    if version.is_empty() {
+        format!("Replaces the file of `{name}`, which is not running.")
+    } else {
+        format!("Replaces version `{version}` of `{name}`. Calls in progress finish on that version.")
+    }
+}
+
+/// Says where a deployed handler runs.
+pub fn outcome(handler: &Handler) -> String {
+    let Handler { name, version, .. } = handler;
+    if handler.stopped {
+        return format!("Version `{version}` of `{name}` is deployed. The handler stays stopped.");
+    }
+
+    let compiled = match handler.compile_ms {
+        0 => "compiled code was cached".to_owned(),
+        ms => format!("compiled in {}", format::duration(ms * 1_000_000)),
+    };
+    let nodes: Vec<&str> = handler.nodes.iter().map(|node| node.as_str()).collect();
+    format!(
+        "Version `{version}` of `{name}` is running on {} ({compiled}).",
+        format::list(&nodes)
+    )
+}
+
+/// Returns the warnings of a handler that its next steps do not repeat.
+pub fn other_warnings(handler: &Handler) -> impl Iterator<Item = &String> {
+    let is_step = |warning: &String| handler.next_steps.iter().any(|step| step.text == *warning);
+    handler.warnings.iter().filter(move |warning| !is_step(warning))
+}
+
+/// Returns the code of a step. A command gets the address of this page, so that it reaches the same node.
+pub fn step_code(step: &NextStep, origin: &str) -> Option<String> {
+    let code = step.code.as_deref()?.trim_end();
+    if step.kind != NextStepKind::Command || DEFAULT_ORIGINS.contains(&origin) {
+        return Some(code.to_owned());
+    }
+
+    let server = format::shell_word(origin);
+    let lines = code.lines().map(|line| format!("{line} --server {server}"));
+    Some(Vec::from_iter(lines).join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn offers(names: &[&str]) -> Vec<Offer> {
+        let offer = |(id, name): (u32, &&str)| Offer {
+            id,
+            file_name: format!("{id}.wasm"),
+            size_bytes: 1,
+            name: (*name).to_owned(),
+            stage: Stage::Offered,
+        };
+        (0..).zip(names).map(offer).collect()
+    }
+
+    #[test]
+    fn content_decides_before_the_name() {
+        assert_eq!(Purpose::of("a.json", b"\0asm\x0d\0\x01\0"), Purpose::Deploy);
+        assert_eq!(
+            Purpose::of("a.wasm", br#"{"resourceSpans": []}"#),
+            Purpose::Import
+        );
+        assert!(matches!(Purpose::of("a.wasm", b"<html>"), Purpose::Skip(_)));
+        assert_eq!(Purpose::of("a.wasm", b""), Purpose::Deploy);
+        assert_eq!(Purpose::of("a.json", b""), Purpose::Import);
+    }
+
+    #[test]
+    fn one_bad_name_stops_all_deployments() {
+        assert_eq!(plan(&offers(&["a", " b "])).len(), 2);
+        for (name, reason) in [
+            ("a ", "`0.wasm` has this name too"),
+            ("", "Enter"),
+            ("My_App", "not a handler name"),
+            ("db:orders", "reserved"),
+        ] {
+            let all = offers(&["a", name]);
+            assert!(all[1].handler(&all).unwrap_err().contains(reason), "{name}");
+            assert_eq!(plan(&all), []);
+        }
+    }
+
+    #[test]
+    fn the_button_says_what_is_replaced() {
+        let labels = [(1, 0), (1, 1), (2, 0), (2, 2), (3, 1)].map(|(all, old)| confirmation(all, old));
+        assert_eq!(
+            labels,
+            [
+                "Deploy",
+                "Replace",
+                "Deploy 2",
+                "Replace 2",
+                "Deploy 2, replace 1"
+            ]
+        );
+    }
+
+    #[test]
+    fn only_commands_for_another_address_name_their_server() {
+        let code = |kind, origin| {
+            let step = NextStep {
+                kind,
+                text: String::new(),
+                code: Some("a".to_owned()),
+            };
+            step_code(&step, origin).unwrap()
+        };
+        assert_eq!(code(NextStepKind::Command, DEFAULT_ORIGINS[0]), "a");
+        assert_eq!(code(NextStepKind::Configure, "https://shop"), "a");
+        assert_eq!(
+            code(NextStepKind::Command, "https://shop"),
+            "a --server https://shop"
+        );
+    }
+}
