@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use cleave_runtime::message_consumer::{consumer_interface, consumer_problem};
 use cleave_storage::queue::{HandlerProblem, Receiver};
+use protocol::builtin::program::is_async_run;
 use protocol::{HandlerName, QueueName};
 
 use super::config::Config;
@@ -49,6 +50,7 @@ pub(super) fn receivers(handlers: &Handlers) -> BTreeMap<HandlerName, Receiver> 
         let interface = consumer_interface(version.artifact())?;
         let receiver = match interface.unversioned() {
             "wasi:messaging/incoming-handler" => Receiver::IncomingHandler,
+            "wasi:cli/run" if is_async_run(interface) => Receiver::AsyncProgram,
             "wasi:cli/run" => Receiver::Program,
             _ => return None,
         };

@@ -3,12 +3,15 @@
 //! Home creates it from a file, a child from the cache of compiled code. Both get the same information. It is not
 //! linked yet.
 
+pub(crate) mod unserved;
+
 use std::sync::Arc;
 
+use cleave_core::rejection::Rejection;
 use cleave_core::wit_type::FunctionType;
 use protocol::api::handlers::ImportKind;
 use protocol::builtin;
-use protocol::builtin::program::is_run;
+use protocol::builtin::program::{is_async_run, is_run};
 use protocol::{FunctionPath, InterfaceName, TypeHash};
 use wasmtime::Engine;
 use wasmtime::component::types::{ComponentFunc, ComponentItem};
@@ -17,6 +20,7 @@ use wasmtime::component::{Component, ComponentExportIndex};
 use super::cache::InMemory;
 use super::engine::EngineKind;
 use super::files::unpacked::Unpacked;
+use super::message_consumer::is_consumer;
 use super::{host, program};
 
 /// The interface that an HTTP handler exports.
@@ -26,6 +30,14 @@ const ASYNC_HANDLER: &str = "wasi:http/handler@0.3";
 
 /// The interface with the plain functions of a handler, which its world exports without an interface.
 pub const PLAIN_FUNCTIONS: &str = "cleave:handler/functions";
+/// The package of [`PLAIN_FUNCTIONS`], and of exported interfaces that belong to no package.
+pub(crate) const OWN_PACKAGE: &str = "cleave:handler/";
+
+/// The remedies for an import and for an export whose values cannot leave their instance.
+pub(crate) const COMPOSE_IMPORT_REMEDY: &str = "compose it with the component that exports this interface, and deploy \
+     the result: `wac plug IMPORTER.wasm --plug EXPORTER.wasm -o both.wasm`";
+pub(crate) const COMPOSE_EXPORT_REMEDY: &str = "compose it with the component that imports this interface, and deploy \
+     the result: `wac plug IMPORTER.wasm --plug EXPORTER.wasm -o both.wasm`";
 
 /// A compiled component.
 pub struct Artifact {
@@ -40,6 +52,8 @@ pub struct Artifact {
     pub files: Unpacked,
     /// Interfaces that other handlers can call.
     pub exports: Vec<ExportedInterface>,
+    /// The reasons why other exports are left out.
+    pub left_out: Vec<Rejection>,
     pub imports: Vec<ImportedInterface>,
     /// True if the component serves HTTP.
     pub http: bool,
@@ -80,6 +94,9 @@ pub struct ImportedInterface {
     pub functions: Vec<ImportedFunction>,
     /// True if the interface has resources.
     pub resources: bool,
+    /// What to use instead, if the interface is one of a platform. Toolchains import these without calling them, so
+    /// they need no provider.
+    pub alternative: Option<&'static str>,
 }
 
 /// A function of an imported interface.
@@ -112,11 +129,11 @@ impl Artifact {
         self.imported(prefix).next().is_some()
     }
 
-    /// Reads the exports and imports of a compiled component. Skips interfaces without a package (internals of some
-    /// toolchains), because no handler can call them.
+    /// Reads the exports and imports of a compiled component.
     pub fn from_component(engine: &Engine, kind: EngineKind, component: Component, hash: String) -> Self {
         let ty = component.component_type();
         let mut exports = Vec::new();
+        let mut left_out = Vec::new();
         let mut plain = ExportedInterface {
             name: InterfaceName::parse(PLAIN_FUNCTIONS).expect("the constant is an interface name"),
             functions: Vec::new(),
@@ -124,8 +141,6 @@ impl Artifact {
         let mut http = false;
         let mut http_async = false;
         for (name, item) in ty.exports(engine) {
-            http_async |= name.starts_with(ASYNC_HANDLER);
-            http |= http_async || name.starts_with(INCOMING_HANDLER);
             let instance = match item.ty {
                 ComponentItem::ComponentInstance(instance) => instance,
                 ComponentItem::ComponentFunc(ty) => {
@@ -134,13 +149,18 @@ impl Artifact {
                 }
                 _ => continue,
             };
-            let Ok(interface) = InterfaceName::parse(name) else {
-                continue;
-            };
-            let is_platform = name.starts_with("wasi:http/") || name.starts_with("wasi:cli/");
-            if is_platform && !is_run(&interface) {
+            if let Some(reason) = unserved::reason(name) {
+                left_out.push(reason);
                 continue;
             }
+            if name.starts_with("wasi:http/") {
+                http_async |= name.starts_with(ASYNC_HANDLER);
+                http |= http_async || name.starts_with(INCOMING_HANDLER);
+                continue;
+            }
+            let Ok(interface) = InterfaceName::parse(&served_name(name)) else {
+                continue;
+            };
             let Some(instance_index) = component.get_export_index(None, name) else {
                 continue;
             };
@@ -158,6 +178,12 @@ impl Artifact {
         if !plain.functions.is_empty() {
             exports.push(plain);
         }
+        // Rust's programs for WASI 0.3 also export the `run` of 0.2, with a `main` that is not meant to be called.
+        let is_async_run = |export: &ExportedInterface| is_async_run(&export.name);
+        if exports.iter().any(is_async_run) {
+            exports.retain(|export| !is_run(&export.name) || is_async_run(export));
+        }
+
         let imports = imports(engine, &component);
         Self {
             hash,
@@ -166,10 +192,25 @@ impl Artifact {
             in_memory: None,
             files: Unpacked::default(),
             exports,
+            left_out,
             imports,
             http,
             http_async,
         }
+    }
+
+    /// Returns the functions that a caller, a queue or `cleave run` can start.
+    pub(crate) fn callable_functions(&self) -> impl Iterator<Item = &ExportedFunction> {
+        let functions = self.exports.iter().flat_map(|export| &export.functions);
+        functions.filter(|function| {
+            let interface = &function.path.interface;
+            function.call_obstacle.is_none() || is_run(interface) || is_consumer(interface)
+        })
+    }
+
+    /// Returns true if it can only be run as a program.
+    pub(crate) fn is_only_program(&self) -> bool {
+        !self.http && self.exports.iter().all(|export| is_run(&export.name))
     }
 
     /// Finds a function by its exact path, or else by its semver range.
@@ -236,6 +277,15 @@ impl ExportedInterface {
     }
 }
 
+/// Returns the name by which an exported interface is called. One without a package gets [`OWN_PACKAGE`].
+pub(crate) fn served_name(export: &str) -> String {
+    if export.contains(':') {
+        export.to_owned()
+    } else {
+        format!("{OWN_PACKAGE}{export}")
+    }
+}
+
 fn imports(engine: &Engine, component: &Component) -> Vec<ImportedInterface> {
     let ty = component.component_type();
     let mut imports = Vec::new();
@@ -263,13 +313,15 @@ fn imports(engine: &Engine, component: &Component) -> Vec<ImportedInterface> {
                 _ => {}
             }
         }
+        let mut types = functions.iter().map(|function| &function.ty);
+        let is_plain = !resources && types.all(|ty| ty.remote_call_obstacle().is_none());
         let kind = if host::is_capability(name) {
             ImportKind::Capability
         } else if builtin::provider(name).is_some() {
             if functions.is_empty() { ImportKind::Types } else { ImportKind::BuiltIn }
         } else if functions.is_empty() && !resources {
             ImportKind::Types
-        } else if host::unsupported::alternative(name).is_some() {
+        } else if !is_plain && host::unsupported::is_of_platform(name) {
             ImportKind::Unsupported
         } else {
             ImportKind::Handler
@@ -279,6 +331,7 @@ fn imports(engine: &Engine, component: &Component) -> Vec<ImportedInterface> {
             kind,
             functions,
             resources,
+            alternative: host::unsupported::alternative(name),
         });
     }
     imports

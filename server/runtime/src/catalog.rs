@@ -5,6 +5,7 @@
 //! counts, the configured provider comes first, then the alphabetically first. A handler never serves itself.
 //! A configured gRPC service comes before all handlers, and is assumed to have every function.
 //!
+//! An interface of a platform without a provider is unsupported instead of missing, because it is rarely called.
 //! A missing function does not prevent its importer from being served, nor the callers of that importer. The rules for
 //! replacing a deployed version are in `compat`.
 
@@ -19,8 +20,9 @@ use protocol::builtin::program::is_run;
 use protocol::control::{EdgeProvider, InterfaceRoute};
 use protocol::{HandlerName, InterfaceName};
 
-use super::artifact::{Artifact, ImportedFunction, ImportedInterface, PLAIN_FUNCTIONS};
+use super::artifact::{Artifact, ImportedFunction, ImportedInterface, OWN_PACKAGE};
 use super::host::names::NAMES;
+use super::host::unsupported::composition_warnings;
 use super::host::websocket::is_events;
 use super::message_consumer::is_consumer;
 
@@ -38,6 +40,8 @@ pub struct Resolution {
     pub edge_providers: Vec<EdgeProvider>,
     /// The imported functions without a provider, by importer.
     pub missing: BTreeMap<HandlerName, Vec<Missing>>,
+    /// The interfaces of platforms that neither the host nor a handler has, with their importers.
+    pub unsupported: BTreeSet<(HandlerName, InterfaceName)>,
     /// The provider of each import, by importer and interface.
     pub served_by: BTreeMap<(HandlerName, InterfaceName), HandlerName>,
     /// The handler that serves an export instead of its exporter, by exporter and interface.
@@ -78,8 +82,14 @@ pub fn resolve(artifacts: &Artifacts, preferred: &PreferredProviders) -> Resolut
         });
     }
     for (name, artifact) in artifacts {
-        let mut warnings = Vec::new();
+        let left_out = artifact.left_out.iter();
+        let mut warnings = Vec::from_iter(left_out.map(|reason| format!("an export is left out: {reason}")));
+        warnings.extend(composition_warnings(artifact));
         for import in handler_imports(artifact) {
+            if is_unsupported(&providers, name, import) {
+                resolution.unsupported.insert((name.clone(), import.name.clone()));
+                continue;
+            }
             resolution.add_import(artifacts, &providers, name, import);
             warnings.extend(unreportable_failure_warning(import));
         }
@@ -173,7 +183,7 @@ impl Resolution {
             is_consumer(interface)
                 || is_events(interface)
                 || is_run(interface)
-                || interface.as_str() == PLAIN_FUNCTIONS
+                || interface.as_str().starts_with(OWN_PACKAGE)
         };
         let exports = artifact
             .exports
@@ -247,6 +257,11 @@ fn providers(artifacts: &Artifacts, preferred: &PreferredProviders) -> Providers
 fn imported_names(artifacts: &Artifacts) -> impl Iterator<Item = &InterfaceName> {
     let imports = artifacts.values().flat_map(|artifact| handler_imports(artifact));
     imports.map(|import| &import.name)
+}
+
+/// Returns true if an import is an interface of a platform, and nobody provides it.
+fn is_unsupported(providers: &Providers, importer: &HandlerName, import: &ImportedInterface) -> bool {
+    import.alternative.is_some() && candidates(providers, importer, import).next().is_none()
 }
 
 /// Returns the gRPC service that provides an import, if there is one.

@@ -116,9 +116,9 @@ impl LinkContext<'_> {
         settings: &Arc<SettingsSource>,
         folders: &Arc<FolderSource>,
         pre: &InstancePre<StoreState>,
-        http: Option<HttpExport>,
-    ) -> InstanceSpec {
-        InstanceSpec {
+        artifact: &Artifact,
+    ) -> wasmtime::Result<InstanceSpec> {
+        Ok(InstanceSpec {
             handler: handler_context.handler.clone(),
             policy: Arc::clone(handler_context.policy),
             denials: Arc::clone(handler_context.denials),
@@ -127,13 +127,14 @@ impl LinkContext<'_> {
             settings: Arc::clone(settings),
             folders: Arc::clone(folders),
             pre: pre.clone(),
-            http,
+            http: HttpExport::find(artifact, pre)?,
+            is_only_program: artifact.is_only_program(),
             executor: Arc::clone(self.executor),
             router: Arc::clone(self.router),
             recorder: Arc::clone(self.recorder),
             tasks: self.tasks.clone(),
             prewarm_needed: Arc::clone(self.prewarm_needed),
-        }
+        })
     }
 }
 
@@ -208,8 +209,7 @@ impl Deployed {
             tasks: link_context.tasks,
         };
         let shared = if is_shared {
-            let http = HttpExport::find(&artifact, &pre)?;
-            let spec = link_context.instance_spec(handler_context, &settings, &folders, &pre, http);
+            let spec = link_context.instance_spec(handler_context, &settings, &folders, &pre, &artifact)?;
             Some(SharedPool::new(spec, Arc::clone(&stats), shedding))
         } else {
             None

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::api::handlers::{Export, Function, Import, MissingImport, Remotability};
+use protocol::api::handlers::{Export, Function, Import, ImportKind, MissingImport, Remotability};
 use protocol::{HandlerName, InterfaceName};
 
 use super::artifact::{Artifact, ExportedFunction, ExportedInterface};
@@ -53,7 +53,11 @@ pub fn imports(name: &HandlerName, artifact: &Artifact, resolution: &Resolution)
         let functions = import.functions.iter();
         Import {
             interface: import.name.clone(),
-            kind: import.kind,
+            kind: if resolution.unsupported.contains(&key) {
+                ImportKind::Unsupported
+            } else {
+                import.kind
+            },
             functions: functions
                 .map(|function| function.path.function.to_string())
                 .collect(),

@@ -150,7 +150,7 @@ fn engine_config(kind: EngineKind, pooling: bool) -> Config {
             .max_memories_per_component(32)
             .max_tables_per_component(64)
             .max_tables_per_module(4)
-            .max_memories_per_module(2)
+            .max_memories_per_module(4)
             .max_component_instance_size(10 << 20)
             .max_core_instance_size(10 << 20)
             .linear_memory_keep_resident(1 << 20)

@@ -14,7 +14,7 @@ use cleave_core::dispatch::{Call, Dispatcher, Reply};
 use cleave_core::wit_type::CallFailed;
 use protocol::api::handlers::ImportKind;
 use protocol::value::{put_bytes, put_leb};
-use protocol::{CallError, FunctionPath, HandlerName, TypeHash};
+use protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TypeHash};
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Accessor, Linker, LinkerInstance};
 
@@ -37,6 +37,8 @@ pub(super) struct RemoteImport {
     /// `None` for built-in interfaces, whose types are defined by the platform.
     pub(super) hash: Option<TypeHash>,
     call_failed: Option<CallFailed>,
+    /// What to use instead, if the interface is one of a platform.
+    alternative: Option<&'static str>,
 }
 
 impl RemoteImport {
@@ -48,6 +50,16 @@ impl RemoteImport {
         args: Bytes,
         began: Option<Instant>,
     ) -> Result<(Call, Option<Dispatcher>), CallError> {
+        // Any other import without a grant has prevented the deployment.
+        let interface = &self.function.interface;
+        if self.alternative.is_some() && !guest.policy.grants.allows_interface(interface) {
+            let message = format!(
+                "`{interface}` is not in `interfaces` of [handler.{}]",
+                guest.handler
+            );
+            return Err(CallError::new(ErrorCode::Rejected, message));
+        }
+
         let mut call = guest.outgoing_call(&self.function, self.hash, args, began);
         // Built-in services are no handlers, so a selection stays for the next call of one.
         let selected = self.hash.and_then(|_| guest.call.callee.take());
@@ -63,6 +75,7 @@ impl RemoteImport {
         &self,
         outcome: Result<Reply, CallError>,
     ) -> Result<Lowered<R>, FailedCall> {
+        let outcome = outcome.map_err(|error| self.add_alternative(error));
         match (outcome, self.call_failed) {
             (Ok(reply), _) => Ok(Lowered::reply(reply.value, reply.span)),
             (Err(error), Some(case)) => Ok(Lowered::reply(encode_call_failed(case, &error), None)),
@@ -71,6 +84,16 @@ impl RemoteImport {
                 error,
             }),
         }
+    }
+
+    fn add_alternative(&self, mut error: CallError) -> CallError {
+        if let Some(alternative) = self.alternative.filter(|_| error.code == ErrorCode::NotFound) {
+            error.message = format!(
+                "{}; Cleave does not provide it either: {alternative}",
+                error.message
+            );
+        }
+        error
     }
 }
 
@@ -126,6 +149,7 @@ pub(super) fn define_each<I: Import>(
                 function: Arc::clone(&function.path),
                 hash: (interface.kind == ImportKind::Handler).then_some(function.hash),
                 call_failed: function.ty.call_failed(),
+                alternative: interface.alternative,
             };
             define_function(&mut instance, function, implement(import, function))?;
         }

@@ -18,25 +18,21 @@ use cleave_core::rejection::Rejection;
 use cleave_core::wit_interface;
 use protocol::api::handlers::ImportKind;
 use protocol::api::wit::Interface;
-use protocol::builtin::program::is_run;
-use wasmparser::{CanonicalFunction, CanonicalOption, Encoding, Parser, Payload};
+use protocol::file_kind::FileKind;
+use wasmparser::{Encoding, Parser};
 use wit_component::{DecodedWasm, WitPrinter};
-use wit_parser::{Function, Resolve, WorldId, WorldItem, WorldKey};
+use wit_parser::{Function, Resolve, WorldId};
 
-use super::artifact::{Artifact, PLAIN_FUNCTIONS};
+use super::artifact::{Artifact, COMPOSE_EXPORT_REMEDY, COMPOSE_IMPORT_REMEDY, PLAIN_FUNCTIONS};
 use super::comments;
 use super::componentize::componentize;
 use super::describe::Docs;
-use super::engine::EngineKind;
 
 mod engine;
 pub(crate) mod toolchain;
 
 pub use engine::required_engine;
 pub use unsupported::link_rejection;
-
-/// The remedy for an import whose values cannot be serialized.
-const PLAIN_VALUES_REMEDY: &str = "pass plain values, or compose the two components into one (`wac plug`)";
 
 /// The bytes of a component, with its WIT for users.
 pub struct Inspected<'a> {
@@ -72,18 +68,8 @@ pub(crate) fn inspect_with_comments<'a>(
 
 /// Rejects components that compile and link but cannot be called.
 pub fn check_servable(artifact: &Artifact) -> Result<(), Rejection> {
-    let mut exports = artifact.exports.iter();
-    if artifact.engine == EngineKind::Concurrent && exports.any(|export| is_run(&export.name)) {
-        return Err(Rejection::new(
-            "it is a program (`wasi:cli/run`) with async functions",
-            "build it for WASI 0.2, for example with the target `wasm32-wasip2`",
-        ));
-    }
-    if artifact.exports.is_empty() && !artifact.http {
-        return Err(Rejection::new(
-            "it exports no function and does not serve HTTP, so it cannot be called",
-            "export a function or an interface in its world",
-        ));
+    if !artifact.http && artifact.callable_functions().next().is_none() {
+        return Err(uncallable(artifact));
     }
     for import in artifact
         .imports
@@ -97,7 +83,7 @@ pub fn check_servable(artifact: &Artifact) -> Result<(), Rejection> {
                     "it imports `{}` of `{}`, which has {obstacle} in its type; that cannot be passed between handlers",
                     function.path.function, import.name
                 ),
-                PLAIN_VALUES_REMEDY,
+                COMPOSE_IMPORT_REMEDY,
             ));
         }
         if import.resources {
@@ -106,44 +92,60 @@ pub fn check_servable(artifact: &Artifact) -> Result<(), Rejection> {
                     "it imports `{}`, which has resources; those cannot be passed between handlers",
                     import.name
                 ),
-                PLAIN_VALUES_REMEDY,
+                COMPOSE_IMPORT_REMEDY,
             ));
         }
     }
     Ok(())
 }
 
+/// Explains why a component has nothing that can be called.
+fn uncallable(artifact: &Artifact) -> Rejection {
+    let mut functions = artifact.exports.iter().flat_map(|export| &export.functions);
+    let local = functions.find_map(|function| {
+        let reason = format!(
+            "none of its functions can be called from outside: `{}` has {} in its type, which cannot be passed between \
+             handlers",
+            function.path, function.call_obstacle?
+        );
+        Some(Rejection::new(reason, COMPOSE_EXPORT_REMEDY))
+    });
+    artifact.left_out.first().cloned().or(local).unwrap_or_else(|| {
+        Rejection::new(
+            "it exports no function and does not serve HTTP, so it cannot be called",
+            "export a function or an interface in its world",
+        )
+    })
+}
+
 /// Detects the format of a file by its first bytes.
 fn detect_format(bytes: &[u8]) -> Result<Encoding, Rejection> {
-    let build = "build the component with `cargo xtask build`, or see docs/handlers/overview.md";
-    if bytes.is_empty() {
-        return Err(Rejection::new("the file is empty", build));
-    }
-    if bytes.starts_with(b"\x7fELF") {
-        return Err(Rejection::new(
-            "the file is compiled code (a `.cwasm`), which is unsafe and never loaded from a folder",
-            "add the `.wasm` that it was compiled from",
-        ));
-    }
-    match bytes.get(..8) {
-        Some([0, b'a', b's', b'm', 0x0d, 0, 1, 0]) => Ok(Encoding::Component),
-        Some([0, b'a', b's', b'm', 1, 0, 0, 0]) => Ok(Encoding::Module),
-        Some([0, b'a', b's', b'm', version @ ..]) => Err(Rejection::new(
-            format!("the file is WebAssembly of an unknown version ({version:02x?})"),
-            "build it with a toolchain for the component model 1.0",
-        )),
-        _ if bytes
-            .iter()
-            .take(512)
-            .all(|b| b.is_ascii_graphic() || b.is_ascii_whitespace()) =>
-        {
-            Err(Rejection::new(
-                "the file is text, not a WebAssembly component",
-                build,
-            ))
+    match FileKind::of(bytes) {
+        Some(FileKind::Component) => return Ok(Encoding::Component),
+        Some(FileKind::CoreModule) => return Ok(Encoding::Module),
+        Some(other) => {
+            let wrong = other.instead_of(FileKind::Component.name());
+            return Err(Rejection::new(wrong.reason, wrong.remedy));
         }
-        _ => Err(Rejection::new("the file is not WebAssembly", build)),
+        None => {}
     }
+
+    let build = "build a component from the source code; `cleave new NAME` starts such a project";
+    let is_text = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+    Err(match bytes {
+        [] => Rejection::new("the file is empty", "copy or build it again"),
+        [0, b'a', b's', b'm', a, b, c, d, ..] => Rejection::new(
+            format!(
+                "the file is WebAssembly of an unknown version ({:02x?})",
+                [a, b, c, d]
+            ),
+            "build it with a toolchain for the component model 1.0",
+        ),
+        _ if bytes.iter().take(512).all(is_text) => {
+            Rejection::new("the file is text, not a WebAssembly component", build)
+        }
+        _ => Rejection::new("the file is not WebAssembly", build),
+    })
 }
 
 /// Rejects components with unsupported features, by their sections.
@@ -154,29 +156,8 @@ fn check_sections(component: &[u8]) -> Result<(), Rejection> {
             Rejection::new(reason, "copy or build it again")
         })?;
         unsupported::check_section(&payload)?;
-        let Payload::ComponentCanonicalSection(functions) = payload else {
-            continue;
-        };
-        for function in functions.into_iter().flatten() {
-            match function {
-                CanonicalFunction::Lift { options, .. } | CanonicalFunction::Lower { options, .. } => {
-                    options.iter().try_for_each(check_option)?;
-                }
-                _ => {}
-            }
-        }
     }
     Ok(())
-}
-
-fn check_option(option: &CanonicalOption) -> Result<(), Rejection> {
-    match option {
-        CanonicalOption::UTF16 | CanonicalOption::CompactUTF16 => Err(Rejection::new(
-            "its strings are UTF-16",
-            "build it with a toolchain that uses UTF-8 strings (for example for Rust, Python, JavaScript, Go or C)",
-        )),
-        _ => Ok(()),
-    }
 }
 
 fn extract_wit<'a>(component: Cow<'a, [u8]>, wit_folder: Option<&Path>) -> Result<Inspected<'a>, Rejection> {
@@ -196,8 +177,8 @@ fn extract_wit<'a>(component: Cow<'a, [u8]>, wit_folder: Option<&Path>) -> Resul
         ));
     };
     unsupported::check_world(resolve, *world)?;
+    unsupported::check_strings(&component, resolve, *world)?;
     remotable::check_imports(resolve, *world)?;
-    check_interface_names(resolve, *world)?;
     let nested: Vec<_> = resolve
         .packages
         .iter()
@@ -243,34 +224,6 @@ fn documentation(resolve: &Resolve, world: WorldId) -> Docs {
     docs
 }
 
-/// Rejects a component that exports only interfaces with plain names. The component model allows them, but an importer
-/// cannot refer to them unambiguously.
-fn check_interface_names(resolve: &Resolve, world: WorldId) -> Result<(), Rejection> {
-    let exports = resolve
-        .worlds
-        .get(world)
-        .into_iter()
-        .flat_map(|world| &world.exports);
-    let mut plain = Vec::new();
-    for (key, item) in exports {
-        match (key, item) {
-            (WorldKey::Interface(_), _) | (_, WorldItem::Function(_)) => return Ok(()),
-            (WorldKey::Name(name), WorldItem::Interface { .. }) => plain.push(format!("`{name}`")),
-            (WorldKey::Name(_), WorldItem::Type { .. }) => {}
-        }
-    }
-    if plain.is_empty() {
-        return Ok(());
-    }
-    Err(Rejection::new(
-        format!(
-            "it exports {} under a plain name; handlers are called by interfaces that belong to a package",
-            plain.join(", ")
-        ),
-        "declare the interface in a package, and export it by its full name, as `export acme:shop/greeter;`",
-    ))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -312,18 +265,6 @@ mod tests {
     }
 
     #[test]
-    fn reports_interfaces_without_package() {
-        let text = r#"(component
-            (core module $m (func (export "f") (result i32) i32.const 7))
-            (core instance $i (instantiate $m))
-            (func $f (result u32) (canon lift (core func $i "f")))
-            (instance $o (export "f" (func $f)))
-            (export "greeter" (instance $o)))"#;
-        let reason = reason(&wat::parse_str(text).unwrap());
-        assert!(reason.contains("`greeter` under a plain name"), "{reason}");
-    }
-
-    #[test]
     fn rejects_utf16_with_remedy() {
         let utf16 = r#"(component
             (core module $m
@@ -335,5 +276,9 @@ mod tests {
                 (canon lift (core func $i "f") (memory (core memory $i "m")) (realloc (core func $i "r")) string-encoding=utf16))
             (export "f" (func $f)))"#;
         assert!(reason(&wat::parse_str(utf16).unwrap()).contains("UTF-16"));
+
+        let for_wasi = r#"(instance $i (export "f" (func $f))) (export "wasi:cli/run@0.2.0" (instance $i))"#;
+        let for_wasi = utf16.replace(r#"(export "f" (func $f))"#, for_wasi);
+        assert_eq!(reason(&wat::parse_str(for_wasi).unwrap()), "");
     }
 }

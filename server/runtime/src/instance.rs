@@ -83,7 +83,7 @@ pub(super) struct FinishedCall {
 
 impl FinishedCall {
     /// Creates the result of a call that ended without returning.
-    fn without_stages(value: Bytes, logs: Option<SpanLogs>) -> Self {
+    pub(super) fn without_stages(value: Bytes, logs: Option<SpanLogs>) -> Self {
         Self {
             value,
             stages: None,

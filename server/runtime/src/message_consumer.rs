@@ -21,7 +21,7 @@ pub fn is_consumer(interface: &InterfaceName) -> bool {
 /// Returns the interface with which a handler receives messages. If it exports several, `cleave:queue/consumer` comes
 /// first, and `wasi:cli/run` last.
 pub fn consumer_interface(artifact: &Artifact) -> Option<&InterfaceName> {
-    let functions = [on_message(), handle(), program::run()];
+    let functions = [on_message(), handle(), program::run(), program::async_run()];
     let mut exported = functions
         .iter()
         .filter_map(|function| artifact.find_function(function));
@@ -40,7 +40,7 @@ pub fn consumer_problem(handler: &HandlerName, artifact: Option<&Artifact>) -> O
         (exported, on_message_type())
     } else if let Some(exported) = artifact.find_function(&handle()) {
         (exported, handle_type())
-    } else if artifact.find_function(&program::run()).is_some() {
+    } else if consumer_interface(artifact).is_some() {
         return None;
     } else {
         return Some(format!(

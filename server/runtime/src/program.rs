@@ -54,8 +54,15 @@ pub(super) fn exit_result(error: &wasmtime::Error, call: &CallContext) -> Option
     Some(encode_exit_code(code.cast_unsigned()))
 }
 
+/// Completes the value that `run` has returned. In WIT, its error has no code.
+pub(super) fn add_exit_code(value: &mut Bytes) {
+    if **value == [1] {
+        *value = encode_exit_code(1);
+    }
+}
+
 impl Runtime {
-    /// Runs a program to its end.
+    /// Runs a program without async functions to its end.
     pub(super) async fn run_program(
         &self,
         deployed: &Arc<Deployed>,
@@ -84,10 +91,7 @@ impl Runtime {
         let outcome = Box::pin(run).await;
         match outcome {
             Ok(mut finished) => {
-                if *finished.value == [1] {
-                    // In WIT, `run` returns an error without a code.
-                    finished.value = encode_exit_code(1);
-                }
+                add_exit_code(&mut finished.value);
                 finished.measure(arrived, parsed, since);
                 checkout.end(TerminationReason::FreshPolicy);
                 Ok(Completed {

@@ -307,11 +307,11 @@ impl Runtime {
         arrived: Option<Instant>,
         mut span: Option<&mut OpenSpan>,
     ) -> Result<Completed, CallError> {
-        if let Invocation::Program(program) = invocation {
-            return Box::pin(self.run_program(deployed, program, call, arrived, span)).await;
-        }
         if let Some(pool) = &deployed.shared {
             return Box::pin(shared::call(pool, deployed, invocation, call, arrived, span)).await;
+        }
+        if let Invocation::Program(program) = invocation {
+            return Box::pin(self.run_program(deployed, program, call, arrived, span)).await;
         }
         let parsed = arrived.map(|arrived| arrived.elapsed());
         let context = CallContext::from_call(&call);

@@ -9,7 +9,7 @@
 //!   name it.
 //!
 //! Calls that had not started are assigned again. The policies `pooled` and `fresh` avoid these effects with one call
-//! at a time per instance.
+//! at a time per instance. A program always gets an instance of its own.
 
 pub(super) mod active_calls;
 mod http;
@@ -74,6 +74,8 @@ pub(super) struct InstanceSpec {
     pub(super) pre: InstancePre<StoreState>,
     /// The function for HTTP requests, if the handler serves them.
     pub(super) http: Option<HttpExport>,
+    /// True if each of its calls runs a program.
+    pub(super) is_only_program: bool,
     pub(super) executor: Arc<Executor>,
     pub(super) router: Dispatcher,
     pub(super) recorder: Arc<Recorder>,
@@ -170,7 +172,11 @@ impl SharedPool {
     /// Creates a pool that counts its instances in `stats`.
     pub(super) fn new(spec: InstanceSpec, stats: Arc<InstanceStats>, shedding: &Arc<Shedding>) -> Self {
         let limits = spec.policy.limits;
-        let policy = limits.policy.unwrap_or(InstancePolicy::Shared);
+        let policy = if spec.is_only_program {
+            InstancePolicy::Fresh
+        } else {
+            limits.policy.unwrap_or(InstancePolicy::Shared)
+        };
         let prewarm_target = PrewarmTarget::new(limits, Arc::clone(&spec.prewarm_needed));
         let concurrency = match policy {
             InstancePolicy::Shared => limits.instance_calls_max.min(limits.calls_max),
@@ -382,10 +388,33 @@ impl PoolState {
         least_loaded(slots, 0..self.concurrency)
     }
 
+    /// Chooses an instance that has had no call, as a program needs it.
+    fn choose_unused_slot(self: &Arc<Self>, slots: &mut Slots, deadline: Instant) -> Option<usize> {
+        let mut uses = slots
+            .serving
+            .iter()
+            .map(|slot| slot.state.uses.load(Ordering::Relaxed));
+        if let Some(unused) = uses.position(|uses| uses == 0) {
+            return Some(unused);
+        }
+
+        // It is retired at once, so it takes no place of those that serve.
+        if slots.serving.len() + slots.retiring >= 2 * self.instances_max {
+            return None;
+        }
+        self.cold_starts.fetch_add(1, Ordering::Relaxed);
+        self.start_instance(slots, deadline, true);
+        slots.serving.len().checked_sub(1)
+    }
+
     /// Assigns a job to an instance with free capacity, or returns it.
     fn try_assign(self: &Arc<Self>, job: Job) -> Result<(), Job> {
         let mut slots = self.slots();
-        let Some(at) = self.choose_slot(&mut slots, job.call.deadline) else {
+        let (chosen, uses_max) = match job.call.program {
+            Some(_) => (self.choose_unused_slot(&mut slots, job.call.deadline), 1),
+            None => (self.choose_slot(&mut slots, job.call.deadline), self.uses_max),
+        };
+        let Some(at) = chosen else {
             return Err(job);
         };
         let slot = &mut slots.serving[at];
@@ -409,8 +438,8 @@ impl PoolState {
                 assigned
             }
         });
-        if uses >= self.uses_max {
-            let end = if self.uses_max == 1 {
+        if uses >= uses_max {
+            let end = if uses_max == 1 {
                 TerminationReason::FreshPolicy
             } else {
                 TerminationReason::UseLimit

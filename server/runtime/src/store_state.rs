@@ -259,11 +259,16 @@ impl StoreState {
     pub(super) fn begin_call(&mut self, call: CallContext) {
         self.limiter.take_denied_growth();
         self.outgoing_http.begin_call();
-        if call.program.is_some() {
-            self.wasi = wasi_context(&self.handler, &self.stdio, &self.settings, &call);
-        }
+        self.provide_program_input(&call);
         self.call = call;
         self.is_stdio_current = false;
+    }
+
+    /// Gives the guest its arguments and its standard input, if the call runs a program.
+    pub(super) fn provide_program_input(&mut self, call: &CallContext) {
+        if call.program.is_some() {
+            self.wasi = wasi_context(&self.handler, &self.stdio, &self.settings, call);
+        }
     }
 
     /// Creates a call that the current call makes. `began` is the time at which the guest started it; `None` if that is

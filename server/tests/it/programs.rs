@@ -1,4 +1,4 @@
-//! Programs for WASI 0.1: run by `cleave run`, and by a queue.
+//! Programs for WASI 0.1 and 0.3: run by `cleave run`, and by a queue.
 
 use http::Method;
 use protocol::api::logs::LogLine;
@@ -17,7 +17,7 @@ handler = "reader"
 #[test]
 fn programs_run_by_command_and_by_queue() {
     // It prints its standard input, and fails if it has arguments.
-    let module = wat::parse_str(include_str!("../../runtime/src/tests/program.wat"));
+    let module = wat::parse_str(include_str!("../../runtime/src/tests/programs/echo.wat"));
     let module = module.expect("the module is well formed");
     for placement in ["together", "apart"] {
         let home = Home::with(&["examples/hello"])
@@ -50,5 +50,29 @@ fn programs_run_by_command_and_by_queue() {
             let is_printed = lines.iter().any(|line| line.record.message == "hello");
             is_printed.then_some(()).ok_or_else(|| format!("{lines:?}"))
         });
+    }
+}
+
+#[test]
+fn async_programs_pass_their_exit_code_to_command_and_queue() {
+    // With more than two arguments, their number is its exit code.
+    let component = wat::parse_str(include_str!("../../runtime/src/tests/programs/async.wat"));
+    let home = Home::with(&["examples/hello"]).rules(RULES).start();
+    std::fs::write(home.folder().join("reader.wasm"), component.unwrap()).unwrap();
+    home.wait_serving("reader");
+
+    for (done, is_apart) in [(1, false), (2, true)] {
+        if is_apart {
+            home.place_apart();
+        }
+        let run = ["run", "reader", "--server", &home.url(), "--"];
+        cleave(&run).ok();
+        cleave(&[&run[..], &["x"; 33]].concat()).failed(33);
+
+        let request = Req::new(Method::POST, "/api/v1/queues/letters/messages");
+        home.api
+            .send(request.json(&json!({"text": "hello"})))
+            .expect::<Value>();
+        home.wait_queue("letters", |queue| queue.done == done);
     }
 }

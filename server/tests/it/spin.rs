@@ -128,7 +128,39 @@ fn unsupported_imports_are_listed_and_only_their_calls_fail() {
 
     let call = |function| home.call("test:spin/importer", function, &json!([]));
     let problem = call("future-random").problem(502);
-    let expected = "`wasi:random/random@0.9.0`, which Cleave does not provide; use only released interfaces";
+    let expected = "Cleave does not provide it either: use only released interfaces";
     assert!(problem.detail.contains(expected), "{problem:?}");
     assert_eq!(call("random").expect::<Value>()["result"], json!(true));
+}
+
+#[test]
+fn handlers_provide_interfaces_in_the_namespaces_of_platforms() {
+    let home = Home::with(&["currency"])
+        .rules("[handler.restricted]\ninterfaces = []")
+        .start();
+    let deploy = |name: &str, component: Vec<u8>| {
+        let request = Req::new(Method::PUT, &format!("/api/v1/handlers/{name}"));
+        let response = home.api.send(request.body("application/wasm", component));
+        response.expect::<Value>();
+    };
+    let own = "wasmcloud:hello/answer@0.1.0";
+    let platforms = "wasmcloud:messaging/answer@0.2.0";
+    deploy("last", guests::relay(None, platforms));
+    deploy("middle", guests::relay(Some(platforms), own));
+    deploy("first", guests::relay(Some(own), "test:chain/first"));
+    deploy(
+        "restricted",
+        guests::relay(Some(platforms), "test:chain/restricted"),
+    );
+
+    for is_apart in [false, true] {
+        if is_apart {
+            home.place_apart();
+        }
+        let reply = home.call("test:chain/first", "count", &json!([]));
+        assert_eq!(reply.expect::<Value>()["result"], json!(3));
+        let denied = home.call("test:chain/restricted", "count", &json!([]));
+        let problem = denied.problem(502);
+        assert!(problem.detail.contains("is not in `interfaces`"), "{problem:?}");
+    }
 }

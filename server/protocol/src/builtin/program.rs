@@ -11,11 +11,27 @@ use crate::value::{Reader, Value, ValueError};
 
 /// Name of the interface that programs export.
 pub const RUN: &str = "wasi:cli/run@0.2.0";
+/// The same in WASI 0.3, where the function is async.
+const ASYNC_RUN: &str = "wasi:cli/run@0.3.0";
 
 /// Returns the function of [`RUN`].
 pub fn run() -> FunctionPath {
-    let interface = InterfaceName::parse(RUN).expect("the constant is an interface name");
+    run_of(RUN)
+}
+
+/// Returns the same function in WASI 0.3.
+pub fn async_run() -> FunctionPath {
+    run_of(ASYNC_RUN)
+}
+
+fn run_of(interface: &str) -> FunctionPath {
+    let interface = InterfaceName::parse(interface).expect("the constant is an interface name");
     FunctionPath::new(interface, "run")
+}
+
+/// Returns true if an interface is that of [`async_run`].
+pub fn is_async_run(interface: &InterfaceName) -> bool {
+    interface.is_compatible_with(&async_run().interface)
 }
 
 /// Returns true if an interface is [`RUN`], in any version.

@@ -86,6 +86,13 @@ impl CompatCheck<'_> {
             .filter(|(name, _)| self.serving.contains_key(*name));
         for (importer, artifact) in served {
             for import in handler_imports(artifact).filter(|import| service(&providers, import).is_none()) {
+                let before = self
+                    .before
+                    .served_by
+                    .get(&(importer.clone(), import.name.clone()));
+                if before.is_none() && import.alternative.is_some() {
+                    continue;
+                }
                 let missing_functions = |name: &HandlerName| {
                     artifacts.get(name).map_or_else(
                         || all_functions_missing(import),
@@ -106,10 +113,6 @@ impl CompatCheck<'_> {
                 if is_served && !callee.is_some_and(is_new) {
                     continue;
                 }
-                let before = self
-                    .before
-                    .served_by
-                    .get(&(importer.clone(), import.name.clone()));
                 let blamed = [Some(importer), callee, before]
                     .into_iter()
                     .flatten()

@@ -393,3 +393,93 @@ fn root_handler_must_keep_http() {
         "{refused:?}"
     );
 }
+
+#[test]
+fn import_is_unsupported_only_if_it_is_a_platforms_and_nobody_has_it() {
+    let own = "wasmcloud:hello/greet@0.1.0";
+    let platforms = "wasmcloud:messaging/consumer@0.2.0";
+    let kinds = |handlers: &Artifacts| {
+        let app = name("app");
+        let imports = crate::describe::imports(&app, &handlers[&app], &resolve(handlers, &BTreeMap::new()));
+        Vec::from_iter(imports.iter().map(|import| import.kind))
+    };
+
+    let mut handlers = known([("app", needs(&[own, platforms], &[CART]))]);
+    let resolution = resolve(&handlers, &BTreeMap::new());
+    let missing = resolution.missing[&name("app")].iter();
+    assert_eq!(
+        Vec::from_iter(missing.map(|missing| missing.interface.as_str())),
+        [own]
+    );
+    assert_eq!(kinds(&handlers), [ImportKind::Handler, ImportKind::Unsupported]);
+
+    handlers.insert(name("provider"), exports(&[own, platforms]));
+    let resolution = resolve(&handlers, &BTreeMap::new());
+    for import in [own, platforms] {
+        assert_eq!(served_by(&resolution, "app", import).as_deref(), Some("provider"));
+    }
+    assert_eq!(kinds(&handlers), [ImportKind::Handler; 2]);
+}
+
+#[test]
+fn new_version_may_add_an_unsupported_import_but_not_take_a_provider() {
+    let platforms = "wasi:nn/graph@0.2.0";
+    let rejected = |serving: &Artifacts, newer: Artifacts| {
+        let rejected = compat::incompatible_versions(serving, &newer, &BTreeMap::new(), &name("root"));
+        Vec::from_iter(rejected.into_keys())
+    };
+    let importer = || ("app", needs(&[platforms], &[CART]));
+
+    assert_eq!(
+        rejected(&known([("app", exports(&[CART]))]), known([importer()])),
+        []
+    );
+    let serving = known([importer(), ("models", exports(&[platforms]))]);
+    assert_eq!(
+        rejected(&serving, known([("models", exports(&[EMAIL]))])),
+        [name("models")]
+    );
+}
+
+#[test]
+fn export_that_cannot_be_served_is_left_out_with_a_warning() {
+    let old_http = "wasi:http/incoming-handler@0.2.0-rc-2023-10-18";
+    let app = exports(&[old_http, "fermyon:spin/inbound-http", "greeter", CART]);
+    assert!(!app.http);
+    let served = app.exports.iter().map(|export| export.name.as_str());
+    assert_eq!(Vec::from_iter(served), ["cleave:handler/greeter", CART]);
+
+    let handlers = known([("app", app), ("other", exports(&["greeter"]))]);
+    let resolution = resolve(&handlers, &BTreeMap::new());
+    let warned = warnings(&resolution, "app");
+    assert!(
+        warned.contains(old_http) && warned.contains("Spin's old HTTP"),
+        "{warned}"
+    );
+    assert_eq!(warnings(&resolution, "other"), "");
+}
+
+#[tokio::test]
+async fn resources_between_handlers_get_the_command_that_composes_them() {
+    // Only the runtime's linker knows that the host lacks `wasi:http/handler`.
+    let harness = crate::tests::Harness::without_router();
+    let session =
+        r#"(export "session" (type $session (sub resource))) (export "open" (func (result (own $session))))"#;
+    let importing = |interface: &str| {
+        let text = format!(
+            r#"(component (import "{interface}" (instance {session}))
+                (core module $m (func (export "f"))) (core instance $c (instantiate $m))
+                (func (export "f") (canon lift (core func $c "f"))))"#
+        );
+        harness.runtime.compile(&wat::parse_str(text).unwrap()).unwrap().0
+    };
+
+    let rejection = crate::inspect::check_servable(&importing("acme:auth/sessions")).unwrap_err();
+    assert!(rejection.remedy.contains("wac plug"), "{rejection}");
+    for interface in ["wasmcloud:hello/sessions", "wasi:http/handler@0.3.0"] {
+        let app = importing(interface);
+        crate::inspect::check_servable(&app).unwrap();
+        let resolution = resolve(&known([("app", app)]), &BTreeMap::new());
+        assert!(warnings(&resolution, "app").contains("wac plug"), "{interface}");
+    }
+}

@@ -1,7 +1,7 @@
 //! Imports that Cleave does not have: their alternatives, and the functions that stand in for them.
 //!
 //! Toolchains import all interfaces of their platform, also those that a component never calls. So such an import is
-//! linked, and only a call to it fails. Interfaces outside the namespaces of [`ALTERNATIVES`] belong to handlers.
+//! linked, and only a call to it fails. One with plain values goes to the router, because a handler may provide it.
 
 use std::future::pending;
 
@@ -11,7 +11,7 @@ use wasmtime::component::types::{ComponentFunc, ComponentItem};
 use wasmtime::component::{Linker, ResourceType};
 
 use super::{Capability, is_capability, linker_for};
-use crate::artifact::Artifact;
+use crate::artifact::{Artifact, COMPOSE_IMPORT_REMEDY};
 use crate::failure;
 use crate::shared::active_calls;
 use crate::store_state::StoreState;
@@ -28,17 +28,20 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("fermyon:spin/variables", SETTINGS),
     ("fermyon:spin/", CLIENT_LIBRARY),
     ("spin:key-value/", STATE),
+    ("spin:llm/", MODEL_SERVER),
+    ("spin:mqtt/", CLIENT_LIBRARY),
+    ("spin:mysql/", CLIENT_LIBRARY),
     ("spin:postgres/", SQL),
+    ("spin:redis/", CLIENT_LIBRARY),
     ("spin:sqlite/", SQL),
     ("spin:variables/", SETTINGS),
-    ("spin:", CLIENT_LIBRARY),
     ("wasmcloud:bus/", "import the interface of the other handler"),
     ("wasmcloud:messaging/", MESSAGES),
     ("wasmcloud:postgres/", SQL),
     ("wasmcloud:secrets/", SETTINGS),
-    ("wasmcloud:", CLIENT_LIBRARY),
     ("wasi:blobstore/", "build it with version 0.2.0-draft"),
     ("wasi:config/", SETTINGS),
+    ("wasi:http/handler@0.3", COMPOSE_IMPORT_REMEDY),
     ("wasi:keyvalue/", STATE),
     ("wasi:logging/", "build it with version 0.1.0-draft"),
     ("wasi:messaging/", MESSAGES),
@@ -47,6 +50,8 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("wasi:tls/", HTTP),
     ("wasi:", "use only released interfaces of WASI 0.2 or 0.3"),
 ];
+/// Namespaces that have both the interfaces of a platform and those of its users.
+const SHARED_NAMESPACES: [&str; 2] = ["spin:", "wasmcloud:"];
 const CLIENT_LIBRARY: &str = "use a client library for TCP, and grant its server in `sockets`";
 const HTTP: &str = "use `wasi:http/outgoing-handler`";
 const MESSAGES: &str = "use `wasi:messaging/producer@0.2.0-draft`, or `cleave:queue/queue`";
@@ -60,10 +65,34 @@ const ESSENTIAL: [&str; 3] = ["wasi:http/types", "wasi:io/", "wasi:messaging/typ
 /// The maximum number of imports that do not match the host's interface. A component with more is rejected.
 const MISMATCHES_MAX: usize = 32;
 
-/// Returns `None` for an interface of no platform, which a handler can provide.
+/// Returns what to use instead of an interface, if it is known as one of a platform.
 pub(crate) fn alternative(interface: &str) -> Option<&'static str> {
     let mut entries = ALTERNATIVES.iter();
     entries.find_map(|(start, remedy)| interface.starts_with(start).then_some(*remedy))
+}
+
+/// Returns true if a platform may have this interface, so that a component may import it without ever calling it.
+pub(crate) fn is_of_platform(interface: &str) -> bool {
+    alternative(interface).is_some() || SHARED_NAMESPACES.iter().any(|start| interface.starts_with(start))
+}
+
+/// Returns a warning for each unsupported import that a component probably needs: another component has it.
+pub(crate) fn composition_warnings(artifact: &Artifact) -> impl Iterator<Item = String> {
+    let imports = artifact.imports.iter();
+    imports
+        .filter(|import| import.kind == ImportKind::Unsupported && !import.functions.is_empty())
+        .filter(|import| remedy(import.name.as_str()) == COMPOSE_IMPORT_REMEDY)
+        .map(|import| {
+            format!(
+                "its calls of `{}` fail, because resources and streams cannot be passed between handlers; \
+                 {COMPOSE_IMPORT_REMEDY}",
+                import.name
+            )
+        })
+}
+
+fn remedy(interface: &str) -> &'static str {
+    alternative(interface).unwrap_or(COMPOSE_IMPORT_REMEDY)
 }
 
 pub(super) struct Unsupported;
@@ -137,7 +166,7 @@ fn define_failure(
     function: &ComponentFunc,
 ) -> wasmtime::Result<()> {
     let how = if is_capability(interface) { " in this form" } else { "" };
-    let remedy = alternative(interface).unwrap_or_default();
+    let remedy = remedy(interface);
     let reason = format!("it calls `{name}` of `{interface}`, which Cleave does not provide{how}; {remedy}");
     let mut instance = linker.instance(interface)?;
     if !function.async_() {

@@ -26,11 +26,16 @@ pub(crate) fn has_released_version(interface: &str) -> bool {
     range.is_ok_and(|range| range.ends_with("@0.2") || range.ends_with("@0.3"))
 }
 
+/// Returns true if an interface belongs to the base of WASI, in a version that wasmtime implements.
+pub(crate) fn is_base_interface(interface: &str) -> bool {
+    PACKAGES.iter().any(|package| interface.starts_with(package)) && has_released_version(interface)
+}
+
 pub(super) struct Wasi;
 
 impl Capability for Wasi {
     fn serves(&self, interface: &str) -> bool {
-        PACKAGES.iter().any(|package| interface.starts_with(package)) && has_released_version(interface)
+        is_base_interface(interface)
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {

@@ -8,7 +8,7 @@ use protocol::InterfaceName;
 use wit_parser::{Docs, Resolve, TypeDefKind, TypeId, TypeOwner, WorldId, WorldItem};
 
 use super::contract::{docs, plain_functions};
-use crate::artifact::PLAIN_FUNCTIONS;
+use crate::artifact::{PLAIN_FUNCTIONS, served_name};
 
 /// Returns the interfaces that a world exports, except those of `wasi`.
 pub(super) fn interfaces(resolve: &Resolve, world: WorldId) -> Vec<Arc<Interface>> {
@@ -18,7 +18,8 @@ pub(super) fn interfaces(resolve: &Resolve, world: WorldId) -> Vec<Arc<Interface
         if let WorldItem::Interface { id, .. } = item {
             let interface = &resolve.interfaces[*id];
             let functions = interface.functions.values().collect();
-            exported.push((resolve.name_world_key(key), docs(&interface.docs), functions));
+            let name = served_name(&resolve.name_world_key(key));
+            exported.push((name, docs(&interface.docs), functions));
         }
     }
     exported.retain(|(name, _, functions)| !name.starts_with("wasi:") && !functions.is_empty());

@@ -4,8 +4,8 @@
 use cleave_core::rejection::Rejection;
 use wit_parser::{Function, Resolve, Type, TypeDefKind, WorldId, WorldItem};
 
-use super::PLAIN_VALUES_REMEDY;
-use crate::host::unsupported::alternative;
+use crate::artifact::COMPOSE_IMPORT_REMEDY;
+use crate::host::unsupported::is_of_platform;
 
 /// The maximum depth of nested types. WIT has no recursive types, but a file may contain very deep ones.
 const DEPTH_MAX: usize = 64;
@@ -19,7 +19,7 @@ pub(super) fn check_imports(resolve: &Resolve, world: WorldId) -> Result<(), Rej
         let WorldItem::Interface { id, .. } = item else {
             continue;
         };
-        let name = resolve.id_of(*id).filter(|name| alternative(name).is_none());
+        let name = resolve.id_of(*id).filter(|name| !is_of_platform(name));
         let (Some(name), Some(interface)) = (name, resolve.interfaces.get(*id)) else {
             continue;
         };
@@ -31,7 +31,7 @@ pub(super) fn check_imports(resolve: &Resolve, world: WorldId) -> Result<(), Rej
                          to another",
                         function.name
                     ),
-                    PLAIN_VALUES_REMEDY,
+                    COMPOSE_IMPORT_REMEDY,
                 ));
             }
         }

@@ -4,11 +4,11 @@
 //! that Cleave does not have is no reason: see `host/unsupported.rs`.
 
 use cleave_core::rejection::Rejection;
-use wasmparser::{Payload, TypeRef};
+use wasmparser::{CanonicalFunction, CanonicalOption, Parser, Payload, TypeRef};
 use wit_parser::{Resolve, WorldId, WorldItem};
 
-use crate::artifact::Artifact;
-use crate::host::wasi::has_released_version;
+use crate::artifact::{Artifact, unserved};
+use crate::host::wasi::is_base_interface;
 
 /// Rejects a section of a core module that needs threads.
 pub(super) fn check_section(section: &Payload<'_>) -> Result<(), Rejection> {
@@ -34,7 +34,7 @@ fn has_shared_memory(section: &Payload<'_>) -> bool {
     }
 }
 
-/// Rejects an imported function without an interface, and an HTTP handler of an unknown version.
+/// Rejects an imported function without an interface, and a world whose exports cannot be served.
 pub(super) fn check_world(resolve: &Resolve, world: WorldId) -> Result<(), Rejection> {
     let Some(world) = resolve.worlds.get(world) else {
         return Ok(());
@@ -43,18 +43,57 @@ pub(super) fn check_world(resolve: &Resolve, world: WorldId) -> Result<(), Rejec
         if let WorldItem::Function(function) = item {
             return Err(Rejection::new(
                 format!("it imports the function `{}` without an interface", function.name),
-                "import the interface that has it, so that another handler can export the same one",
+                "import an interface that has it, or compose it with the component that exports the function: \
+                 `wac plug IMPORTER.wasm --plug EXPORTER.wasm -o both.wasm`",
             ));
         }
     }
-    let mut exports = world.exports.keys().map(|key| resolve.name_world_key(key));
-    match exports.find(|name| name.starts_with("wasi:http/") && !has_released_version(name)) {
-        None => Ok(()),
-        Some(name) => Err(Rejection::new(
-            format!("it exports `{name}`, and Cleave does not have this version"),
-            "build it with tools for a released version of WASI 0.2 or 0.3",
-        )),
+
+    // Such a module also has an empty `main`, which is not what it is for.
+    let names = Vec::from_iter(world.exports.keys().map(|key| resolve.name_world_key(key)));
+    let old_http = names.iter().find(|name| unserved::is_old_spin_http(name));
+    if let Some(name) = old_http.filter(|_| !names.iter().any(|name| name.starts_with("wasi:http/"))) {
+        return Err(unserved::old_spin_http(name));
     }
+
+    let reasons = world.exports.values().zip(&names).map(|(item, name)| match item {
+        WorldItem::Interface { .. } => unserved::reason(name),
+        WorldItem::Function(_) | WorldItem::Type { .. } => None,
+    });
+    let reasons = reasons.collect::<Option<Vec<_>>>().unwrap_or_default();
+    reasons.into_iter().next().map_or(Ok(()), Err)
+}
+
+/// Rejects a component with UTF-16 strings, unless only Wasmtime gets them: Cleave's own encoding reads UTF-8.
+pub(super) fn check_strings(component: &[u8], resolve: &Resolve, world: WorldId) -> Result<(), Rejection> {
+    let world = &resolve.worlds[world];
+    let keys = world.imports.keys().chain(world.exports.keys());
+    let is_only_wasi = keys
+        .map(|key| resolve.name_world_key(key))
+        .all(|name| name.starts_with("wasi:http/") || is_base_interface(&name));
+    if is_only_wasi || !uses_utf16(component) {
+        return Ok(());
+    }
+    Err(Rejection::new(
+        "its strings are UTF-16",
+        "build it with a toolchain that uses UTF-8 strings (for example for Rust, Python, JavaScript, Go or C)",
+    ))
+}
+
+fn uses_utf16(component: &[u8]) -> bool {
+    let is_utf16 = |option| matches!(option, CanonicalOption::UTF16 | CanonicalOption::CompactUTF16);
+    let mut payloads = Parser::new(0).parse_all(component).map_while(Result::ok);
+    payloads.any(|payload| {
+        let Payload::ComponentCanonicalSection(functions) = payload else {
+            return false;
+        };
+        functions.into_iter().flatten().any(|function| match function {
+            CanonicalFunction::Lift { options, .. } | CanonicalFunction::Lower { options, .. } => {
+                options.iter().copied().any(is_utf16)
+            }
+            _ => false,
+        })
+    })
 }
 
 /// Explains why the engine could not link a component. `error` is the engine's own message.
@@ -108,6 +147,13 @@ mod tests {
         }
         let old = "wasi:http/handler@0.3.0-rc-2026-01-06";
         assert!(exporting(old).contains(&format!("it exports `{old}`")));
+    }
+
+    #[test]
+    fn old_http_interface_of_spin_is_named_also_beside_a_main() {
+        let text = r#"(component (instance $i)
+            (export "wasi:cli/run@0.2.0" (instance $i)) (export "fermyon:spin/inbound-http" (instance $i)))"#;
+        assert!(rejection(text).contains("Spin's old HTTP interface"));
     }
 
     #[test]

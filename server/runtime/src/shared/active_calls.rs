@@ -143,6 +143,15 @@ pub(crate) fn select_printing_call(guest: &mut StoreState) {
     }
 }
 
+/// Selects the call of a store that runs a program, and returns it. Such a store has no other call.
+pub(super) fn select_program(guest: &mut StoreState) -> Option<CallId> {
+    select_printing_call(guest);
+    guest
+        .active_calls
+        .current
+        .filter(|_| guest.call.program.is_some())
+}
+
 /// Returns the time until which a function may block a shared store: the deadline of its call, or the last of all
 /// deadlines if the call is not known. Returns `None` for other stores, whose calls end by themselves.
 pub(crate) fn blocking_deadline(guest: &StoreState) -> Option<MovingDeadline> {

@@ -25,6 +25,7 @@ use crate::codec::timing;
 use crate::failure;
 use crate::instance::{FinishedCall, stages};
 use crate::instance_stats::TerminationReason;
+use crate::program;
 use crate::store_state::{CallContext, CallName, StoreState};
 
 /// The number of ticks for which a guest may run after its call has ended. Returning takes much less.
@@ -358,7 +359,7 @@ fn end_killed(pool: &PoolState, guest: &mut StoreState, taken: Option<&wasmtime:
     }
 }
 
-/// Fails all active calls of a store that ended with an error.
+/// Fails all active calls of a store that ended with an error, unless that is the exit of its program.
 fn end_all(
     pool: &PoolState,
     id: u64,
@@ -368,9 +369,21 @@ fn end_all(
     let handler = &pool.spec.handler;
     let running = active_calls::running_call(&mut store.as_context_mut()).unwrap_or_default();
     let guest = store.data_mut();
-    let culprit = guest.active_calls.culprit.or(running);
+    let culprit = active_calls::select_program(guest)
+        .or(guest.active_calls.culprit)
+        .or(running);
     active_calls::switch_to(guest, culprit);
     guest.end_call();
+
+    if let Some(exit_code) = program::exit_result(error, &guest.call) {
+        for (_, mut run) in active_calls::take_all(guest) {
+            let logs = run.call.trace.sampled.then(|| std::mem::take(&mut run.call.logs));
+            let finished = FinishedCall::without_stages(exit_code.clone(), logs);
+            send_result(run, Ok(finished), None, false);
+        }
+        return TerminationReason::FreshPolicy;
+    }
+
     let named = culprit.and_then(|call| guest.active_calls.get_mut(call));
     let what = named.map_or_else(
         || "a task without a call".to_owned(),

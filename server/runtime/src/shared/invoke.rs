@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use cleave_core::dispatch::{Call, check_result};
 use cleave_core::telemetry::OpenSpan;
 use protocol::{CallError, ErrorCode};
@@ -16,6 +17,7 @@ use crate::artifact::ExportedFunction;
 use crate::deployed::Deployed;
 use crate::failure;
 use crate::invocation::Invocation;
+use crate::program;
 use crate::serve::{Completed, add_logs, handler_unloaded};
 use crate::store_state::CallContext;
 
@@ -34,7 +36,12 @@ pub(crate) async fn call(
     let index = invocation.function_index().ok_or_else(handler_unloaded)?;
     let function = deployed.function(index).ok_or_else(handler_unloaded)?;
     let returns_result = function.ty.returns_result();
+    let mut input = None;
     let args = match invocation {
+        Invocation::Program(program) => {
+            input = Some(program.input);
+            JobArguments::Encoded(Bytes::new())
+        }
         Invocation::Message(_, message) => JobArguments::Message(Box::new(message)),
         _ => checked_arguments(function, &call)?,
     };
@@ -43,10 +50,15 @@ pub(crate) async fn call(
     let start = || {
         let work = JobWork::Function {
             index: function.index,
-            results: function.ty.result_slots(),
+            // In the guest, the result of a program has no exit code.
+            results: if input.is_some() { 1 } else { function.ty.result_slots() },
             args: args.clone(),
         };
-        (CallContext::from_call(&call), work)
+        let context = CallContext {
+            program: input.clone(),
+            ..CallContext::from_call(&call)
+        };
+        (context, work)
     };
     let EndedCall {
         outcome,
@@ -58,6 +70,9 @@ pub(crate) async fn call(
         add_logs(span, context.logs);
     }
     let mut finished = outcome?;
+    if input.is_some() {
+        program::add_exit_code(&mut finished.value);
+    }
     check_result(&call.function, &finished.value)?;
     finished.measure(arrived, parsed, since);
     Ok(Completed {

@@ -40,6 +40,7 @@ impl<'a> StartedJob<'a> {
         let stopwatch = started_at.map(|_| Arc::new(Stopwatch::default()));
         let started = match job.work {
             JobWork::Function { index, results, args } => accessor.with(|mut access| {
+                access.data_mut().provide_program_input(&job.call);
                 let export = instance
                     .get_func(access.as_context_mut(), index)
                     .ok_or_else(|| wasmtime::format_err!("it has no such function"))?;

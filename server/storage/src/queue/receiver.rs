@@ -13,6 +13,8 @@ pub enum Receiver {
     IncomingHandler,
     /// `run` of `wasi:cli/run`. The message is the standard input of the program.
     Program,
+    /// The same in WASI 0.3.
+    AsyncProgram,
 }
 
 impl Receiver {
@@ -21,7 +23,7 @@ impl Receiver {
         match self {
             Self::Consumer => queue::decode_outcome(result).ok()?.err(),
             Self::IncomingHandler => messaging::decode_outcome(result).ok()?.err(),
-            Self::Program => {
+            Self::Program | Self::AsyncProgram => {
                 let code = decode_exit_code(result).ok()?;
                 Some(format!("the program ended with exit code {code}"))
             }

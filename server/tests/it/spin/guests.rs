@@ -150,3 +150,27 @@ pub(super) fn importer() -> Vec<u8> {
     );
     wat::parse_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"))
 }
+
+/// Builds a component whose `count` returns one more than that of its import, or 1.
+pub(super) fn relay(import: Option<&str>, export: &str) -> Vec<u8> {
+    let next = match import {
+        Some(import) => format!(
+            r#"(import "{import}" (instance $next (export "count" (func (result u32)))))
+            (core func $count (canon lower (func $next "count")))
+            (core instance $next (export "count" (func $count)))"#
+        ),
+        None => r#"(core module $none (func (export "count") (result i32) (i32.const 0)))
+            (core instance $next (instantiate $none))"#
+            .to_owned(),
+    };
+    let text = format!(
+        r#"(component {next}
+        (core module $m (import "next" "count" (func $count (result i32)))
+            (func (export "count") (result i32) (i32.add (call $count) (i32.const 1))))
+        (core instance $c (instantiate $m (with "next" (instance $next))))
+        (func $count (result u32) (canon lift (core func $c "count")))
+        (instance $i (export "count" (func $count)))
+        (export "{export}" (instance $i)))"#
+    );
+    wat::parse_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"))
+}

@@ -116,6 +116,8 @@ impl Mounts {
     }
 
     pub(super) fn set_size(&mut self, of: &Descriptor, size: u64) -> io::Result<()> {
+        // No quota could allow it, so raising one would not help.
+        i64::try_from(size).map_err(|_| Errno::FBIG)?;
         let cost = growth(&file(of).metadata()?, size);
         self.change(of, "", cost, 0, || file(of).set_len(size))
     }

@@ -42,7 +42,8 @@ pub(super) fn gate() -> Vec<u8> {
         (import "test:math/math@0.1.0" (instance $math
             (export "double" (func async (param "x" u32) (result u32)))))
         (import "test:old/old@0.1.0" (instance $old (export "double" (func (param "x" u32) (result u32)))))
-        (import "spin:redis/redis@3.0.0" (instance $redis (export "ping" (func async))))
+        (import "spin:redis/redis@3.0.0" (instance $redis
+            (export "connection" (type (sub resource))) (export "ping" (func async))))
         (core module $memory (memory (export "m") 1))
         (core instance $memory (instantiate $memory))
         (core func $return (canon task.return (result u32)))

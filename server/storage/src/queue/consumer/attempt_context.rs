@@ -38,6 +38,7 @@ pub(in crate::queue) struct AttemptContext {
     on_message: Arc<FunctionPath>,
     handle: Arc<FunctionPath>,
     run: Arc<FunctionPath>,
+    async_run: Arc<FunctionPath>,
     /// Numbers of conflicts since the last try that counted, by message.
     conflicts: Mutex<HashMap<MessageId, u32>>,
 }
@@ -65,6 +66,7 @@ impl AttemptContext {
             on_message: Arc::new(on_message()),
             handle: Arc::new(wasi_messaging::handle()),
             run: Arc::new(program::run()),
+            async_run: Arc::new(program::async_run()),
             overrides: Overrides::default(),
             conflicts: Mutex::default(),
             queues,
@@ -111,6 +113,7 @@ impl AttemptContext {
                     Receiver::Consumer => (&self.on_message, self.to_message(lease)),
                     Receiver::IncomingHandler => (&self.handle, self.to_wasi_message(lease)),
                     Receiver::Program => (&self.run, to_program_input(lease)),
+                    Receiver::AsyncProgram => (&self.async_run, to_program_input(lease)),
                 };
                 (Some(handler), Arc::clone(function), args)
             }
@@ -135,6 +138,8 @@ impl AttemptContext {
             Receiver::IncomingHandler
         } else if *called == *self.run {
             Receiver::Program
+        } else if *called == *self.async_run {
+            Receiver::AsyncProgram
         } else {
             Receiver::Consumer
         }

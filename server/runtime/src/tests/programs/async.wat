@@ -1,0 +1,50 @@
+;; A program for WASI 0.3. Without arguments it succeeds, with one it fails, with two it traps, and with more their number
+;; is its exit code. It ends with 99 if its instance was used before. As in Rust, the `run` of WASI 0.2 only traps.
+(component
+    (import "wasi:cli/exit@0.3.0" (instance $exit (export "exit-with-code" (func (param "status-code" u8)))))
+    (import "wasi:cli/environment@0.3.0" (instance $environment (export "get-arguments" (func (result (list string))))))
+    (core module $allocator
+        (memory (export "memory") 1)
+        (global $next (mut i32) (i32.const 0))
+        (func (export "allocate") (param i32 i32 i32 i32) (result i32)
+            (global.set $next (i32.add (global.get $next) (i32.const 256)))
+            (global.get $next)))
+    (core instance $allocator (instantiate $allocator))
+    (core func $exit (canon lower (func $exit "exit-with-code")))
+    (core func $arguments (canon lower (func $environment "get-arguments")
+        (memory (core memory $allocator "memory")) (realloc (core func $allocator "allocate"))))
+    (core func $return (canon task.return (result (result))))
+
+    (core module $m
+        (import "" "memory" (memory 1))
+        (import "" "exit" (func $exit (param i32)))
+        (import "" "arguments" (func $arguments (param i32)))
+        (import "" "return" (func $return (param i32)))
+        (global $uses (mut i32) (i32.const 0))
+        (func $use (export "use") (result i32)
+            (global.set $uses (i32.add (global.get $uses) (i32.const 1)))
+            (global.get $uses))
+        (func (export "run") (result i32) (local $count i32)
+            (if (i32.gt_u (call $use) (i32.const 1)) (then (call $exit (i32.const 99))))
+            (call $arguments (i32.const 0))
+            (local.set $count (i32.sub (i32.load (i32.const 4)) (i32.const 1)))
+            (if (i32.eq (local.get $count) (i32.const 2)) (then unreachable))
+            (if (i32.gt_u (local.get $count) (i32.const 2)) (then (call $exit (local.get $count))))
+            (call $return (local.get $count))
+            (i32.const 0))
+        (func (export "callback") (param i32 i32 i32) (result i32) unreachable)
+        (func (export "main") (result i32) unreachable))
+    (core instance $core (instantiate $m (with "" (instance
+        (export "memory" (memory $allocator "memory")) (export "exit" (func $exit))
+        (export "arguments" (func $arguments)) (export "return" (func $return))))))
+
+    (func $main (result (result)) (canon lift (core func $core "main")))
+    (instance $old (export "run" (func $main)))
+    (export "wasi:cli/run@0.2.0" (instance $old))
+    (type $async (func async (result (result))))
+    (func $run (type $async) (canon lift (core func $core "run") async (callback (core func $core "callback"))))
+    (instance $new (export "run" (func $run)))
+    (export "wasi:cli/run@0.3.0" (instance $new))
+    (func $use (result u32) (canon lift (core func $core "use")))
+    ;; more exports
+)
