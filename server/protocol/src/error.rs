@@ -75,6 +75,9 @@ pub struct CallError {
     /// True if the call never left this process. It is not sent, because it does not apply to the receiver's call.
     #[serde(skip)]
     pub unsent: bool,
+    /// True if the callee's node was being drained when the call lost it, so the callee is not to blame. Not sent either.
+    #[serde(skip)]
+    pub cut_by_drain: bool,
 }
 
 impl CallError {
@@ -86,6 +89,7 @@ impl CallError {
             message: truncate_middle(message.into()),
             detail: None,
             unsent: false,
+            cut_by_drain: false,
         }
     }
 

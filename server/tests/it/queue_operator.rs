@@ -222,15 +222,18 @@ impl Operator {
     }
 
     fn restart(&mut self) {
-        // An interrupted attempt would use up the only try.
+        if self.random.random() {
+            self.home.interrupt();
+            self.home.restart();
+            self.home.wait_queue("jobs", |queue| !queue.uncounted);
+            return;
+        }
+
+        // An attempt that a crash interrupts would use up the only try.
         self.pause(true);
         self.home
             .wait_queue("jobs", |queue| queue.leased == 0 && !queue.uncounted);
-        if self.random.random() {
-            self.home.kill();
-        } else {
-            self.home.interrupt();
-        }
+        self.home.kill();
 
         self.home.restart();
         self.home

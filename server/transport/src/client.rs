@@ -187,22 +187,26 @@ impl PeerClient {
             side_connection,
             ..
         } = &open_call;
-        Ok(match answered {
-            Ok(outcome) => outcome,
+        let lost = match answered {
+            Ok(outcome) => return Ok(outcome),
             Err(FrameIoError::ConnectionLost(lost)) => {
-                return Box::pin(connection_lost_error(
+                Box::pin(connection_lost_error(
                     connection,
                     side_connection.as_deref(),
                     &lost,
                 ))
-                .await;
+                .await?
             }
             Err(FrameIoError::Reset) => Err(CallError::new(
                 ErrorCode::Unreachable,
                 format!("node `{}` cancelled the call", self.peer.node),
             )),
-            Err(FrameIoError::Malformed(error)) => Err(self.reject_malformed(&open_call, &error)),
-        })
+            Err(FrameIoError::Malformed(error)) => return Ok(Err(self.reject_malformed(&open_call, &error))),
+        };
+        Ok(lost.map_err(|error| CallError {
+            cut_by_drain: connection.is_peer_draining(),
+            ..error
+        }))
     }
 
     /// Opens a stream on a connection that accepts calls. An error means that nothing was sent.

@@ -30,6 +30,7 @@ pub fn redact_error(secrets: &Secrets, error: CallError) -> CallError {
     // The constructors keep the limits of the texts, which placeholders can make longer.
     let redacted = CallError {
         unsent: error.unsent,
+        cut_by_drain: error.cut_by_drain,
         ..CallError::new(error.code, secrets.redact(&error.message))
     };
     match &error.detail {

@@ -27,6 +27,8 @@ pub(super) enum FakeBehavior {
     Fail(ErrorCode),
     /// Fails as if the node was not reached.
     Unsent,
+    /// Its node is drained before the call ends.
+    CutByDrain,
     /// Waits until the test opens the gate.
     Slow,
     Hang,
@@ -78,6 +80,10 @@ impl FakeHandler {
                 ..Reply::new(Bytes::from_static(value))
             }),
             FakeBehavior::Fail(code) => Err(CallError::new(code, "on purpose")),
+            FakeBehavior::CutByDrain => Err(CallError {
+                cut_by_drain: true,
+                ..CallError::new(ErrorCode::Unreachable, "closed by peer")
+            }),
             FakeBehavior::Unsent => Err(CallError::new(ErrorCode::Unreachable, "node unreachable").unsent()),
             FakeBehavior::Slow => {
                 self.gate.acquire().await.unwrap().forget();

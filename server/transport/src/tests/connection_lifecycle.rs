@@ -303,8 +303,14 @@ async fn drain_timeout_reports_remaining_calls() {
         _ = &mut waiting => panic!("the call must not end yet"),
         began = with_watchdog(cart.handler.started_waits.acquire()) => began.unwrap().forget(),
     }
-    let drained = async { cart.quic.drain(Duration::from_millis(1)).await };
+    let drained = async {
+        let drained = cart.quic.finish_calls(Duration::from_millis(1)).await;
+        while client.dispatch(call("echo", "")).await.is_ok() {}
+        cart.quic.close().await;
+        drained
+    };
     let (waited, drained) = with_watchdog(async { tokio::join!(&mut waiting, drained) }).await;
+    assert!(waited.as_ref().is_err_and(|error| error.cut_by_drain));
     assert_eq!(error_code(waited), ErrorCode::Unreachable);
     assert!(matches!(
         drained,

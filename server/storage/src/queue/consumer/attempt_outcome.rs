@@ -29,7 +29,7 @@ pub(super) enum AttemptOutcome {
     Conflict(LastError, Duration),
     /// The lease ended during the attempt. The new holder settles the message.
     LeaseLost,
-    /// The node has stopped the attempt for its shutdown. It does not count.
+    /// This node or that of the handler has stopped the attempt for its shutdown. It does not count.
     Interrupted,
 }
 
@@ -53,6 +53,7 @@ impl AttemptOutcome {
             Err(error) if did_not_run(&error, lease.handler.as_ref().unwrap_or(&lease.caller)) => {
                 Self::Unavailable(error)
             }
+            Err(error) if error.cut_by_drain => Self::Interrupted,
             // The signal that stops this node can have reached the handler's node too.
             Err(error)
                 if matches!(error.code, ErrorCode::Unreachable | ErrorCode::Cancelled)

@@ -345,7 +345,14 @@ async fn slow_attempt_extends_its_lease() {
 async fn unavailable_handler_uses_no_tries() {
     let absent = FakeBehavior::Fail(ErrorCode::NotFound);
     let overloaded = FakeBehavior::Fail(ErrorCode::Overloaded);
-    let behaviors = [absent, FakeBehavior::Unsent, overloaded, absent, FakeBehavior::Ok];
+    let behaviors = [
+        absent,
+        FakeBehavior::Unsent,
+        overloaded,
+        FakeBehavior::CutByDrain,
+        absent,
+        FakeBehavior::Ok,
+    ];
     let mut harness = harness(&behaviors).await;
     for _ in 0..3 {
         let message = NewMessage {
