@@ -166,6 +166,9 @@ impl Engines {
                 None => Ok(Arc::clone(known)),
             };
         }
+
+        // Other moves wait until nobody uses their former routes.
+        drop(routes);
         let engine: Arc<dyn Engine> = match &url {
             Some(url) => {
                 let options = options_without_topics(&settings.options, |_| false);

@@ -58,11 +58,19 @@ impl Queues {
     }
 
     async fn start(&self, queue: &QueueName, to: EngineAddress) -> Result<(), MoveError> {
-        // One after the other, so that each sees the routes of the one before.
-        let _starting = self.shared.starting_move.lock().await;
+        // Before the lock, so that a server that does not answer holds up no other move.
         let engines = &self.shared.engines;
+        let routes = Arc::downgrade(&engines.routes());
         let connected = engines.connect(&to, self.settings()).await;
-        let engine = connected.map_err(|reason| refused(queue, reason))?;
+        let mut engine = connected.map_err(|reason| refused(queue, reason))?;
+
+        // One after the other, so that each sees the routes of the one before. These may have an engine at this address.
+        let _starting = self.shared.starting_move.lock().await;
+        if routes.as_ptr() != Arc::as_ptr(&engines.routes()) {
+            engines.disconnect(&engine).await;
+            let connected = engines.connect(&to, self.settings()).await;
+            engine = connected.map_err(|reason| refused(queue, reason))?;
+        }
 
         let switched = self.switch(queue, &engine, to).await;
         engines.disconnect(&engine).await;
