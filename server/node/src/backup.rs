@@ -24,7 +24,7 @@ use crate::bindings_file::{PUBLIC_BINDINGS, SERVICE_BINDINGS};
 use crate::config::{DATA_FOLDERS, DATABASES_FOLDER};
 use crate::databases::{MIGRATED_FOLDER, MIGRATIONS_FILE};
 use crate::handler_files::HANDLER_FILES;
-use crate::handlers::public::PROTOS_FILE;
+use crate::protos_file::PROTOS_FILE;
 
 pub use archive::{Content, Manifest};
 pub use create::{Destination, create};

@@ -1,7 +1,8 @@
 //! `Databases`: prepares the databases of a handler before a version of it is deployed.
 //!
 //! The folder of the migrations is read each time. A server that is down does not keep a node from starting: the first
-//! version is deployed without it, and the migrations run as soon as it answers.
+//! version is deployed without it, and the migrations run as soon as it answers. The same holds for a database that is lost
+//! or exchanged, until it is back or its loss is accepted.
 
 mod accepted;
 mod migrations;
@@ -25,6 +26,7 @@ use tokio::time::sleep;
 
 use crate::config::Config;
 use crate::handler_files::HandlerFiles;
+use crate::stores::StoreMonitor;
 use accepted::{Accepted, Component};
 pub(crate) use accepted::{
     ComponentStatus, MIGRATED_FOLDER, MIGRATIONS_FILE, Migrated, keep_held_migrations,
@@ -48,6 +50,7 @@ struct Database {
     settings: DatabaseSettings,
     migrations: Option<PathBuf>,
     accepted: Arc<Accepted>,
+    stores: Arc<StoreMonitor>,
     probe: Probe,
     /// Held during migrations, because SQLite has no lock for them.
     migrating: Mutex<()>,
@@ -60,13 +63,20 @@ struct Database {
 }
 
 impl Databases {
-    pub(crate) fn new(config: &Config, data: &Path, settings: Vec<DatabaseSettings>, tasks: Tasks) -> Self {
+    pub(crate) fn new(
+        config: &Config,
+        data: &Path,
+        settings: Vec<DatabaseSettings>,
+        stores: &Arc<StoreMonitor>,
+        tasks: Tasks,
+    ) -> Self {
         let accepted = Arc::new(if settings.is_empty() { Accepted::default() } else { Accepted::open(data) });
         let database = |settings: DatabaseSettings| {
             let name = DatabaseName::parse(&settings.name).ok()?;
             let database = Database {
                 migrations: config.migrations_folder(&name),
                 accepted: Arc::clone(&accepted),
+                stores: Arc::clone(stores),
                 probe: Probe::new(&settings),
                 settings,
                 migrating: Mutex::default(),
@@ -361,7 +371,7 @@ impl Databases {
         if database.is_awaited.swap(true, Ordering::Relaxed) {
             return;
         }
-        tracing::warn!("{reason}; statements fail until it answers");
+        tracing::warn!("{reason}; its migrations wait for that");
         let database = Arc::clone(database);
         let retry = async move {
             loop {

@@ -232,7 +232,13 @@ impl Home {
             Arc::clone(&config),
             clock.clone(),
             Arc::clone(&cluster.nodes.event_log),
-            Databases::new(&config, data, databases, background_tasks.clone()),
+            Databases::new(
+                &config,
+                data,
+                databases,
+                &stores.monitor,
+                background_tasks.clone(),
+            ),
             public,
         ));
         let home = Arc::new(Self {

@@ -43,6 +43,7 @@ mod otlp;
 mod placement_events;
 pub mod policies;
 mod process_monitor;
+mod protos_file;
 mod queue_consumers;
 mod queued_edges;
 mod services;

@@ -25,7 +25,8 @@ use protocol::api::StoreFault;
 use protocol::api::attention::Concern;
 use protocol::builtin::settings::DatabaseSettings;
 
-use self::monitor::{Occasion, StoreMonitor};
+use self::monitor::Occasion;
+pub(crate) use self::monitor::StoreMonitor;
 use self::registry::Registry;
 use crate::cluster::home::ClusterHome;
 use crate::config::Config;

@@ -88,6 +88,26 @@ impl Inspector {
         })
     }
 
+    /// Returns true if the database is known to have no table besides that of its id. A server has the time `within`.
+    pub async fn is_empty(&self, within: Duration) -> bool {
+        let settings = self.settings.clone();
+        let Connector::Postgres(server) = &self.connector else {
+            let read = spawn_blocking(move || store::sqlite_has_tables(&connect(&settings)?)).await;
+            return matches!(read, Ok(Ok(false)));
+        };
+
+        let ask = async {
+            let mut connection = PostgresConnection::open(server, &settings)
+                .await
+                .ok()?
+                .into_driver();
+            let has_tables = store::postgres_has_tables(&mut connection).await;
+            let _ = connection.close().await;
+            has_tables.ok()
+        };
+        timeout(within, Box::pin(ask)).await == Ok(Some(false))
+    }
+
     /// Returns why the write-ahead log of a file keeps growing. SQLite does not report that to the writers.
     pub async fn checkpoint_problem(&self) -> Option<String> {
         if self.system() != System::Sqlite {

@@ -205,6 +205,12 @@ fn emptied_nats_needs_attention() {
 }
 
 #[test]
+#[ignore = "needs redis"]
+fn emptied_redis_needs_attention() {
+    check_emptied(servers::redis(&[]), "", 1);
+}
+
+#[test]
 #[ignore = "needs postgres"]
 fn emptied_postgres_needs_attention_for_queues_and_for_handlers() {
     let rules = "[database.app]\nurl = 'URL'\nprivileged = true\n[handler.ad]\ndatabases = ['app']";

@@ -268,6 +268,7 @@ fn start_applies_new_files_only_for_a_new_component() {
     std::fs::remove_dir_all(app.home.data().join("databases")).unwrap();
     app.home.restart();
     assert_eq!(app.applied(), [1]);
+    cleave(&["accept-loss", "database.app", "--server", &app.home.url()]).ok();
 
     app.home.kill();
     app.copy("three");
@@ -508,4 +509,46 @@ fn files_of_a_database_that_does_not_answer_are_not_known() {
         error.contains("not known whether the database has `2.sql`"),
         "{error}"
     );
+}
+
+#[test]
+fn exchanged_database_is_migrated_only_after_its_loss_is_accepted() {
+    let mut app = Application::start(None);
+    app.home.interrupt();
+    let file = app.home.data().join("databases/app.db");
+    for end in ["", "-wal", "-shm"] {
+        let _ = std::fs::remove_file(format!("{}{end}", file.display()));
+    }
+    std::fs::copy(app.home.data().join("logs.db"), &file).unwrap();
+
+    app.home.restart();
+    let is_migrated = || {
+        let lines = format!("{}\nSELECT 'has ' || count(*) FROM applied", app.open);
+        let request = Req::new(Method::POST, "/~reader/").body("text/plain", lines);
+        app.home.ingress.send(request).text().contains("has 1")
+    };
+    assert!(app.run_deploy("two").stderr.contains("accept-loss database.app"));
+    assert!(!is_migrated());
+
+    cleave(&["accept-loss", "database.app", "--server", &app.home.url()]).ok();
+    crate::support::wait_for("the migrations", || {
+        is_migrated().then_some(()).ok_or_else(String::new)
+    });
+}
+
+#[test]
+fn pending_files_wait_while_the_record_of_refusals_is_lost() {
+    let mut app = Application::start(None);
+    app.write_migration(2, "");
+    assert!(!app.deploy("signed"));
+    app.home.interrupt();
+    std::fs::remove_file(app.home.data().join("migrations.json")).unwrap();
+
+    app.home.restart();
+    assert!(
+        app.run_deploy("first/price")
+            .stderr
+            .contains("accept-loss migrations.json")
+    );
+    assert_eq!(app.applied(), [1]);
 }

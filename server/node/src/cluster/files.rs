@@ -28,7 +28,7 @@ use super::sealing_key::SealingKey;
 use crate::bindings_file::{PUBLIC_BINDINGS, SERVICE_BINDINGS};
 use crate::databases::MIGRATIONS_FILE;
 use crate::handler_files::HANDLER_FILES;
-use crate::handlers::public::PROTOS_FILE;
+use crate::protos_file::PROTOS_FILE;
 use crate::stores::registry::SHARED_STORES_FILE;
 
 const AUTHORITY: &str = "identity/authority.pem";

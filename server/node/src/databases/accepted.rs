@@ -99,9 +99,11 @@ impl Accepted {
         let path = data.join(MIGRATIONS_FILE);
         let document = read(&path).unwrap_or_else(|error| {
             if error.kind() != ErrorKind::NotFound {
-                let path = path.display();
+                // The operator may be able to repair it.
+                let kept = atomic_file::set_aside(&path, &path.with_added_extension("old"));
                 tracing::warn!(
-                    "cannot read `{path}`, so only the applied migrations count as accepted: {error}"
+                    "cannot read `{}`, so only the applied migrations count as accepted: {error}",
+                    kept.as_ref().unwrap_or(&path).display()
                 );
             }
             let document = inherited(data);
@@ -157,14 +159,13 @@ impl Accepted {
             .unwrap_or_default()
     }
 
-    /// Changes the document, and writes it to the disk if it is different.
+    /// Changes the document, and writes it if the disk has another one. That also repairs a failed write.
     pub(super) fn update(&self, change: impl FnOnce(&mut Document)) {
         let Some(path) = &self.path else { return };
         let mut document = self.document.lock();
-        let before = document.clone();
         change(&mut document);
         document.refused.retain(|_, files| !files.is_empty());
-        if *document != before {
+        if !read(path).is_ok_and(|stored| stored == *document) {
             write(path, &document);
         }
     }
@@ -220,4 +221,25 @@ fn write(path: &Path, document: &Document) -> bool {
         );
     }
     written.is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damaged_file_is_kept_and_a_deleted_one_is_written_again() {
+        let data = tempfile::tempdir().unwrap();
+        let path = data.path().join(MIGRATIONS_FILE);
+        fs::write(&path, "{ damaged").unwrap();
+
+        let accepted = Accepted::open(data.path());
+        let kept = fs::read_to_string(path.with_added_extension("old")).unwrap();
+        assert_eq!(kept, "{ damaged");
+
+        let stored = read(&path).unwrap();
+        fs::remove_file(&path).unwrap();
+        accepted.update(|_| {});
+        assert_eq!(read(&path).unwrap(), stored);
+    }
 }

@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::Database;
-use super::accepted::RefusedFile;
+use super::accepted::{MIGRATIONS_FILE, RefusedFile};
 
 /// Time for all new migrations of a database.
 const MIGRATION_TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -56,6 +56,7 @@ impl Database {
     pub(super) async fn apply_accepted(&self) -> Result<(), Error> {
         self.exclusively(async {
             let migrations = self.read_folder(Migrations::read).await?;
+            self.check_identity().await?;
             let wanted = match self.accepted.checksums(&self.settings.name) {
                 Some(accepted) => accepted,
                 None => self.adopt(&migrations).await?,
@@ -70,6 +71,7 @@ impl Database {
         self.exclusively(async {
             let migrations = self.read_folder(Migrations::read).await?;
             let wanted = self.wanted_files(&migrations, deployment).await?;
+            self.check_identity().await?;
             Box::pin(migrations.check(&self.settings, &wanted)).await
         })
         .await
@@ -85,7 +87,10 @@ impl Database {
             let migrations = self.read_folder(Migrations::read).await?;
             let wanted = self.wanted_files(&migrations, deployment).await?;
 
-            let applied = Box::pin(migrations.apply_only(&self.settings, &wanted, on_applied)).await;
+            let applied = match self.check_identity().await {
+                Ok(()) => Box::pin(migrations.apply_only(&self.settings, &wanted, on_applied)).await,
+                lost => lost,
+            };
             if matches!(applied, Err(Error::Unreachable(_))) && self.can_wait(deployment) {
                 self.accept(&wanted);
             }
@@ -205,6 +210,15 @@ impl Database {
         deployment: &Deployment,
     ) -> Result<Checksums, Error> {
         let database = &self.settings.name;
+        // Without the record, nobody knows which of the pending files came with a refused version.
+        if let Some(loss) = self.stores.known_loss(MIGRATIONS_FILE).await
+            && !self.pending().await?.files.is_empty()
+        {
+            return Err(Error::Misconfigured(format!(
+                "the database `{database}` has pending migrations, but `{MIGRATIONS_FILE}` is lost: {loss}"
+            )));
+        }
+
         let mut wanted = migrations.checksums();
         let mut refused = self.accepted.refused(database);
         if refused.is_empty() {
@@ -244,6 +258,20 @@ impl Database {
             }
         }
         Ok(wanted)
+    }
+
+    /// Fails as for a server that is down if another database is in the place of this one. Migrations could destroy it.
+    async fn check_identity(&self) -> Result<(), Error> {
+        if self.migrations.is_none() {
+            return Ok(());
+        }
+        let name = &self.settings.name;
+        match Box::pin(self.stores.database_loss(name)).await {
+            Some(loss) => Err(Error::Unreachable(format!(
+                "the database `{name}` is lost: {loss}"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Accepts the files of a database without a record: those that it has, or all if it is new.

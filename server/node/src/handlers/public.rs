@@ -3,25 +3,21 @@
 //! Generated `.proto` files are stored in the data directory, so that their numbers outlast versions and restarts.
 //! So are the schemas that configured files have had.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::Context as _;
-use cleave_core::atomic_file;
 use cleave_grpc::public::PublicApi;
 use parking_lot::{Mutex, RwLock};
 
 use super::HandlerTable;
 use crate::bindings_file::{BindingsFile, PUBLIC_BINDINGS};
 use crate::config::{Config, PublicSections};
-
-/// File with the generated `.proto` files, as a JSON object of their texts by name.
-pub(crate) const PROTOS_FILE: &str = "protos.json";
+use crate::protos_file::ProtosFile;
 
 /// The public interfaces of a home node.
 pub(crate) struct PublicInterfaces {
     sections: PublicSections,
-    file: PathBuf,
+    file: ProtosFile,
     bindings: Mutex<BindingsFile>,
     api: RwLock<Arc<PublicApi>>,
 }
@@ -29,22 +25,14 @@ pub(crate) struct PublicInterfaces {
 impl PublicInterfaces {
     /// Reads the configured and the generated `.proto` files.
     pub(crate) fn open(config: &Config, data: &Path) -> anyhow::Result<Self> {
-        let file = data.join(PROTOS_FILE);
-        let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(&file)?)?);
-        let unreadable = || {
-            let file = file.display();
-            format!(
-                "cannot read `{file}`; restore it, or delete it if no gRPC client depends on its field numbers"
-            )
-        };
-        let generated = file.exists().then(read).transpose().with_context(unreadable)?;
+        let (file, generated) = ProtosFile::open(data)?;
         let bindings = BindingsFile::open(data.join(PUBLIC_BINDINGS))?;
         Ok(Self {
             sections: config.public_sections()?,
             api: RwLock::new(Arc::new(PublicApi::with_histories(
                 &[],
                 config.public_interfaces(),
-                generated.unwrap_or_default(),
+                generated,
                 bindings.stored().clone(),
             ))),
             file,
@@ -103,11 +91,7 @@ impl PublicInterfaces {
             tracing::warn!("{note}");
         }
         if api.generated != before.generated {
-            let text = serde_json::to_vec_pretty(&api.generated).expect("names and texts");
-            if let Err(error) = atomic_file::write(&self.file, &text) {
-                let file = self.file.display();
-                tracing::error!(%error, "cannot write `{file}`; the numbers of gRPC fields may change at the next start");
-            }
+            self.file.store(&api.generated);
         }
         *self.api.write() = Arc::new(api);
     }

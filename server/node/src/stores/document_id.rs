@@ -12,8 +12,9 @@ use serde::Deserialize;
 use super::registry::Found;
 use crate::bindings_file::{PUBLIC_BINDINGS, SERVICE_BINDINGS};
 use crate::databases::MIGRATIONS_FILE;
+use crate::protos_file::PROTOS_FILE;
 
-pub(super) const FILES: [&str; 3] = [MIGRATIONS_FILE, PUBLIC_BINDINGS, SERVICE_BINDINGS];
+pub(super) const FILES: [&str; 4] = [MIGRATIONS_FILE, PROTOS_FILE, PUBLIC_BINDINGS, SERVICE_BINDINGS];
 pub(crate) const KEY: &str = "_cleave_store";
 
 #[derive(Deserialize)]

@@ -47,7 +47,7 @@ impl Occasion {
         Duration::from_secs(match self {
             Self::Regular => 15,
             Self::Start | Self::Request => 2,
-            Self::Shutdown => 1,
+            Self::Shutdown => 5,
         })
     }
 }
@@ -124,6 +124,25 @@ impl StoreMonitor {
         accepted.map_err(|error| Failure::internal(&error))??;
         self.check(Occasion::Request).await;
         Ok(())
+    }
+
+    /// Asks a database of handlers now. Returns the description of its loss, unless an empty one is in its place.
+    pub(crate) async fn database_loss(&self, database: &str) -> Option<String> {
+        let inspector = self.databases.iter().find(|one| one.name() == database)?;
+        let known = self.state.lock().await.registry.clone();
+        let seen = observe_database(inspector, &known, &HashMap::new(), Occasion::Request).await;
+
+        let entry = known.stores.iter().find(|entry| entry.name == seen.name)?;
+        let loss = entry.compare(&seen.found)?;
+        let is_empty = inspector.is_empty(Occasion::Request.timeout()).await;
+        (!is_empty).then(|| entry.explain(loss))
+    }
+
+    /// Returns the description of the loss of a store, as the last check has found it.
+    pub(crate) async fn known_loss(&self, name: &str) -> Option<String> {
+        let state = self.state.lock().await;
+        let (entry, loss) = state.registry.losses().find(|(entry, _)| entry.name == name)?;
+        Some(entry.explain(loss))
     }
 
     /// Asks all stores, and returns the losses.

@@ -82,6 +82,8 @@ struct Reader<'t> {
     /// The first comment that begins a part which runs.
     up_marker: Option<&'t str>,
     has_plain_up: bool,
+    /// The word before "up" in the last comment of two words that is no known marker.
+    unknown_tool: Option<&'t str>,
     /// Position of the comment that begins the present part, if that reverts and the comment is not that of a tool.
     plain_down: Option<usize>,
     /// Position of the first such comment with statements below it.
@@ -115,6 +117,8 @@ impl<'t> Reader<'t> {
             } else if marker.meaning == Meaning::Down && self.part == Part::Up {
                 self.unclear.get_or_insert((range.start, Meaning::DownSentence));
             }
+        } else if is_between_statements && self.part == Part::Up {
+            self.read_unknown_marker(comment, range.start);
         }
 
         // The statements of this rollback are comments themselves.
@@ -122,6 +126,14 @@ impl<'t> Reader<'t> {
             self.unclear.take_if(|(_, meaning)| *meaning == Meaning::Rollback);
         }
         Ok(())
+    }
+
+    /// Notices a pair such as `-- name: up` and `-- name: down`, which may be that of an unknown tool.
+    fn read_unknown_marker(&mut self, comment: &'t str, at: usize) {
+        self.unknown_tool = marker::word_before(comment, "up").or(self.unknown_tool);
+        if self.unknown_tool.is_some() && marker::word_before(comment, "down") == self.unknown_tool {
+            self.unclear = Some((at, Meaning::DownHeading));
+        }
     }
 
     fn read_marker(&mut self, marker: &Marker, comment: &'t str, at: usize) -> Result<(), InvalidInput> {

@@ -18,6 +18,20 @@ const NUMBERS: &str = "
     SELECT system_identifier::text || '/' || oid::text
     FROM pg_catalog.pg_control_system(), pg_catalog.pg_database
     WHERE datname = current_database()";
+const HAS_TABLES: &str = "
+    SELECT EXISTS (
+        SELECT FROM pg_catalog.pg_tables
+        WHERE schemaname = ANY (current_schemas(false)) AND tablename <> '_cleave_store'
+    )";
+
+pub(super) fn sqlite_has_tables(connection: &Connection) -> rusqlite::Result<bool> {
+    let mut others = connection.prepare("SELECT 1 FROM sqlite_schema WHERE tbl_name <> ?")?;
+    others.exists([ID_TABLE])
+}
+
+pub(super) async fn postgres_has_tables(connection: &mut PgConnection) -> sqlx::Result<bool> {
+    sqlx::query_scalar(HAS_TABLES).fetch_one(connection).await
+}
 
 pub(super) fn sqlite_id(connection: &Connection, new_id: Option<&str>) -> rusqlite::Result<Option<String>> {
     let read = || connection.query_row(READ, (), |row| row.get(0)).optional();

@@ -19,6 +19,8 @@ const FILLERS: [&str; 12] = [
     "the",
     "this",
 ];
+/// The first words of goose's annotations besides the directions.
+const GOOSE_WORDS: [&str; 4] = ["statementbegin", "statementend", "no", "envsub"];
 const ROLLBACK_WORDS: [&str; 5] = ["rollback", "undo", "revert", "reverse", "downgrade"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +70,15 @@ impl Marker {
     }
 }
 
+/// Returns the word before `direction` in a comment of these two words, such as `-- rambler up`.
+pub(super) fn word_before<'c>(comment: &'c str, direction: &str) -> Option<&'c str> {
+    let mut words = comment
+        .split(|c: char| !c.is_alphanumeric())
+        .filter(|word| !word.is_empty());
+    let first = words.next()?;
+    (words.next()?.eq_ignore_ascii_case(direction) && words.next().is_none()).then_some(first)
+}
+
 fn of_tool(comment: &str, words: &[&str]) -> Option<Meaning> {
     let has_sign =
         |tool: &str| comment.contains(&format!("+{tool}")) || comment.contains(&format!("{tool}:"));
@@ -87,6 +98,10 @@ fn of_tool(comment: &str, words: &[&str]) -> Option<Meaning> {
             Meaning::Down
         }
         [tool, "down", ..] if is_tool(tool) => Meaning::DownHeading,
+        // Goose refuses an unknown annotation too. It may be a misspelled "down".
+        ["goose", other, ..] if comment.contains("+goose") && !GOOSE_WORDS.contains(&other) => {
+            Meaning::DownHeading
+        }
         // Play
         ["ups", ..] if comment.contains("!ups") => Meaning::Up,
         ["downs", ..] if comment.contains("!downs") => Meaning::Down,

@@ -56,6 +56,8 @@ fn other_comments_of_migrations_change_nothing() {
         "SELECT 1;\n-- Rollback:\n--   DROP TABLE t;\nSELECT 2",
         "--changeset a:1\nSELECT 1;\n--rollback DROP TABLE t;\n--rollback\n--changeset a:2\nSELECT 2",
         "SELECT 1\n# 2",
+        "-- Clean up\nSELECT 1;\n-- Round down\nSELECT 2",
+        "-- +goose Up\n-- +goose ENVSUB OFF\n-- +goose StatementBegin\nSELECT 1;\n-- +goose StatementEnd\nSELECT 2",
         "-- +goose Up\n-- This has no\n-- down migration.\nDROP TABLE t",
     ] {
         assert_eq!(UpSection::of(text, System::Postgres).expect(text).text, text);
@@ -69,6 +71,12 @@ fn unclear_comments_of_migrations_are_refused() {
         ("SELECT 1;\n-- Down Migration for users\nSELECT 2", "line 2"),
         ("SELECT 1;\n\n-- ROLLBACK\nDROP TABLE t", "line 3"),
         ("SELECT 1; -- Down\nDROP TABLE t", "line 1"),
+        ("-- +goose Up\nSELECT 1;\n-- +goose Dwon\nDROP TABLE t", "line 3"),
+        (
+            "-- rambler up\nSELECT 1;\n-- rambler down\nDROP TABLE t",
+            "line 3",
+        ),
+        ("-- name: up\nSELECT 1;\n-- name: down\nDROP TABLE t", "line 3"),
         ("-- Up\nSELECT 1;\n-- down we go\nSELECT 2", "line 3"),
         ("-- Up\nSELECT 1\n-- Down\nSELECT 2", "line 3"),
         (
