@@ -4,7 +4,7 @@
 //! afterwards too. Pipes, devices and descriptors such as `/dev/stdout` are written directly, and never emptied.
 
 use std::fs::{self, File, Metadata};
-use std::io::{self, ErrorKind, Seek as _, Write as _};
+use std::io::{self, ErrorKind, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
@@ -88,8 +88,23 @@ impl OutputFile {
         }
 
         // The file itself must stay, for example because it is mounted into a container.
+        self.overwrite(old.len())
+    }
+
+    /// Copies the new content into the old file. What makes that longer comes first, so a full disk leaves it intact.
+    fn overwrite(&mut self, old_bytes: u64) -> io::Result<()> {
+        let mut target = File::options().write(true).open(&self.target)?;
+        self.file.seek(SeekFrom::Start(old_bytes))?;
+        target.seek(SeekFrom::Start(old_bytes))?;
+        if let Err(error) = io::copy(&mut self.file, &mut target) {
+            target.set_len(old_bytes)?;
+            return Err(error);
+        }
+
         self.file.rewind()?;
-        io::copy(&mut self.file, &mut File::create(&self.target)?).map(drop)
+        target.rewind()?;
+        let new_bytes = io::copy(&mut self.file, &mut target)?;
+        target.set_len(new_bytes)
     }
 
     fn copy_access(&self, old: &Metadata) -> io::Result<()> {
