@@ -2,7 +2,7 @@
 //!
 //! - A module with WIT has it in its custom sections, as `wit-bindgen` writes it, or gets it from a folder.
 //! - A program with a `main` function needs no WIT. It becomes a component that exports `wasi:cli/run`.
-//! - Any other module without WIT exports its functions that take and return numbers.
+//! - A module without WIT also exports its functions that take and return numbers.
 //!
 //! A module for WASI 0.1 gets the adapter that implements it with WASI 0.2.
 
@@ -78,7 +78,7 @@ fn check_platform(module: &CoreModule<'_>) -> Result<(), Rejection> {
 
 fn componentize_without_wit(bytes: &[u8], module: &CoreModule<'_>) -> Result<Vec<u8>, Rejection> {
     let has_main = module.export(START_FUNCTION).is_some();
-    let functions = if has_main { Vec::new() } else { library::numeric_functions(module) };
+    let functions = library::numeric_functions(module);
     // Kotlin runs `main` while it initializes.
     let is_program = has_main
         || module.export(INITIALIZE_FUNCTION).is_some()
@@ -88,12 +88,18 @@ fn componentize_without_wit(bytes: &[u8], module: &CoreModule<'_>) -> Result<Vec
     let mut exports = module.exported_functions.iter();
     let exports_wit = exports.any(|export| export.name.contains('#') || export.name.starts_with("cabi_"));
     let imports_wit = module.imports.iter().any(|import| import.module.contains(':'));
-    let is_callable = has_main || (!exports_wit && (is_program || !functions.is_empty()));
-    if imports_wit || !is_callable {
+    if imports_wit || (exports_wit && !has_main) {
         return Err(Rejection::new(
             "the file is a core module without component metadata",
             "build it with `wit-bindgen` (see docs/handlers/overview.md), or set `world` in `[dev]` and run `cleave dev \
              --once`",
+        ));
+    }
+    if !is_program && functions.is_empty() {
+        return Err(Rejection::new(
+            "the file is a core module without component metadata, without `main`, and without a function that takes and \
+             returns only numbers",
+            "export such a function, or build it with `wit-bindgen` (see docs/handlers/overview.md)",
         ));
     }
     if let Some(import) = module.imports.iter().find(|import| !bridge::provides(import)) {
@@ -279,7 +285,7 @@ mod tests {
     #[test]
     fn library_without_wit_exports_its_numeric_functions() {
         let text = r#"(module
-            (func (export "addTwo") (export "add_two") (param i32 i64) (result f64) f64.const 0)
+            (func (export "addTwo") (export "add_two") (export "add_two2") (export "malloc") (param i32 i64) (result f64) f64.const 0)
             (func (export "type") (export "SHA_256sum") (export "__data_end") (export "1st"))
             (func (export "vector") (param v128))
             (func (export "pair") (result i32 i32) i32.const 0 i32.const 0))"#;
@@ -293,6 +299,8 @@ mod tests {
             Vec::from_iter(exports),
             [
                 "add-two: func(a: s32, b: s64) -> f64;",
+                "add-two3: func(a: s32, b: s64) -> f64;",
+                "add-two2: func(a: s32, b: s64) -> f64;",
                 "%type: func();",
                 "sha256sum: func();"
             ]

@@ -88,6 +88,7 @@ fn start_rejection(name: &HandlerName, error: CallError) -> Rejection {
     }
     let remedy = match error.code {
         ErrorCode::Deadline => "do less in its initialization, or try again when the machine is less busy",
+        _ if error.message.contains("; raise `") => "change that limit in cleave.toml, and restart Cleave",
         _ => "correct it and build it again",
     };
     Rejection::new(error.message, remedy)

@@ -1,13 +1,18 @@
 //! Describes the functions of a core module without WIT, as far as they take and return only numbers. Pure.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use wasmparser::{FuncType, ValType};
 
-use super::core_module::CoreModule;
+use super::core_module::{CoreModule, START_FUNCTION};
 
 /// The canonical ABI passes more parameters in memory, where such a function does not look for them.
 const PARAMS_MAX: usize = 16;
+/// A program with more was linked to export all its functions, which are not meant to be called.
+const PROGRAM_FUNCTIONS_MAX: usize = 64;
+/// Exports that toolchains add for their own hosts.
+const ALLOCATOR: [&str; 4] = ["malloc", "calloc", "realloc", "free"];
+const TOOLCHAIN_PREFIXES: [&str; 5] = ["_", "asyncify_", "cabi_", "emscripten_", "wasi_vfs_"];
 
 /// An exported function that can be called with numbers.
 #[derive(Debug)]
@@ -19,12 +24,12 @@ pub(super) struct NumericFunction {
     pub(super) signature: String,
 }
 
-/// Returns the functions that can be called. Toolchains begin their own with an underscore.
+/// Returns the functions that can be called. Those whose names become equal get numbers.
 pub(super) fn numeric_functions(module: &CoreModule<'_>) -> Vec<NumericFunction> {
-    let mut taken = HashSet::new();
+    let has_main = module.export(START_FUNCTION).is_some();
     let exports = module.exported_functions.iter();
-    exports
-        .filter(|export| !export.name.starts_with('_'))
+    let mut functions: Vec<_> = exports
+        .filter(|export| !(is_of_toolchain(export.name) || has_main && export.name == "main"))
         .filter_map(|export| {
             Some(NumericFunction {
                 name: wit_name(export.name)?,
@@ -32,8 +37,29 @@ pub(super) fn numeric_functions(module: &CoreModule<'_>) -> Vec<NumericFunction>
                 signature: signature(module.function_type(export.index)?)?,
             })
         })
-        .filter(|function| taken.insert(function.name.clone()))
-        .collect()
+        .collect();
+    if has_main && functions.len() > PROGRAM_FUNCTIONS_MAX {
+        return Vec::new();
+    }
+
+    let mut taken: HashSet<_> = functions.iter().map(|function| function.name.clone()).collect();
+    let mut last_numbers = HashMap::new();
+    for function in &mut functions {
+        let Some(number) = last_numbers.get_mut(&function.name) else {
+            last_numbers.insert(function.name.clone(), 1_u32);
+            continue;
+        };
+        let name = std::mem::take(&mut function.name);
+        while function.name.is_empty() || !taken.insert(function.name.clone()) {
+            *number += 1;
+            function.name = format!("{name}{number}");
+        }
+    }
+    functions
+}
+
+fn is_of_toolchain(name: &str) -> bool {
+    ALLOCATOR.contains(&name) || TOOLCHAIN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Converts `addTwo` and `add_two` to `add-two`. Returns `None` for a name that does not begin with a letter.

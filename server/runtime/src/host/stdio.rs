@@ -2,7 +2,10 @@
 //!
 //! So the output of a call is visible while it runs, and that of an instance that does not start. Long lines are split,
 //! but not within a secret, because its parts would not be found. At the end of a call, unfinished lines are complete.
+//!
+//! The standard output of a program is its result. So it keeps its blank lines, and gets a warning if it is changed.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,6 +15,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::TraceContext;
+use protocol::builtin::program::is_run;
 use protocol::span::LOG_BYTES_MAX;
 use tokio::io::AsyncWrite;
 use wasmtime_wasi::async_trait;
@@ -44,6 +48,8 @@ struct OutputState {
     stdout: Vec<u8>,
     stderr: Vec<u8>,
     printed: PrintedLines,
+    /// True after the warning that the output of a program is changed.
+    has_warned: bool,
 }
 
 /// The lines that a call has printed.
@@ -66,6 +72,7 @@ impl Stdio {
                 stdout: Vec::new(),
                 stderr: Vec::new(),
                 printed: PrintedLines::default(),
+                has_warned: false,
             }),
             has_output: AtomicBool::new(false),
         }))
@@ -110,7 +117,9 @@ impl Stdio {
         self.0.has_output.store(false, Ordering::Release);
         let mut state = self.0.state.lock();
         for kind in [StreamKind::Stdout, StreamKind::Stderr] {
-            state.write(kind, b"\n");
+            if !state.unfinished(kind).is_empty() {
+                state.write(kind, b"\n");
+            }
         }
         Some(std::mem::take(&mut state.printed))
     }
@@ -149,6 +158,7 @@ impl OutputState {
                 while rest.len() > length_max {
                     let start;
                     (start, rest) = rest.split_at(char_boundary(rest, LOG_BYTES_MAX));
+                    self.warn_of_change(kind);
                     self.record(kind, start);
                 }
                 line = rest.to_vec();
@@ -161,13 +171,35 @@ impl OutputState {
         *self.unfinished(kind) = line;
     }
 
-    /// Records a line, unless it is blank.
+    fn is_result_of_program(&self, kind: StreamKind) -> bool {
+        matches!((kind, &self.name), (StreamKind::Stdout, CallName::Function(called)) if is_run(&called.interface))
+    }
+
+    fn warn_of_change(&mut self, kind: StreamKind) {
+        if !self.is_result_of_program(kind) || std::mem::replace(&mut self.has_warned, true) {
+            return;
+        }
+        let message = format!(
+            "the output of this program is changed, because a log line is text of at most {LOG_BYTES_MAX} bytes; let it \
+             write to a file in its `data_folder`"
+        );
+        if let Some(log) = self.recorder.record("warn", &message, &self.name, &self.trace) {
+            self.printed.logs.push(log);
+        }
+    }
+
+    /// Records a line. A blank one is recorded only for a program.
     fn record(&mut self, kind: StreamKind, line: &[u8]) {
         let text = String::from_utf8_lossy(line);
+        if matches!(text, Cow::Owned(_)) || text.contains('\0') {
+            self.warn_of_change(kind);
+        }
+
         let text = protocol::readable::without_colours(&text);
         let text = self.recorder.settings.redact(&text);
-        let text = text.trim_end();
-        if text.is_empty() {
+        let is_result = self.is_result_of_program(kind);
+        let text = if is_result { text.trim_end_matches(['\r', '\n']) } else { text.trim_end() };
+        if text.is_empty() && !is_result {
             return;
         }
         let level = match kind {

@@ -55,6 +55,19 @@ async fn each_run_has_its_own_input_and_exit_code() {
 }
 
 #[tokio::test]
+async fn output_of_a_program_keeps_blank_lines_and_warns_of_changes() {
+    let mut harness = Harness::without_router();
+    harness.serve(HANDLER, &component(include_str!("programs/echo.wat")));
+
+    harness.value(sampled(start(&[], "a \n\nb"))).await;
+    assert_eq!(harness.printed_lines().await, ["a ", "", "b"]);
+
+    harness.value(sampled(start(&[], &b"\xff\n\0\n"[..]))).await;
+    let lines = harness.printed_lines().await;
+    assert!(lines.len() == 3 && lines[0].contains("is changed"), "{lines:?}");
+}
+
+#[tokio::test]
 async fn program_owns_its_memory_and_its_exit_code() {
     let mut harness = Harness::without_router();
     harness.serve(HANDLER, &component(include_str!("programs/greedy.wat")));
@@ -94,7 +107,7 @@ async fn program_for_wasi_unstable_gets_its_own_layouts() {
 }
 
 #[tokio::test]
-async fn module_without_main_runs_its_initialization_or_its_functions() {
+async fn initialization_is_a_program_and_precedes_the_functions_once() {
     let harness = Harness::without_router();
     let exiting = r#"(module
         (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
@@ -104,6 +117,7 @@ async fn module_without_main_runs_its_initialization_or_its_functions() {
     assert_eq!(harness.exit_code(start(&[], "")).await, 7);
 
     let library = r#"(module
+        (func (export "_start") unreachable)
         (global $offset (mut i32) (i32.const 0))
         (func (export "_initialize") (global.set $offset (i32.add (global.get $offset) (i32.const 40))))
         (func (export "addOffset") (param i32) (result i32) (i32.add (local.get 0) (global.get $offset))))"#;
