@@ -203,6 +203,7 @@ impl Folder {
                     self.rescan();
                 }
                 Some((path, is_complete)) = self.events.recv() => {
+                    let path = self.as_listed(path);
                     if path == self.path {
                         // A new folder may have the same inode as the old one.
                         self.watched = None;
@@ -226,6 +227,13 @@ impl Folder {
                 }
             }
         }
+    }
+
+    /// Returns the path of an event as a scan has it. Events have absolute paths, also for a relative folder.
+    fn as_listed(&self, path: PathBuf) -> PathBuf {
+        let folder = std::path::absolute(&self.path).unwrap_or_default();
+        let rest = path.strip_prefix(folder).map(|rest| self.path.join(rest));
+        rest.unwrap_or(path)
     }
 
     /// Scans the folder for files that differ from their last report. They count as being written and are reported

@@ -195,3 +195,15 @@ fn names_exceeded_watch_limit() {
     assert!(message(libc::EMFILE).contains("fs.inotify.max_user_instances"));
     assert!(message(libc::ENOSPC).contains("fs.inotify.max_user_watches"));
 }
+
+#[tokio::test]
+async fn events_and_scans_of_a_relative_folder_give_the_same_path() {
+    let directory = tempfile::tempdir().unwrap();
+    let current = std::env::current_dir().unwrap();
+    let to_root = PathBuf::from_iter(current.components().skip(1).map(|_| ".."));
+    let relative = to_root.join(directory.path().strip_prefix("/").unwrap());
+    let mut folder = Folder::open(&relative).unwrap();
+
+    fs::write(relative.join("cart.wasm"), b"one").unwrap();
+    assert_eq!(next(&mut folder).await, folder.files());
+}
