@@ -172,7 +172,7 @@ const QUOTA_SCRIPT: [(&str, &str); 21] = [
     ("size @:a", "61440"),
     ("truncate @:a", "ok"),
     ("write @:a 1 61440", FULL),
-    ("resize @:a 18446744073709551615", FULL),
+    ("resize @:a 9223372036854775807", FULL),
     ("resize @:a 20000", "ok"),
     ("resize @:b 37345", FULL),
     ("delete @:b", "ok"),

@@ -192,7 +192,7 @@ fn rejects_imports_that_cannot_cross_processes() {
                 "`{reason}` does not contain `{expected}`"
             );
         }
-        assert!(remedy.contains("plain values"), "{remedy}");
+        assert!(remedy.contains("wac plug"), "{remedy}");
     }
     let response = home.call("example:hello/greeter", "greet", &json!(["Ada"]));
     assert!(response.status.is_success(), "{}", response.text());

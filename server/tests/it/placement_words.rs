@@ -102,8 +102,17 @@ fn check_searches(home: &Home, word: &str, mode: Mode) {
     let id = wait_for("a trace of the placement", || {
         home.ingress.send(Req::get("/"));
         let traces: Vec<Value> = home.api.list(&format!("/api/v1/traces?placement={mode}"));
-        let id = traces.first().and_then(|trace| trace["trace_id"].as_str());
-        id.map(str::to_owned).ok_or_else(|| "there is none".to_owned())
+        let id = traces.last().and_then(|trace| trace["trace_id"].as_str());
+        let id = id.ok_or_else(|| "there is none".to_owned())?;
+
+        // The span of the ingress ends last, and can be stored after the others.
+        let of_ingress = home
+            .api
+            .get::<Value>("/jaeger/api/traces?service=ingress&limit=200");
+        let is_complete = of_ingress.to_string().contains(id.trim_start_matches('0'));
+        is_complete
+            .then(|| id.to_owned())
+            .ok_or_else(|| format!("{id} lacks its root"))
     });
 
     for (searched, _) in WORDS {

@@ -135,7 +135,7 @@ impl Operator {
     }
 
     fn execute(&mut self, command: Command) {
-        println!("{command:?} in {}", self.engine);
+        eprintln!("{command:?} in {}", self.engine);
         match command {
             Command::DeleteKey => {
                 let key = *KEYS[1..].choose(&mut self.random).expect("there are keys");
@@ -312,7 +312,7 @@ impl Operator {
 
     /// Makes a backup of a settled queue, with some waiting messages.
     fn back_up(&mut self) -> Backup {
-        println!("backup in {}", self.engine);
+        eprintln!("backup in {}", self.engine);
         self.pause(true);
         self.send();
         let folder = tempfile::tempdir().expect("a directory for the backup");
@@ -328,7 +328,7 @@ impl Operator {
 
     /// Restores a backup. It has the messages of SQLite, and only the address of a server.
     fn restore(&mut self, backup: Backup) {
-        println!("restore of {}", backup.engine);
+        eprintln!("restore of {}", backup.engine);
         self.move_to(backup.engine);
         self.settle();
         self.home.interrupt();
@@ -388,7 +388,7 @@ fn random_commands_lose_only_selected_messages_and_keep_their_order() {
         servers::zookeeper::single(&[]),
     ];
     for seed in 0..seeds {
-        println!("seed {seed}");
+        eprintln!("seed {seed}");
         let mut operator = Operator {
             home: Home::with(&["guests/message-relay"]).rules(RULES).start(),
             random: StdRng::seed_from_u64(seed),

@@ -190,7 +190,7 @@ fn converted_commands_run_against_the_shop() {
         .stderr;
     assert!(refused.contains("`visit.toml` exists"), "{refused}");
     let wrong = cleave(folder, "load scenario --from visit.toml").failed(2).stderr;
-    assert!(wrong.contains("`visit.toml`: line "), "{wrong}");
+    assert!(wrong.contains("`visit.toml`: the file is a scenario"), "{wrong}");
 }
 
 /// Starts a load test through the API and waits for its end.

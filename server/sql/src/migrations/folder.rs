@@ -89,7 +89,8 @@ fn find_sql_files(folder: &Path, prefix: &str, names: &mut Vec<String>) -> Resul
         if path.is_dir() {
             // After an error, links are not followed: several cycles would multiply the work.
             if outcome.is_ok() || !path.is_symlink() {
-                outcome = outcome.and(find_sql_files(&path, &format!("{prefix}{name}/"), names));
+                let found = find_sql_files(&path, &format!("{prefix}{name}/"), names);
+                outcome = outcome.and(found);
             }
         } else if name.to_ascii_lowercase().ends_with(".sql") {
             names.push(format!("{prefix}{name}"));

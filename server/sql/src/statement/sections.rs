@@ -184,9 +184,8 @@ impl<'t> Reader<'t> {
         match self.unclear.take() {
             None => {}
             Some((at, Meaning::DownSentence)) => {
-                if self.up_marker.is_some() || token.is_any(&REVERTING_WORDS) {
-                    self.suspect.get_or_insert(at);
-                }
+                let may_revert = self.up_marker.is_some() || token.is_any(&REVERTING_WORDS);
+                self.suspect = self.suspect.or_else(|| may_revert.then_some(at));
             }
             Some((at, _)) => return Err(self.unclear_comment(at)),
         }

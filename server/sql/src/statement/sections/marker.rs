@@ -61,7 +61,7 @@ impl Marker {
 
         // A block of several lines can hold a whole part that is not in use.
         let of_tool = of_tool(&lower, &words).filter(|_| !lower.contains('\n'));
-        let of_tool = of_tool.or(has_no_transaction.then_some(Meaning::Other));
+        let of_tool = of_tool.or_else(|| has_no_transaction.then_some(Meaning::Other));
         Some(Self {
             meaning: of_tool.or_else(|| of_heading(&lower, &words))?,
             is_of_tool: of_tool.is_some(),
