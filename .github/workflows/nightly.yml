@@ -53,7 +53,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        folder: [server, server/protocol]
+        folder: [server, server/crates/protocol]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:

@@ -1,6 +1,6 @@
 //! CPU time per request of the load generator: JSON with captures compared with a plain GET, and that with `oha`.
 //!
-//! `cargo bench --profile release -p load --bench generator -- [RATE [ROUNDS]]`. The generators run alternately, each in
+//! `cargo bench --profile release -p cleave-load --bench generator -- [RATE [ROUNDS]]`. The generators run alternately, each in
 //! its own process, against a small server in another process. Only the generators' CPU time counts. `oha` is started
 //! from `OHA` or from `PATH`; without it, only the own generator is measured. Other activity of the machine changes
 //! absolute values, so compare ratios.
@@ -14,12 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use common::procfs::{self, ProcessStat};
-use load::experiments::run::{self, Options};
-use load::reports::report::Report;
-use load_generator::stop;
-use load_model::scenario::Scenario;
-use load_model::schedule::Arrivals;
+use cleave_common::procfs::{self, ProcessStat};
+use cleave_load::experiments::run::{self, Options};
+use cleave_load::reports::report::Report;
+use cleave_load_generator::stop;
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::Arrivals;
 use serde_json::{Value, json};
 
 /// Requests per second, unless given.
@@ -192,7 +192,7 @@ fn send(scenario: &str, url: &str, rate: f64) -> anyhow::Result<()> {
         thresholds: Vec::new(),
     };
     let (_handle, stop) = stop::channel();
-    let sink: load_generator::progress::Sink = Arc::new(|_| {});
+    let sink: cleave_load_generator::progress::Sink = Arc::new(|_| {});
     let duration = Duration::from_secs(SECONDS);
     let report = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)

@@ -4,9 +4,9 @@ mod measured;
 
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-pub use load_generator::progress::measured_duration;
+pub use cleave_load_generator::progress::measured_duration;
+pub use cleave_protocol::format::{count, duration, duration_f64, noun, plural, significant, size, size_f64};
 pub use measured::MeasuredChange;
-pub use protocol::format::{count, duration, duration_f64, noun, plural, significant, size, size_f64};
 
 /// Formats a round duration in ns for the mark of an axis: `1 ms`, not `1.00 ms`.
 pub fn round_duration(ns: f64) -> String {

@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 
-use common::polling::eventually;
+use cleave_common::polling::eventually;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,17 +10,17 @@ use std::time::Duration;
 use crate::node::server_stats::{ServerStats, StatsReader};
 use crate::statistics::bottleneck::Generator;
 use crate::statistics::totals::PlacementTotals;
-use load_generator::client::{Failure, Target};
-use load_generator::open_loop::*;
-use load_generator::progress::Sink;
-use load_generator::recorder::WindowCounts;
-use load_generator::stop;
-use load_generator::stop::Stop;
-use load_generator::test_server::{Behaviour, ClosedPort, TestServer};
-use load_generator::variables::VariableValues;
-use load_generator::workload::Workload;
-use load_model::scenario::Scenario;
-use load_model::schedule::{Arrivals, Schedule, splitmix64};
+use cleave_load_generator::client::{Failure, Target};
+use cleave_load_generator::open_loop::*;
+use cleave_load_generator::progress::Sink;
+use cleave_load_generator::recorder::WindowCounts;
+use cleave_load_generator::stop;
+use cleave_load_generator::stop::Stop;
+use cleave_load_generator::test_server::{Behaviour, ClosedPort, TestServer};
+use cleave_load_generator::variables::VariableValues;
+use cleave_load_generator::workload::Workload;
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::{Arrivals, Schedule, splitmix64};
 
 const ONE_PAGE: &str = r#"
 timeout = "30s"
@@ -65,7 +65,7 @@ async fn run_quietly(plan: &OpenLoopPlan, stop: &Stop) -> OpenLoopOutcome<Server
 
 /// Returns the number of requests that took at least `limit`.
 fn at_least(histogram: &hdrhistogram::Histogram<u64>, limit: Duration) -> u64 {
-    histogram.count_between(load_generator::recorder::nanos(limit), u64::MAX)
+    histogram.count_between(cleave_load_generator::recorder::nanos(limit), u64::MAX)
 }
 
 /// The server delays every response for a second. At 100 requests/s, 100 are due in that time, and half of them wait
@@ -109,7 +109,7 @@ async fn stall_counts_from_intended_start() {
 async fn sends_all_operations_and_excludes_warmup() {
     let fake = TestServer::start(Behaviour::default()).await;
     let (_handle, stop) = stop::channel();
-    let mut plan = plan(&fake.url, load_model::scenario::SHOP, 200.0, 16).await;
+    let mut plan = plan(&fake.url, cleave_load_model::scenario::SHOP, 200.0, 16).await;
     plan.arrivals = Arrivals::Poisson;
     let discovery = fake.requests();
     let outcome = run_quietly(&plan, &stop).await;

@@ -1,6 +1,6 @@
 //! Turns recorded latencies into totals and rounds. Nothing here does I/O.
 //!
-//! Not here: intervals and verdicts, which `common::statistics` calculates.
+//! Not here: intervals and verdicts, which `cleave_common::statistics` calculates.
 
 pub mod bottleneck;
 pub(crate) mod distribution;

@@ -1,4 +1,4 @@
--- Queues and topics in Postgres, which several machines share. Owner: server/messaging/src/postgres/store.rs.
+-- Queues and topics in Postgres, which several machines share. Owner: server/crates/queue-engines/src/postgres/store.rs.
 --
 -- Times are in ms or µs since the Unix epoch and come from the server's clock. Names have no other collation than "C",
 -- so that an update of the system's collations cannot damage an index.

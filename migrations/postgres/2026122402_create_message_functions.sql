@@ -1,5 +1,5 @@
 -- Changes of messages that need more than one statement. Each call of a function is one transaction and one round trip,
--- so no lock is held while a machine is slow or gone. Owner: server/messaging/src/postgres/store.rs.
+-- so no lock is held while a machine is slow or gone. Owner: server/crates/queue-engines/src/postgres/store.rs.
 --
 -- Locking rules. Each transaction takes its locks in this order, so none waits for another in a circle:
 -- 1. Keys. The messages of an order key become blocked or active (ready, leased, delayed) only under the lock of the
@@ -256,7 +256,7 @@ BEGIN
 END
 $$;
 
--- The same delay as `Backoff::delay` in server/messaging/src/backoff.rs.
+-- The same delay as `Backoff::delay` in server/crates/queue-engines/src/backoff.rs.
 CREATE FUNCTION cleave.backoff_ms(_first bigint, _grows boolean, _attempt integer) RETURNS bigint
 LANGUAGE sql AS $$
     SELECT least(

@@ -1,6 +1,6 @@
 -- Topics, and the work that any machine does for all: feeding subscribed queues and deleting old data. The locking
 -- rules are in create_message_functions. Additionally, the row of a subscription is locked before any key. Owner:
--- server/messaging/src/postgres/store/topics.rs.
+-- server/crates/queue-engines/src/postgres/store/topics.rs.
 
 -- Appends messages to topics. Each dedupe key occurs only once in a call. Returns the offset of each message, or of the
 -- earlier one with its dedupe key, and whether the topic had room for it.

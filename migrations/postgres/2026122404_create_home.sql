@@ -1,6 +1,6 @@
 -- What the next home node of a cluster needs: who is home, the state of the handlers, messages for other queue engines,
--- and files. Only the home node changes these tables. server/messaging/src/postgres/home.rs describes how others are
--- kept out. Owners: home.rs, entries.rs and outbox.rs in server/messaging/src/postgres/store/.
+-- and files. Only the home node changes these tables. server/crates/queue-engines/src/postgres/home.rs describes how others are
+-- kept out. Owners: home.rs, entries.rs and outbox.rs in server/crates/queue-engines/src/postgres/store/.
 
 -- The home node. There is a row as soon as a node has been home.
 CREATE TABLE cleave.home (

@@ -64,8 +64,8 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, FromArgMatches as _, Parser, Subcommand};
-use protocol::api::Page;
-use protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::Page;
+use cleave_protocol::api::endpoint::Endpoint;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

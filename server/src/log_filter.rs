@@ -2,12 +2,12 @@
 
 /// The crate of each module below `server::`. A module with the name of its crate is the root of it.
 const CRATES: [(&str, &[&str]); 10] = [
-    ("cleave_db", &["db"]),
+    ("cleave_sqlite", &["db"]),
     ("cleave_transport", &["transport"]),
     ("cleave_runtime", &["runtime"]),
     ("cleave_router", &["router", "edges"]),
     ("cleave_placement", &["placement", "cluster"]),
-    ("cleave_storage", &["queue", "state", "transactions"]),
+    ("cleave_broker", &["queue", "state", "transactions"]),
     ("cleave_traces", &["traces", "logs", "otlp"]),
     ("cleave_ingress", &["https"]),
     ("cleave_api", &["load_tests", "map"]),
@@ -43,7 +43,7 @@ fn real_target(path: &str) -> String {
         None => match module {
             "cli" => format!("cleave::{path}"),
             "blobs" => "cleave_runtime::host::blobstore".to_owned(),
-            _ => format!("cleave_core::{path}"),
+            _ => format!("cleave_call::{path}"),
         },
     }
 }
@@ -64,9 +64,9 @@ mod tests {
             ("server::node[span]=trace", "cleave_node[span]=trace"),
             (
                 "server::queue::consumer=debug",
-                "cleave_storage::queue::consumer=debug",
+                "cleave_broker::queue::consumer=debug",
             ),
-            ("server::clock=off", "cleave_core::clock=off"),
+            ("server::clock=off", "cleave_call::clock=off"),
             (
                 "debug,cleave_http=info,servers=off",
                 "debug,cleave_ingress=info,cleave_api=info,servers=off",

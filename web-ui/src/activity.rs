@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use protocol::api::history::{EdgeHistory, History};
-use protocol::api::traces::{TraceQuery, TraceSummary};
-use protocol::{HandlerName, Transport};
+use cleave_protocol::api::history::{EdgeHistory, History};
+use cleave_protocol::api::traces::{TraceQuery, TraceSummary};
+use cleave_protocol::{HandlerName, Transport};
 
 /// Handler, external callee or edge.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -157,7 +157,7 @@ pub fn response_codes(traces: &[TraceSummary]) -> Vec<(u16, u64)> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::{InterfaceName, TraceId, Transport};
+    use cleave_protocol::{InterfaceName, TraceId, Transport};
 
     use super::*;
 

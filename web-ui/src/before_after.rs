@@ -1,6 +1,6 @@
 //! Traces before and after a change, as two searches that can be compared.
 
-use protocol::api::event_log::{EventKind, LifecycleEvent};
+use cleave_protocol::api::event_log::{EventKind, LifecycleEvent};
 
 /// Maximum length of each range, in ms. Older traffic is not comparable.
 const RANGE_MS: u64 = 3_600_000;

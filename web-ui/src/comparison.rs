@@ -1,6 +1,6 @@
 //! Texts of a comparison: its headline, verdicts, and differences with their intervals.
 
-use protocol::api::diff::{Diff, DiffPath, DiffSide, Shift, Verdict};
+use cleave_protocol::api::diff::{Diff, DiffPath, DiffSide, Shift, Verdict};
 
 use crate::format;
 
@@ -163,7 +163,7 @@ pub fn describe_side(side: &DiffSide) -> String {
 pub fn ordered(diff: &Diff, order: Order) -> Vec<&DiffPath> {
     let mut rows: Vec<&DiffPath> = diff.paths.iter().collect();
     let median =
-        |side: &Option<protocol::api::diff::PathSide>| side.as_ref().map_or(0, |side| side.median_ns);
+        |side: &Option<cleave_protocol::api::diff::PathSide>| side.as_ref().map_or(0, |side| side.median_ns);
     match order {
         Order::Tree => {}
         Order::Difference => rows.sort_by_key(|path| {
@@ -180,8 +180,8 @@ pub fn ordered(diff: &Diff, order: Order) -> Vec<&DiffPath> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::api::diff::PathSide;
-    use protocol::{SpanId, TraceId};
+    use cleave_protocol::api::diff::PathSide;
+    use cleave_protocol::{SpanId, TraceId};
 
     use super::*;
 

@@ -1,10 +1,10 @@
 //! `Offer`: a component that the user has dropped or chosen, and the rules for its deployment.
 
-use protocol::HandlerName;
-use protocol::api::handlers::{Handler, NextStep, NextStepKind};
-use protocol::api::problem::Problem;
-use protocol::file_kind::{FileKind, WrongFile};
-use protocol::name::file_name::wasm_stem;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::handlers::{Handler, NextStep, NextStepKind};
+use cleave_protocol::api::problem::Problem;
+use cleave_protocol::file_kind::{FileKind, WrongFile};
+use cleave_protocol::name::file_name::wasm_stem;
 
 use crate::format;
 

@@ -2,8 +2,8 @@
 //!
 //! Every prediction names its basis. Sorting is stable. Not here: the measurement of the costs, which the server does.
 
-use protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts, EstimateSource, TransportCost};
-use protocol::{CallerStages, HandlerName, Transport};
+use cleave_protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts, EstimateSource, TransportCost};
+use cleave_protocol::{CallerStages, HandlerName, Transport};
 
 use crate::format;
 use crate::period::Period;
@@ -270,9 +270,9 @@ pub fn signed(ns: i64) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use protocol::api::edge_costs::CostSample;
-    use protocol::span::CalleeStages;
-    use protocol::{InterfaceName, TransportChoice};
+    use cleave_protocol::api::edge_costs::CostSample;
+    use cleave_protocol::span::CalleeStages;
+    use cleave_protocol::{InterfaceName, TransportChoice};
 
     use super::*;
 
@@ -416,9 +416,9 @@ pub(crate) mod tests {
             None
         );
         let mut options = edge("frontend", "cart", Transport::Direct, 2_000);
-        options.configured_transport = Some(protocol::TransportOptions {
+        options.configured_transport = Some(cleave_protocol::TransportOptions {
             transport: Some(TransportChoice::Uds.into()),
-            ..protocol::TransportOptions::default()
+            ..cleave_protocol::TransportOptions::default()
         });
         assert_eq!(
             suggested_change(&options).unwrap().predicted.transport,

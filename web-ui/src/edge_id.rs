@@ -1,11 +1,11 @@
 //! `EdgeId`: the identity of an edge. Caller and interface are not enough, because several handlers can export one
 //! interface, as all web handlers do.
 
-use protocol::api::edge_costs::EdgeCost;
-use protocol::api::edges::Edge;
-use protocol::api::history::EdgeHistory;
-use protocol::api::traces::TraceQuery;
-use protocol::{EdgePattern, HandlerName, InterfaceName, KnownEdge, edge_name, http_call};
+use cleave_protocol::api::edge_costs::EdgeCost;
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::history::EdgeHistory;
+use cleave_protocol::api::traces::TraceQuery;
+use cleave_protocol::{EdgePattern, HandlerName, InterfaceName, KnownEdge, edge_name, http_call};
 
 /// Calls from one handler to one interface of another.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -1,6 +1,6 @@
 //! `FaultForm`: the fields that inject a fault into a handler or an edge, and the texts of active faults.
 
-use protocol::api::faults::{CPU_MS_MAX, DELAY_MS_MAX, EXPIRES_IN_MS_MAX, Fault, HandlerFault};
+use cleave_protocol::api::faults::{CPU_MS_MAX, DELAY_MS_MAX, EXPIRES_IN_MS_MAX, Fault, HandlerFault};
 
 use crate::activity::Subject;
 
@@ -154,7 +154,7 @@ pub fn describe(HandlerFault { fault, replica, .. }: &HandlerFault) -> String {
 
 #[cfg(test)]
 mod tests {
-    use protocol::HandlerName;
+    use cleave_protocol::HandlerName;
 
     use super::*;
 

@@ -8,9 +8,9 @@
 #[cfg(test)]
 mod tests;
 
-use protocol::HandlerName;
-use protocol::api::facets::Facets;
-use protocol::api::traces::{TraceQuery, TraceSummary};
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::facets::Facets;
+use cleave_protocol::api::traces::{TraceQuery, TraceSummary};
 
 use crate::format;
 

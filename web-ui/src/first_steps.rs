@@ -1,9 +1,9 @@
 //! Requests of the first steps on the map: traffic for any application, and the placements whose difference is a split.
 
-use protocol::api::handlers::Handler;
-use protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestState};
-use protocol::api::placement::{Mode, Placement};
-use protocol::api::traces::TraceSummary;
+use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestState};
+use cleave_protocol::api::placement::{Mode, Placement};
+use cleave_protocol::api::traces::TraceSummary;
 
 use crate::headlines::is_static_file;
 
@@ -50,7 +50,7 @@ pub fn is_shop(handlers: &[Handler]) -> bool {
 /// Returns the path of a page that the ingress has served.
 pub fn served_path(trace: &TraceSummary) -> Option<&str> {
     let is_page = trace.http_status == Some(200) && !is_static_file(&trace.name);
-    let is_own = trace.handler == protocol::HandlerName::ingress();
+    let is_own = trace.handler == cleave_protocol::HandlerName::ingress();
     trace.name.strip_prefix("GET ").filter(|_| is_page && is_own)
 }
 
@@ -80,7 +80,7 @@ pub fn split_of(current: &Placement) -> (Placement, Placement) {
 
 #[cfg(test)]
 mod tests {
-    use protocol::api::load_tests::scenario_for_path;
+    use cleave_protocol::api::load_tests::scenario_for_path;
 
     use super::*;
 

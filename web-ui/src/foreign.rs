@@ -7,8 +7,8 @@ pub mod diagram;
 pub mod import_report;
 pub mod plan;
 
-use protocol::api::foreign_edges::{EdgeEndKind, ForeignEdges};
-use protocol::api::predictions::{ChangeRange, PredictedOperation, Prediction};
+use cleave_protocol::api::foreign_edges::{EdgeEndKind, ForeignEdges};
+use cleave_protocol::api::predictions::{ChangeRange, PredictedOperation, Prediction};
 
 use crate::format;
 
@@ -95,8 +95,8 @@ pub fn unknowns(prediction: &Prediction) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::api::foreign_edges::TimeRange;
-    use protocol::api::predictions::LatencyQuantiles;
+    use cleave_protocol::api::foreign_edges::TimeRange;
+    use cleave_protocol::api::predictions::LatencyQuantiles;
 
     use super::*;
 

@@ -1,9 +1,9 @@
 //! Formatting of durations, rates, sizes, counts and times.
 //!
-//! Numbers have at most four significant digits and a unit, so that live values keep their width. `protocol::format` has
+//! Numbers have at most four significant digits and a unit, so that live values keep their width. `cleave_protocol::format` has
 //! the functions that other programs also use.
 
-pub use protocol::format::{age, count, plural, shell_word, size};
+pub use cleave_protocol::format::{age, count, plural, shell_word, size};
 
 /// Unicode characters that change the writing direction of the following text.
 const BIDI_CONTROLS: [char; 9] = [
@@ -25,7 +25,7 @@ pub fn escape_bidi(text: String) -> String {
 pub fn duration(ns: u64) -> String {
     match ns {
         0 => "0".to_owned(),
-        _ => protocol::format::duration(ns),
+        _ => cleave_protocol::format::duration(ns),
     }
 }
 

@@ -3,9 +3,9 @@
 //! A pasted trace id is the only result. Names that begin with the text come before those that contain it. The last
 //! results always search the text in traces and logs.
 
-use protocol::api::logs::LogQuery;
-use protocol::api::traces::TraceQuery;
-use protocol::{HandlerName, NodeName, QueueName};
+use cleave_protocol::api::logs::LogQuery;
+use cleave_protocol::api::traces::TraceQuery;
+use cleave_protocol::{HandlerName, NodeName, QueueName};
 
 use crate::route::Route;
 use crate::typed_search::TypedSearch;
@@ -108,7 +108,7 @@ pub fn pages() -> [(&'static str, &'static str, Route); 11] {
 
 #[cfg(test)]
 mod tests {
-    use protocol::TraceId;
+    use cleave_protocol::TraceId;
 
     use super::*;
 

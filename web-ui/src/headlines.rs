@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use protocol::api::edges::Edge;
-use protocol::api::handlers::{Caller, Handler, HandlerState};
-use protocol::api::nodes::{Node, NodeState};
-use protocol::api::placement::{Mode, PlacementStatus};
-use protocol::api::rows::TraceHead;
-use protocol::api::traces::TraceSummary;
-use protocol::{HandlerName, Transport};
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::handlers::{Caller, Handler, HandlerState};
+use cleave_protocol::api::nodes::{Node, NodeState};
+use cleave_protocol::api::placement::{Mode, PlacementStatus};
+use cleave_protocol::api::rows::TraceHead;
+use cleave_protocol::api::traces::TraceSummary;
+use cleave_protocol::{HandlerName, Transport};
 
 use crate::format;
 
@@ -326,8 +326,8 @@ mod tests {
         assert_eq!(find_query("{ duration > 5ms }"), "{ duration > 5ms }");
     }
 
-    use protocol::api::handlers::{HandlerStats, MissingImport};
-    use protocol::{InterfaceName, TraceId};
+    use cleave_protocol::api::handlers::{HandlerStats, MissingImport};
+    use cleave_protocol::{InterfaceName, TraceId};
 
     fn handler(name: &str, state: HandlerState) -> Handler {
         Handler {
@@ -373,7 +373,7 @@ mod tests {
             bytes_in: 0,
             bytes_out: 0,
             placements: Vec::new(),
-            latency_ns: protocol::api::edges::Latency::default(),
+            latency_ns: cleave_protocol::api::edges::Latency::default(),
             queue: None,
             policy: None,
             policy_status: None,

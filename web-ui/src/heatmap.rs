@@ -7,9 +7,9 @@
 #[cfg(test)]
 mod tests;
 
-use protocol::api::heatmap::{Heatmap, HeatmapCell, TIME_STEPS_MS};
-use protocol::api::search::SearchSummary;
-use protocol::api::traces::TraceQuery;
+use cleave_protocol::api::heatmap::{Heatmap, HeatmapCell, TIME_STEPS_MS};
+use cleave_protocol::api::search::SearchSummary;
+use cleave_protocol::api::traces::TraceQuery;
 
 use crate::filters::TimeContext;
 use crate::format;

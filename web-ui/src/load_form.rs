@@ -4,9 +4,9 @@ pub mod subjects;
 
 use std::collections::BTreeMap;
 
-use protocol::api::load_tests::{ComparedPlacement, DURATION_MAX_S, LoadTestRequest, RATE_MAX};
-use protocol::api::placement::{Mode, Placement};
-use protocol::{HandlerName, TransportOptions};
+use cleave_protocol::api::load_tests::{ComparedPlacement, DURATION_MAX_S, LoadTestRequest, RATE_MAX};
+use cleave_protocol::api::placement::{Mode, Placement};
+use cleave_protocol::{HandlerName, TransportOptions};
 
 use self::subjects::{Field, FieldKind, Subject};
 use crate::headlines::sentence_case;
@@ -139,7 +139,7 @@ fn number(text: &str, max: f64) -> Result<f64, String> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::api::load_tests::MORE_OPTIONS;
+    use cleave_protocol::api::load_tests::MORE_OPTIONS;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::api::logs::LogLine;
+use cleave_protocol::api::logs::LogLine;
 
 /// Maximum pause between two lines of a block.
 const PAUSE_NS_MAX: u64 = 250_000_000;
@@ -47,8 +47,8 @@ pub fn newest_first(mut lines: Vec<LogLine>) -> Vec<LogLine> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::log_record::LogRecord;
-    use protocol::{HandlerName, NodeName, SpanId, TraceId};
+    use cleave_protocol::log_record::LogRecord;
+    use cleave_protocol::{HandlerName, NodeName, SpanId, TraceId};
 
     use super::*;
 

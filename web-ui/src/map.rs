@@ -9,9 +9,9 @@ pub mod history;
 
 use std::collections::BTreeMap;
 
-use protocol::api::map::MapLayout;
-use protocol::api::placement::{Mode, Placement, PlacementStatus};
-use protocol::{HandlerName, NodeName};
+use cleave_protocol::api::map::MapLayout;
+use cleave_protocol::api::placement::{Mode, Placement, PlacementStatus};
+use cleave_protocol::{HandlerName, NodeName};
 
 /// Move of a handler to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -36,7 +36,7 @@ pub fn places(status: &PlacementStatus) -> Places {
 /// its own node.
 pub fn drop_target(layout: &MapLayout, handler: &HandlerName, (x, y): (f64, f64)) -> Option<Move> {
     let own = &layout.handlers.iter().find(|known| known.name == *handler)?.node;
-    let inside = |rect: &protocol::api::map::Rect| {
+    let inside = |rect: &cleave_protocol::api::map::Rect| {
         x >= rect.x && x <= rect.x + rect.w && y >= rect.y && y <= rect.y + rect.h
     };
     let over = layout.nodes.iter().find(|node| inside(&node.rect));
@@ -114,8 +114,8 @@ pub fn describe_move(change: &Move) -> String {
 
 #[cfg(test)]
 mod tests {
-    use protocol::TransportChoice;
-    use protocol::api::map::{HandlerBox, NodeBox, Rect};
+    use cleave_protocol::TransportChoice;
+    use cleave_protocol::api::map::{HandlerBox, NodeBox, Rect};
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! `MessageContent`: the content of a message as text, formatted JSON or bytes.
 
-use protocol::api::queues::{Body, MessageDetail};
+use cleave_protocol::api::queues::{Body, MessageDetail};
 
 use crate::format::escape_bidi;
 use crate::message_form::is_call;

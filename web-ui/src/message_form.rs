@@ -1,6 +1,6 @@
 //! `SendForm` and `EditForm`: the fields that create and change a message, and the requests that they describe.
 
-use protocol::api::queues::{Body, MessageDetail, MessageEdit, SendRequest};
+use cleave_protocol::api::queues::{Body, MessageDetail, MessageEdit, SendRequest};
 use serde_json::Value;
 
 /// Name of an invalid field with its error.
@@ -127,8 +127,8 @@ fn delay_ms(text: &str) -> Result<Option<u64>, InvalidField> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use protocol::api::queues::{Message, MessageState};
-    use protocol::{HandlerName, QueueName};
+    use cleave_protocol::api::queues::{Message, MessageState};
+    use cleave_protocol::{HandlerName, QueueName};
     use serde_json::json;
 
     use super::*;

@@ -1,6 +1,6 @@
 //! `MessageSearch`: the search for messages of a queue, as in the address and in requests.
 
-use protocol::api::queues::{MessageQuery, MessageSelector, MessageState, Queue};
+use cleave_protocol::api::queues::{MessageQuery, MessageSelector, MessageState, Queue};
 
 use crate::period::Period;
 
@@ -123,7 +123,7 @@ mod tests {
             ..MessageSearch::default()
         };
         let selection = search.selection(1_000_000);
-        let path = protocol::api::endpoints::MESSAGES
+        let path = cleave_protocol::api::endpoints::MESSAGES
             .at("news")
             .query(&query(selection));
         let mut parameters = Vec::from_iter(path.url().split(['?', '&']).skip(1));

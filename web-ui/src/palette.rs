@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::HandlerName;
+use cleave_protocol::HandlerName;
 
 /// Number of colours.
 pub const HUES: usize = 10;

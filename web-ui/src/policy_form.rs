@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use protocol::api::policies::{BREAKER_FAILURES, DURATIONS_MS, EdgePolicyChange, RATE_CALLS, RETRIES};
-use protocol::policy::{BreakerPolicy, Decisions, EdgePolicy, Fallback, RateLimit};
-use protocol::{EdgeName, InvalidInput};
+use cleave_protocol::api::policies::{BREAKER_FAILURES, DURATIONS_MS, EdgePolicyChange, RATE_CALLS, RETRIES};
+use cleave_protocol::policy::{BreakerPolicy, Decisions, EdgePolicy, Fallback, RateLimit};
+use cleave_protocol::{EdgeName, InvalidInput};
 
 /// Name of an invalid field, with its error.
 type FieldError = (&'static str, String);

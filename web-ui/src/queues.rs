@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use protocol::HandlerName;
-use protocol::api::edges::Edge;
-use protocol::api::handlers::{Handler, HandlerState};
-use protocol::api::queues::{Engine, Queue, QueueMinute};
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::handlers::{Handler, HandlerState};
+use cleave_protocol::api::queues::{Engine, Queue, QueueMinute};
 
 use crate::{format, headlines};
 
@@ -187,7 +187,7 @@ pub fn last_hour(history: &[QueueMinute], figure: fn(&QueueMinute) -> u64) -> Ve
 
 #[cfg(test)]
 mod tests {
-    use protocol::QueueName;
+    use cleave_protocol::QueueName;
 
     use super::*;
 

@@ -7,10 +7,10 @@ mod trace_view;
 
 use std::collections::BTreeSet;
 
-use protocol::api::logs::{LogQuery, Severity};
-use protocol::api::traces::{TraceQuery, TraceSort};
-use protocol::url::{decode, with_query};
-use protocol::{HandlerName, QueueName, SpanId, TraceId};
+use cleave_protocol::api::logs::{LogQuery, Severity};
+use cleave_protocol::api::traces::{TraceQuery, TraceSort};
+use cleave_protocol::url::{decode, with_query};
+use cleave_protocol::{HandlerName, QueueName, SpanId, TraceId};
 
 pub use self::trace_view::{TraceView, ViewMode};
 use crate::activity::Subject;
@@ -375,7 +375,7 @@ fn parameter(query: &str, name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::api::queues::MessageState;
+    use cleave_protocol::api::queues::MessageState;
 
     use super::*;
 

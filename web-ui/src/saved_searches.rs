@@ -4,9 +4,9 @@
 //! other programs are ignored. The module has no UI code.
 //! Not here: the access to the storage (`app/pages/traces/saved.rs`).
 
-use protocol::api::traces::TraceQuery;
-use protocol::url::with_query;
-use protocol::url::{decode, encode};
+use cleave_protocol::api::traces::TraceQuery;
+use cleave_protocol::url::with_query;
+use cleave_protocol::url::{decode, encode};
 
 use crate::route::{Route, trace_parameters};
 

@@ -1,7 +1,7 @@
 //! The nine steps of a call as a sentence and as a diagram.
 
-pub use protocol::steps::{CallStep, StepKind, steps, total};
-use protocol::{CallerStages, Transport};
+pub use cleave_protocol::steps::{CallStep, StepKind, steps, total};
+use cleave_protocol::{CallerStages, Transport};
 
 use crate::format;
 
@@ -97,7 +97,7 @@ pub fn lanes(steps: &[CallStep]) -> Vec<(f64, f64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::CalleeStages;
+    use cleave_protocol::CalleeStages;
 
     const APART: CallerStages = CallerStages {
         lift: 2_100,

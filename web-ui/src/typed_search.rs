@@ -3,7 +3,7 @@
 //! A trace id opens the trace, also within a `traceparent` header. Words without operators are searched in names, error
 //! messages and log lines. An edge finds its calls. Everything else is a query.
 
-use protocol::{EdgePattern, TraceId};
+use cleave_protocol::{EdgePattern, TraceId};
 
 use crate::filters::quoted;
 

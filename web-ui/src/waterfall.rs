@@ -7,7 +7,7 @@ pub mod row_cache;
 pub mod sequence;
 pub mod ticks;
 
-pub use protocol::format::short_name;
+pub use cleave_protocol::format::short_name;
 
 /// Shortest visible time range, in ns. Clocks are not more precise.
 const ZOOM_MIN_NS: f64 = 20.0;

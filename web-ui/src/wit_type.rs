@@ -3,7 +3,7 @@
 //! It is built from the interfaces in `handlers/{name}`, where types are text (`result<list<product>, fault>`). Types
 //! that are unknown, nested too deeply or not representable in JSON become `Opaque`. The module has no UI code.
 
-use protocol::api::wit::{Interface, Member, Signature, TypeDef, TypeKind};
+use cleave_protocol::api::wit::{Interface, Member, Signature, TypeDef, TypeKind};
 
 /// Maximum nesting of types. The server has the same limit.
 const DEPTH_MAX: usize = 32;
@@ -261,7 +261,7 @@ impl WitType {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use protocol::api::wit::Side;
+    use cleave_protocol::api::wit::Side;
 
     use super::*;
 

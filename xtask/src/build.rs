@@ -16,14 +16,14 @@ use crate::{guests, server, web_ui};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Without options, builds all three in this order. The repository contains the compiled handlers of
-the shop and the web UI in server/embedded. They are rebuilt when their sources have changed;
+the shop and the web UI in server/crates/embedded. They are rebuilt when their sources have changed;
 commit them with your change.")]
 pub struct Options {
     /// Handlers, examples and test guests: target/components/*.wasm
     #[arg(long)]
     guests: bool,
 
-    /// The web UI: server/embedded/ui
+    /// The web UI: server/crates/embedded/ui
     #[arg(long)]
     ui: bool,
 
@@ -111,7 +111,7 @@ pub fn web_ui(project: &Project, wasm_std: &WasmStd, steps: &mut Progress) -> Re
 
 fn remind(part: Part) {
     print_detail(&format!(
-        "warning: server/embedded/{} was older than its sources and has been rebuilt: commit it",
+        "warning: server/crates/embedded/{} was older than its sources and has been rebuilt: commit it",
         part.name()
     ));
 }

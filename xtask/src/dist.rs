@@ -120,8 +120,8 @@ fn check_requirements(project: &Project) -> Result<()> {
     let stale: Vec<&str> = embedded::stale(project)?.into_iter().map(Part::name).collect();
     ensure!(
         stale.is_empty(),
-        "server/embedded/{} is older than its sources: run `cargo xtask build` and commit the changed files",
-        stale.join(" and server/embedded/")
+        "server/crates/embedded/{} is older than its sources: run `cargo xtask build` and commit the changed files",
+        stale.join(" and server/crates/embedded/")
     );
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Manages the files that the server embeds, in `server/embedded`: the web UI, and the components of the demo shop and
+//! Manages the files that the server embeds, in `server/crates/embedded`: the web UI, and the components of the demo shop and
 //! of the labs.
 //!
 //! They are in the repository, so building `cleave` needs no WASM toolchain. `sources.txt` contains a hash of the
@@ -30,7 +30,7 @@ pub enum Part {
 impl Part {
     pub const ALL: [Self; 3] = [Self::Shop, Self::Labs, Self::Ui];
 
-    /// Returns the name of its folder below `server/embedded`, which is also its name in `sources.txt`.
+    /// Returns the name of its folder below `server/crates/embedded`, which is also its name in `sources.txt`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Shop => "shop",
@@ -40,8 +40,8 @@ impl Part {
     }
 }
 
-const FOLDER: &str = "server/embedded";
-const SOURCES: &str = "server/embedded/sources.txt";
+const FOLDER: &str = "server/crates/embedded";
+const SOURCES: &str = "server/crates/embedded/sources.txt";
 const BROTLI: &str = ".br";
 
 /// Returns the parts whose sources have changed since they were built.

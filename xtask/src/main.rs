@@ -16,13 +16,13 @@ mod bench;
 mod build;
 mod command;
 // The runtime would have to be compiled before any command can start.
-#[path = "../../server/runtime/src/comments/section.rs"]
+#[path = "../../server/crates/runtime/src/comments/section.rs"]
 mod comments;
 mod debian;
 mod dist;
 mod embedded;
 // The rest of `protocol` is not needed, and would have to be optimized before any command can start.
-#[path = "../../server/protocol/src/format.rs"]
+#[path = "../../server/crates/protocol/src/format.rs"]
 #[expect(dead_code, reason = "only durations and sizes are needed")]
 mod format;
 mod guests;

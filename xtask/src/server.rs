@@ -1,4 +1,4 @@
-//! Builds the binary `cleave`, which embeds `server/embedded/ui`. The binary of packages is smaller, but takes longer.
+//! Builds the binary `cleave`, which embeds `server/crates/embedded/ui`. The binary of packages is smaller, but takes longer.
 
 use std::fs;
 use std::path::{Path, PathBuf};

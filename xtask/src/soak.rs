@@ -40,7 +40,7 @@ struct SoakTest {
 
 const POWER_CUTS: SoakTest = SoakTest {
     name: "power-cuts",
-    binary: &["--package", "cleave-storage", "--lib"],
+    binary: &["--package", "cleave-broker", "--lib"],
     test: "queue::sqlite::tests::power_cuts::",
     variable: "CLEAVE_POWER_CUTS",
     count: 30_000,
@@ -56,7 +56,7 @@ const KILLS: SoakTest = SoakTest {
 
 const SERVERS: SoakTest = SoakTest {
     name: "servers",
-    binary: &["--package", "messaging", "--test", "faults"],
+    binary: &["--package", "cleave-queue-engines", "--test", "faults"],
     test: "keeps_its_promises",
     variable: "CLEAVE_FAULT_ROUNDS",
     count: 50,
@@ -64,7 +64,7 @@ const SERVERS: SoakTest = SoakTest {
 
 const NATS: SoakTest = SoakTest {
     name: "nats",
-    binary: &["--package", "messaging", "--test", "nats"],
+    binary: &["--package", "cleave-queue-engines", "--test", "nats"],
     test: "cluster::",
     variable: "CLEAVE_NATS_FREEZES",
     count: 6,
@@ -72,7 +72,7 @@ const NATS: SoakTest = SoakTest {
 
 const ZOOKEEPER: SoakTest = SoakTest {
     name: "zookeeper",
-    binary: &["--package", "messaging", "--test", "zookeeper"],
+    binary: &["--package", "cleave-queue-engines", "--test", "zookeeper"],
     test: "ensemble::",
     variable: "CLEAVE_ZOOKEEPER_ROUNDS",
     count: 5,

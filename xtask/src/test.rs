@@ -32,7 +32,7 @@ a missing need is a failure.
 
 Examples:
   cargo xtask test --fast
-  cargo xtask test -p cleave-storage -- queue::    # tests with `queue::` in their path
+  cargo xtask test -p cleave-broker -- queue::    # tests with `queue::` in their path
   cargo xtask test -p cleave -- browser:: --nocapture
   cargo xtask test --slow --install                # as root: everything")]
 pub struct Options {
@@ -81,12 +81,12 @@ impl Options {
 /// keeps cargo from compiling dependencies a second time.
 pub const WITH_ALL_FEATURES: [&str; 7] = [
     "cleave",
-    "cleave-db",
+    "cleave-sqlite",
     "lab-checker",
-    "protocol",
+    "cleave-protocol",
     "sdk",
-    "ui-bundler",
-    "xtask",
+    "cleave-ui-bundler",
+    "cleave-xtask",
 ];
 
 /// Test binary of the style rules.
@@ -117,7 +117,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     let is_stale = !stale.is_empty();
     ensure!(
         !(is_stale && command::is_ci()),
-        "`server/embedded` has outdated files ({}), which `cargo install` would ship: run `cargo xtask build --guests --ui`, and commit them",
+        "`server/crates/embedded` has outdated files ({}), which `cargo install` would ship: run `cargo xtask build --guests --ui`, and commit them",
         stale.join(", ")
     );
     let mut lints = None;
@@ -276,7 +276,7 @@ mod tests {
         }
         for line in [
             "test",
-            "test -p load",
+            "test -p cleave-load",
             "test -- --nocapture",
             "test --fast -- sim",
         ] {
@@ -288,8 +288,8 @@ mod tests {
     fn files_belong_to_the_innermost_package() {
         let packages = Project::find().unwrap().packages().unwrap();
         let owner = |file| owner(&packages, file).map(|package| package.name.as_str());
-        assert_eq!(owner("server/db/src/lib.rs"), Some("cleave-db"));
-        assert_eq!(owner("server/dbx.rs"), Some("cleave"));
+        assert_eq!(owner("server/crates/sqlite/src/lib.rs"), Some("cleave-sqlite"));
+        assert_eq!(owner("server/crates/sqlitex.rs"), Some("cleave"));
         assert_eq!(owner("docs/README.md"), None);
     }
 

@@ -23,7 +23,7 @@ use crate::{build, command, server};
 #[command(after_help = "\
 Builds the server, copies the handlers' components to ./data/handlers and starts `cleave up` in
 this terminal. Ctrl-C drains it; a second Ctrl-C kills it. Handlers and web UI come from
-server/embedded; they are compiled only if their sources have changed.
+server/crates/embedded; they are compiled only if their sources have changed.
 
 A component in ./data/handlers that is newer than the built one is not overwritten.
 

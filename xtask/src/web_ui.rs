@@ -12,18 +12,18 @@ use crate::project::{Profile, Project};
 use crate::wasm_std::{TARGET, WasmStd};
 use crate::{command, server};
 
-pub const PACKAGE: &str = "web-ui";
+pub const PACKAGE: &str = "cleave-web-ui";
 
 /// Profile for the web UI in the root Cargo.toml.
 pub const PROFILE: &str = "web";
 
 /// Program that converts the module to files.
-const BUNDLER: &str = "ui-bundler";
+const BUNDLER: &str = "cleave-ui-bundler";
 
 /// Folder of the embedded files, relative to the root.
-const OUTPUT: &str = "server/embedded/ui";
+const OUTPUT: &str = "server/crates/embedded/ui";
 
-/// Builds the web UI into `server/embedded/ui`.
+/// Builds the web UI into `server/crates/embedded/ui`.
 pub fn build(project: &Project, wasm_std: &WasmStd) -> Result<()> {
     let module = compile(project, wasm_std)?;
     // `cargo run` would compile the bundler's dependencies a second time, with other features.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use load_model::schedule::{Arrivals, Schedule, splitmix64};
+use cleave_load_model::schedule::{Arrivals, Schedule, splitmix64};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;

@@ -12,11 +12,11 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use cleave_core::clock::Clock;
+use cleave_call::clock::Clock;
+use cleave_load_model::cookies::{Cookies, Visit};
 use http::Request;
 use http::header::{HOST, HeaderValue, SET_COOKIE};
 use http::uri::{Authority, Uri};
-use load_model::cookies::{Cookies, Visit};
 use rustix::io::Errno;
 use tokio::net::TcpStream;
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use cleave_core::open_files;
+use cleave_call::open_files;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
@@ -27,7 +27,7 @@ use crate::session::Session;
 use crate::stop::Stop;
 use crate::worker_thread::{self, StartLine, ThreadUsage, WorkerThread};
 use crate::workload::Workload;
-use load_model::schedule::{Arrival, Arrivals, Peak, Schedule, splitmix64};
+use cleave_load_model::schedule::{Arrival, Arrivals, Peak, Schedule, splitmix64};
 
 use users::{IdleUser, Operation, Records, Users};
 

@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_protocol::format;
 use parking_lot::Mutex;
-use protocol::format;
 
 use crate::recorder::{Sample, Times, is_timed, nanos};
 

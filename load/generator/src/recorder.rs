@@ -10,8 +10,8 @@ use std::ops::{Deref, DerefMut, Range};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use cleave_protocol::TraceId;
 use hdrhistogram::Histogram;
-use protocol::TraceId;
 
 use crate::client::Failure;
 use crate::timeline::Timeline;
@@ -470,6 +470,6 @@ mod tests {
     }
 
     fn scramble(value: u64) -> u64 {
-        load_model::schedule::splitmix64(value, 1) >> 20
+        cleave_load_model::schedule::splitmix64(value, 1) >> 20
     }
 }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use cleave_load_model::scenario::users::{SetUpUsers, UserState};
 use http::Request;
-use load_model::scenario::users::{SetUpUsers, UserState};
 use parking_lot::Mutex;
 
 use crate::client::{Connection, GrpcConnection, Response};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cleave_load_model::scenario::{Step, Value};
 use http::Request;
-use load_model::scenario::{Step, Value};
 use parking_lot::Mutex;
 
 use crate::client::{Failure, Response};

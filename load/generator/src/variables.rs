@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use anyhow::{Context, bail, ensure};
-use load_model::scenario::{Discovery, SHOP, Scenario, Source, Value, Variable};
-use load_model::schedule::splitmix64;
+use cleave_load_model::scenario::{Discovery, SHOP, Scenario, Source, Value, Variable};
+use cleave_load_model::schedule::splitmix64;
 
 use crate::client::Target;
 use crate::session::Session;

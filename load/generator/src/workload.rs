@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use cleave_load_model::scenario::{Scenario, Step, Template, Value};
+use cleave_load_model::schedule::{Arrival, splitmix64};
 use http::{HeaderValue, Request, Uri};
-use load_model::scenario::{Scenario, Step, Template, Value};
-use load_model::schedule::{Arrival, splitmix64};
 
 use crate::client::{Connection, Failure, Response, START_BYTES_MAX, Target};
 use crate::recorder::Sample;

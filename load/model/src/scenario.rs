@@ -22,10 +22,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use common::toml_document::Problem;
+use cleave_common::toml_document::Problem;
+use cleave_protocol::{InvalidInput, invalid, suggest};
 use grpc::GrpcCall;
 use http::HeaderName;
-use protocol::{InvalidInput, invalid, suggest};
 use regex::bytes::Regex;
 use users::SetUpUsers;
 

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use common::splitmix64::{INCREMENT, mix, to_unit_f64};
+use cleave_common::splitmix64::{INCREMENT, mix, to_unit_f64};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 use serde::{Deserialize, Serialize};

@@ -325,7 +325,7 @@ impl Secrets {
             .iter()
             .filter_map(|index| Some(&values.get(*index)?.text));
         let secrets = current.chain(&self.found.literals).map(String::as_str);
-        let text = common::secrets::Secrets::new(secrets).replace(text, REDACTED);
+        let text = cleave_common::secrets::Secrets::new(secrets).replace(text, REDACTED);
         let hide = |named: &Captures<'_>| {
             if is_secret_name(&named[1]) {
                 format!(

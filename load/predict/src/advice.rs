@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::bail;
-use load::format::plural;
-use load::node::api::Api;
-use load_generator::progress::{Event, Sink};
-use load_generator::stop::Stop;
-use protocol::api::placement::{Mode, Placement};
-use protocol::api::predictions::{Prediction, PredictionRequest, RankedBoundary};
-use protocol::{HandlerName, NodeName, Transport};
+use cleave_load::format::plural;
+use cleave_load::node::api::Api;
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_generator::stop::Stop;
+use cleave_protocol::api::placement::{Mode, Placement};
+use cleave_protocol::api::predictions::{Prediction, PredictionRequest, RankedBoundary};
+use cleave_protocol::{HandlerName, NodeName, Transport};
 
 use super::boundaries::{SpanSet, ties};
 use super::estimate::{self, Estimate, Input};

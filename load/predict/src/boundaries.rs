@@ -27,8 +27,8 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use protocol::api::predictions::{Prediction, PredictionRequest};
-use protocol::{InvalidInput, edge_ends};
+use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
+use cleave_protocol::{InvalidInput, edge_ends};
 
 use self::call_costs::CallCosts;
 use self::change::Change;

@@ -7,9 +7,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use load_model::schedule::splitmix64;
-use protocol::Transport;
-use protocol::api::edge_costs::EdgeCosts;
+use cleave_load_model::schedule::splitmix64;
+use cleave_protocol::Transport;
+use cleave_protocol::api::edge_costs::EdgeCosts;
 use serde::Serialize;
 
 use super::idle::{IdleClass, classify};

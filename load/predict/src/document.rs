@@ -1,8 +1,8 @@
 //! Describes a prediction or a ranking for people. One screen has the answer, and the details follow.
 
-use load::format::{count, duration, percent, plural, ratio};
-use load::reports::document::{Bar, BarGroup, Cell, Document, Section, Table, Tone};
-use protocol::api::predictions::{
+use cleave_load::format::{count, duration, percent, plural, ratio};
+use cleave_load::reports::document::{Bar, BarGroup, Cell, Document, Section, Table, Tone};
+use cleave_protocol::api::predictions::{
     ChangeRange, PredictedOperation, Prediction, PricedEdgeKind, RankedBoundary,
 };
 

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use common::splitmix64::to_unit_f64;
-use load_model::schedule::splitmix64;
-use protocol::{EdgeName, HandlerName, Transport};
+use cleave_common::splitmix64::to_unit_f64;
+use cleave_load_model::schedule::splitmix64;
+use cleave_protocol::{EdgeName, HandlerName, Transport};
 
 use super::costs::{Basis, Costs, TransportCosts};
 use super::idle::{IdleClass, classify};

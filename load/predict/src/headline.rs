@@ -1,6 +1,6 @@
 //! Puts the result of a prediction into one sentence.
 
-use protocol::api::predictions::{ChangeRange, PredictedOperation, Prediction, RankedBoundary};
+use cleave_protocol::api::predictions::{ChangeRange, PredictedOperation, Prediction, RankedBoundary};
 
 use crate::boundaries::list;
 use crate::document::precise;

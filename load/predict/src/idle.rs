@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use protocol::NodeName;
+use cleave_protocol::NodeName;
 
 use super::request::{Call, Request};
 
@@ -67,7 +67,7 @@ pub fn classify(requests: &[Request], nodes: impl Fn(&Call) -> [NodeName; 2]) ->
 
 #[cfg(test)]
 mod tests {
-    use protocol::Transport;
+    use cleave_protocol::Transport;
 
     use super::super::request::tests::request;
     use super::*;

@@ -31,7 +31,7 @@ mod traces;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use protocol::api::load_tests::{LoadWarning, LoadWarningKind};
+use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind};
 
 use self::costs::{Basis, Costs};
 use self::estimate::{Estimate, Input};
@@ -41,11 +41,11 @@ use self::report::Report;
 use self::request::Unusable;
 use self::source::Source;
 use self::traces::Stored;
-use load::experiments::run::Options;
-use load::format;
-use load::node::api::Api;
-use load_generator::progress::{Event, Sink};
-use load_generator::stop::Stop;
+use cleave_load::experiments::run::Options;
+use cleave_load::format;
+use cleave_load::node::api::Api;
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_generator::stop::Stop;
 
 /// Minimum number of requests for a prediction.
 const REQUESTS_MIN: usize = 30;

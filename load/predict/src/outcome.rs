@@ -7,9 +7,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use cleave_core::telemetry::percentiles::percentile;
-use protocol::TraceId;
-use protocol::api::predictions::{ChangeRange, LatencyQuantiles, PredictedOperation, RankedBoundary};
+use cleave_call::telemetry::percentiles::percentile;
+use cleave_protocol::TraceId;
+use cleave_protocol::api::predictions::{ChangeRange, LatencyQuantiles, PredictedOperation, RankedBoundary};
 
 use crate::REQUESTS_MIN;
 

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::api::placement::Placement;
-use protocol::{HandlerName, KnownEdge, NetworkEmulation, NodeName, Transport};
+use cleave_protocol::api::placement::Placement;
+use cleave_protocol::{HandlerName, KnownEdge, NetworkEmulation, NodeName, Transport};
 
 use super::request::Call;
 

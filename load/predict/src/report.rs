@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use load::format::{duration, sentences, significant};
-use load::reports::document::{Cell, Document, Section};
-use load::reports::report::{indented_json, warnings};
-use load::statistics::statements::SharedTable;
-use protocol::HandlerName;
-use protocol::api::load_tests::LoadWarning;
-use protocol::api::predictions::{ChangeRange, CommonTable, LatencyQuantiles, Prediction};
+use cleave_load::format::{duration, sentences, significant};
+use cleave_load::reports::document::{Cell, Document, Section};
+use cleave_load::reports::report::{indented_json, warnings};
+use cleave_load::statistics::statements::SharedTable;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::load_tests::LoadWarning;
+use cleave_protocol::api::predictions::{ChangeRange, CommonTable, LatencyQuantiles, Prediction};
 use serde::Serialize;
 
 use super::costs::{Basis, Costs};
@@ -282,7 +282,10 @@ pub(super) fn common_table(shared: &SharedTable) -> CommonTable {
 impl TransportRow {
     fn sentence(&self) -> String {
         let source = match self.basis {
-            Basis::Calls => format!("as in {} stored calls", load::format::count(self.calls as u64)),
+            Basis::Calls => format!(
+                "as in {} stored calls",
+                cleave_load::format::count(self.calls as u64)
+            ),
             Basis::Estimate => "by a rough estimate".to_owned(),
         };
         format!(

@@ -6,11 +6,11 @@
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use cleave_core::telemetry::fields;
+use cleave_call::telemetry::fields;
+use cleave_protocol::api::traces::{SpanRow, TraceDetail};
+use cleave_protocol::span::Stages;
+use cleave_protocol::{EdgeName, HandlerName, NodeName, Span, SpanKind, SpanStatus, TraceId, Transport};
 use cleave_traces::service_calls::{Names, SpanFacts, TraceCalls};
-use protocol::api::traces::{SpanRow, TraceDetail};
-use protocol::span::Stages;
-use protocol::{EdgeName, HandlerName, NodeName, Span, SpanKind, SpanStatus, TraceId, Transport};
 
 use crate::order::Order;
 use crate::replay::Replay;

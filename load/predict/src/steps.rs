@@ -6,8 +6,8 @@
 
 use std::ops::Range;
 
+use cleave_protocol::SpanKind;
 use cleave_traces::service_calls::{COARSE_NS, SpanFacts, TraceCalls};
-use protocol::SpanKind;
 
 /// Time by which a span may end after the one that waits for it, besides a hundredth of that one's duration.
 const LATE_NS: u64 = 20_000;

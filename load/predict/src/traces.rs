@@ -5,14 +5,14 @@ use std::ops::Range;
 use std::time::Instant;
 
 use anyhow::Context;
-use load::node::api::Api;
-use load::statistics::statements::TracedStatements;
-use load_generator::stop::Stop;
-use protocol::api::endpoints;
-use protocol::api::event_log::{ENTRIES_MAX, EventKind, LifecycleEvent};
-use protocol::api::load_runs::LoadRun;
-use protocol::api::load_tests::{LoadWarning, LoadWarningKind};
-use protocol::{Span, TransportOptions};
+use cleave_load::node::api::Api;
+use cleave_load::statistics::statements::TracedStatements;
+use cleave_load_generator::stop::Stop;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::event_log::{ENTRIES_MAX, EventKind, LifecycleEvent};
+use cleave_protocol::api::load_runs::LoadRun;
+use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind};
+use cleave_protocol::{Span, TransportOptions};
 
 use super::request::{Request, Unusable};
 

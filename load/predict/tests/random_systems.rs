@@ -11,9 +11,9 @@ mod simulator;
 #[path = "random_systems/system.rs"]
 mod system;
 
-use load_predict::boundaries::SpanSet;
-use protocol::Span;
-use protocol::api::predictions::{ChangeRange, Prediction, PredictionRequest};
+use cleave_load_predict::boundaries::SpanSet;
+use cleave_protocol::Span;
+use cleave_protocol::api::predictions::{ChangeRange, Prediction, PredictionRequest};
 
 use simulator::Recording;
 use system::{OPERATIONS, SERVICES, System};

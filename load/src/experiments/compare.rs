@@ -16,9 +16,9 @@ mod warm_up;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use load_generator::open_loop::OpenLoopPlan;
-use load_generator::progress::{Event, Sink};
-use load_generator::stop::Stop;
+use cleave_load_generator::open_loop::OpenLoopPlan;
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_generator::stop::Stop;
 
 use self::warm_up::WarmUp;
 use crate::experiments::driver::Driver;

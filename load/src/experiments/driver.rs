@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use load_generator::capacity::{self, CapacityOutcome, CapacityPlan};
-use load_generator::open_loop::{self, OpenLoopOutcome, OpenLoopPlan};
-use load_generator::progress::{Event, Sink};
-use load_generator::stop::Stop;
-use load_generator::worker_thread;
-use load_generator::workload::Workload;
-use protocol::api::placement::Placement;
+use cleave_load_generator::capacity::{self, CapacityOutcome, CapacityPlan};
+use cleave_load_generator::open_loop::{self, OpenLoopOutcome, OpenLoopPlan};
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_generator::stop::Stop;
+use cleave_load_generator::worker_thread;
+use cleave_load_generator::workload::Workload;
+use cleave_protocol::api::placement::Placement;
 
 use crate::experiments::run::{Options, prepare};
 use crate::node::api::{Api, serves};

@@ -16,12 +16,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
-use load_generator::progress::Sink;
-use load_generator::stop::Stop;
-use load_model::scenario::Scenario;
-use protocol::api::handlers::HandlerState;
-use protocol::api::placement::{Mode, Placement};
-use protocol::{HandlerName, suggest};
+use cleave_load_generator::progress::Sink;
+use cleave_load_generator::stop::Stop;
+use cleave_load_model::scenario::Scenario;
+use cleave_protocol::api::handlers::HandlerState;
+use cleave_protocol::api::placement::{Mode, Placement};
+use cleave_protocol::{HandlerName, suggest};
 
 use crate::experiments::driver::Driver;
 use crate::experiments::run::{Options, prepare};

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use load_model::scenario::Scenario;
-use load_model::schedule::splitmix64;
-use protocol::HandlerName;
-use protocol::api::traces::TraceDetail;
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::splitmix64;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::traces::TraceDetail;
 
 use crate::experiments::run::{Options, prepare};
 use crate::experiments::runs::calls::perform;

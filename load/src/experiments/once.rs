@@ -6,14 +6,14 @@
 use std::sync::LazyLock;
 use std::time::Instant;
 
-use common::characters::is_unsafe;
+use cleave_common::characters::is_unsafe;
+use cleave_load_generator::client::{Failure, Target, describe_status};
+use cleave_load_generator::session::Session;
+use cleave_load_generator::transcript::{SentStep, Transcript};
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::{Arrival, splitmix64};
+use cleave_load_model::secrets::{REDACTED, Secrets, hide_in_json, is_secret_name};
 use http::HeaderMap;
-use load_generator::client::{Failure, Target, describe_status};
-use load_generator::session::Session;
-use load_generator::transcript::{SentStep, Transcript};
-use load_model::scenario::Scenario;
-use load_model::schedule::{Arrival, splitmix64};
-use load_model::secrets::{REDACTED, Secrets, hide_in_json, is_secret_name};
 use regex::{Captures, Regex};
 use serde::Serialize;
 

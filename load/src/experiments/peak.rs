@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
-use load_generator::open_loop::OpenLoopPlan;
-use load_generator::progress::Sink;
-use load_generator::stop::Stop;
-use load_generator::timeline::SLICES_MAX;
-use load_model::scenario::Scenario;
+use cleave_load_generator::open_loop::OpenLoopPlan;
+use cleave_load_generator::progress::Sink;
+use cleave_load_generator::stop::Stop;
+use cleave_load_generator::timeline::SLICES_MAX;
+use cleave_load_model::scenario::Scenario;
 
 use crate::experiments::driver::{Driver, Outcome};
 use crate::experiments::run::{Options, check_thresholds};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use load_generator::client::{Failure, Target};
-use load_generator::meter::Meter;
-use load_generator::progress::{Event, Sink};
-use load_generator::stop::Stop;
-use load_model::scenario::{Source, Variable};
+use cleave_load_generator::client::{Failure, Target};
+use cleave_load_generator::meter::Meter;
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_generator::stop::Stop;
+use cleave_load_model::scenario::{Source, Variable};
 
 use crate::experiments::run::{Options, prepare};
 use crate::experiments::trial::{Speed, Trial, usual_rate};
@@ -93,11 +93,11 @@ async fn throughput_below_default(mut trial: Trial, users: usize) -> Option<f64>
 mod tests {
     use std::sync::Arc;
 
-    use load_generator::stop;
-    use load_generator::test_server::{Behaviour, TestServer};
-    use load_model::scenario::Scenario;
-    use load_model::schedule::Arrivals;
-    use protocol::api::load_tests::scenario_for_path;
+    use cleave_load_generator::stop;
+    use cleave_load_generator::test_server::{Behaviour, TestServer};
+    use cleave_load_model::scenario::Scenario;
+    use cleave_load_model::schedule::Arrivals;
+    use cleave_protocol::api::load_tests::scenario_for_path;
 
     use super::*;
     use crate::experiments::run::USERS;

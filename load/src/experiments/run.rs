@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use cleave_client::Client;
-use load_generator::client::Target;
-use load_generator::progress::Sink;
-use load_generator::recorder::nanos;
-use load_generator::stop::Stop;
-use load_generator::variables::VariableValues;
-use load_generator::workload::Workload;
-use load_model::scenario::Scenario;
-use load_model::schedule::Arrivals;
-use load_model::secrets;
+use cleave_load_generator::client::Target;
+use cleave_load_generator::progress::Sink;
+use cleave_load_generator::recorder::nanos;
+use cleave_load_generator::stop::Stop;
+use cleave_load_generator::variables::VariableValues;
+use cleave_load_generator::workload::Workload;
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::Arrivals;
+use cleave_load_model::secrets;
 
 use crate::experiments::driver::Driver;
 use crate::node::api::Api;

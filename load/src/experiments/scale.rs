@@ -13,8 +13,8 @@ mod report;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use protocol::api::placement::{Mode, Placement};
-use protocol::{HandlerName, suggest};
+use cleave_protocol::api::placement::{Mode, Placement};
+use cleave_protocol::{HandlerName, suggest};
 
 pub use dedicated::DedicatedCores;
 pub use report::{CpuShare, ScaleComparison, ScaleReport, ThroughputRatio, VariantResult};
@@ -25,9 +25,9 @@ use crate::node::api::Api;
 use crate::node::placement::{PlacementSwitch, Side, restore_note, with_restore_error};
 use crate::node::process::MachineTime;
 use crate::statistics::rounds;
+use cleave_load_generator::progress::Sink;
+use cleave_load_generator::stop::Stop;
 use cpu_usage::{CpuUsage, NodeProcesses};
-use load_generator::progress::Sink;
-use load_generator::stop::Stop;
 
 /// Time reserved for restoring the placement.
 const RESERVE: Duration = Duration::from_secs(3);

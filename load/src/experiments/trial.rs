@@ -5,12 +5,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use load_generator::client::Failure;
-use load_generator::recorder::Sample;
-use load_generator::session::Session;
-use load_generator::workload::Workload;
-use load_model::scenario::Scenario;
-use load_model::schedule::{Arrival, splitmix64};
+use cleave_load_generator::client::Failure;
+use cleave_load_generator::recorder::Sample;
+use cleave_load_generator::session::Session;
+use cleave_load_generator::workload::Workload;
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::{Arrival, splitmix64};
 use tokio::task::JoinSet;
 
 /// Rates that a run chooses from, in requests per second. They are few, so that repeated runs get the same one.

@@ -18,8 +18,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use load_generator::progress::Sink;
-use load_generator::stop::Stop;
+use cleave_load_generator::progress::Sink;
+use cleave_load_generator::stop::Stop;
 
 use self::analysis::{Observations, REPLAYS};
 use self::replay::{Exchange, Replay, ReplayPlan, Visitors};

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use cleave_client::Client;
-use load_generator::stop::Stop;
-use protocol::api::edge_costs::EdgeCosts;
-use protocol::api::endpoint::Endpoint;
-use protocol::api::handlers::Handler;
-use protocol::api::nodes::Node;
-use protocol::api::placement::{Accepted, Placement, PlacementStatus};
-use protocol::api::policies::PolicyChange;
-use protocol::api::{Status, endpoints};
+use cleave_load_generator::stop::Stop;
+use cleave_protocol::api::edge_costs::EdgeCosts;
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::nodes::Node;
+use cleave_protocol::api::placement::{Accepted, Placement, PlacementStatus};
+use cleave_protocol::api::policies::PolicyChange;
+use cleave_protocol::api::{Status, endpoints};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 

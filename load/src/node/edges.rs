@@ -7,10 +7,10 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use load_generator::recorder::StepIndex;
-use load_model::scenario::Scenario;
-use protocol::span::SpanStatus;
-use protocol::{ErrorCode, TraceId};
+use cleave_load_generator::recorder::StepIndex;
+use cleave_load_model::scenario::Scenario;
+use cleave_protocol::span::SpanStatus;
+use cleave_protocol::{ErrorCode, TraceId};
 
 use crate::node::api::Api;
 use crate::statistics::statements::TracedStatements;

@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use load_generator::recorder::nanos;
+use cleave_load_generator::recorder::nanos;
 use rustix::time::{ClockId, clock_gettime};
 
 /// Number of threads that answer.

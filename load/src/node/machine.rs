@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use common::procfs::{field, field_bytes};
+use cleave_common::procfs::{field, field_bytes};
 use serde::{Deserialize, Serialize};
 
 use crate::format;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Context;
-use load_generator::progress::{Event, Sink};
-use load_generator::stop;
-use load_generator::stop::Stop;
-use protocol::api::placement::{Mode, Placement};
-use protocol::{EdgePattern, InvalidInput, TransportOptions};
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_generator::stop;
+use cleave_load_generator::stop::Stop;
+use cleave_protocol::api::placement::{Mode, Placement};
+use cleave_protocol::{EdgePattern, InvalidInput, TransportOptions};
 use serde::{Deserialize, Serialize};
 
 use crate::node::api::Api;

@@ -1,8 +1,8 @@
 //! Turns the policies of a node on and off for a comparison, and counts what they decide.
 
 use anyhow::Context;
-use protocol::HandlerName;
-use protocol::api::endpoints;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
 
 use crate::format;
 use crate::node::api::Api;

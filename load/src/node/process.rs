@@ -3,8 +3,8 @@
 //! The nodes are home and its children, except the load tests that it runs. The kernel keeps the CPU time of ended
 //! children, in steps of 10 ms, so no time is lost when nodes come and go. Without `/proc`, all functions return `None`.
 
-use cleave_core::cpu_clock;
-use common::procfs::{self, ProcessStat};
+use cleave_call::cpu_clock;
+use cleave_common::procfs::{self, ProcessStat};
 
 /// Memory of running processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use protocol::api::endpoints;
-use protocol::api::nodes::{Node, NodeState};
-use protocol::{HandlerName, NodeName};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::nodes::{Node, NodeState};
+use cleave_protocol::{HandlerName, NodeName};
 
 use crate::node::api::Api;
 

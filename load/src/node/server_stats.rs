@@ -7,11 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cleave_core::cpu_clock;
-use load_generator::meter::Meter;
-use protocol::NodeName;
-use protocol::api::handlers::Handler;
-use protocol::api::nodes::Node;
+use cleave_call::cpu_clock;
+use cleave_load_generator::meter::Meter;
+use cleave_protocol::NodeName;
+use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::nodes::Node;
 
 use crate::node::api::Api;
 use crate::node::process;

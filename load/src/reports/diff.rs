@@ -2,7 +2,7 @@
 
 mod description;
 
-use common::statistics::Verdict;
+use cleave_common::statistics::Verdict;
 use serde::{Deserialize, Serialize};
 
 /// Comparison of a run with a baseline.

@@ -189,7 +189,7 @@ impl<T: Into<String>> From<T> for Cell {
 /// Replaces the characters of foreign text that could change a terminal or the order of other characters.
 fn without_controls(text: &str) -> String {
     text.replace(
-        |char| common::characters::is_unsafe(char) && !matches!(char, '\n' | '\t'),
+        |char| cleave_common::characters::is_unsafe(char) && !matches!(char, '\n' | '\t'),
         "\u{fffd}",
     )
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use load_model::scenario::Scenario;
-use protocol::HandlerName;
-use protocol::api::placement::{Mode, Placement};
+use cleave_load_model::scenario::Scenario;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::placement::{Mode, Placement};
 use serde::{Deserialize, Serialize};
 
 use crate::format;

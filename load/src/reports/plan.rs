@@ -6,11 +6,11 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use common::splitmix64::mix;
-use load_generator::recorder::nanos;
-use load_model::scenario::Scenario;
-use load_model::schedule::{Arrivals, Peak, Schedule};
-use protocol::InvalidInput;
+use cleave_common::splitmix64::mix;
+use cleave_load_generator::recorder::nanos;
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::{Arrivals, Peak, Schedule};
+use cleave_protocol::InvalidInput;
 use serde::{Deserialize, Serialize};
 
 use crate::node::placement::Side;

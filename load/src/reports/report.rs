@@ -24,11 +24,11 @@ pub mod warnings;
 
 use std::collections::BTreeMap;
 
+use cleave_load_generator::recorder::OperationRecord;
+use cleave_load_model::schedule::Arrivals;
+use cleave_protocol::api::load_tests::LoadSummary;
+use cleave_protocol::{InvalidInput, invalid};
 use hdrhistogram::Histogram;
-use load_generator::recorder::OperationRecord;
-use load_model::schedule::Arrivals;
-use protocol::api::load_tests::LoadSummary;
-use protocol::{InvalidInput, invalid};
 use serde::{Deserialize, Serialize};
 
 use crate::format;
@@ -304,7 +304,7 @@ impl PlacementResult {
         let mut errors_by_kind = BTreeMap::new();
         for (failure, count) in &recorder.failures {
             let kind = match failure {
-                load_generator::client::Failure::Status(_) => failure.to_string(),
+                cleave_load_generator::client::Failure::Status(_) => failure.to_string(),
                 other => other.kind().to_owned(),
             };
             errors_by_kind.insert(kind, *count);
@@ -318,7 +318,7 @@ impl PlacementResult {
             retries: recorder.retries,
             logins: recorder.logins,
             statuses: (recorder.statuses.iter())
-                .map(|(status, count)| (load_generator::client::status_name(*status), *count))
+                .map(|(status, count)| (cleave_load_generator::client::status_name(*status), *count))
                 .collect(),
             errors_by_kind,
             offered_per_s: totals.per_second(totals.due.requests),

@@ -8,8 +8,8 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
-use protocol::api::placement::Mode;
-use protocol::{InvalidInput, invalid, suggest};
+use cleave_protocol::api::placement::Mode;
+use cleave_protocol::{InvalidInput, invalid, suggest};
 
 use crate::format;
 use crate::reports::report::{Latency, OperationStats, PlacementResult, ThresholdResult};

@@ -1,10 +1,10 @@
 //! Decides from counts and times if the target or the load generator itself was too slow.
 
-use cleave_core::open_files;
+use cleave_call::open_files;
+use cleave_load_generator::client::Failure;
+use cleave_load_generator::recorder::{Recorder, Times};
+use cleave_load_generator::worker_thread::BUSY_SHARE;
 use hdrhistogram::Histogram;
-use load_generator::client::Failure;
-use load_generator::recorder::{Recorder, Times};
-use load_generator::worker_thread::BUSY_SHARE;
 use serde::{Deserialize, Serialize};
 
 use crate::format;
@@ -222,8 +222,8 @@ mod tests {
 
     use super::*;
     use crate::node::server_stats::ServerStats;
-    use load_generator::open_loop::{Due, OpenLoopOutcome};
-    use load_generator::recorder::histogram;
+    use cleave_load_generator::open_loop::{Due, OpenLoopOutcome};
+    use cleave_load_generator::recorder::histogram;
 
     fn histogram_of(values: &[(u64, u64)]) -> Histogram<u64> {
         let mut histogram = histogram();

@@ -93,7 +93,7 @@ mod tests {
             Self(groups.collect())
         }
     }
-    use load_generator::recorder::histogram;
+    use cleave_load_generator::recorder::histogram;
 
     #[test]
     fn pooled_quantile_equals_that_of_the_merged_histogram() {

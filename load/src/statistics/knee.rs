@@ -9,8 +9,8 @@
 
 use std::fmt;
 
-use common::statistics::{Difference, Estimate, Test};
-use load_generator::recorder::quantile_of_timed;
+use cleave_common::statistics::{Difference, Estimate, Test};
+use cleave_load_generator::recorder::quantile_of_timed;
 use serde::{Deserialize, Serialize};
 
 use crate::format;

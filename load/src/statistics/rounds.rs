@@ -8,8 +8,8 @@
 
 use std::time::Duration;
 
-use common::statistics::{Difference, LOOKS_MAX, OBSERVATIONS_MIN, Test};
-use load_model::schedule::splitmix64;
+use cleave_common::statistics::{Difference, LOOKS_MAX, OBSERVATIONS_MIN, Test};
+use cleave_load_model::schedule::splitmix64;
 
 use crate::statistics::distribution::{Distribution, has_quantile};
 use crate::statistics::totals::BlockTotals;

@@ -6,11 +6,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::api::traces::TraceDetail;
-use protocol::external::{
+use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::external::{
     DB_OPERATION_NAME, DB_QUERY_TEXT, DB_TABLES_READ, DB_TABLES_WRITTEN, TABLE_SEPARATOR,
 };
-use protocol::{HandlerName, NodeName, Span, TraceId};
+use cleave_protocol::{HandlerName, NodeName, Span, TraceId};
 use serde::{Deserialize, Serialize};
 
 /// Number of equal statements in one call of a handler from which on they are a loop.

@@ -2,7 +2,7 @@
 //!
 //! A report joins the blocks of a comparison, and merges slices until they have enough requests for a percentile.
 
-use load_generator::timeline::{SLICES_MAX, Slice, Timeline};
+use cleave_load_generator::timeline::{SLICES_MAX, Slice, Timeline};
 use serde::{Deserialize, Serialize};
 
 use crate::statistics::distribution::Distribution;

@@ -2,10 +2,10 @@
 
 use std::ops::Add;
 
-use load_generator::capacity::CapacityOutcome;
-use load_generator::open_loop::{Due, OpenLoopOutcome, PARTS};
-use load_generator::recorder::Recorder;
-use load_generator::worker_thread::BUSY_SHARE;
+use cleave_load_generator::capacity::CapacityOutcome;
+use cleave_load_generator::open_loop::{Due, OpenLoopOutcome, PARTS};
+use cleave_load_generator::recorder::Recorder;
+use cleave_load_generator::worker_thread::BUSY_SHARE;
 use serde::{Deserialize, Serialize};
 
 use crate::node::edges::TracedPeriod;

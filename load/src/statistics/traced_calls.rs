@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use cleave_core::telemetry::fields::{ARGS_BYTES, VALUE_BYTES};
-use cleave_core::telemetry::percentiles::median;
-use load_generator::recorder::StepIndex;
-use protocol::api::traces::TraceDetail;
-use protocol::span::Stages;
-use protocol::{NodeName, SpanKind, Transport};
+use cleave_call::telemetry::fields::{ARGS_BYTES, VALUE_BYTES};
+use cleave_call::telemetry::percentiles::median;
+use cleave_load_generator::recorder::StepIndex;
+use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::span::Stages;
+use cleave_protocol::{NodeName, SpanKind, Transport};
 use serde::{Deserialize, Serialize};
 
 /// Calls in the traced requests of a placement.

@@ -8,17 +8,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use load::experiments::run::{Options, USERS};
-use load::experiments::runs::diff::TOLERANCE;
-use load::node::placement::Side;
-use load::reports::plan::{ComparisonPlan, Load};
-use load::reports::report::{Comparison, PlacementResult, Report};
-use load::statistics::rounds::ComparisonTiming;
-use load_generator::progress::Sink;
-use load_generator::stop;
-use load_model::scenario::Scenario;
-use load_model::schedule::Arrivals;
-use protocol::format::{duration_f64, significant};
+use cleave_load::experiments::run::{Options, USERS};
+use cleave_load::experiments::runs::diff::TOLERANCE;
+use cleave_load::node::placement::Side;
+use cleave_load::reports::plan::{ComparisonPlan, Load};
+use cleave_load::reports::report::{Comparison, PlacementResult, Report};
+use cleave_load::statistics::rounds::ComparisonTiming;
+use cleave_load_generator::progress::Sink;
+use cleave_load_generator::stop;
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::Arrivals;
+use cleave_protocol::format::{duration_f64, significant};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
@@ -144,7 +144,7 @@ fn compare(executor: &Runtime, shop: &Process, block: Duration, seed: u64) -> Re
     let compare = plan.to_compare(options).expect("a plan without a limit");
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
-    let report = executor.block_on(load::experiments::compare::run(&compare, &stop, &sink));
+    let report = executor.block_on(cleave_load::experiments::compare::run(&compare, &stop, &sink));
     report.expect("the shop answers in every placement")
 }
 

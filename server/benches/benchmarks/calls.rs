@@ -16,16 +16,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cleave_core::clock::Clock;
-use cleave_core::dispatch::{Call, Dispatch, Dispatcher};
-use cleave_core::telemetry::{OpenSpan, Recorder, new_span_id, new_trace_id};
+use cleave_call::clock::Clock;
+use cleave_call::dispatch::{Call, Dispatch, Dispatcher};
+use cleave_call::telemetry::{OpenSpan, Recorder, new_span_id, new_trace_id};
+use cleave_protocol::control::{HandlerRoute, InterfaceRoute, Limits, NodeRoute, Routes};
+use cleave_protocol::span::Value;
+use cleave_protocol::value::put_leb;
+use cleave_protocol::{
+    FunctionPath, HandlerName, InterfaceName, NodeName, SpanKind, TraceContext, Transport,
+};
 use cleave_router::edges::Edges;
 use cleave_router::{RouteTable, Router, Target};
 use cleave_runtime::Runtime;
-use protocol::control::{HandlerRoute, InterfaceRoute, Limits, NodeRoute, Routes};
-use protocol::span::Value;
-use protocol::value::put_leb;
-use protocol::{FunctionPath, HandlerName, InterfaceName, NodeName, SpanKind, TraceContext, Transport};
 
 use crate::table::{Bound, Row, format_rounded, measure_paired, quantile};
 
@@ -80,8 +82,8 @@ impl Harness {
         });
         let router = Arc::new(Router::new(Arc::clone(&recorder), Arc::new(Edges::new(clock))));
         let dispatcher = Arc::clone(&router) as Dispatcher;
-        let runtime =
-            cleave_wasi::runtime(&code.path().join("code"), dispatcher, recorder).expect("an engine");
+        let runtime = cleave_host_bindings::runtime(&code.path().join("code"), dispatcher, recorder)
+            .expect("an engine");
         let runtime = Arc::new(runtime.with_shedding(Arc::clone(router.shedding())));
         let routes = Routes {
             generation: 1,

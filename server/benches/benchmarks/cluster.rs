@@ -7,17 +7,19 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_core::clock::Clock;
-use cleave_core::dispatch::{Call, Dispatch, ReplyFuture};
-use cleave_core::open_files;
-use cleave_core::shutdown::Tasks;
-use cleave_transport::{CertificateAuthority, Config, ControlMessage, PeerTransport};
-use futures_util::future::join_all;
-use protocol::control::{Control, HandlerRoute, InterfaceRoute, Limits, NodeRoute, Permission, Routes};
-use protocol::frame::Version;
-use protocol::{
+use cleave_call::clock::Clock;
+use cleave_call::dispatch::{Call, Dispatch, ReplyFuture};
+use cleave_call::open_files;
+use cleave_call::shutdown::Tasks;
+use cleave_protocol::control::{
+    Control, HandlerRoute, InterfaceRoute, Limits, NodeRoute, Permission, Routes,
+};
+use cleave_protocol::frame::Version;
+use cleave_protocol::{
     CallError, ErrorCode, FunctionPath, Grants, HandlerName, InterfaceName, MachineName, NodeName,
 };
+use cleave_transport::{CertificateAuthority, Config, ControlMessage, PeerTransport};
+use futures_util::future::join_all;
 use tokio::sync::mpsc;
 
 use crate::table::{Bound, Row, quantile};

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use cleave_core::dispatch::{Call, Dispatch as _};
+use cleave_call::dispatch::{Call, Dispatch as _};
+use cleave_protocol::value::put_leb;
 use cleave_router::Router;
 use cleave_runtime::engine::TICK;
 use parking_lot::Mutex;
-use protocol::value::put_leb;
 
 use crate::calls::{Harness, call};
 use crate::table::{Bound, Row, format_rounded, quantile};

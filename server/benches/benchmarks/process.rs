@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use cleave_core::cpu_clock;
-use common::procfs::{self, ProcessStat};
+use cleave_call::cpu_clock;
+use cleave_common::procfs::{self, ProcessStat};
 
 /// A running server. Dropping it stops the process.
 pub struct Process {

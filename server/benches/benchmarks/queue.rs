@@ -17,10 +17,10 @@ mod redis_stream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_core::dispatch::Dispatcher;
-use cleave_core::shutdown::Tasks;
+use cleave_call::dispatch::Dispatcher;
+use cleave_call::shutdown::Tasks;
+use cleave_protocol::builtin::queue::CONSUMER;
 use futures_util::future::join;
-use protocol::builtin::queue::CONSUMER;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 

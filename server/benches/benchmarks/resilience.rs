@@ -8,8 +8,8 @@ mod shop;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use load::reports::report::PlacementResult;
-use load_model::scenario::Scenario;
+use cleave_load::reports::report::PlacementResult;
+use cleave_load_model::scenario::Scenario;
 use tokio::runtime::Runtime;
 
 use self::shop::{Load, PATIENCE, Shop};

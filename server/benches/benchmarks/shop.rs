@@ -13,8 +13,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use load::node::floor::Floor;
-use load::reports::report::{PlacementResult, Report};
+use cleave_load::node::floor::Floor;
+use cleave_load::reports::report::{PlacementResult, Report};
 
 use self::quic_floor::QuicFloor;
 use crate::process::{Process, program};

@@ -8,7 +8,7 @@ use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-use messaging::conformance::servers::{self, Program};
+use cleave_queue_engines::conformance::servers::{self, Program};
 use sqlx::{Connection as _, PgConnection, PgPool, SqliteConnection, SqlitePool};
 use tokio::runtime::Runtime;
 

@@ -9,13 +9,13 @@ pub mod spans;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_core::clock::Clock;
-use cleave_core::shutdown::Tasks;
-use cleave_core::telemetry::Recorder;
+use cleave_call::clock::Clock;
+use cleave_call::shutdown::Tasks;
+use cleave_call::telemetry::Recorder;
+use cleave_protocol::api::traces::FindQuery;
+use cleave_protocol::{NodeName, Span, TraceId};
 use cleave_traces::otlp::{self, Encoding, SpanConverter};
 use cleave_traces::{Retention, Traces};
-use protocol::api::traces::FindQuery;
-use protocol::{NodeName, Span, TraceId};
 use tokio::runtime::Runtime;
 
 use crate::table::{Bound, Row, format_rounded, quantile};

@@ -8,7 +8,7 @@ mod multiplexers;
 
 use std::sync::Arc;
 
-use protocol::{TransportChoice, TransportOptions};
+use cleave_protocol::{TransportChoice, TransportOptions};
 
 use crate::table::{Bound, Row, format_rounded, quantile};
 use crate::wire::cleave::CleaveNodes;

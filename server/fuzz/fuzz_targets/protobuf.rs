@@ -5,7 +5,7 @@
 
 use std::sync::LazyLock;
 
-use cleave_core::wit_type::{FunctionType, WitType};
+use cleave_call::wit_type::{FunctionType, WitType};
 use cleave_grpc::{Binding, Rules, Side, proto_file};
 
 const PROTO: &str = "syntax = 'proto3'; service Kit { rpc Run(In) returns (Out); } message Out {}

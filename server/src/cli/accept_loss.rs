@@ -2,8 +2,8 @@
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use protocol::api::attention::AcceptedLoss;
-use protocol::api::endpoints;
+use cleave_protocol::api::attention::AcceptedLoss;
+use cleave_protocol::api::endpoints;
 
 use super::Remote;
 use super::error::Error;

@@ -1,8 +1,8 @@
 //! `cleave audit`: prints what users have changed, and refused requests.
 
 use clap::Args;
-use protocol::api::access::AuditEntry;
-use protocol::api::endpoints;
+use cleave_protocol::api::access::AuditEntry;
+use cleave_protocol::api::endpoints;
 
 use super::Remote;
 use super::error::Error;

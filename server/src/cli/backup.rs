@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use cleave_core::shutdown_signals::ShutdownSignals;
+use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_common::error_chain;
 use cleave_node::backup::{self, Destination, Manifest, Progress, RestoreOptions};
 use cleave_node::quoted;
-use common::error_chain;
-use protocol::NodeName;
-use protocol::api::endpoints;
-use protocol::format::{plural, size};
+use cleave_protocol::NodeName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::format::{plural, size};
 
 use super::Remote;
 use super::error::{Error, INTERRUPTED, failed, usage};

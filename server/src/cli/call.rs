@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use clap::Args;
-use cleave_core::text;
-use protocol::api::calls::CallRequest;
-use protocol::api::endpoints;
-use protocol::{HandlerName, InterfaceName};
+use cleave_call::text;
+use cleave_protocol::api::calls::CallRequest;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::{HandlerName, InterfaceName};
 use serde_json::Value;
 
 use super::error::{Error, usage};

@@ -12,20 +12,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use cleave_core::clock::Clock;
-use cleave_core::rejection::Rejection;
-use cleave_core::telemetry::Recorder;
+use cleave_call::clock::Clock;
+use cleave_call::rejection::Rejection;
+use cleave_call::telemetry::Recorder;
 use cleave_grpc::public::PublicApi;
 use cleave_node::config::{Config, known_edges};
 use cleave_node::demo::DataDirectory;
 use cleave_node::folder;
 use cleave_node::grpc_services::GrpcServices;
 use cleave_node::policies::resolve_policies;
+use cleave_protocol::{HandlerName, NodeName};
 use cleave_runtime::catalog::{self, Artifacts};
 use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
 use cleave_runtime::{HandlerPolicy, Runtime};
-use protocol::{HandlerName, NodeName};
 
 use super::error::{Error, failed};
 use super::output::{eprint_line, print, print_json};
@@ -91,7 +91,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let scratch = DataDirectory::open(None)?;
     let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
     let trial = Arc::new(Trial::new(&config));
-    let runtime = cleave_wasi::runtime(scratch.path(), Arc::clone(&trial) as _, recorder);
+    let runtime = cleave_host_bindings::runtime(scratch.path(), Arc::clone(&trial) as _, recorder);
     let runtime = Arc::new(runtime.map_err(Error::failed)?);
     if let Some(old) = &args.against {
         return against::run(args, old, &runtime, &trial, &config).await;

@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 use anyhow::{anyhow, bail, ensure};
 pub(super) use cleave_client::Client;
 use cleave_client::Credentials;
+use cleave_common::address::Address;
 use cleave_placement::cluster::Token;
-use common::address::Address;
 use http::Uri;
 
 /// Environment variable with the access token for a node on another machine.

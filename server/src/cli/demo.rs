@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use cleave_core::console;
+use cleave_call::console;
+use cleave_common::error_chain;
 use cleave_node::demo::{self, Content, DemoArgs, Exported, StartupSummary};
 use cleave_node::quoted;
-use common::error_chain;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::output::{list, print};

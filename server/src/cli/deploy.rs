@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use clap::Args;
 use cleave_node::folder::handler_name;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::next_steps::describe_steps;
 use cleave_runtime::load_component::read_file;
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::handlers::Handler;
-use protocol::api::next_steps::describe_steps;
 
 use super::Remote;
 use super::client::{Client, option_for};

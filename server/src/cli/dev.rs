@@ -20,11 +20,11 @@ mod watcher;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cleave_core::shutdown_signals::ShutdownSignals;
+use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_common::error_chain;
 use cleave_node::NodeArgs;
 use cleave_node::dev::{self, DevNode};
-use common::error_chain;
-use protocol::HandlerName;
+use cleave_protocol::HandlerName;
 
 use super::client;
 use super::error::{Error, INTERRUPTED, failed};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use protocol::NodeName;
-use protocol::api::doctor::TestedConnection;
-use protocol::api::endpoints;
-use protocol::api::machines::{Machine, MachineState};
-use protocol::format::plural;
+use cleave_protocol::NodeName;
+use cleave_protocol::api::doctor::TestedConnection;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::machines::{Machine, MachineState};
+use cleave_protocol::format::plural;
 use serde::Serialize;
 
 use super::Remote;

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use clap::Subcommand;
-use protocol::api::edges::Edge;
-use protocol::api::endpoints;
-use protocol::format::plural;
-use protocol::{EdgeName, EdgePattern, HandlerName, KnownEdge, http_call};
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::format::plural;
+use cleave_protocol::{EdgeName, EdgePattern, HandlerName, KnownEdge, http_call};
 
 use super::client::Client;
 use super::error::{Error, failed, usage};

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 pub(super) use cleave_client::Error as ApiError;
-use protocol::InvalidInput;
+use cleave_protocol::InvalidInput;
 
 /// Exit code of a command that ended at the second Ctrl-C, as shells report it.
 pub(super) const INTERRUPTED: i32 = 130;
@@ -20,7 +20,7 @@ pub(super) enum Error {
     Config(#[from] cleave_node::config::Error),
     /// A stored run cannot be read or written.
     #[error(transparent)]
-    Runs(#[from] load::experiments::runs::Error),
+    Runs(#[from] cleave_load::experiments::runs::Error),
     /// The arguments are invalid.
     #[error("{0}")]
     Usage(String),

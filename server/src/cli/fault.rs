@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use load::format::parse_percent;
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::faults::{Fault, FaultQuery, FaultSelection, HandlerFault};
+use cleave_load::format::parse_percent;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::faults::{Fault, FaultQuery, FaultSelection, HandlerFault};
 
 use super::Remote;
 use super::edge;
@@ -200,7 +200,7 @@ async fn ends(
     from: Option<HandlerName>,
     text: &str,
 ) -> Result<(Option<HandlerName>, HandlerName), Error> {
-    if from.is_some() || protocol::edge_ends(text).is_none() {
+    if from.is_some() || cleave_protocol::edge_ends(text).is_none() {
         return Ok((from, HandlerName::parse(text).map_err(Error::usage)?));
     }
 

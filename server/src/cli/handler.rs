@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::handlers::{Handler, HandlerAction};
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::{Handler, HandlerAction};
 
 use super::client::Client;
 use super::error::{Error, failed};

@@ -7,8 +7,8 @@
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, Command, CommandFactory, arg};
-use load::reports::document::wrap;
-use protocol::suggest;
+use cleave_load::reports::document::wrap;
+use cleave_protocol::suggest;
 
 use super::Cli;
 

@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use cleave_core::{file_head, text};
-use protocol::file_kind::FileKind;
-use protocol::{InvalidInput, invalid};
+use cleave_call::{file_head, text};
+use cleave_protocol::file_kind::FileKind;
+use cleave_protocol::{InvalidInput, invalid};
 
 use super::error::{Error, usage};
 

@@ -30,21 +30,21 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Arg, Args, Subcommand};
-use cleave_core::clock::Clock;
-use load::experiments::run::{Options, USERS};
-use load::experiments::runs::diff::Baseline;
-use load::node::placement::Side;
-use load::reports::diff::RunDiff;
-use load::reports::focus::Focus;
-use load::reports::plan::RunPlan;
-use load::reports::report::Report;
-use load::reports::threshold::Threshold;
-use load::statistics::knee::Slo;
-use load_generator::open_loop::USERS_MAX;
-use load_generator::progress::{Event, Sink};
-use load_model::scenario::Scenario;
-use load_model::schedule::Arrivals;
-use protocol::{InvalidInput, invalid};
+use cleave_call::clock::Clock;
+use cleave_load::experiments::run::{Options, USERS};
+use cleave_load::experiments::runs::diff::Baseline;
+use cleave_load::node::placement::Side;
+use cleave_load::reports::diff::RunDiff;
+use cleave_load::reports::focus::Focus;
+use cleave_load::reports::plan::RunPlan;
+use cleave_load::reports::report::Report;
+use cleave_load::reports::threshold::Threshold;
+use cleave_load::statistics::knee::Slo;
+use cleave_load_generator::open_loop::USERS_MAX;
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::Arrivals;
+use cleave_protocol::{InvalidInput, invalid};
 
 use self::arg_values::side;
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use cleave_core::text::escape;
-use protocol::api::endpoint::Endpoint;
-use protocol::api::endpoints;
-use protocol::api::logs::{LINES_MAX, LogLine, LogPage, LogQuery, Severity};
-use protocol::{HandlerName, NodeName, TraceId};
+use cleave_call::text::escape;
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::logs::{LINES_MAX, LogLine, LogPage, LogQuery, Severity};
+use cleave_protocol::{HandlerName, NodeName, TraceId};
 
 use super::client::Client;
 use super::error::Error;

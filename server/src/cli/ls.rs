@@ -3,17 +3,17 @@
 mod foreign_edges;
 
 use clap::{Args, ValueEnum};
-use cleave_core::text::escape;
-use protocol::Grants;
-use protocol::api::edges::Edge;
-use protocol::api::endpoints;
-use protocol::api::foreign_edges::ForeignEdgesQuery;
-use protocol::api::handlers::{Handler, HandlerState, describe_unsupported};
-use protocol::api::nodes::Node;
-use protocol::api::queues::Queue;
-use protocol::control::{InstancePolicy, Limits};
-use protocol::format::age;
-use protocol::{Transport, TransportChoice, TransportOptions, TransportSetting};
+use cleave_call::text::escape;
+use cleave_protocol::Grants;
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::foreign_edges::ForeignEdgesQuery;
+use cleave_protocol::api::handlers::{Handler, HandlerState, describe_unsupported};
+use cleave_protocol::api::nodes::Node;
+use cleave_protocol::api::queues::Queue;
+use cleave_protocol::control::{InstancePolicy, Limits};
+use cleave_protocol::format::age;
+use cleave_protocol::{Transport, TransportChoice, TransportOptions, TransportSetting};
 
 use super::Remote;
 use super::error::{ApiError, Error, usage};

@@ -5,9 +5,9 @@ mod token;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use protocol::api::endpoints;
-use protocol::api::machines::{Draining, Machine, MachineState};
-use protocol::{MachineName, NodeName};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::machines::{Draining, Machine, MachineState};
+use cleave_protocol::{MachineName, NodeName};
 
 use super::Remote;
 use super::client::Client;

@@ -16,8 +16,8 @@ use std::path::Path;
 
 use anyhow::ensure;
 use clap::Args;
-use protocol::api::endpoints;
-use protocol::{HandlerName, InterfaceName, did_you_mean};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::{HandlerName, InterfaceName, did_you_mean};
 use serde_json::json;
 
 use super::Remote;

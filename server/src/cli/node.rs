@@ -6,9 +6,9 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use protocol::NodeName;
-use protocol::api::endpoints;
-use protocol::api::nodes::Node;
+use cleave_protocol::NodeName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::nodes::Node;
 
 use super::error::{Error, usage};
 use super::output::{Table, or_dash, time};

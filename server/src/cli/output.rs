@@ -7,17 +7,17 @@ use std::fmt::Display;
 use std::io::Write;
 use std::path::Path;
 
-use cleave_core::text::{escape, escape_json, escape_lines};
-use common::address::Address;
+use cleave_call::text::{escape, escape_json, escape_lines};
+use cleave_common::address::Address;
+use cleave_protocol::readable::readable;
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
-use protocol::readable::readable;
 use serde::Serialize;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-pub(super) use load::format::truncated;
-pub(super) use protocol::format::{duration, size};
+pub(super) use cleave_load::format::truncated;
+pub(super) use cleave_protocol::format::{duration, size};
 
 pub(super) use super::table::Table;
 
@@ -148,7 +148,7 @@ fn time_in(zone: &TimeZone, unix_ms: i64) -> String {
 
 /// Formats the time from one moment to another, or 0 ms if the second is earlier.
 pub(super) fn time_between(from_unix_ms: i64, to_unix_ms: i64) -> String {
-    protocol::format::age(to_unix_ms.saturating_sub(from_unix_ms).max(0).unsigned_abs())
+    cleave_protocol::format::age(to_unix_ms.saturating_sub(from_unix_ms).max(0).unsigned_abs())
 }
 
 /// Returns a log line or an error of a handler for display in one line.
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn enum_names_match_the_api() {
         assert_eq!(
-            enum_name(&protocol::api::handlers::Remotability::LocalOnly),
+            enum_name(&cleave_protocol::api::handlers::Remotability::LocalOnly),
             "local-only"
         );
         assert_eq!(list(Vec::<String>::new()), "-");

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 use cleave_node::config;
-use protocol::api::endpoints;
-use protocol::api::placement::{Placement, PlacementStatus};
-use protocol::transport::{Bandwidth, Delay, Loss};
-use protocol::{HandlerName, TransportOptions, TransportSetting};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::placement::{Placement, PlacementStatus};
+use cleave_protocol::transport::{Bandwidth, Delay, Loss};
+use cleave_protocol::{HandlerName, TransportOptions, TransportSetting};
 
 use super::error::Error;
 use super::output::eprint_line;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use protocol::NodeName;
-use protocol::api::placement::PlacementStatus;
+use cleave_protocol::NodeName;
+use cleave_protocol::api::placement::PlacementStatus;
 
 /// Returns the applied and the pending placement, then each node with its handlers. A handler that is not serving has
 /// its state in parentheses.
@@ -61,9 +61,9 @@ fn handlers_by_node(status: &PlacementStatus) -> Vec<(NodeName, Vec<String>)> {
 mod tests {
     use std::path::PathBuf;
 
-    use protocol::HandlerName;
-    use protocol::TransportOptions;
-    use protocol::api::placement::{HandlerPlace, Placement};
+    use cleave_protocol::HandlerName;
+    use cleave_protocol::TransportOptions;
+    use cleave_protocol::api::placement::{HandlerPlace, Placement};
 
     use super::*;
     use cleave_node::config;

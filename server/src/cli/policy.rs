@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
-use protocol::api::endpoints;
-use protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
-use protocol::policy::{ALL_FUNCTIONS, Fallback, RateLimit};
-use protocol::{EdgePattern, InvalidInput, did_you_mean, edge_ends, format};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
+use cleave_protocol::policy::{ALL_FUNCTIONS, Fallback, RateLimit};
+use cleave_protocol::{EdgePattern, InvalidInput, did_you_mean, edge_ends, format};
 
 use super::Remote;
 use super::client::Client;

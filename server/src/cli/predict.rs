@@ -10,19 +10,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use cleave_core::clock::Clock;
+use cleave_call::clock::Clock;
+use cleave_load::experiments::run::{Options, USERS};
+use cleave_load::node::placement::requested_placement;
+use cleave_load::reports::document::Document;
+use cleave_load_generator::progress::Event;
+use cleave_load_generator::progress::Sink;
+use cleave_load_generator::stop;
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::Arrivals;
+use cleave_load_predict::{Load, Places, Predict, Traffic};
 use cleave_node::config;
-use load::experiments::run::{Options, USERS};
-use load::node::placement::requested_placement;
-use load::reports::document::Document;
-use load_generator::progress::Event;
-use load_generator::progress::Sink;
-use load_generator::stop;
-use load_model::scenario::Scenario;
-use load_model::schedule::Arrivals;
-use load_predict::{Load, Places, Predict, Traffic};
-use protocol::HandlerName;
-use protocol::api::placement::Placement;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::placement::Placement;
 
 pub(super) use self::boundaries::from_files;
 use super::Remote;
@@ -258,7 +258,7 @@ async fn predict_placement(args: &PredictArgs, mut predict: Predict) -> Result<(
         };
     }
 
-    let report = interruptible(async |stop| load_predict::run(&predict, stop, &sink).await).await?;
+    let report = interruptible(async |stop| cleave_load_predict::run(&predict, stop, &sink).await).await?;
     show(args, &report.to_document(), || print_json_text(&report.to_json()))
 }
 
@@ -302,7 +302,7 @@ pub(super) async fn predict_stored(
     let predict = other_placement(&args, &Deployment::read(&args.remote.client()).await?)?;
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
-    let report = Box::pin(load_predict::run(&predict, &stop, &sink)).await?;
+    let report = Box::pin(cleave_load_predict::run(&predict, &stop, &sink)).await?;
     Ok(report.to_json())
 }
 

@@ -8,9 +8,9 @@ pub(super) mod wit_packages;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use cleave_core::text;
+use cleave_call::text;
 use cleave_node::config::{CONFIG_BYTES_MAX, Config, Dev};
-use protocol::HandlerName;
+use cleave_protocol::HandlerName;
 
 use super::error::{Error, failed, usage};
 use super::output::list;

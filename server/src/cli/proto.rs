@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use cleave_core::wit_interface::Interface;
+use cleave_call::wit_interface::Interface;
 use cleave_grpc::generate::{self, Changes};
 use cleave_grpc::proto_file::read_text;
 use cleave_node::config::Config;
 use cleave_node::folder::handler_name;
+use cleave_protocol::api::endpoints;
 use cleave_runtime::load_component::exported_interfaces;
-use protocol::api::endpoints;
 use serde_json::json;
 
 use super::Remote;

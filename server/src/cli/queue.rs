@@ -7,10 +7,10 @@ mod selection;
 mod show;
 
 use clap::{Args, Subcommand};
-use protocol::QueueName;
-use protocol::api::endpoints;
-use protocol::api::queues::{Paused, ReplayRequest};
-use protocol::format::plural;
+use cleave_protocol::QueueName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::{Paused, ReplayRequest};
+use cleave_protocol::format::plural;
 
 use super::Remote;
 use super::error::Error;

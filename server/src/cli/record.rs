@@ -19,15 +19,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use cleave_load::node::process::machine_time;
+use cleave_load_predict::boundaries::list;
+use cleave_load_predict::document::describe;
 use cleave_node::config::Config;
 use cleave_node::demo::DataDirectory;
 use cleave_node::dev::{self, DevNode};
 use cleave_node::quoted;
-use load::node::process::machine_time;
-use load_predict::boundaries::list;
-use load_predict::document::describe;
-use protocol::api::predictions::PricedEdgeKind;
-use protocol::format::shell_word;
+use cleave_protocol::api::predictions::PricedEdgeKind;
+use cleave_protocol::format::shell_word;
 
 use self::folder::Folder;
 use self::modules::Project;
@@ -241,7 +241,7 @@ async fn is_machine_busy() -> bool {
 
 /// Shows the recording on the map of a new node, until Ctrl-C.
 async fn serve(recording: &Path, data: PathBuf) -> Result<(), Error> {
-    cleave_core::open_files::raise_limit();
+    cleave_call::open_files::raise_limit();
     let free_port = Some(SocketAddr::from(([127, 0, 0, 1], 0)));
     let node = DevNode {
         data,

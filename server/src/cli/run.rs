@@ -9,11 +9,11 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use cleave_core::telemetry::new_trace_id;
-use protocol::HandlerName;
-use protocol::api::calls::CallRequest;
-use protocol::api::endpoints;
-use protocol::api::logs::LogLine;
+use cleave_call::telemetry::new_trace_id;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::calls::CallRequest;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::logs::LogLine;
 use serde_json::json;
 
 use super::error::{ApiError, Error};

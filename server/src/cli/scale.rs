@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::placement::{REPLICAS_MAX, Scale};
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::placement::{REPLICAS_MAX, Scale};
 
 use super::Remote;
 use super::error::Error;

@@ -1,9 +1,9 @@
 //! `cleave schedule`: lists schedules with their next messages.
 
 use clap::Subcommand;
-use cleave_core::clock::Clock;
-use protocol::api::endpoints;
-use protocol::api::schedules::Schedule;
+use cleave_call::clock::Clock;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::schedules::Schedule;
 
 use super::Remote;
 use super::error::Error;
@@ -69,7 +69,7 @@ fn table_at(schedules: &[Schedule], now_ms: i64) -> Table<'_, Schedule> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::QueueName;
+    use cleave_protocol::QueueName;
 
     use super::*;
 

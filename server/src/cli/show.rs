@@ -1,9 +1,9 @@
 //! The verb `show` of nouns without a page of their own: finds one object in its list, and prints its row as lines.
 
 use clap::Args;
-use protocol::api::Page;
-use protocol::api::endpoint::Endpoint;
-use protocol::did_you_mean;
+use cleave_protocol::api::Page;
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::did_you_mean;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

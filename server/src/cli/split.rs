@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use cleave_placement::plan::{CHILDREN_MAX, members, plan};
-use protocol::api::endpoints;
-use protocol::api::handlers::Handler;
-use protocol::api::placement::{Mode, Placement};
-use protocol::{HandlerName, InvalidInput, NodeName};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::placement::{Mode, Placement};
+use cleave_protocol::{HandlerName, InvalidInput, NodeName};
 
 use super::client::Client;
 use super::error::Error;

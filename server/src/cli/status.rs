@@ -1,11 +1,11 @@
 //! `cleave status`: prints what a node runs and what needs attention, on one screen.
 
-use cleave_core::clock::Clock;
-use cleave_core::text::escape;
-use protocol::api::handlers::HandlerState;
-use protocol::api::placement::PlacementStatus;
-use protocol::api::{Status, endpoints};
-use protocol::format::{age, plural};
+use cleave_call::clock::Clock;
+use cleave_call::text::escape;
+use cleave_protocol::api::handlers::HandlerState;
+use cleave_protocol::api::placement::PlacementStatus;
+use cleave_protocol::api::{Status, endpoints};
+use cleave_protocol::format::{age, plural};
 use serde::Serialize;
 
 use super::Remote;

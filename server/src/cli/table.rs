@@ -7,9 +7,9 @@
 use std::fmt::Display;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use cleave_core::text::escape;
-use load::format::truncated;
-use load::reports::document::wrap;
+use cleave_call::text::escape;
+use cleave_load::format::truncated;
+use cleave_load::reports::document::wrap;
 use unicode_width::UnicodeWidthStr as _;
 
 /// Maximum cell width in columns that affects the column width. Longer cells overflow their column.

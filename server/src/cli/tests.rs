@@ -311,7 +311,12 @@ async fn unreachable_server_error_suggests_remedy() {
     let closed = tokio::net::TcpSocket::new_v4().unwrap();
     closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let client = client::for_server(&format!("http://{}", closed.local_addr().unwrap()));
-    let error = Error::from(client.fetch(&protocol::api::endpoints::STATUS).await.unwrap_err());
+    let error = Error::from(
+        client
+            .fetch(&cleave_protocol::api::endpoints::STATUS)
+            .await
+            .unwrap_err(),
+    );
     assert!(error.to_string().contains("cleave up"), "{error}");
     assert_eq!(error.exit_code(), 1);
 }

@@ -1,11 +1,11 @@
 //! `cleave token`: creates, lists and revokes the access tokens of users on other machines.
 
 use clap::{Args, Subcommand, ValueEnum};
-use cleave_core::clock::Clock;
-use protocol::api::access::{AccessToken, NewAccessToken, UserRole};
-use protocol::api::endpoint::Endpoint;
-use protocol::api::endpoints;
-use protocol::format::age;
+use cleave_call::clock::Clock;
+use cleave_protocol::api::access::{AccessToken, NewAccessToken, UserRole};
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::format::age;
 
 use super::Remote;
 use super::error::Error;

@@ -1,10 +1,10 @@
 //! `cleave topic`: lists topics, and publishes messages.
 
 use clap::{Args, Subcommand};
-use cleave_core::clock::Clock;
-use protocol::api::endpoints;
-use protocol::api::queues::Topic;
-use protocol::{QueueName, suggest};
+use cleave_call::clock::Clock;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::Topic;
+use cleave_protocol::{QueueName, suggest};
 
 use super::Remote;
 use super::error::{Error, failed};

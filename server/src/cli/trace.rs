@@ -11,14 +11,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use cleave_core::text::escape;
+use cleave_call::text::escape;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::events::Event;
+use cleave_protocol::api::logs::LINES_MAX;
+use cleave_protocol::api::traces::{TracePage, TraceQuery, TraceSort, TraceSummary};
+use cleave_protocol::format::noun;
+use cleave_protocol::{EdgePattern, HandlerName, TraceId};
 use cleave_traces::otlp::service_slug;
-use protocol::api::endpoints;
-use protocol::api::events::Event;
-use protocol::api::logs::LINES_MAX;
-use protocol::api::traces::{TracePage, TraceQuery, TraceSort, TraceSummary};
-use protocol::format::noun;
-use protocol::{EdgePattern, HandlerName, TraceId};
 
 use export::export;
 pub(super) use import::import_for_map;

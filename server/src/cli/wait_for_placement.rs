@@ -3,10 +3,10 @@
 use std::io::{IsTerminal as _, stderr};
 use std::time::{Duration, Instant};
 
-use protocol::api::endpoint::Endpoint;
-use protocol::api::endpoints;
-use protocol::api::placement::{Accepted, PlacementStatus};
-use protocol::format::plural;
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::placement::{Accepted, PlacementStatus};
+use cleave_protocol::format::plural;
 
 use serde::Serialize;
 

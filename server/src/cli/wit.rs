@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cleave_grpc::{proto_file, wit};
-use protocol::InterfaceName;
+use cleave_protocol::InterfaceName;
 
 use super::error::{Error, failed};
 use super::output::{eprint_line, print};

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use clap::Args;
+use cleave_call::clock::Clock;
+use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_call::text::escape;
 use cleave_client::ResponseStream;
-use cleave_core::clock::Clock;
-use cleave_core::shutdown_signals::ShutdownSignals;
-use cleave_core::text::escape;
-use messaging::TIMEOUT_MAX;
-use protocol::api::endpoints;
-use protocol::api::queues::{WorkEvent, WorkOutcome, WorkRequest};
-use protocol::{HandlerName, QueueName};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::{WorkEvent, WorkOutcome, WorkRequest};
+use cleave_protocol::{HandlerName, QueueName};
+use cleave_queue_engines::TIMEOUT_MAX;
 
 use super::client::Client;
 use super::error::{ApiError, Error, INTERRUPTED, failed};
@@ -241,7 +241,7 @@ fn result(event: &WorkEvent, tries: Option<u32>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use protocol::api::queues::LastError;
+    use cleave_protocol::api::queues::LastError;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use protocol::api::endpoints;
+use cleave_protocol::api::endpoints;
 use serde_json::json;
 
 use crate::support::{ClosedPort, Home, Req, cleave, cleave_in};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use protocol::api::nodes::{Node, NodeState};
-use protocol::api::traces::TraceDetail;
+use cleave_protocol::api::nodes::{Node, NodeState};
+use cleave_protocol::api::traces::TraceDetail;
 
 use crate::support::{Home, SHOP, children_of, is_alive, send_signal, wait_for};
 use crate::traces::{CHECKOUTS, check_stages, checkout_trace, wait_trace};

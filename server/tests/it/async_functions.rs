@@ -2,8 +2,8 @@
 
 mod guests;
 
-use protocol::api::handlers::Engine;
-use protocol::control::InstancePolicy;
+use cleave_protocol::api::handlers::Engine;
+use cleave_protocol::control::InstancePolicy;
 use serde_json::{Value, json};
 
 use crate::support::{Home, cleave};

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use cleave_protocol::api::endpoints;
+use cleave_queue_engines::conformance::servers;
 use http::Method;
-use messaging::conformance::servers;
-use protocol::api::endpoints;
 use serde_json::json;
 
 use crate::canaries::{Files, canary};

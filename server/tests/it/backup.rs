@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use cleave_protocol::api::queues::{Message, Sent};
+use cleave_protocol::format;
+use cleave_queue_engines::conformance::servers;
 use http::Method;
-use messaging::conformance::servers;
-use protocol::api::queues::{Message, Sent};
-use protocol::format;
 use serde_json::{Value, json};
 
 use crate::support::{CommandOutput, Home, Req, blob_user, cleave, wait_for};

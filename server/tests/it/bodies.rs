@@ -1,8 +1,8 @@
 //! No body makes the API use much more memory than its own size. The endpoints and the lists in their bodies come from
 //! the OpenAPI document, so a new one is tested without a change here.
 
+use cleave_protocol::api::endpoints;
 use http::Method;
-use protocol::api::endpoints;
 use serde_json::Value;
 
 use crate::support::{Home, Req};
@@ -66,7 +66,7 @@ fn shapes(document: &Value, schema: &Value, depth: usize) -> Vec<[String; 3]> {
 }
 
 fn peak_bytes(home: &Home) -> usize {
-    let peak = common::procfs::field_bytes(&format!("/proc/{}/status", home.pid()), "VmHWM");
+    let peak = cleave_common::procfs::field_bytes(&format!("/proc/{}/status", home.pid()), "VmHWM");
     peak.expect("home runs") as usize
 }
 

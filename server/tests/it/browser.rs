@@ -39,7 +39,7 @@ mod watching;
 
 use std::path::{Path, PathBuf};
 
-use chromium::{Chromium, Page};
+use cleave_chromium::{Chromium, Page};
 
 use self::gallery::Gallery;
 use crate::call_measurements::{PUBLIC_CATALOG, assert_true_sizes};

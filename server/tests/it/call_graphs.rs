@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cleave_protocol::api::edge_costs::EdgeCosts;
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_tests::LoadSummary;
+use cleave_protocol::api::map::MapLayout;
+use cleave_protocol::{HandlerName, InterfaceName, Transport};
 use http::Method;
-use protocol::api::edge_costs::EdgeCosts;
-use protocol::api::edges::Edge;
-use protocol::api::endpoints;
-use protocol::api::load_tests::LoadSummary;
-use protocol::api::map::MapLayout;
-use protocol::{HandlerName, InterfaceName, Transport};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};

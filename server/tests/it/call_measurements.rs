@@ -3,8 +3,8 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use protocol::api::calls::{Measurement, MessageSize};
-use protocol::api::endpoints;
+use cleave_protocol::api::calls::{Measurement, MessageSize};
+use cleave_protocol::api::endpoints;
 use serde_json::{Value, json};
 
 use crate::support::{Home, Req};

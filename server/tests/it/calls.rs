@@ -1,6 +1,6 @@
 //! Manual calls of functions, and orders in the shop through the ingress.
 
-use protocol::SpanKind;
+use cleave_protocol::SpanKind;
 use serde_json::{Value, json};
 
 use crate::support::{Home, Req, SHOP, between};

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use protocol::api::canaries::{Canary, CanaryState, VersionStats};
-use protocol::api::endpoints;
-use protocol::api::event_log::EventKind;
-use protocol::frame::VERSION;
+use cleave_protocol::api::canaries::{Canary, CanaryState, VersionStats};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::event_log::EventKind;
+use cleave_protocol::frame::VERSION;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

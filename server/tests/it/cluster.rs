@@ -8,7 +8,7 @@ mod failures;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use protocol::NodeName;
+use cleave_protocol::NodeName;
 use serde_json::json;
 
 use crate::support::{Home, HomeBuilder, Host, Hosts, JoinedMachine, cleave, is_lost, is_ready, wait_for};

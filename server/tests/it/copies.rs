@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
+use cleave_queue_engines::conformance::servers;
 use http::Method;
-use messaging::conformance::servers;
 use serde_json::json;
 
 use crate::support::{

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::{Span, SpanStatus, Transport};
+use cleave_queue_engines::conformance::servers;
 use http::Method;
-use messaging::conformance::servers;
-use protocol::api::edges::Edge;
-use protocol::api::traces::TraceDetail;
-use protocol::{Span, SpanStatus, Transport};
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -10,8 +10,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use protocol::api::handlers::{Handler, HandlerState};
-use protocol::api::traces::TraceDetail;
+use cleave_protocol::api::handlers::{Handler, HandlerState};
+use cleave_protocol::api::traces::TraceDetail;
 use serde_json::Value;
 use tempfile::TempDir;
 

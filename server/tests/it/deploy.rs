@@ -4,8 +4,8 @@ mod file_names;
 mod given_files;
 mod next_steps;
 
+use cleave_protocol::api::handlers::{Handler, HandlerState};
 use http::Method;
-use protocol::api::handlers::{Handler, HandlerState};
 use serde_json::{Value, json};
 
 use crate::support::{Home, Req, cleave, component, large_component, read_component, wait_for};

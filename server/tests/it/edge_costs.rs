@@ -1,9 +1,9 @@
 //! Edge costs, past states and the map of a running shop.
 
-use protocol::Transport;
-use protocol::api::edge_costs::{EdgeCost, EdgeCosts, EstimateSource};
-use protocol::api::history::{History, NodeChange};
-use protocol::api::map::MapLayout;
+use cleave_protocol::Transport;
+use cleave_protocol::api::edge_costs::{EdgeCost, EdgeCosts, EstimateSource};
+use cleave_protocol::api::history::{History, NodeChange};
+use cleave_protocol::api::map::MapLayout;
 use serde_json::json;
 
 use crate::support::{Home, wait_for};
@@ -61,13 +61,13 @@ fn reports_edge_costs_before_and_after_a_split() {
             .find(|cost| cost.transport == transport)
             .cloned()
     };
-    let quic = cost(&before, protocol::TransportChoice::Quic).expect("every transport has a cost");
+    let quic = cost(&before, cleave_protocol::TransportChoice::Quic).expect("every transport has a cost");
     assert_eq!(quic.basis, EstimateSource::Benchmark, "no call has used QUIC yet");
     assert!(quic.request_ns > 0, "{quic:?}");
 
     home.place(&json!({"mode": "groups", "groups": [["currency"]]}));
     let after = wait_for_edge_cost(&home, Transport::Quic);
-    let quic = cost(&after, protocol::TransportChoice::Quic).expect("every transport has a cost");
+    let quic = cost(&after, cleave_protocol::TransportChoice::Quic).expect("every transport has a cost");
     assert_eq!(
         (quic.basis, quic.request_ns),
         (EstimateSource::Edge, 0),
@@ -77,7 +77,7 @@ fn reports_edge_costs_before_and_after_a_split() {
         quic.overhead_ns > sample.overhead_p50_ns,
         "a network costs more than none"
     );
-    let direct = cost(&after, protocol::TransportChoice::Direct).expect("every transport has a cost");
+    let direct = cost(&after, cleave_protocol::TransportChoice::Direct).expect("every transport has a cost");
     assert_eq!(direct.basis, EstimateSource::Edge, "it is known from before");
 
     let picture: MapLayout = home.api.get("/api/v1/map?width=1280");

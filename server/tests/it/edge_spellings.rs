@@ -1,7 +1,7 @@
 //! Every place that reads an edge accepts every spelling that a command or a page prints.
 
-use protocol::api::endpoints;
-use protocol::{EdgeName, Transport};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::{EdgeName, Transport};
 use serde_json::json;
 
 use crate::cli::run_against;

@@ -2,8 +2,8 @@
 //!
 //! The routes come from the table of endpoints, and the commands from the reference that is generated from theirs.
 
-use protocol::api::endpoint::Route;
-use protocol::api::endpoints::{self, ROUTES};
+use cleave_protocol::api::endpoint::Route;
+use cleave_protocol::api::endpoints::{self, ROUTES};
 use serde_json::{Value, json};
 
 use crate::support::{CommandOutput, Home, Req, cleave};

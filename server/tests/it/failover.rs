@@ -5,8 +5,8 @@
 
 use std::time::Instant;
 
-use messaging::conformance::servers::{self, Server};
-use protocol::api::placement::Mode;
+use cleave_protocol::api::placement::Mode;
+use cleave_queue_engines::conformance::servers::{self, Server};
 use serde_json::{Value, json};
 
 use crate::support::{FailureReport, Home, MessageHistory, Req, send_signal, wait_for};

@@ -1,10 +1,10 @@
 //! Injected faults: their effects in every placement, their end, and the comparison of placements under faults.
 
-use protocol::api::endpoints;
-use protocol::api::event_log::{EventKind, LifecycleEvent};
-use protocol::api::faults::HandlerFault;
-use protocol::api::traces::TraceDetail;
-use protocol::span::Value;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::event_log::{EventKind, LifecycleEvent};
+use cleave_protocol::api::faults::HandlerFault;
+use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::span::Value;
 use serde_json::json;
 
 use crate::support::{CommandOutput, Home, Req, cleave, cleave_in, send_signal, wait_for};

@@ -3,11 +3,11 @@
 use std::io::Write as _;
 use std::path::Path;
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::foreign_edges::{EdgeEndKind, ForeignEdges};
+use cleave_protocol::url::encode;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use protocol::api::endpoints;
-use protocol::api::foreign_edges::{EdgeEndKind, ForeignEdges};
-use protocol::url::encode;
 use serde_json::{Value, json};
 
 use crate::support::{Home, cleave};

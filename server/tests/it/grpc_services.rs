@@ -13,19 +13,19 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use cleave_core::shutdown::Tasks;
+use cleave_call::shutdown::Tasks;
 use cleave_grpc::prost_reflect::prost::Message as _;
 use cleave_grpc::prost_reflect::{DescriptorPool, DynamicMessage};
 use cleave_grpc::{frame, proto_file, timeout};
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::{Span, TraceContext, Transport};
 use http::{HeaderMap, HeaderValue};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
-use protocol::api::edges::Edge;
-use protocol::api::traces::TraceDetail;
-use protocol::{Span, TraceContext, Transport};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
@@ -340,7 +340,7 @@ fn assert_own_spans_add_no_edge(home: &Home, server: &Server) {
         "traceId": parent.trace_id, "parentId": parent.span_id, "id": "a1", "kind": "SERVER", "timestamp": 1,
         "localEndpoint": { "serviceName": "Bank" },
     }]);
-    let request = Req::to(&protocol::api::endpoints::IMPORT_TRACES).json(&span);
+    let request = Req::to(&cleave_protocol::api::endpoints::IMPORT_TRACES).json(&span);
     home.api.send(request).expect::<Value>();
     let report: Value = home.api.get("/api/v1/edges/foreign");
     assert_eq!(
@@ -362,14 +362,14 @@ fn assert_policy_applies(home: &Home) {
         "breaker": { "failures": 1, "pause_ms": 3_600_000 },
         "fallback": { "values": { "supported-currencies": { "ok": ["EUR", "XFB"] } } },
     });
-    let request = Req::to(&protocol::api::endpoints::SET_EDGE_POLICY).json(&policy);
+    let request = Req::to(&cleave_protocol::api::endpoints::SET_EDGE_POLICY).json(&policy);
     home.api.send(request).expect::<Value>();
     for _ in 0..2 {
         let page = home.visitor().get("/").text();
         assert!(page.contains("XFB"), "{page}");
     }
     // A page also calls `convert` once, which has no fallback.
-    let expected = protocol::policy::Decisions {
+    let expected = cleave_protocol::policy::Decisions {
         breaker_opened: 1,
         breaker_refused: 3,
         fallback: 2,

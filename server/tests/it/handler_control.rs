@@ -1,8 +1,8 @@
 //! Changes of the service while Cleave runs: stopped, started and restarted handlers, and queued edges.
 
+use cleave_protocol::api::handlers::HandlerDetail;
+use cleave_protocol::api::queues::Queue;
 use http::Method;
-use protocol::api::handlers::HandlerDetail;
-use protocol::api::queues::Queue;
 use serde_json::json;
 
 use crate::support::{Home, RULES, Req, cleave, wait_for};

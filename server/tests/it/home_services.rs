@@ -1,7 +1,7 @@
 //! Services of home that handlers use through interfaces of WASI, on home and on other nodes: settings and objects.
 
+use cleave_protocol::api::logs::LogLine;
 use http::Method;
-use protocol::api::logs::LogLine;
 use serde_json::{Value, json};
 
 use crate::support::{Home, Req, blob_user, settings_reader, wait_for};

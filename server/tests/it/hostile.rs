@@ -4,7 +4,7 @@ mod malicious_guests;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use protocol::api::handlers::{Handler, HandlerState};
+use cleave_protocol::api::handlers::{Handler, HandlerState};
 use serde_json::{Value, json};
 
 use crate::support::{Home, cleave};

@@ -1,10 +1,10 @@
 //! HTTP requests between handlers, to `http://NAME.cleave.internal/`.
 
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::span::Stages;
+use cleave_protocol::{Span, SpanKind, Transport};
 use http::Method;
-use protocol::api::edges::Edge;
-use protocol::api::traces::TraceDetail;
-use protocol::span::Stages;
-use protocol::{Span, SpanKind, Transport};
 use serde_json::json;
 
 use crate::support::{Home, Req, Response, cleave, wait_for};

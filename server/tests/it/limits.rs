@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use protocol::api::problem::Problem;
+use cleave_protocol::api::problem::Problem;
 use serde_json::{Value, json};
 
 use crate::support::{Home, wait_for};

@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
-use protocol::api::logs::LogLine;
+use cleave_protocol::api::logs::LogLine;
 
 use crate::support::{Home, RULES, between, cleave, wait_for};
 

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use messaging::conformance::servers::{self, Server};
-use protocol::api::endpoints;
+use cleave_protocol::api::endpoints;
+use cleave_queue_engines::conformance::servers::{self, Server};
 use serde_json::json;
 
 use crate::attention::wait_concern;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use protocol::NodeName;
-use protocol::api::event_log::{EventKind, LifecycleEvent};
-use protocol::api::machines::{Machine, MachineState};
-use protocol::frame::VERSION;
+use cleave_protocol::NodeName;
+use cleave_protocol::api::event_log::{EventKind, LifecycleEvent};
+use cleave_protocol::api::machines::{Machine, MachineState};
+use cleave_protocol::frame::VERSION;
 use serde_json::{Value, json};
 
 use crate::support::{

@@ -1,8 +1,8 @@
 //! Handlers that receive the messages of queues and topics, in one process and in several.
 
+use cleave_protocol::api::logs::LogLine;
+use cleave_protocol::api::queues::{Body, Message, MessageDetail};
 use http::Method;
-use protocol::api::logs::LogLine;
-use protocol::api::queues::{Body, Message, MessageDetail};
 use serde_json::{Value, json};
 
 use crate::support::{Home, Req, message_forwarder, wait_for};

@@ -4,8 +4,8 @@ mod restart;
 
 use std::collections::BTreeSet;
 
-use protocol::api::endpoint::{Endpoint, Route};
-use protocol::api::endpoints;
+use cleave_protocol::api::endpoint::{Endpoint, Route};
+use cleave_protocol::api::endpoints;
 use serde_json::{Value, json};
 
 use crate::call_measurements::PUBLIC_CATALOG;

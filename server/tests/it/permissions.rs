@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use cleave_core::clock::Clock;
-use cleave_core::dispatch::{Call, Dispatch, Reply, ReplyFuture};
-use cleave_core::shutdown::Tasks;
-use cleave_transport::{CertificateAuthority, Config, PeerTransport};
-use protocol::api::handlers::{Handler, HandlerState};
-use protocol::control::Control;
-use protocol::{
+use cleave_call::clock::Clock;
+use cleave_call::dispatch::{Call, Dispatch, Reply, ReplyFuture};
+use cleave_call::shutdown::Tasks;
+use cleave_protocol::api::handlers::{Handler, HandlerState};
+use cleave_protocol::control::Control;
+use cleave_protocol::{
     CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, NodeName, SpanId, TraceContext, TraceId,
 };
+use cleave_transport::{CertificateAuthority, Config, PeerTransport};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use cleave_protocol::api::handlers::HandlerState;
+use cleave_protocol::api::placement::Accepted;
 use http::Method;
-use protocol::api::handlers::HandlerState;
-use protocol::api::placement::Accepted;
 use serde_json::{Value, json};
 
 use crate::support::{Home, Req, cleave, wait_for};

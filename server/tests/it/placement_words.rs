@@ -4,8 +4,8 @@
 
 use std::fs;
 
-use protocol::api::placement::Mode;
-use protocol::url::encode;
+use cleave_protocol::api::placement::Mode;
+use cleave_protocol::url::encode;
 use serde_json::{Value, json};
 
 use crate::mcp::Agent;

@@ -2,11 +2,11 @@
 //!
 //! Pauses and periods are an hour long, so that the counts do not depend on the speed of the machine.
 
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::event_log::EventKind;
+use cleave_protocol::policy::{BreakerState, Decisions};
 use http::Method;
-use protocol::api::edges::Edge;
-use protocol::api::endpoints;
-use protocol::api::event_log::EventKind;
-use protocol::policy::{BreakerState, Decisions};
 use serde_json::json;
 
 use crate::support::{CommandOutput, Home, Req, Response, cleave, component, wait_for};

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use cleave_core::clock::Clock;
-use protocol::api::placement::Mode;
+use cleave_call::clock::Clock;
+use cleave_protocol::api::placement::Mode;
 use serde_json::{Value, json};
 
 use crate::support::{CommandOutput, Home, cleave, wait_for};

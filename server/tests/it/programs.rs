@@ -1,7 +1,7 @@
 //! Programs for WASI 0.1 and 0.3: run by `cleave run`, and by a queue.
 
+use cleave_protocol::api::logs::LogLine;
 use http::Method;
-use protocol::api::logs::LogLine;
 use serde_json::{Value, json};
 
 use crate::support::{Home, Req, cleave, wait_for};
@@ -17,7 +17,7 @@ handler = "reader"
 #[test]
 fn programs_run_by_command_and_by_queue() {
     // It prints its standard input, and fails if it has arguments.
-    let module = wat::parse_str(include_str!("../../runtime/src/tests/programs/echo.wat"));
+    let module = wat::parse_str(include_str!("../../crates/runtime/src/tests/programs/echo.wat"));
     let module = module.expect("the module is well formed");
     for placement in ["together", "apart"] {
         let home = Home::with(&["examples/hello"])
@@ -56,7 +56,7 @@ fn programs_run_by_command_and_by_queue() {
 #[test]
 fn async_programs_pass_their_exit_code_to_command_and_queue() {
     // With more than two arguments, their number is its exit code.
-    let component = wat::parse_str(include_str!("../../runtime/src/tests/programs/async.wat"));
+    let component = wat::parse_str(include_str!("../../crates/runtime/src/tests/programs/async.wat"));
     let home = Home::with(&["examples/hello"]).rules(RULES).start();
     std::fs::write(home.folder().join("reader.wasm"), component.unwrap()).unwrap();
     home.wait_serving("reader");

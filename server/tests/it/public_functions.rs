@@ -4,9 +4,9 @@ mod grpc;
 mod guards;
 mod versions;
 
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::{SpanKind, SpanStatus};
 use http::Method;
-use protocol::api::edges::Edge;
-use protocol::{SpanKind, SpanStatus};
 use serde_json::{Value, json};
 
 use crate::support::{Home, Req, Response, cleave, wait_for};

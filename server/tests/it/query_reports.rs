@@ -1,8 +1,8 @@
 //! Reports about two handlers with a known number of queries, one loop and one shared table.
 
-use protocol::Transport;
-use protocol::api::endpoints;
-use protocol::api::map::MapLayout;
+use cleave_protocol::Transport;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::map::MapLayout;
 use serde_json::{Value, json};
 
 use crate::support::{CommandOutput, Home, Req, cleave, wait_for};

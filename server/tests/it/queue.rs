@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use cleave_protocol::Transport;
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::queues::Message;
 use http::Method;
-use protocol::Transport;
-use protocol::api::edges::Edge;
-use protocol::api::queues::Message;
 use serde_json::{Value, json};
 
 use crate::support::{

@@ -3,9 +3,9 @@
 //!
 //! `CLEAVE_KILLS` sets the number of processes to kill.
 
+use cleave_protocol::api::nodes::NodeState;
+use cleave_protocol::api::queues::Message;
 use http::Method;
-use protocol::api::nodes::NodeState;
-use protocol::api::queues::Message;
 use serde_json::{Value, json};
 
 use crate::support::{

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use cleave_protocol::api::queues::{Message, QueueMove};
+use cleave_queue_engines::conformance::servers::{self, Server};
 use http::Method;
-use messaging::conformance::servers::{self, Server};
-use protocol::api::queues::{Message, QueueMove};
 use serde_json::{Value, json};
 
 use crate::attention::wait_concern;

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cleave_protocol::api::queues::{Message, MessageCount, QueueMove, Sent};
+use cleave_queue_engines::conformance::servers;
 use http::Method;
-use messaging::conformance::servers;
-use protocol::api::queues::{Message, MessageCount, QueueMove, Sent};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};

@@ -2,11 +2,11 @@
 
 use std::time::Instant;
 
-use protocol::api::edges::Edge;
-use protocol::api::endpoints;
-use protocol::api::search::{SearchCoverage, SearchResult};
-use protocol::format::duration;
-use protocol::{ErrorCode, SpanStatus};
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::search::{SearchCoverage, SearchResult};
+use cleave_protocol::format::duration;
+use cleave_protocol::{ErrorCode, SpanStatus};
 use serde_json::{Value, json};
 
 use crate::cli::run_against;

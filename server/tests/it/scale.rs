@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use protocol::api::placement::Mode;
+use cleave_protocol::api::placement::Mode;
 
 use crate::demo::DemoProcess;
 use crate::support::{Home, Slot, finish, wait_for};

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use cleave_protocol::api::load_tests::{LoadTest, LoadTestState, LoadTestStatus};
 use http::Method;
-use protocol::api::load_tests::{LoadTest, LoadTestState, LoadTestStatus};
 use serde_json::{Value, json};
 
 use crate::call_measurements::PUBLIC_CATALOG;

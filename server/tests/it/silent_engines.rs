@@ -1,7 +1,7 @@
 //! What a node reports while the servers of its queues do not answer.
 
-use messaging::conformance::servers::{self, Server};
-use protocol::api::queues::Queue;
+use cleave_protocol::api::queues::Queue;
+use cleave_queue_engines::conformance::servers::{self, Server};
 use serde_json::json;
 
 use crate::support::{Home, Req, cleave, wait_for};

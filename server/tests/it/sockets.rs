@@ -4,12 +4,12 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::time::Duration;
 
-use messaging::conformance::servers::redis;
-use protocol::api::edges::Edge;
-use protocol::api::logs::LogLine;
-use protocol::api::traces::TraceDetail;
-use protocol::span::Stages;
-use protocol::{Span, SpanStatus};
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::logs::LogLine;
+use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::span::Stages;
+use cleave_protocol::{Span, SpanStatus};
+use cleave_queue_engines::conformance::servers::redis;
 use serde_json::{Value, json};
 
 use crate::support::{Home, Req, wait_for};

@@ -3,8 +3,8 @@
 mod guests;
 mod headers;
 
+use cleave_protocol::api::handlers::ImportKind;
 use http::Method;
-use protocol::api::handlers::ImportKind;
 use serde_json::{Value, json};
 
 use self::guests::{ASYNC, Generation, PLAIN, UNSUPPORTED};

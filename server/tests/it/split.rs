@@ -1,8 +1,8 @@
 //! `--split` of `cleave place` and `cleave load` with a running shop.
 
+use cleave_protocol::api::load_tests::{LoadSummary, LoadTestRequest, LoadTestStatus, OperationChange};
+use cleave_protocol::api::placement::Placement;
 use http::Method;
-use protocol::api::load_tests::{LoadSummary, LoadTestRequest, LoadTestStatus, OperationChange};
-use protocol::api::placement::Placement;
 use serde_json::json;
 
 use crate::support::{Home, Req, cleave_in, wait_for};
@@ -181,7 +181,9 @@ fn the_api_has_every_option_of_load_that_names_no_file_or_host() {
     let names: Vec<&str> = options.filter_map(|line| line.split([' ', '[']).next()).collect();
     assert!(names.contains(&"peak"), "{help}");
     let known = own_fields.split(' ').chain(terminal_only.split(' '));
-    let known: Vec<&str> = known.chain(protocol::api::load_tests::MORE_OPTIONS).collect();
+    let known: Vec<&str> = known
+        .chain(cleave_protocol::api::load_tests::MORE_OPTIONS)
+        .collect();
     let missing: Vec<_> = names.iter().filter(|name| !known.contains(name)).collect();
     assert!(missing.is_empty(), "{missing:?}");
 }

@@ -1,8 +1,8 @@
 //! A home node that cannot write its files for a while, because of a limit of the system. Checks the errors, and that
 //! everything recovers without a restart.
 
-use protocol::api::Status;
-use protocol::api::queues::Queue;
+use cleave_protocol::api::Status;
+use cleave_protocol::api::queues::Queue;
 use serde_json::json;
 
 use super::support::{Home, Req, Visitor, card_form, limit_file_size, wait_for};

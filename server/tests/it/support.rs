@@ -20,10 +20,10 @@ mod process;
 mod slots;
 mod visitor;
 
+pub(crate) use cleave_common::polling::{WATCHDOG, wait_for};
 pub(crate) use client::{Client, Req, Response};
 pub(crate) use closed_port::ClosedPort;
 pub(crate) use command::{CommandOutput, cleave, cleave_in, finish};
-pub(crate) use common::polling::{WATCHDOG, wait_for};
 pub(crate) use components::{
     SHOP, blob_user, component, componentize, contracts, faulty_consumer, large_component, message_forwarder,
     read_component, rejecting_consumer, settings_reader, trapping_email,

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::api::Page;
-use protocol::api::traces::{SpanRow, TraceDetail, TraceSummary, TypicalSteps};
-use protocol::span::{CalleeStages, CallerStages, Stages};
-use protocol::{SpanId, SpanKind, Transport};
+use cleave_protocol::api::Page;
+use cleave_protocol::api::traces::{SpanRow, TraceDetail, TraceSummary, TypicalSteps};
+use cleave_protocol::span::{CalleeStages, CallerStages, Stages};
+use cleave_protocol::{SpanId, SpanKind, Transport};
 use serde_json::Value;
 
 use crate::support::{Home, card_form, wait_for};

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use cleave_protocol::Transport;
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::traces::{TraceDetail, TraceSummary};
 use http::Method;
-use protocol::Transport;
-use protocol::api::edges::Edge;
-use protocol::api::traces::{TraceDetail, TraceSummary};
 use serde_json::{Value, json};
 
 use crate::support::{Home, Req, cleave, wait_for};

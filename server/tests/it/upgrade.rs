@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use protocol::api::machines::Machine;
-use protocol::frame::VERSION;
+use cleave_protocol::api::machines::Machine;
+use cleave_protocol::frame::VERSION;
 
 use crate::support::{Home, JoinedMachine, cleave, cluster_address, is_ready, launcher_of};
 use crate::traces::checkout_trace;

@@ -5,12 +5,12 @@
     reason = "what fails here fails the test, and says where"
 )]
 
-use common::procfs::{self, ProcessStat};
-use load::node::api::Api;
-use load::node::server_stats::StatsReader;
-use load_generator::meter::Meter as _;
-use protocol::api::endpoints;
-use protocol::api::load_tests::LoadTestState;
+use cleave_common::procfs::{self, ProcessStat};
+use cleave_load::node::api::Api;
+use cleave_load::node::server_stats::StatsReader;
+use cleave_load_generator::meter::Meter as _;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_tests::LoadTestState;
 use serde_json::{Value, json};
 
 use crate::support::{Home, Req, cleave, launcher_of, wait_for};

@@ -3,11 +3,11 @@
 use std::io::Write;
 use std::path::Path;
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::HandlerState;
+use cleave_protocol::file_kind::FileKind::{self, *};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use protocol::api::endpoints;
-use protocol::api::handlers::HandlerState;
-use protocol::file_kind::FileKind::{self, *};
 
 use crate::support::{Home, Req, cleave, cleave_in, read_component};
 

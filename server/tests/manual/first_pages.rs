@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Instant;
 
-use common::polling::wait_for;
+use cleave_common::polling::wait_for;
 use serde_json::{Value, json};
 
 use crate::page::{Step, steps};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use protocol::api::load_tests::{LoadSummary, OperationChange};
+use cleave_protocol::api::load_tests::{LoadSummary, OperationChange};
 use walkdir::WalkDir;
 
 use crate::page::steps;

@@ -1,10 +1,10 @@
-//! `ui-bundler`: turns the compiled web UI into the files that the server embeds.
+//! `cleave-ui-bundler`: turns the compiled web UI into the files that the server embeds.
 //!
 //! The output folder holds `index.html` and `assets/`. Asset names contain a hash of the content, so browsers can cache
 //! them forever. The same input gives the same bytes. Unchanged files are not written again, and obsolete files are
 //! removed.
 //!
-//! Not here: compiling the module (`cargo xtask build --ui`), and serving the files (`server/api/src/assets.rs`).
+//! Not here: compiling the module (`cargo xtask build --ui`), and serving the files (`server/crates/api/src/assets.rs`).
 #![expect(
     clippy::print_stdout,
     reason = "a command line tool: its output is its result"
@@ -26,9 +26,9 @@ use wasm_bindgen_cli_support::Bindgen;
 use self::assets::{DOCUMENT, Files, add_asset, file_name, read, read_text};
 
 const USAGE: &str = "\
-ui-bundler: make the files of the web UI that the server embeds
+cleave-ui-bundler: make the files of the web UI that the server embeds
 
-Usage: ui-bundler MODULE SOURCES OUTPUT
+Usage: cleave-ui-bundler MODULE SOURCES OUTPUT
 
   MODULE    The package `web-ui`, compiled to WebAssembly and not yet bound to JavaScript
   SOURCES   The folder with index.html, boot.js, and the styles, fonts and scripts that they name

@@ -1,17 +1,17 @@
-//! Client for the endpoints in `protocol`, with errors as `Problem`.
+//! Client for the endpoints in `cleave-protocol`, with errors as `Problem`.
 //!
 //! This is the only file that knows the API's protocol. Every request ends within [`TIMEOUT_MS`]. Every error,
 //! including network errors, has a title and a detail that says what to do.
 
 use std::borrow::Borrow;
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::calls::{CallReply, CallRequest};
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::problem::Problem;
 use leptos::prelude::{RwSignal, Set};
 use leptos::task::spawn_local;
-use protocol::HandlerName;
-use protocol::api::calls::{CallReply, CallRequest};
-use protocol::api::endpoint::Endpoint;
-use protocol::api::endpoints;
-use protocol::api::problem::Problem;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use wasm_bindgen::prelude::Closure;

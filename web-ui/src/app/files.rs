@@ -6,11 +6,11 @@
 mod deploy;
 mod import;
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::file_kind::HEAD_BYTES;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use leptos::{ev, html};
-use protocol::HandlerName;
-use protocol::file_kind::HEAD_BYTES;
 use wasm_bindgen::JsCast;
 use wasm_bindgen_futures::JsFuture;
 use web_sys::{DragEvent, Element, File, FileList};

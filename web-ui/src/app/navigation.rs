@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cleave_protocol::url::encode;
 use leptos::ev;
 use leptos::prelude::*;
-use protocol::url::encode;
 use wasm_bindgen::{JsCast, JsValue};
 
 use crate::route::Route;

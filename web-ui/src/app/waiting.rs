@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use protocol::api::endpoints;
-use protocol::api::placement::Accepted;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::placement::Accepted;
 use serde::Serialize;
 use wasm_bindgen_futures::JsFuture;
 

@@ -1,7 +1,7 @@
 //! Tests of filters, chips and queries.
 
 use super::*;
-use protocol::api::facets::{Facet, FacetValue};
+use cleave_protocol::api::facets::{Facet, FacetValue};
 
 fn with_q(q: &str) -> TraceQuery {
     TraceQuery {

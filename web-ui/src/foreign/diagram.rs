@@ -7,10 +7,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges};
-use protocol::api::map::{GRAPH_BOXES_MAX, GRAPH_LINES_MAX, GraphBox, GraphLine, MapGraph};
-use protocol::api::predictions::{Prediction, PricedEdgeKind};
-use protocol::{HandlerName, NodeName};
+use cleave_protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges};
+use cleave_protocol::api::map::{GRAPH_BOXES_MAX, GRAPH_LINES_MAX, GraphBox, GraphLine, MapGraph};
+use cleave_protocol::api::predictions::{Prediction, PricedEdgeKind};
+use cleave_protocol::{HandlerName, NodeName};
 
 use super::kind_label;
 use super::plan::Plan;
@@ -321,7 +321,7 @@ fn text_width(name: &str) -> u32 {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use protocol::api::predictions::{PricedEdge, ServiceModule};
+    use cleave_protocol::api::predictions::{PricedEdge, ServiceModule};
 
     use super::*;
 

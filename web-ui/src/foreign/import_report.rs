@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use protocol::TraceId;
-use protocol::api::foreign_edges::TimeRange;
-use protocol::api::problem::Problem;
-use protocol::api::traces::Imported;
+use cleave_protocol::TraceId;
+use cleave_protocol::api::foreign_edges::TimeRange;
+use cleave_protocol::api::problem::Problem;
+use cleave_protocol::api::traces::Imported;
 
 use crate::format;
 use crate::period::Period;

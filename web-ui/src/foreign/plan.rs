@@ -1,7 +1,7 @@
 //! `Plan`: the merges and splits that the user tries on the map of foreign services. It is a part of the address.
 
-use protocol::api::foreign_edges::EdgeEndKind;
-use protocol::api::predictions::PredictionRequest;
+use cleave_protocol::api::foreign_edges::EdgeEndKind;
+use cleave_protocol::api::predictions::PredictionRequest;
 
 use super::diagram::Part;
 

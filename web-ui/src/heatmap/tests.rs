@@ -1,8 +1,8 @@
 //! Tests of the heat map's geometry.
 
 use super::*;
-use protocol::TraceId;
-use protocol::api::search::SearchCoverage;
+use cleave_protocol::TraceId;
+use cleave_protocol::api::search::SearchCoverage;
 
 const PLOT: Plot = Plot {
     left: 50.0,

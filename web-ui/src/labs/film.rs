@@ -9,8 +9,8 @@ mod step;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::log_record::LogRecord;
-use protocol::{SpanId, TraceId};
+use cleave_protocol::log_record::LogRecord;
+use cleave_protocol::{SpanId, TraceId};
 
 use self::step::{Arrival, Step};
 pub use self::step::{State, received_values};

@@ -1,8 +1,8 @@
 //! The faults that steps and the picture inject. Each function gets the names of the selected participants, those of
 //! the others, and the seconds after which its faults end.
 
-use protocol::HandlerName;
-use protocol::api::faults::{Fault, HandlerFault};
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::faults::{Fault, HandlerFault};
 
 /// Delay of the calls after a freeze, and how long it lasts. A call of a participant has a timeout of 1 s.
 const THAW_DELAY_MS: u64 = 700;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::api::faults::HandlerFault;
+use cleave_protocol::api::faults::HandlerFault;
 
 use super::Participant;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use protocol::HandlerName;
-use protocol::api::map::MapLayout;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::map::MapLayout;
 
 use crate::global_search::match_rank;
 
@@ -39,8 +39,8 @@ pub fn hide(mut layout: MapLayout, hidden: &BTreeSet<HandlerName>) -> MapLayout 
 
 #[cfg(test)]
 mod tests {
-    use protocol::NodeName;
-    use protocol::api::map::{HandlerBox, MapLine, NodeBox, Rect};
+    use cleave_protocol::NodeName;
+    use cleave_protocol::api::map::{HandlerBox, MapLine, NodeBox, Rect};
 
     use super::*;
 

@@ -4,8 +4,8 @@
 //! Promises: a measurement is used only for a placement in which its transport is possible. So a report that is older
 //! than the last change gives no figure for it. An overhead without a measurement is unknown, never 0.
 
-use protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts, TransportCost};
-use protocol::{HandlerName, NodeName, Transport, TransportOptions};
+use cleave_protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts, TransportCost};
+use cleave_protocol::{HandlerName, NodeName, Transport, TransportOptions};
 
 use super::Places;
 use crate::edge_costs::{prediction_basis, signed};
@@ -175,7 +175,7 @@ fn sample_in<'a>(edge: &'a EdgeCost, places: &Places) -> Option<&'a CostSample> 
 
 #[cfg(test)]
 mod tests {
-    use protocol::{InterfaceName, TransportSetting};
+    use cleave_protocol::{InterfaceName, TransportSetting};
 
     use super::*;
     use crate::edge_costs::tests::{costs, edge};

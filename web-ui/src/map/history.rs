@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use protocol::NodeName;
-use protocol::api::edges::{Edge, Latency};
-use protocol::api::history::{EdgeHistory, History, NodeChange, NodeEvent};
+use cleave_protocol::NodeName;
+use cleave_protocol::api::edges::{Edge, Latency};
+use cleave_protocol::api::history::{EdgeHistory, History, NodeChange, NodeEvent};
 
 /// Returns the bucket of a moment.
 pub fn bucket(history: &History, unix_ms: u64) -> Option<u32> {
@@ -128,7 +128,7 @@ pub fn describe_event(event: &NodeEvent) -> String {
 
 #[cfg(test)]
 mod tests {
-    use protocol::{HandlerName, InterfaceName, Transport};
+    use cleave_protocol::{HandlerName, InterfaceName, Transport};
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! `TraceView`: view state of a trace, as stored in its address: selected span, view, zoom and folds.
 
-use protocol::SpanId;
-use protocol::api::rows::{RowKey, TOGGLED_MAX};
+use cleave_protocol::SpanId;
+use cleave_protocol::api::rows::{RowKey, TOGGLED_MAX};
 
 use super::parameter;
 

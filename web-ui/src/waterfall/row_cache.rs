@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use protocol::SpanId;
-use protocol::api::rows::{CriticalSegment, Rows, TraceRow};
+use cleave_protocol::SpanId;
+use cleave_protocol::api::rows::{CriticalSegment, Rows, TraceRow};
 
 /// Number of rows per block.
 pub const BLOCK_ROWS: u64 = 100;
@@ -209,7 +209,7 @@ impl RowCache {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use protocol::api::rows::{RowBar, RowKey};
+    use cleave_protocol::api::rows::{RowBar, RowKey};
 
     use super::*;
 

@@ -3,7 +3,7 @@
 //! Each handler has one lifeline. They are sorted by their first call and grouped by node. The number of calls is limited, and the diagram tells
 //! how many are omitted. Replies are drawn at the time when they arrive.
 
-use protocol::SpanId;
+use cleave_protocol::SpanId;
 
 use super::row_cache::RowRef;
 
@@ -62,7 +62,7 @@ pub fn sequence<'a>(
     let mut calls = 0;
     for (place, row_ref) in rows {
         let depth = row_ref.row.depth as usize;
-        let queued = row_ref.row.bar == protocol::api::rows::RowBar::Queued;
+        let queued = row_ref.row.bar == cleave_protocol::api::rows::RowBar::Queued;
         let elsewhere = queued
             .then(|| consumer_node(row_ref.row.server.unwrap_or(row_ref.row.key.span)))
             .flatten();
@@ -165,7 +165,7 @@ fn group_by_node(drawn: Sequence) -> Sequence {
 
 #[cfg(test)]
 mod tests {
-    use protocol::api::rows::{Rows, TraceRow};
+    use cleave_protocol::api::rows::{Rows, TraceRow};
 
     use super::super::row_cache::RowCache;
     use super::super::row_cache::tests::row;
@@ -248,7 +248,7 @@ mod tests {
             ..row(id, (id, id + 1))
         };
         let queued = TraceRow {
-            bar: protocol::api::rows::RowBar::Queued,
+            bar: cleave_protocol::api::rows::RowBar::Queued,
             ..made(2, 2, 3, 1)
         };
         let mut cache = RowCache::default();

@@ -22,7 +22,7 @@ impl Part {
                 let is_lab = |name: &&String| name.starts_with("lab-") && *name != "lab-checker";
                 return Ok(names.filter(is_lab).cloned().collect());
             }
-            Self::Ui => return Ok(vec!["web-ui".to_owned(), "ui-bundler".to_owned()]),
+            Self::Ui => return Ok(vec!["cleave-web-ui".to_owned(), "cleave-ui-bundler".to_owned()]),
         }
         let folder = root.join("handlers");
         let entries = folder
@@ -42,7 +42,7 @@ impl Part {
         match self {
             Self::Shop => &[
                 "handlers",
-                "server/runtime/src/comments/section.rs",
+                "server/crates/runtime/src/comments/section.rs",
                 "xtask/src/guests.rs",
             ],
             Self::Labs => &[
@@ -51,7 +51,7 @@ impl Part {
                 "handlers/wit",
                 "xtask/src/guests.rs",
             ],
-            Self::Ui => &["web-ui", "server/protocol/src", "xtask/src/web_ui.rs"],
+            Self::Ui => &["web-ui", "server/crates/protocol/src", "xtask/src/web_ui.rs"],
         }
     }
 
@@ -68,7 +68,10 @@ impl Part {
 const EXCLUDED_DIRS: [&str; 6] = ["native", "checker", "tests", "snapshots", "dist", "target"];
 
 /// Modules of `protocol` that the web UI does not use: the frames between nodes, and the arguments of built-in services.
-const NOT_IN_UI: [&str; 2] = ["server/protocol/src/frame", "server/protocol/src/builtin"];
+const NOT_IN_UI: [&str; 2] = [
+    "server/crates/protocol/src/frame",
+    "server/crates/protocol/src/builtin",
+];
 
 pub(super) fn hash(root: &Path, part: Part) -> Result<String> {
     let mut hasher = blake3::Hasher::new();
@@ -239,7 +242,7 @@ version = "1.0.0"
         let mut grep = crate::command::program("grep");
         let pattern = r"\b(crate|protocol)::(frame|builtin)\b";
         grep.current_dir(&project.root)
-            .args(["-rlE", pattern, "web-ui/src", "server/protocol/src"]);
+            .args(["-rlE", pattern, "web-ui/src", "server/crates/protocol/src"]);
         let users = String::from_utf8(grep.output().unwrap().stdout).unwrap();
         assert!(users.contains("frame"), "the frames themselves name them");
         for file in users.lines() {

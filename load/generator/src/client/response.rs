@@ -7,10 +7,10 @@ use std::mem::MaybeUninit;
 
 use bytes::Bytes;
 use cleave_grpc::{Code, status};
+use cleave_protocol::TraceId;
 use http::header::{CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING};
 use http::{Method, StatusCode};
 use httparse::{ParserConfig, Status};
-use protocol::TraceId;
 
 use super::body::Body;
 

@@ -1,9 +1,11 @@
 //! Traces with known calls.
 
-use cleave_core::telemetry::fields::{ARGS_BYTES, VALUE_BYTES};
-use protocol::api::traces::{SpanRow, TraceDetail, TraceSummary};
-use protocol::span::{Stages, Value};
-use protocol::{CallerStages, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId, Transport};
+use cleave_call::telemetry::fields::{ARGS_BYTES, VALUE_BYTES};
+use cleave_protocol::api::traces::{SpanRow, TraceDetail, TraceSummary};
+use cleave_protocol::span::{Stages, Value};
+use cleave_protocol::{
+    CallerStages, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId, Transport,
+};
 
 /// Returns a call with this overhead and 100 bytes. It is on the critical path of its trace.
 pub fn call(caller: &str, callee: &str, transport: Transport, overhead_ns: u64) -> SpanRow {

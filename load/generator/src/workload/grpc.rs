@@ -6,9 +6,9 @@ use anyhow::{anyhow, ensure};
 use bytes::Bytes;
 use cleave_grpc::channel::Stage;
 use cleave_grpc::{Code, reflection_client, status};
+use cleave_load_model::scenario::grpc::GrpcCall;
+use cleave_load_model::scenario::{Problems, Scenario, Step};
 use http::Request;
-use load_model::scenario::grpc::GrpcCall;
-use load_model::scenario::{Problems, Scenario, Step};
 
 use super::Workload;
 use crate::client::{Failure, GrpcConnection, Response, Target};

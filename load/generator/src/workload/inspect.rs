@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use load_model::scenario::{Capture, ResponsePart, Step, Value};
+use cleave_load_model::scenario::{Capture, ResponsePart, Step, Value};
 use serde::de::{Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::Value as Json;
 use serde_json::value::RawValue;

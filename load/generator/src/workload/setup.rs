@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use common::backoff::Backoff;
+use cleave_common::backoff::Backoff;
+use cleave_load_model::scenario::Step;
+use cleave_load_model::scenario::users::UserState;
+use cleave_load_model::schedule::Arrival;
 use http::header::RETRY_AFTER;
-use load_model::scenario::Step;
-use load_model::scenario::users::UserState;
-use load_model::schedule::Arrival;
 use tokio::task::JoinSet;
 
 use super::Workload;

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cleave_load_model::scenario::Inputs;
+use cleave_load_model::schedule::Arrivals;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use load_model::scenario::Inputs;
-use load_model::schedule::Arrivals;
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use tokio::task::JoinSet;
@@ -29,15 +29,15 @@ impl crate::meter::Meter for NoMeter {
 struct Files;
 
 impl Inputs for Files {
-    fn bytes(&self, _: &str) -> Result<Vec<u8>, protocol::InvalidInput> {
+    fn bytes(&self, _: &str) -> Result<Vec<u8>, cleave_protocol::InvalidInput> {
         Ok([0xff, 0, b'{'].repeat(100_000))
     }
 
-    fn text(&self, _: &str) -> Result<String, protocol::InvalidInput> {
+    fn text(&self, _: &str) -> Result<String, cleave_protocol::InvalidInput> {
         Ok("user;password;age\nann;a\"1;30\nbo;b2;41\ncy;c3;52\n".to_owned())
     }
 
-    fn environment(&self, name: &str) -> Result<String, protocol::InvalidInput> {
+    fn environment(&self, name: &str) -> Result<String, cleave_protocol::InvalidInput> {
         Ok(format!("value of {name}"))
     }
 }

@@ -15,7 +15,7 @@ mod shell;
 mod step;
 mod write;
 
-use common::toml_document::Problem;
+use cleave_common::toml_document::Problem;
 
 /// Begins and ends the name of an environment variable in the text of a request. It is a noncharacter of Unicode.
 const VARIABLE_MARK: char = '\u{fdd0}';

@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use common::toml_document::Problem;
+use cleave_common::toml_document::Problem;
 use regex::Regex;
 
 use super::Value;

@@ -5,13 +5,13 @@
 
 use std::sync::OnceLock;
 
+use cleave_common::toml_document::Problem;
 use cleave_grpc::prost_reflect::prost::{Message, encoding};
 use cleave_grpc::prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor,
     SerializeOptions,
 };
-use common::toml_document::Problem;
-use protocol::{InvalidInput, invalid};
+use cleave_protocol::{InvalidInput, invalid};
 use serde_json::{Value as Json, json};
 
 use super::suggestion_text;

@@ -10,9 +10,9 @@ mod variables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cleave_common::toml_document::values::{integer, text};
+use cleave_common::toml_document::{Item, Problem, Section, TomlDocument};
 use cleave_grpc::prost_reflect::DescriptorPool;
-use common::toml_document::values::{integer, text};
-use common::toml_document::{Item, Problem, Section, TomlDocument};
 use http::HeaderName;
 
 use self::values::{duration, non_empty};

@@ -5,8 +5,8 @@
 //! characters that a URL must not contain: spaces, non-ASCII characters and `#`.
 
 use bytes::Bytes;
+use cleave_protocol::url::VALUE;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use protocol::url::VALUE;
 
 /// Characters to encode in form values, where a space becomes `+`.
 const FORM: &AsciiSet = &VALUE.remove(b' ');

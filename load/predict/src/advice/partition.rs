@@ -65,7 +65,7 @@ impl Search<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use load_model::schedule::splitmix64;
+    use cleave_load_model::schedule::splitmix64;
 
     const UNITS: usize = 6;
 

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use load_model::schedule::splitmix64;
-use protocol::api::predictions::{NewCallCost, PricedEdgeKind};
+use cleave_load_model::schedule::splitmix64;
+use cleave_protocol::api::predictions::{NewCallCost, PricedEdgeKind};
 
 use super::list;
 use super::modules::Modules;

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use cleave_protocol::api::predictions::{PredictionRequest, PricedEdgeKind};
+use cleave_protocol::{InvalidInput, TraceId, invalid, suggest};
 use cleave_traces::service_calls::Name;
-use protocol::api::predictions::{PredictionRequest, PricedEdgeKind};
-use protocol::{InvalidInput, TraceId, invalid, suggest};
 
 use super::call_costs::CallCosts;
 use super::list;

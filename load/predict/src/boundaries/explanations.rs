@@ -2,12 +2,12 @@
 
 use std::cmp::Reverse;
 
-use load::format::{count, significant, truncated};
-use protocol::TraceId;
-use protocol::api::predictions::{
+use cleave_load::format::{count, significant, truncated};
+use cleave_protocol::TraceId;
+use cleave_protocol::api::predictions::{
     CallLoop, CommonTable, Finding, FindingKind, Prediction, PricedEdge, PricedEdgeKind,
 };
-use protocol::format::shell_word;
+use cleave_protocol::format::shell_word;
 
 use super::recording::Recording;
 use super::{edge_name, list};

@@ -10,8 +10,12 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
-use cleave_core::clock::Clock;
-use cleave_core::connector::{Connector, TlsClient};
+use cleave_call::clock::Clock;
+use cleave_call::connector::{Connector, TlsClient};
+use cleave_load::format::{plural, truncated};
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
+use cleave_protocol::{InvalidInput, TraceId, invalid};
 use cleave_traces::otlp::SpanConverter;
 use cleave_traces::otlp::files::{Documents, read_part};
 use futures_util::{StreamExt, stream};
@@ -20,10 +24,6 @@ use http::{Request, Uri};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use load::format::{plural, truncated};
-use load_generator::progress::{Event, Sink};
-use protocol::api::predictions::{Prediction, PredictionRequest};
-use protocol::{InvalidInput, TraceId, invalid};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 

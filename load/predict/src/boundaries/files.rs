@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use cleave_core::clock::Clock;
+use cleave_call::clock::Clock;
+use cleave_load::format::{count, plural};
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_protocol::InvalidInput;
+use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
 use cleave_traces::otlp::files::paths;
 use cleave_traces::otlp::{Ingested, SpanConverter};
-use load::format::{count, plural};
-use load_generator::progress::{Event, Sink};
 use parking_lot::Mutex;
-use protocol::InvalidInput;
-use protocol::api::predictions::{Prediction, PredictionRequest};
 
 use super::span_set::SpanSet;
 

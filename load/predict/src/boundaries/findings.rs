@@ -4,10 +4,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use cleave_load::statistics::statements::{LOOP_MIN, TRANSACTION_CONTROL};
+use cleave_protocol::TraceId;
+use cleave_protocol::api::predictions::{CallLoop, CommonTable, Finding, FindingKind, PricedEdgeKind};
 use cleave_traces::service_calls::{Name, Names};
-use load::statistics::statements::{LOOP_MIN, TRANSACTION_CONTROL};
-use protocol::TraceId;
-use protocol::api::predictions::{CallLoop, CommonTable, Finding, FindingKind, PricedEdgeKind};
 
 use super::labels::TableUse;
 use super::recording::{Ends, Recording};

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use protocol::api::predictions::{TraceGap, TraceGapKind};
+use cleave_protocol::api::predictions::{TraceGap, TraceGapKind};
 
 use super::recording::Recording;
 

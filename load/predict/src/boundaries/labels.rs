@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use cleave_core::telemetry::fields;
-use cleave_sql::{Statement, System};
-use load::format::truncated;
-use protocol::Span;
-use protocol::external::{
+use cleave_call::telemetry::fields;
+use cleave_handler_sql::{Statement, System};
+use cleave_load::format::truncated;
+use cleave_protocol::Span;
+use cleave_protocol::external::{
     DB_COLLECTION_NAME, DB_OPERATION_NAME, DB_QUERY_TEXT, DB_SYSTEM_NAME, DB_TABLES_READ, DB_TABLES_WRITTEN,
     TABLE_SEPARATOR,
 };

@@ -6,10 +6,10 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use cleave_core::telemetry::fields;
+use cleave_call::telemetry::fields;
+use cleave_protocol::api::predictions::{ModuleAttribute, PredictionRequest, PricedEdgeKind, ServiceModule};
+use cleave_protocol::{InvalidInput, Span, SpanKind, invalid, suggest};
 use cleave_traces::service_calls::{Name, Names};
-use protocol::api::predictions::{ModuleAttribute, PredictionRequest, PricedEdgeKind, ServiceModule};
-use protocol::{InvalidInput, Span, SpanKind, invalid, suggest};
 
 use super::labels::first_text;
 use super::list;

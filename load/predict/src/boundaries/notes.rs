@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use load::format::{capitalized, count, plural};
-use protocol::api::predictions::{
+use cleave_load::format::{capitalized, count, plural};
+use cleave_protocol::api::predictions::{
     Finding, FindingKind, PredictedOperation, Prediction, PricedEdgeKind, TraceGapKind,
 };
 

@@ -11,9 +11,9 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
+use cleave_protocol::TraceId;
+use cleave_protocol::api::predictions::PricedEdgeKind;
 use cleave_traces::service_calls::Name;
-use protocol::TraceId;
-use protocol::api::predictions::PricedEdgeKind;
 
 use super::recording::{Ends, Recording};
 use crate::outcome::median;

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use cleave_protocol::TraceId;
+use cleave_protocol::api::predictions::{PricedEdgeKind, RankedBoundary};
 use cleave_traces::service_calls::Name;
-use protocol::TraceId;
-use protocol::api::predictions::{PricedEdgeKind, RankedBoundary};
 
 use super::call_costs::CallCosts;
 use super::change::Change;

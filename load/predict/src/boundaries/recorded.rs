@@ -1,6 +1,6 @@
 //! What `cleave record` adds to spans: the size and the kind of a call's data, transactions, and the cost of a call.
 
-use protocol::Span;
+use cleave_protocol::Span;
 
 use super::CALL_COST_NS_MAX;
 use super::labels::first_text;

@@ -10,9 +10,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 
+use cleave_protocol::api::predictions::{LatencyQuantiles, PricedEdge, PricedEdgeKind, TraceGapKind};
+use cleave_protocol::{SpanKind, TraceId};
 use cleave_traces::service_calls::{COARSE_NS, Name, Names, SpanFacts, TraceCalls};
-use protocol::api::predictions::{LatencyQuantiles, PricedEdge, PricedEdgeKind, TraceGapKind};
-use protocol::{SpanKind, TraceId};
 
 use self::marks::Mark;
 use super::findings::Findings;

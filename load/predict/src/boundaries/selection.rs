@@ -1,8 +1,8 @@
 //! `Selection`: the traces that a prediction uses. It has the filter and the times of the request, and no health checks.
 
-use cleave_core::telemetry::fields;
-use protocol::api::predictions::PredictionRequest;
-use protocol::{InvalidInput, Span, invalid};
+use cleave_call::telemetry::fields;
+use cleave_protocol::api::predictions::PredictionRequest;
+use cleave_protocol::{InvalidInput, Span, invalid};
 
 use super::labels::first_text;
 use super::span_set::Record;

@@ -9,8 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cleave_protocol::{SpanId, SpanKind};
 use cleave_traces::service_calls::{Name, Party, PartyKind, TraceCalls};
-use protocol::{SpanId, SpanKind};
 
 use super::span_set::Record;
 

@@ -7,12 +7,12 @@ mod completion;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use cleave_core::telemetry::fields;
+use cleave_call::telemetry::fields;
+use cleave_common::splitmix64::mix;
+use cleave_protocol::api::predictions::PredictionRequest;
+use cleave_protocol::span::Value;
+use cleave_protocol::{InvalidInput, Span, SpanKind, TraceId};
 use cleave_traces::service_calls::{Name, Names, PartyKind, SpanFacts};
-use common::splitmix64::mix;
-use protocol::api::predictions::PredictionRequest;
-use protocol::span::Value;
-use protocol::{InvalidInput, Span, SpanKind, TraceId};
 
 use super::labels::{self, TableUse, first_text};
 use super::modules::{self, By};

@@ -1,8 +1,8 @@
 //! Tests of predictions from generated traces whose truth is known.
 
-use protocol::api::predictions::TraceGapKind;
-use protocol::span::Value;
-use protocol::{HandlerName, NodeName, Span, SpanId, SpanStatus, TraceId};
+use cleave_protocol::api::predictions::TraceGapKind;
+use cleave_protocol::span::Value;
+use cleave_protocol::{HandlerName, NodeName, Span, SpanId, SpanStatus, TraceId};
 
 use super::*;
 use crate::document::describe;
@@ -176,7 +176,7 @@ fn serial_calls_stay_serial_if_starts_are_rounded_or_wrappers_end_early() {
 
 #[test]
 fn ranking_names_the_best_boundaries_and_what_ties_them() {
-    let ranked = |rows: &[protocol::api::predictions::RankedBoundary]| {
+    let ranked = |rows: &[cleave_protocol::api::predictions::RankedBoundary]| {
         Vec::from_iter(
             rows.iter()
                 .map(|row| format!("{} {}", row.names.join("+"), row.mean_change_ns.unwrap() / 1_000)),

@@ -1,8 +1,8 @@
 //! Tests of the estimate with requests of known durations.
 
-use protocol::NodeName;
-use protocol::api::edge_costs::EdgeCosts;
-use protocol::api::placement::{Mode, Placement};
+use cleave_protocol::NodeName;
+use cleave_protocol::api::edge_costs::EdgeCosts;
+use cleave_protocol::api::placement::{Mode, Placement};
 
 use super::super::request::tests::{request, with_one_interface};
 use super::*;
@@ -16,7 +16,7 @@ fn places(cart: &str, suffix: &str) -> Places {
         "home" => NodeName::home(),
         name => NodeName::parse(name).unwrap(),
     };
-    let options = protocol::TransportOptions::default();
+    let options = cleave_protocol::TransportOptions::default();
     let options = match suffix {
         "" => options,
         suffix => options.with_suffix_part(suffix).unwrap(),

@@ -1,8 +1,8 @@
 //! Tests of reading and replaying requests. Also creates requests for other tests.
 
-use protocol::api::traces::TraceSummary;
-use protocol::span::Value;
-use protocol::{CalleeStages, CallerStages, SpanId};
+use cleave_protocol::api::traces::TraceSummary;
+use cleave_protocol::span::Value;
+use cleave_protocol::{CalleeStages, CallerStages, SpanId};
 
 use super::*;
 
@@ -134,7 +134,7 @@ fn unusable_traces_have_a_reason() {
     let mut cold = good();
     cold.spans[2].span.cold = Some(true);
     let mut connecting = good();
-    let connect = (protocol::span::CONNECT_NS.into(), Value::Int(5_000));
+    let connect = (cleave_protocol::span::CONNECT_NS.into(), Value::Int(5_000));
     connecting.spans[1].span.attributes.push(connect);
     let mut delayed = good();
     delayed.spans[1]
@@ -157,7 +157,7 @@ fn unusable_traces_have_a_reason() {
 
 fn failure() -> SpanStatus {
     SpanStatus::Failed {
-        code: protocol::ErrorCode::Unreachable,
+        code: cleave_protocol::ErrorCode::Unreachable,
         message: String::new(),
     }
 }

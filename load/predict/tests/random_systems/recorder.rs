@@ -1,8 +1,8 @@
 //! Turns what the simulator does into the spans that instrumentation would export.
 
-use cleave_core::telemetry::fields;
-use protocol::span::{Attribute, Value};
-use protocol::{ErrorCode, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId};
+use cleave_call::telemetry::fields;
+use cleave_protocol::span::{Attribute, Value};
+use cleave_protocol::{ErrorCode, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId};
 
 use crate::system::{SERVICES, Shape, System};
 

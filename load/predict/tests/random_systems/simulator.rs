@@ -3,7 +3,7 @@
 //! No draw depends on a time or on the merge, so all runs of a system have the same draws. A merge removes the transport,
 //! the proxies and the frameworks on both sides. Real work, outliers and the waiting for a busy worker stay.
 
-use protocol::{Span, SpanKind};
+use cleave_protocol::{Span, SpanKind};
 
 use crate::random::Random;
 use crate::recorder::{self, Event, Role};

@@ -1,7 +1,7 @@
 //! Remarks that limit the validity of a comparison, beside its warnings.
 
-use common::statistics::OBSERVATIONS_MIN;
-use load_generator::recorder::SHED_SHARE_MAX;
+use cleave_common::statistics::OBSERVATIONS_MIN;
+use cleave_load_generator::recorder::SHED_SHARE_MAX;
 
 use crate::format;
 use crate::reports::report::Report;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::bail;
-use common::statistics::Test;
-use load_generator::open_loop::OpenLoopPlan;
+use cleave_common::statistics::Test;
+use cleave_load_generator::open_loop::OpenLoopPlan;
 
 use super::Run;
 use crate::reports::plan::Load;

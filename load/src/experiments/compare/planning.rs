@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use load_generator::progress::Event;
-use load_generator::workload::Workload;
+use cleave_load_generator::progress::Event;
+use cleave_load_generator::workload::Workload;
 
 use super::{COUNTED_ROUNDS, Run};
 use crate::experiments::trial::{Speed, Trial, usual_rate};

@@ -1,9 +1,9 @@
 //! Evaluates the rounds of a comparison: whether its answer is precise, and its report.
 
-use common::statistics::Test;
-use load_generator::progress::Event;
-use load_generator::recorder::nanos;
-use load_model::scenario::Scenario;
+use cleave_common::statistics::Test;
+use cleave_load_generator::progress::Event;
+use cleave_load_generator::recorder::nanos;
+use cleave_load_model::scenario::Scenario;
 
 use super::Run;
 use super::caveats::caveats;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use common::polling::eventually;
-use load_generator::stop;
-use load_generator::test_server::{Behaviour, ClosedPort, TestServer};
-use load_model::scenario::Scenario;
-use load_model::schedule::Arrivals;
-use protocol::api::placement::{Mode, Placement};
+use cleave_common::polling::eventually;
+use cleave_load_generator::stop;
+use cleave_load_generator::test_server::{Behaviour, ClosedPort, TestServer};
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::Arrivals;
+use cleave_protocol::api::placement::{Mode, Placement};
 
 use super::*;
 use crate::experiments::run::USERS;

@@ -5,9 +5,9 @@
 
 use std::time::{Duration, Instant};
 
-use load_generator::open_loop::{self, OpenLoopPlan};
-use load_generator::recorder::Sample;
-use load_model::schedule::Arrivals;
+use cleave_load_generator::open_loop::{self, OpenLoopPlan};
+use cleave_load_generator::recorder::Sample;
+use cleave_load_model::schedule::Arrivals;
 
 use super::{Compare, Run};
 use crate::experiments::trial::Trial;

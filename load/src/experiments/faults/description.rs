@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use protocol::HandlerName;
-use protocol::api::placement::Mode;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::placement::Mode;
 
 use super::impact::{Impact, list};
 use super::report::FaultReport;

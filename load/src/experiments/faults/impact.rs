@@ -1,8 +1,8 @@
 //! The effect of one fault on the visitors.
 
-use load_generator::client::Failure;
-use protocol::HandlerName;
-use protocol::api::placement::Mode;
+use cleave_load_generator::client::Failure;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::placement::Mode;
 use serde::Serialize;
 
 use super::FaultKind;

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use protocol::api::faults::{CPU_MS_MAX, DELAY_MS_MAX, EXPIRES_IN_MS_MAX, Fault};
-use protocol::api::placement::Mode;
-use protocol::{HandlerName, NodeName};
+use cleave_protocol::api::faults::{CPU_MS_MAX, DELAY_MS_MAX, EXPIRES_IN_MS_MAX, Fault};
+use cleave_protocol::api::placement::Mode;
+use cleave_protocol::{HandlerName, NodeName};
 use serde::Serialize;
 
 use super::Run;

@@ -1,6 +1,6 @@
 //! The result of a comparison of placements under faults, as JSON (schema 1) or as a document.
 
-use protocol::api::load_tests::LoadWarning;
+use cleave_protocol::api::load_tests::LoadWarning;
 use serde::Serialize;
 
 use super::description::describe;

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use common::splitmix64::{INCREMENT, mix};
-use load_generator::client::Failure;
-use load_generator::session::Session;
-use load_generator::workload::Workload;
-use load_model::schedule::Arrival;
+use cleave_common::splitmix64::{INCREMENT, mix};
+use cleave_load_generator::client::Failure;
+use cleave_load_generator::session::Session;
+use cleave_load_generator::workload::Workload;
+use cleave_load_model::schedule::Arrival;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -139,13 +139,13 @@ async fn send(work: Arc<Workload>, seed: u64, operations_per_s: f64, log: Log) {
 
 #[cfg(test)]
 mod tests {
-    use common::polling::eventually;
+    use cleave_common::polling::eventually;
 
     use super::*;
-    use load_generator::client::Target;
-    use load_generator::test_server::{Behaviour, TestServer};
-    use load_generator::variables::VariableValues;
-    use load_model::scenario::Scenario;
+    use cleave_load_generator::client::Target;
+    use cleave_load_generator::test_server::{Behaviour, TestServer};
+    use cleave_load_generator::variables::VariableValues;
+    use cleave_load_model::scenario::Scenario;
 
     const PAGE: &str =
         "name = \"page\"\n[[operations]]\nname = \"page\"\nsteps = [{ method = \"GET\", path = \"/\" }]";

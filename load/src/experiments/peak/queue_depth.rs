@@ -5,9 +5,9 @@
 
 use std::time::{Duration, Instant};
 
-use load_generator::stop::Stop;
-use protocol::api::endpoints;
-use protocol::api::queues::Queue;
+use cleave_load_generator::stop::Stop;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::Queue;
 
 use crate::node::api::Api;
 use crate::reports::peak::QueueDepth;

@@ -1,8 +1,8 @@
 //! Peaks against a server that answers one request at a time.
 
-use load_generator::stop;
-use load_generator::test_server::{Behaviour, TestServer};
-use load_model::schedule::Arrivals;
+use cleave_load_generator::stop;
+use cleave_load_generator::test_server::{Behaviour, TestServer};
+use cleave_load_model::schedule::Arrivals;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Runs against a fake shop, and against no server.
 
-use load_generator::stop;
-use load_generator::test_server::{Behaviour, ClosedPort, TestServer};
+use cleave_load_generator::stop;
+use cleave_load_generator::test_server::{Behaviour, ClosedPort, TestServer};
 
 use super::*;
 

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use load_generator::session::Session;
-use load_generator::stop::Stop;
-use load_generator::workload::Workload;
-use load_model::scenario::Operation;
-use protocol::{HandlerName, SpanKind, TraceId};
+use cleave_load_generator::session::Session;
+use cleave_load_generator::stop::Stop;
+use cleave_load_generator::workload::Workload;
+use cleave_load_model::scenario::Operation;
+use cleave_protocol::{HandlerName, SpanKind, TraceId};
 
 use crate::experiments::run::{Options, prepare};
 use crate::node::api::Api;

@@ -4,11 +4,11 @@
 //! several earlier runs, it must also be larger than the variation between them. Calls between handlers are exact, so one
 //! additional call is a regression.
 
-use common::statistics::{
+use cleave_common::statistics::{
     Difference, Estimate, OBSERVATIONS_MIN, Series, Test, Verdict, mean, standard_deviation,
 };
-use load_generator::open_loop::PARTS;
-use protocol::{HandlerName, InvalidInput, invalid};
+use cleave_load_generator::open_loop::PARTS;
+use cleave_protocol::{HandlerName, InvalidInput, invalid};
 
 use crate::format;
 use crate::reports::calls::OperationCalls;

@@ -6,7 +6,7 @@
 
 use std::fmt::Write;
 
-use protocol::api::load_tests::LoadWarningKind;
+use cleave_protocol::api::load_tests::LoadWarningKind;
 
 use crate::reports::diff::{Change, RunDiff};
 use crate::reports::report::{Report, warnings};
@@ -169,7 +169,8 @@ impl TestCase {
 
 /// Escapes text for an attribute. XML 1.0 cannot express most control characters at all.
 fn escape(text: &str) -> String {
-    let is_forbidden = |char| common::characters::is_unsafe(char) || matches!(char, '\u{fffe}' | '\u{ffff}');
+    let is_forbidden =
+        |char| cleave_common::characters::is_unsafe(char) || matches!(char, '\u{fffe}' | '\u{ffff}');
     html_escape::encode_double_quoted_attribute(text).replace(is_forbidden, "\u{fffd}")
 }
 

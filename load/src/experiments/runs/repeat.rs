@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use load_generator::open_loop::USERS_MAX;
-use load_generator::progress::Sink;
-use load_generator::stop::Stop;
-use load_model::scenario::Scenario;
-use load_model::secrets;
+use cleave_load_generator::open_loop::USERS_MAX;
+use cleave_load_generator::progress::Sink;
+use cleave_load_generator::stop::Stop;
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::secrets;
 
 use crate::experiments::compare::{self, Compare};
 use crate::experiments::peak;

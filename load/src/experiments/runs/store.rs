@@ -9,8 +9,8 @@ use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
-use protocol::{InvalidInput, invalid};
+use cleave_protocol::api::load_runs::{LoadRun, LoadRunPlacement};
+use cleave_protocol::{InvalidInput, invalid};
 
 use crate::reports::report::{PlacementResult, Report, RunInfo};
 
@@ -81,7 +81,10 @@ impl Store {
 
     /// Checks a name for a run. Numbers and `last` already select other runs.
     pub fn check_name(name: &str) -> Result<(), InvalidInput> {
-        if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(common::characters::is_unsafe) {
+        if name.is_empty()
+            || name.len() > NAME_BYTES_MAX
+            || name.chars().any(cleave_common::characters::is_unsafe)
+        {
             return Err(invalid!(
                 "must have 1 to {NAME_BYTES_MAX} bytes, without control characters"
             ));

@@ -5,9 +5,9 @@
 use std::time::Instant;
 
 use anyhow::bail;
-use cleave_core::cpu_clock;
-use load_generator::stop::Stop;
-use protocol::api::nodes::Node;
+use cleave_call::cpu_clock;
+use cleave_load_generator::stop::Stop;
+use cleave_protocol::api::nodes::Node;
 use tokio::time::sleep_until;
 
 /// Name of the home node, which serves no handlers of a split application.

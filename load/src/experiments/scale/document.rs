@@ -1,6 +1,6 @@
 //! Describes a measurement of replicas for people: the answer in sentences, then the tables.
 
-use common::statistics::Verdict;
+use cleave_common::statistics::Verdict;
 
 use super::cpu_usage::HOME;
 use super::{DedicatedCores, ScaleComparison, ScaleReport, VARIANTS, Variant, VariantResult};

@@ -2,8 +2,8 @@
 //!
 //! The JSON is stable: fields are added, never renamed. A value that was not measured is `null`, never 0.
 
-use common::statistics::{Difference, OBSERVATIONS_MIN, Test, Verdict};
-use protocol::api::load_tests::{LoadWarning, LoadWarningKind};
+use cleave_common::statistics::{Difference, OBSERVATIONS_MIN, Test, Verdict};
+use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind};
 use serde::Serialize;
 
 use super::dedicated::{self, DedicatedCores};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use load_generator::progress::Event;
-use load_generator::stop;
-use load_generator::test_server::{Behaviour, TestServer};
-use load_model::scenario::Scenario;
-use load_model::schedule::Arrivals;
+use cleave_load_generator::progress::Event;
+use cleave_load_generator::stop;
+use cleave_load_generator::test_server::{Behaviour, TestServer};
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::Arrivals;
 use parking_lot::Mutex;
 
 use super::*;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use load_generator::workload::Workload;
+use cleave_load_generator::workload::Workload;
 
 use super::answer::{self, AnswerChange, AnswerResult, Comparison};
 use super::calls::CallCounts;

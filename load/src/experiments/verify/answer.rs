@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
+use cleave_load_generator::client::{self, Failure, Response};
+use cleave_load_model::schedule::splitmix64;
 use http::header::HeaderMap;
-use load_generator::client::{self, Failure, Response};
-use load_model::schedule::splitmix64;
 
 use super::finding::FindingKind;
 use super::tokens::{self, Hunk};

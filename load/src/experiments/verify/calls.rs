@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use protocol::api::traces::TraceDetail;
-use protocol::{HandlerName, SpanKind};
+use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::{HandlerName, SpanKind};
 
 use super::replay::Exchange;
 use crate::node::api::Api;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use protocol::api::handlers::{Export, Handler, Import, ImportKind};
+use cleave_protocol::api::handlers::{Export, Handler, Import, ImportKind};
 
 /// Returns the calls, such as `booth -> example:tickets/office.is-open`, of which the caller runs on a node without the
 /// callee. A queued call is not one of them, because the queue repeats it.

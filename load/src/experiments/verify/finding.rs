@@ -1,6 +1,6 @@
 //! `Finding`: a difference between two placements, with its remedy.
 
-use protocol::TraceId;
+use cleave_protocol::TraceId;
 use serde::Serialize;
 
 /// Kind of a finding, the most harmful first.

@@ -6,15 +6,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use load_generator::client::Response;
-use load_generator::session::Session;
-use load_generator::stop::Stop;
-use load_generator::variables::Draw;
-use load_generator::workload::Workload;
-use load_model::scenario::{Scenario, Source, Value};
-use load_model::schedule::splitmix64;
-use load_model::secrets::Secrets;
-use protocol::TraceId;
+use cleave_load_generator::client::Response;
+use cleave_load_generator::session::Session;
+use cleave_load_generator::stop::Stop;
+use cleave_load_generator::variables::Draw;
+use cleave_load_generator::workload::Workload;
+use cleave_load_model::scenario::{Scenario, Source, Value};
+use cleave_load_model::schedule::splitmix64;
+use cleave_load_model::secrets::Secrets;
+use cleave_protocol::TraceId;
 use tokio::time::MissedTickBehavior;
 
 use super::answer::{AnswerResult, ComparableAnswer};

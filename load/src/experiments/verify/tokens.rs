@@ -155,7 +155,7 @@ fn trace_back(history: &[Vec<usize>], shift: usize, end: (usize, usize)) -> Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use load_model::schedule::splitmix64;
+    use cleave_load_model::schedule::splitmix64;
 
     #[test]
     fn ids_times_and_numbers_are_one_word() {

@@ -1,8 +1,8 @@
 //! The parts of Cleave's API that make handlers fail: injected faults, and the end of a process.
 
-use protocol::api::endpoints;
-use protocol::api::faults::{Fault, HandlerFault};
-use protocol::{HandlerName, NodeName};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::faults::{Fault, HandlerFault};
+use cleave_protocol::{HandlerName, NodeName};
 
 use super::Api;
 

@@ -3,10 +3,10 @@
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
+use cleave_load_generator::client::{Connection, Target};
+use cleave_protocol::api::{START_ID_HEADER, Status};
+use cleave_protocol::{SpanId, TraceContext, TraceId};
 use http::Request;
-use load_generator::client::{Connection, Target};
-use protocol::api::{START_ID_HEADER, Status};
-use protocol::{SpanId, TraceContext, TraceId};
 
 use super::{Api, TIMEOUT};
 

@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::time::Instant;
 
 use anyhow::Context;
-use protocol::api::endpoints;
-use protocol::api::traces::{TraceDetail, TracePage, TraceQuery};
-use protocol::{HandlerName, SpanKind, TraceId};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::traces::{TraceDetail, TracePage, TraceQuery};
+use cleave_protocol::{HandlerName, SpanKind, TraceId};
 
 use super::{Api, POLL};
 

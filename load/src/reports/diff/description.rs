@@ -1,6 +1,6 @@
 //! Describes a comparison of runs for people.
 
-use common::statistics::Verdict;
+use cleave_common::statistics::Verdict;
 
 use super::{CallsDiff, Change, Metric, MetricDiff, PlacementDiff, RunDiff};
 use crate::format;

@@ -74,7 +74,11 @@ fn wrap_before_parenthesis(text: &str, width: usize) -> Vec<String> {
 
 /// Ends each line. Control characters of foreign text could change the terminal.
 pub(super) fn joined(lines: impl Iterator<Item = String>) -> String {
-    let harmless = |line: String| line.trim_end().replace(common::characters::is_unsafe, "\u{fffd}") + "\n";
+    let harmless = |line: String| {
+        line.trim_end()
+            .replace(cleave_common::characters::is_unsafe, "\u{fffd}")
+            + "\n"
+    };
     lines.map(harmless).collect()
 }
 

@@ -1,7 +1,7 @@
 //! The answer for each operation, in words and as bars: it takes longer, less time, the same time, or that is not decided.
 
-use common::statistics::Verdict;
-use protocol::api::load_tests::{OperationAnswer, OperationChange};
+use cleave_common::statistics::Verdict;
+use cleave_protocol::api::load_tests::{OperationAnswer, OperationChange};
 
 use super::{ComparedMetric, ComparedOperation, Comparison, PlacementResult, Report, edges};
 use crate::format::{self, MeasuredChange};

@@ -1,7 +1,7 @@
 //! `Comparison`: the metrics of two placements over the rounds that both completed, with verdicts.
 
-use common::statistics::{Difference, Test, Verdict};
-use load_generator::recorder::SHED_SHARE_MAX;
+use cleave_common::statistics::{Difference, Test, Verdict};
+use cleave_load_generator::recorder::SHED_SHARE_MAX;
 use serde::{Deserialize, Serialize};
 
 use crate::statistics::rounds;

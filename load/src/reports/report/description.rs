@@ -1,7 +1,7 @@
 //! Describes a report for people, the most important part first.
 
-use common::statistics::Verdict;
-use protocol::api::load_tests::{LoadSummary, LoadWarningKind};
+use cleave_common::statistics::Verdict;
+use cleave_protocol::api::load_tests::{LoadSummary, LoadWarningKind};
 
 use super::warnings::{headline, texts};
 use super::{

@@ -51,7 +51,7 @@ fn nines(quantile: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use load_generator::recorder::histogram;
+    use cleave_load_generator::recorder::histogram;
 
     #[test]
     fn bars_have_no_gaps_and_all_requests() {

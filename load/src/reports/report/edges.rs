@@ -2,7 +2,7 @@
 
 mod rows;
 
-use common::statistics::Verdict;
+use cleave_common::statistics::Verdict;
 
 use super::{Comparison, PlacementResult, Report};
 use crate::format;

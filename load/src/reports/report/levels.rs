@@ -2,7 +2,7 @@
 //!
 //! A single load would decide the result: close to saturation, waiting for a CPU adds more latency than the placement.
 
-use common::statistics::Test;
+use cleave_common::statistics::Test;
 use serde::{Deserialize, Serialize};
 
 use crate::reports::plan::Load;

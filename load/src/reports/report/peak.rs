@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use load_generator::recorder::nanos;
+use cleave_load_generator::recorder::nanos;
 
 use super::{Report, over_time};
 use crate::format;

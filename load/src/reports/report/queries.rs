@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use protocol::HandlerName;
+use cleave_protocol::HandlerName;
 use serde::{Deserialize, Serialize};
 
 use super::Report;

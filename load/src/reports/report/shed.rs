@@ -3,7 +3,7 @@
 //! A target that sheds requests answers the others sooner, and uses little CPU time for a refusal. Neither may make it
 //! look better.
 
-use load_generator::recorder::{SHED_SHARE_MAX, quantile_of_timed};
+use cleave_load_generator::recorder::{SHED_SHARE_MAX, quantile_of_timed};
 
 use super::{PlacementResult, Report};
 use crate::format;

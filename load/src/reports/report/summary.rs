@@ -2,7 +2,7 @@
 //!
 //! A difference is named only with its interval or its verdict.
 
-use common::statistics::Verdict;
+use cleave_common::statistics::Verdict;
 
 use super::comparison::CPU;
 use super::{ComparedOperation, Comparison, PlacementResult, Report, answers, edges, peak};

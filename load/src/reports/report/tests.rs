@@ -1,6 +1,6 @@
 //! Tests of the JSON schema, the text and the exit codes.
 
-use common::statistics::Verdict;
+use cleave_common::statistics::Verdict;
 
 use super::*;
 use crate::reports::report::levels::LevelResult;

@@ -2,8 +2,8 @@
 //!
 //! They follow from the numbers of a report, so stored runs of earlier versions have them too.
 
-use load_generator::client::Failure;
-use protocol::api::load_tests::{LoadWarning, LoadWarningKind as Kind};
+use cleave_load_generator::client::Failure;
+use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind as Kind};
 
 use super::{PlacementResult, Report, cores};
 use crate::format;

@@ -1,6 +1,6 @@
 //! Searches on a simulated server with a known knee.
 
-use load_generator::timeline::Timeline;
+use cleave_load_generator::timeline::Timeline;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 

@@ -1,8 +1,8 @@
 //! Traces with known statements. Also creates them for other tests.
 
-use protocol::api::traces::SpanRow;
-use protocol::span::Value;
-use protocol::{SpanId, SpanKind, SpanStatus, Transport};
+use cleave_protocol::api::traces::SpanRow;
+use cleave_protocol::span::Value;
+use cleave_protocol::{SpanId, SpanKind, SpanStatus, Transport};
 
 use super::*;
 
@@ -52,7 +52,7 @@ fn analyse(traces: Vec<Vec<Span>>) -> TracedStatements {
             self_ns: 0,
             critical: Vec::new(),
         };
-        let mut request = load_generator::test_server::traces::trace(Vec::new());
+        let mut request = cleave_load_generator::test_server::traces::trace(Vec::new());
         request.summary.trace_id = TraceId(id);
         request.summary.spans = spans.len() as u32;
         request.spans = spans.into_iter().map(row).collect();

@@ -1,8 +1,8 @@
 //! Traces with known calls.
 
-use load_generator::test_server::traces::{call, trace};
-use protocol::TraceId;
-use protocol::span::Link;
+use cleave_load_generator::test_server::traces::{call, trace};
+use cleave_protocol::TraceId;
+use cleave_protocol::span::Link;
 
 use super::*;
 

@@ -3,7 +3,7 @@
 //! They are hand-written, so that a hop measures Cleave and not the allocator of a language. Allocation moves a
 //! pointer, which is reset after each call.
 
-use protocol::builtin::queue::CONSUMER;
+use cleave_protocol::builtin::queue::CONSUMER;
 
 /// Interface with two numbers as parameters and one as result.
 pub const MATH: &str = "bench:math/math@0.1.0";

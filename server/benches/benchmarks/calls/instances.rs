@@ -6,8 +6,8 @@
 
 use std::time::Instant;
 
-use cleave_core::dispatch::Dispatch as _;
-use protocol::control::{InstancePolicy, Limits};
+use cleave_call::dispatch::Dispatch as _;
+use cleave_protocol::control::{InstancePolicy, Limits};
 
 use super::{Bound, Harness, ROUNDS, Row, call, guests, measure_paired};
 

@@ -1,7 +1,9 @@
 //! Time that policies add to a call within one process: the default ones, and a breaker with a fallback.
 
-use protocol::policy::{BreakerPolicy, DefaultPolicies, EdgePolicy, EdgePolicyRoute, Fallback, Policies};
-use protocol::{HandlerName, InterfaceName};
+use cleave_protocol::policy::{
+    BreakerPolicy, DefaultPolicies, EdgePolicy, EdgePolicyRoute, Fallback, Policies,
+};
+use cleave_protocol::{HandlerName, InterfaceName};
 
 use super::{HOPS, Harness, guests};
 use crate::table::{Row, format_rounded, measure_alternating, quantile};

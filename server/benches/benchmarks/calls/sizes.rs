@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use cleave_core::dispatch::Dispatch as _;
-use protocol::value::put_bytes;
+use cleave_call::dispatch::Dispatch as _;
+use cleave_protocol::value::put_bytes;
 
 use super::{Bound, Harness, ROUNDS, Row, call, guests, measure_paired};
 use crate::table::PairedResult;

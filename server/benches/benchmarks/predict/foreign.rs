@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use common::procfs;
-use common::splitmix64::mix;
+use cleave_common::procfs;
+use cleave_common::splitmix64::mix;
 use serde_json::{Value, json};
 
 use super::{DURATION, RATE};

@@ -2,7 +2,7 @@
 
 use async_nats::jetstream::{self, Context, stream};
 use bytes::Bytes;
-use messaging::conformance::servers::{self, Program, Server};
+use cleave_queue_engines::conformance::servers::{self, Program, Server};
 
 use super::producer::{BODY, Producer};
 

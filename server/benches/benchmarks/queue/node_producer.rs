@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cleave_core::clock::Clock;
-use cleave_core::telemetry::Recorder;
-use cleave_storage::queue::QueueDispatch;
-use protocol::builtin::queue::{Function, INTERFACE, Request, decode_reply};
-use protocol::{
+use cleave_broker::queue::QueueDispatch;
+use cleave_call::clock::Clock;
+use cleave_call::telemetry::Recorder;
+use cleave_protocol::builtin::queue::{Function, INTERFACE, Request, decode_reply};
+use cleave_protocol::{
     FunctionPath, Grants, HandlerName, InterfaceName, NodeName, TransportChoice, TransportOptions,
 };
 

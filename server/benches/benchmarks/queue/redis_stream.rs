@@ -5,8 +5,8 @@
 
 use std::time::Instant;
 
-use cleave_core::shutdown::Tasks;
-use messaging::conformance::servers::{self, Program, Server};
+use cleave_call::shutdown::Tasks;
+use cleave_queue_engines::conformance::servers::{self, Program, Server};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Client, RedisResult, Value};
 use tempfile::TempDir;

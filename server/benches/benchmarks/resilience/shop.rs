@@ -6,14 +6,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use cleave_client::Client;
-use load::experiments::run::{self, Options};
-use load::reports::report::PlacementResult;
-use load_generator::progress::{Event, Sink};
-use load_model::scenario::Scenario;
-use load_model::schedule::Arrivals;
-use protocol::api::endpoints;
-use protocol::api::handlers::Handler;
-use protocol::api::policies::PolicyChange;
+use cleave_load::experiments::run::{self, Options};
+use cleave_load::reports::report::PlacementResult;
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::Arrivals;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::policies::PolicyChange;
 use tokio::runtime::Runtime;
 
 use crate::process::{Process, copy_components, program};
@@ -152,7 +152,7 @@ impl<'e> Shop<'e> {
         };
         options.scenario.timeout = PATIENCE;
         let [warmup, duration] = [load.warmup_s, load.duration_s].map(Duration::from_secs);
-        let (handle, stop) = load_generator::stop::channel();
+        let (handle, stop) = cleave_load_generator::stop::channel();
         let start = Arc::new(OnceLock::new());
         let seen_start = Arc::clone(&start);
         let sink: Sink = Arc::new(move |event| {

@@ -1,6 +1,6 @@
 //! `Message`: the values of the shop as bytes. Fields have no tags, so this costs a little less than protobuf.
 
-use protocol::value::{Reader, ValueError, put_leb, put_sleb, put_str};
+use cleave_protocol::value::{Reader, ValueError, put_leb, put_sleb, put_str};
 use shop::{Address, Card, Item, Money, Notice, Order, OrderItem, OrderRequest, Product};
 
 pub trait Message: Sized {

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use load::node::floor::CALLEES;
+use cleave_load::node::floor::CALLEES;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::wire::raw_quic::RawQuic;

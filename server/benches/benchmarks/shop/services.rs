@@ -14,10 +14,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use checkout::CheckoutHandler;
+use cleave_protocol::value::Reader;
 use frontend::FrontendHandler;
 use native::Shop;
 use native::platform::NativePlatform;
-use protocol::value::Reader;
 use recommendation::RecommendationHandler;
 use sdk::http::Handler as _;
 use sdk::{CallError, Level, Log, Random};

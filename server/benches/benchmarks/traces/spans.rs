@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, LazyLock};
 
-use cleave_core::clock::Clock;
-use cleave_core::telemetry::fields;
-use protocol::span::{Attribute, CallerStages, Link, Log, Stages, Value};
-use protocol::{
+use cleave_call::clock::Clock;
+use cleave_call::telemetry::fields;
+use cleave_protocol::span::{Attribute, CallerStages, Link, Log, Stages, Value};
+use cleave_protocol::{
     CalleeStages, ErrorCode, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId, Transport,
 };
 

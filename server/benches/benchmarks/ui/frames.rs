@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use chromium::Page;
+use cleave_chromium::Page;
 use serde_json::{Value, json};
 
 use super::page_load::number;

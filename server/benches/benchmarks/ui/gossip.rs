@@ -4,7 +4,7 @@
 
 use std::process::Command;
 
-use chromium::Chromium;
+use cleave_chromium::Chromium;
 
 use super::frames::{CATEGORIES, frame_times, save_trace};
 use super::page_load::number;

@@ -1,7 +1,7 @@
 //! Time until a page is painted and responds to input, and the files that it loads. Each load uses a new window without
 //! cache, so everything is fetched and compiled again.
 
-use chromium::{Chromium, Page};
+use cleave_chromium::{Chromium, Page};
 use serde_json::Value;
 
 use super::{PROBE, frames};

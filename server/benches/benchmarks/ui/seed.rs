@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_core::clock::Clock;
-use cleave_core::shutdown::Tasks;
-use cleave_core::telemetry::Recorder;
+use cleave_call::clock::Clock;
+use cleave_call::shutdown::Tasks;
+use cleave_call::telemetry::Recorder;
+use cleave_protocol::{NodeName, TraceId};
 use cleave_traces::{Retention, Traces};
-use protocol::{NodeName, TraceId};
 
 use crate::traces::spans;
 

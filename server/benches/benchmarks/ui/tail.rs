@@ -7,14 +7,14 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chromium::Page;
-use cleave_core::clock::Clock;
-use cleave_core::shutdown::Tasks;
+use cleave_call::clock::Clock;
+use cleave_call::shutdown::Tasks;
+use cleave_chromium::Page;
+use cleave_protocol::Span;
 use cleave_traces::otlp::{Encoding, encode, traces_data};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
-use protocol::Span;
 use tokio::net::TcpStream;
 
 use super::page_load::number;

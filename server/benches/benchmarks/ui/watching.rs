@@ -7,7 +7,7 @@
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use chromium::{Chromium, Page};
+use cleave_chromium::{Chromium, Page};
 use tempfile::TempDir;
 use tokio::time::sleep;
 

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use cleave_core::clock::Clock;
-use cleave_core::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
-use cleave_core::shutdown::Tasks;
-use cleave_transport::{
-    CertificateAuthority, CodecLoopback, Config, ExportEntry, PeerTransport, Permissions,
-};
-use protocol::{
+use cleave_call::clock::Clock;
+use cleave_call::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
+use cleave_call::shutdown::Tasks;
+use cleave_protocol::{
     FunctionPath, HandlerName, InterfaceName, NodeName, TransportChoice, TransportOptions, TransportSetting,
     TypeHash,
+};
+use cleave_transport::{
+    CertificateAuthority, CodecLoopback, Config, ExportEntry, PeerTransport, Permissions,
 };
 use tokio::sync::mpsc;
 

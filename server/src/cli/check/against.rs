@@ -5,14 +5,14 @@
 
 use std::path::Path;
 
-use cleave_core::rejection::Rejection;
+use cleave_call::rejection::Rejection;
 use cleave_node::config::Config;
 use cleave_node::folder;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
 use cleave_runtime::catalog::changes::{Changes, Contract};
 use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
 use cleave_runtime::{HandlerPolicy, Runtime, grants};
-use protocol::HandlerName;
-use protocol::api::endpoints;
 use serde_json::json;
 
 use super::{CheckArgs, Trial, terms};

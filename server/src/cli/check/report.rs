@@ -8,16 +8,16 @@ use cleave_node::config::Config;
 use cleave_node::next_steps::NextSteps;
 use cleave_node::quoted;
 use cleave_placement::plan::ineffective_groups;
+use cleave_protocol::api::handlers::{
+    Engine, Export, Import, ImportKind, MissingImport, NextStep, Remotability, describe_unsupported,
+};
+use cleave_protocol::api::next_steps::describe_steps;
+use cleave_protocol::control::InstancePolicy;
+use cleave_protocol::format::plural;
+use cleave_protocol::{HandlerName, InterfaceName, QueueName};
 use cleave_runtime::catalog::Resolution;
 use cleave_runtime::message_consumer::{consumer_problem, is_consumer};
 use cleave_runtime::{HandlerPolicy, describe, grants};
-use protocol::api::handlers::{
-    Engine, Export, Import, ImportKind, MissingImport, NextStep, Remotability, describe_unsupported,
-};
-use protocol::api::next_steps::describe_steps;
-use protocol::control::InstancePolicy;
-use protocol::format::plural;
-use protocol::{HandlerName, InterfaceName, QueueName};
 use serde_json::{Value, json};
 
 use super::{Checked, ValidComponent};

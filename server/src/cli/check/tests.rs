@@ -35,7 +35,7 @@ fn checks_files_and_resolves_imports_among_them() {
     ];
     let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
     let trial = Arc::new(Trial::new(&Config::default()));
-    let runtime = cleave_wasi::runtime(&folder.path().join("code"), trial, recorder).unwrap();
+    let runtime = cleave_host_bindings::runtime(&folder.path().join("code"), trial, recorder).unwrap();
     let checked = check(&runtime, files, &Config::default());
     let judged: Vec<bool> = checked.iter().map(|checked| checked.outcome.is_ok()).collect();
     assert_eq!(judged, [true, true, false, false, false, false]);
@@ -97,7 +97,8 @@ async fn handler_with_settings_needs_none_of_them() {
     let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
     let trial = Arc::new(Trial::new(&config));
     let runtime =
-        cleave_wasi::runtime(&folder.path().join("code"), Arc::clone(&trial) as _, recorder).unwrap();
+        cleave_host_bindings::runtime(&folder.path().join("code"), Arc::clone(&trial) as _, recorder)
+            .unwrap();
     let mut checked = check(&runtime, vec![file], &config);
     trial.start_all(&runtime, &mut checked).await;
     let rejection = checked[0].outcome.as_ref().err();

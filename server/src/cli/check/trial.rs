@@ -8,15 +8,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cleave_core::dispatch::{Call, Dispatch, ReplyFuture};
-use cleave_core::rejection::Rejection;
-use cleave_core::telemetry::unsampled_context;
+use cleave_call::dispatch::{Call, Dispatch, ReplyFuture};
+use cleave_call::rejection::Rejection;
+use cleave_call::telemetry::unsampled_context;
 use cleave_node::config::Config;
+use cleave_protocol::builtin::settings;
+use cleave_protocol::{CallError, ErrorCode, Grants, HandlerName, http_call};
 use cleave_runtime::artifact::Artifact;
 use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_runtime::{HandlerPolicy, Runtime};
-use protocol::builtin::settings;
-use protocol::{CallError, ErrorCode, Grants, HandlerName, http_call};
 
 use super::Checked;
 

@@ -1,9 +1,9 @@
 //! `Activity`: prints the log lines of a project's handlers and their traces as they arrive.
 
-use cleave_core::text::escape;
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::traces::TraceSummary;
+use cleave_call::text::escape;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::traces::TraceSummary;
 
 use crate::cli::client::Client;
 use crate::cli::error::{Error, failed};

@@ -6,11 +6,11 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cleave_core::atomic_file;
+use cleave_call::atomic_file;
 use cleave_node::config::Config;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_runtime::files::add_folders;
-use protocol::api::endpoints;
-use protocol::api::handlers::{Handler, HandlerState};
 
 use super::build;
 use crate::cli::client::Client;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::process::ExitStatus;
 
-use common::procfs::ProcessStat;
+use cleave_common::procfs::ProcessStat;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 

@@ -8,11 +8,11 @@ use std::time::Instant;
 
 use cleave_embedded::is_shop_interface;
 use cleave_node::config::Config;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::{Handler, NextStepKind};
+use cleave_protocol::api::next_steps::describe_steps;
 use cleave_runtime::describe::describe_missing;
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::handlers::{Handler, NextStepKind};
-use protocol::api::next_steps::describe_steps;
 
 use super::activity::Activity;
 use super::sources::Sources;

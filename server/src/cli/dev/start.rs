@@ -5,10 +5,10 @@
 //! that text gets no request, because its own code would handle it.
 
 use bytes::Bytes;
+use cleave_load_generator::client::{Connection, Target};
+use cleave_protocol::ErrorCode;
+use cleave_protocol::api::problem::Problem;
 use http::Request;
-use load_generator::client::{Connection, Target};
-use protocol::ErrorCode;
-use protocol::api::problem::Problem;
 use regex::bytes::Regex;
 
 use super::build;

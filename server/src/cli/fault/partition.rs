@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use protocol::HandlerName;
-use protocol::api::faults::{Fault, HandlerFault};
-use protocol::api::{Page, endpoints};
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::faults::{Fault, HandlerFault};
+use cleave_protocol::api::{Page, endpoints};
 
 use super::{APPLY_TIMEOUT, lifetime, milliseconds};
 use crate::cli::Remote;

@@ -4,13 +4,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::ensure;
-use cleave_core::text;
+use cleave_call::text;
+use cleave_load::node::placement::Side;
+use cleave_load_generator::client::Target;
 use cleave_node::config::CONFIG_BYTES_MAX;
-use load::node::placement::Side;
-use load_generator::client::Target;
-use protocol::InvalidInput;
-use protocol::api::placement::Mode;
-use protocol::file_kind::FileKind;
+use cleave_protocol::InvalidInput;
+use cleave_protocol::api::placement::Mode;
+use cleave_protocol::file_kind::FileKind;
 
 use crate::cli::input::{read_text, wrong_file};
 

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use load::experiments::runs::diff::{Baseline, TOLERANCE};
-use load::experiments::runs::{Store, junit};
-use load::format::parse_percent;
-use load::node::side_name;
-use load::reports::plan::Measurement;
-use load::reports::report::Report;
-use load_model::scenario::Scenario;
-use protocol::{InvalidInput, invalid};
+use cleave_load::experiments::runs::diff::{Baseline, TOLERANCE};
+use cleave_load::experiments::runs::{Store, junit};
+use cleave_load::format::parse_percent;
+use cleave_load::node::side_name;
+use cleave_load::reports::plan::Measurement;
+use cleave_load::reports::report::Report;
+use cleave_load_model::scenario::Scenario;
+use cleave_protocol::{InvalidInput, invalid};
 
 use super::LoadArgs;
 use super::saving::{FolderArgs, is_file};

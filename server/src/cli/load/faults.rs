@@ -4,9 +4,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use load::experiments::faults::{FAULT_TIME_MAX, FaultKind, FaultPlan, RATE_MAX};
-use load_model::scenario::Scenario;
-use protocol::HandlerName;
+use cleave_load::experiments::faults::{FAULT_TIME_MAX, FaultKind, FaultPlan, RATE_MAX};
+use cleave_load_model::scenario::Scenario;
+use cleave_protocol::HandlerName;
 
 use super::write_document::write_document;
 use super::{LoadArgs, interruptible, options};
@@ -77,7 +77,7 @@ pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> Result<ExitCode,
             visitor_timeout: VISITOR_TIMEOUT,
             compares_policies: args.compare_policies,
         };
-        load::experiments::faults::run(&plan, stop, &args.sink()).await
+        cleave_load::experiments::faults::run(&plan, stop, &args.sink()).await
     })
     .await?;
     write_document(args, &report.to_document(), &report.to_json())?;

@@ -1,7 +1,7 @@
 //! Stops a run when the user or the system interrupts it.
 
-use cleave_core::shutdown_signals::ShutdownSignals;
-use load_generator::stop::{self, Stop, StopHandle};
+use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_load_generator::stop::{self, Stop, StopHandle};
 
 use crate::cli::error::INTERRUPTED;
 use crate::cli::output::eprint_line;

@@ -4,16 +4,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use load::experiments::compare::Compare;
-use load::experiments::preflight;
-use load::experiments::run::{Options, active_faults};
-use load::experiments::runs::calls;
-use load::reports::plan::Measurement;
-use load::reports::report::Report;
-use load::statistics::rounds::ComparisonTiming;
-use load_generator::open_loop::USERS_MAX;
-use load_generator::stop::Stop;
-use load_model::scenario::{Operation, Scenario};
+use cleave_load::experiments::compare::Compare;
+use cleave_load::experiments::preflight;
+use cleave_load::experiments::run::{Options, active_faults};
+use cleave_load::experiments::runs::calls;
+use cleave_load::reports::plan::Measurement;
+use cleave_load::reports::report::Report;
+use cleave_load::statistics::rounds::ComparisonTiming;
+use cleave_load_generator::open_loop::USERS_MAX;
+use cleave_load_generator::stop::Stop;
+use cleave_load_model::scenario::{Operation, Scenario};
 
 use super::{LoadArgs, options};
 use crate::cli::client;
@@ -98,9 +98,9 @@ async fn send_load(args: &LoadArgs, mut options: Options, stop: &Stop) -> anyhow
         }
         let duration = args.duration.unwrap_or(DURATION);
         if let Some(plan) = args.peak.plan(rate, warmup, duration, args.compare_policies) {
-            return load::experiments::peak::run(&options, &plan, stop, &sink).await;
+            return cleave_load::experiments::peak::run(&options, &plan, stop, &sink).await;
         }
-        return load::experiments::run::run(&options, rate, warmup, duration, stop, &sink).await;
+        return cleave_load::experiments::run::run(&options, rate, warmup, duration, stop, &sink).await;
     }
     let budget = args
         .duration
@@ -125,5 +125,5 @@ async fn send_load(args: &LoadArgs, mut options: Options, stop: &Stop) -> anyhow
     if args.split.has_focus() {
         compare.focus_on_moved_handlers(stop, &sink).await?;
     }
-    load::experiments::compare::run(&compare, stop, &sink).await
+    cleave_load::experiments::compare::run(&compare, stop, &sink).await
 }

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use load_model::scenario::Scenario;
+use cleave_load_model::scenario::Scenario;
 
 use super::write_document::write_report;
 use super::{LoadArgs, options};
@@ -15,8 +15,8 @@ pub(super) const OPTIONS: [&str; 8] = [
 
 /// Sends each step once. Fails after the output if a step did.
 pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> Result<ExitCode, Error> {
-    let report = load::experiments::once::run(options(args, scenario)).await?;
-    let json = load::reports::report::indented_json(&report);
+    let report = cleave_load::experiments::once::run(options(args, scenario)).await?;
+    let json = cleave_load::reports::report::indented_json(&report);
     let mut text = String::new();
     for step in &report.steps {
         text += &format!("{}\n", step.step);

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use load::reports::plan::PeakPlan;
-use load_generator::recorder::nanos;
-use load_model::scenario::Scenario;
-use protocol::{InvalidInput, invalid};
+use cleave_load::reports::plan::PeakPlan;
+use cleave_load_generator::recorder::nanos;
+use cleave_load_model::scenario::Scenario;
+use cleave_protocol::{InvalidInput, invalid};
 
 /// Largest peak, as a multiple of the usual load.
 const FACTOR_MAX: f64 = 1_000.0;

@@ -4,9 +4,9 @@ use std::io::IsTerminal;
 use std::sync::Arc;
 
 use clap::ValueEnum;
-use load_generator::progress::{Event, Sink, measured_duration};
+use cleave_load_generator::progress::{Event, Sink, measured_duration};
+use cleave_protocol::api::load_tests::{LoadProgress, LoadTestSecond};
 use parking_lot::Mutex;
-use protocol::api::load_tests::{LoadProgress, LoadTestSecond};
 
 use crate::cli::output::eprint_line;
 use crate::cli::progress_line::ProgressLine;

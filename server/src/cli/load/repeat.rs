@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use load_model::scenario::Scenario;
+use cleave_load_model::scenario::Scenario;
 
 use super::arg_values::url;
 use super::demo_shop::ShopArgs;

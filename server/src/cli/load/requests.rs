@@ -5,14 +5,14 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use load::node::api::Api;
-use load_generator::client::Target;
-use load_generator::variables::VariableValues;
-use load_model::scenario::Scenario;
-use protocol::api::endpoints;
-use protocol::api::load_tests::{SCENARIO_FILE, scenario_for_path};
-use protocol::format::plural;
-use protocol::{InvalidInput, invalid};
+use cleave_load::node::api::Api;
+use cleave_load_generator::client::Target;
+use cleave_load_generator::variables::VariableValues;
+use cleave_load_model::scenario::Scenario;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_tests::{SCENARIO_FILE, scenario_for_path};
+use cleave_protocol::format::plural;
+use cleave_protocol::{InvalidInput, invalid};
 
 use super::scenario_file::{read_scenario, read_untrusted};
 use super::target::{TargetArg, default_target};

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cleave_core::clock::Clock;
-use load::reports::diff::RunDiff;
-use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
-use protocol::format::{age, count, duration, significant};
+use cleave_call::clock::Clock;
+use cleave_load::reports::diff::RunDiff;
+use cleave_protocol::api::load_runs::{LoadRun, LoadRunPlacement};
+use cleave_protocol::format::{age, count, duration, significant};
 
 use super::checks::{ToleranceArgs, find_baseline};
 use super::document_text;

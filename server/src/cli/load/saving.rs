@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cleave_core::clock::Clock;
-use cleave_core::file_head;
-use load::experiments::runs::{REPORT_BYTES_MAX, Store, earlier};
-use load::reports::report::Report;
-use protocol::file_kind::FileKind;
-use protocol::{InvalidInput, invalid};
+use cleave_call::clock::Clock;
+use cleave_call::file_head;
+use cleave_load::experiments::runs::{REPORT_BYTES_MAX, Store, earlier};
+use cleave_load::reports::report::Report;
+use cleave_protocol::file_kind::FileKind;
+use cleave_protocol::{InvalidInput, invalid};
 
 use crate::cli::error::{Error, failed};
 use crate::cli::input::read_text;

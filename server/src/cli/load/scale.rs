@@ -4,10 +4,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use cleave_load::experiments::scale::{Scale, ScaleTiming};
+use cleave_load_model::scenario::Scenario;
 use cleave_placement::plan::CHILDREN_MAX;
-use load::experiments::scale::{Scale, ScaleTiming};
-use load_model::scenario::Scenario;
-use protocol::HandlerName;
+use cleave_protocol::HandlerName;
 
 use super::write_document::write_document;
 use super::{LoadArgs, interruptible, options};
@@ -59,7 +59,8 @@ pub(super) async fn run(
         },
     };
     let sink = args.sink();
-    let report = interruptible(async |stop| load::experiments::scale::run(&scale, stop, &sink).await).await?;
+    let report =
+        interruptible(async |stop| cleave_load::experiments::scale::run(&scale, stop, &sink).await).await?;
     write_document(args, &report.to_document(), &report.to_json())?;
     Ok(ExitCode::SUCCESS)
 }

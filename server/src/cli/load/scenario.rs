@@ -5,10 +5,10 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cleave_core::{file_head, text};
-use load_model::scenario::convert::{Converted, convert};
-use protocol::file_kind::FileKind;
-use protocol::format::shell_word;
+use cleave_call::{file_head, text};
+use cleave_load_model::scenario::convert::{Converted, convert};
+use cleave_protocol::file_kind::FileKind;
+use cleave_protocol::format::shell_word;
 
 use crate::cli::error::{Error, usage};
 use crate::cli::input;

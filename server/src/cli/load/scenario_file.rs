@@ -4,11 +4,11 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use cleave_core::text;
+use cleave_call::text;
+use cleave_load_model::scenario::{Inputs, Problems, Scenario};
 use cleave_node::config::CONFIG_BYTES_MAX;
-use load_model::scenario::{Inputs, Problems, Scenario};
-use protocol::file_kind::FileKind;
-use protocol::{InvalidInput, invalid};
+use cleave_protocol::file_kind::FileKind;
+use cleave_protocol::{InvalidInput, invalid};
 
 use crate::cli::input::{read_text, wrong_file};
 use crate::cli::output::eprint_line;

@@ -1,9 +1,9 @@
 //! `cleave load --split`: compares the current placement with and without a process for each of some handlers.
 
 use clap::Args;
-use load::node::placement::Side;
-use protocol::HandlerName;
-use protocol::api::load_tests::ComparedPlacement;
+use cleave_load::node::placement::Side;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::load_tests::ComparedPlacement;
 
 use crate::cli::client;
 use crate::cli::error::{Error, usage};

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::str::FromStr;
 
-use load_generator::client::Target;
-use protocol::api::endpoints;
+use cleave_load_generator::client::Target;
+use cleave_protocol::api::endpoints;
 
 use super::arg_values::url;
 use crate::cli::client::{self, LOCAL_SERVER};
@@ -69,7 +69,7 @@ pub(crate) async fn default_target(server: &str) -> Result<String, Error> {
     let url = public.unwrap_or(local);
     // Behind a tunnel or in a container, the address can belong to another server here, which must get no load.
     match Target::resolve(&url).await {
-        Ok(target) if load::node::serves(&status, &target).await => Ok(url),
+        Ok(target) if cleave_load::node::serves(&status, &target).await => Ok(url),
         _ => Err(failed!(
             "the ingress of the node at {server} is not reachable at {url} from here; pass its URL with --target"
         )),

@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use load::experiments::verify::Verify;
-use load::node::placement::Side;
-use load_model::scenario::Scenario;
+use cleave_load::experiments::verify::Verify;
+use cleave_load::node::placement::Side;
+use cleave_load_model::scenario::Scenario;
 
 use super::write_document::write_document;
 use super::{LoadArgs, interruptible, options, side};
@@ -61,7 +61,7 @@ pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> Result<ExitCode,
     };
     let sink = args.sink();
     let report =
-        interruptible(async |stop| load::experiments::verify::run(&verify, stop, &sink).await).await?;
+        interruptible(async |stop| cleave_load::experiments::verify::run(&verify, stop, &sink).await).await?;
     write_document(args, &report.to_document(), &report.to_json())?;
     Ok(report.exit_code().into())
 }

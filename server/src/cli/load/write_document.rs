@@ -1,6 +1,6 @@
 //! Writes a report that is a `Document` to the requested files and to standard output.
 
-use load::reports::document::Document;
+use cleave_load::reports::document::Document;
 
 use super::LoadArgs;
 use crate::cli::error::Error;

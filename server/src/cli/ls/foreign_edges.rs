@@ -1,7 +1,7 @@
 //! The table of foreign edges in `cleave edge ls`.
 
-use protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdges};
-use protocol::format::{count, plural};
+use cleave_protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdges};
+use cleave_protocol::format::{count, plural};
 
 use crate::cli::output::{Table, duration, enum_name, list, or_dash, time};
 

@@ -1,8 +1,8 @@
 //! `cleave machine token`: creates, lists and revokes the tokens with which machines join the cluster.
 
 use clap::{Args, Subcommand};
-use protocol::api::endpoints;
-use protocol::api::machines::{MachineToken, NewMachineToken};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::machines::{MachineToken, NewMachineToken};
 
 use crate::cli::Remote;
 use crate::cli::error::Error;

@@ -4,13 +4,13 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
-use cleave_core::clock::Clock;
-use protocol::api::calls::CallRequest;
-use protocol::api::endpoint::Endpoint;
-use protocol::api::endpoints;
-use protocol::api::handlers::HandlerAction;
-use protocol::api::placement::{Mode, Placement};
-use protocol::{HandlerName, InterfaceName, TraceId};
+use cleave_call::clock::Clock;
+use cleave_protocol::api::calls::CallRequest;
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::HandlerAction;
+use cleave_protocol::api::placement::{Mode, Placement};
+use cleave_protocol::{HandlerName, InterfaceName, TraceId};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use protocol::api::logs::LINES_MAX;
-use protocol::api::placement::Mode;
-use protocol::{InvalidInput, invalid};
+use cleave_protocol::api::logs::LINES_MAX;
+use cleave_protocol::api::placement::Mode;
+use cleave_protocol::{InvalidInput, invalid};
 use rmcp::model::ToolAnnotations;
 use serde_json::{Map, Value, json};
 

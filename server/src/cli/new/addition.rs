@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use cleave_node::config::{Config, Dev};
-use protocol::HandlerName;
+use cleave_protocol::HandlerName;
 
 use crate::cli::error::{Error, failed, usage};
 use crate::cli::output::{eprint_line, write_file};

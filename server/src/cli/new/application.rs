@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use protocol::{HandlerName, InterfaceName};
+use cleave_protocol::{HandlerName, InterfaceName};
 
 use super::language::Language;
 use super::scaffold::{Kind, Place, Scaffold};

@@ -1,6 +1,6 @@
 //! Names of WIT in the spelling of programming languages, and words that are no valid names.
 
-use load::format::capitalized;
+use cleave_load::format::capitalized;
 
 /// Keywords of WIT and Rust that are valid names of handlers.
 const KEYWORDS: &str = "abstract as async await become bool borrow box break char const constructor continue crate \

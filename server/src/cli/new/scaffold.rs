@@ -1,8 +1,8 @@
 //! `Scaffold`: the files of a new handler, rendered from the embedded templates.
 
 use cleave_embedded as embedded;
-use protocol::builtin::websocket;
-use protocol::{HandlerName, InterfaceName};
+use cleave_protocol::builtin::websocket;
+use cleave_protocol::{HandlerName, InterfaceName};
 
 use super::language::Language;
 use super::names::snake_case;

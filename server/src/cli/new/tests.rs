@@ -229,7 +229,7 @@ fn applications_have_two_connected_handlers_and_a_scenario() {
         for path in created.unwrap() {
             assert!(!placeholder.is_match(&read(&path)), "{language:?}: {path}");
         }
-        load_model::scenario::Scenario::parse(&read("scenario.toml")).unwrap();
+        cleave_load_model::scenario::Scenario::parse(&read("scenario.toml")).unwrap();
 
         let project = Project::load(&root.join(CONFIG)).unwrap();
         let exports: Vec<_> = project

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use cleave_core::clock::Clock;
-use load_generator::recorder::nanos;
-use load_predict::advice::{Advice, advise};
-use load_predict::boundaries::{SpanSet, TOKEN_VARIABLE, predict_files, predict_url};
-use load_predict::document::describe;
-use protocol::InvalidInput;
-use protocol::api::endpoints;
-use protocol::api::predictions::{Prediction, PredictionRequest};
+use cleave_call::clock::Clock;
+use cleave_load_generator::recorder::nanos;
+use cleave_load_predict::advice::{Advice, advise};
+use cleave_load_predict::boundaries::{SpanSet, TOKEN_VARIABLE, predict_files, predict_url};
+use cleave_load_predict::document::describe;
+use cleave_protocol::InvalidInput;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
 
 use super::{AGE_DEFAULT, PredictArgs, prediction, show, write_file};
 use crate::cli::error::{ApiError, Error, failed, usage};
@@ -102,7 +102,7 @@ pub(super) async fn of_handlers(args: &PredictArgs, deployment: &Deployment) -> 
         deployment.nodes(placement).map_err(Error::failed)?;
         if let Some(path) = &args.output {
             write_file(path, format!("[placement]\n{}", placement.to_toml()))?;
-            let path = protocol::format::shell_word(&path.to_string_lossy());
+            let path = cleave_protocol::format::shell_word(&path.to_string_lossy());
             eprint_line(&format!(
                 "wrote the placement; apply it with `cleave place {path}`"
             ));

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use cleave_embedded as embedded;
-use protocol::{HandlerName, InterfaceName};
+use cleave_protocol::{HandlerName, InterfaceName};
 use wit_component::WitPrinter;
 use wit_parser::{InterfaceId, PackageId, PackageName, Resolve, SourceMap, WorldItem};
 

@@ -6,11 +6,11 @@ use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cleave_core::text::{self, Lines};
-use messaging::BODY_BYTES_MAX;
-use protocol::api::endpoint::Endpoint;
-use protocol::api::queues::{SEND_MAX, SendRequest, SendResult};
-use protocol::format::{noun, plural};
+use cleave_call::text::{self, Lines};
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::queues::{SEND_MAX, SendRequest, SendResult};
+use cleave_protocol::format::{noun, plural};
+use cleave_queue_engines::BODY_BYTES_MAX;
 use serde_json::Value;
 
 use super::publish::with_content;

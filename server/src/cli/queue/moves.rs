@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use cleave_node::TARGET_LOST;
-use protocol::QueueName;
-use protocol::api::endpoints;
-use protocol::api::queues::{MoveRequest, QueueMove};
-use protocol::format::{count, plural, shell_word};
+use cleave_protocol::QueueName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::{MoveRequest, QueueMove};
+use cleave_protocol::format::{count, plural, shell_word};
 
 use crate::cli::Remote;
 use crate::cli::error::{Error, failed};

@@ -6,12 +6,12 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use messaging::BODY_BYTES_MAX;
-use protocol::QueueName;
-use protocol::api::endpoint::Endpoint;
-use protocol::api::endpoints;
-use protocol::api::queues::{MessageCount, QueueDetail, SendRequest, Sent};
-use protocol::format::plural;
+use cleave_protocol::QueueName;
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::{MessageCount, QueueDetail, SendRequest, Sent};
+use cleave_protocol::format::plural;
+use cleave_queue_engines::BODY_BYTES_MAX;
 
 use super::lines::LineSender;
 use crate::cli::client::Client;

@@ -4,10 +4,10 @@ use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 use clap::Args;
-use protocol::QueueName;
-use protocol::api::endpoints;
-use protocol::api::queues::{MessageQuery, MessageSelector, MessageState};
-use protocol::format::{noun, plural};
+use cleave_protocol::QueueName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::{MessageQuery, MessageSelector, MessageState};
+use cleave_protocol::format::{noun, plural};
 
 use crate::cli::client::Client;
 use crate::cli::error::{Error, failed, usage};

@@ -1,11 +1,11 @@
 //! `cleave queue show` and `peek`: lists messages, and shows one with its content, headers and failed attempts.
 
 use clap::Args;
-use cleave_core::clock::Clock;
-use cleave_core::text::escape;
-use protocol::QueueName;
-use protocol::api::queues::{Body, Message, MessageDetail, MessageState};
-use protocol::api::{Page, endpoints};
+use cleave_call::clock::Clock;
+use cleave_call::text::escape;
+use cleave_protocol::QueueName;
+use cleave_protocol::api::queues::{Body, Message, MessageDetail, MessageState};
+use cleave_protocol::api::{Page, endpoints};
 use serde_json::Value;
 
 use super::selection::MessageFilter;
@@ -163,7 +163,8 @@ fn message(detail: &MessageDetail) -> String {
         MessageState::Leased => "lease ends",
         MessageState::Done | MessageState::Dead => "ended",
     };
-    let trace = |link: &Option<protocol::span::Link>| link.as_ref().map(|link| link.trace_id.to_string());
+    let trace =
+        |link: &Option<cleave_protocol::span::Link>| link.as_ref().map(|link| link.trace_id.to_string());
     for (name, value) in [
         (
             "function",
@@ -218,8 +219,8 @@ fn attempts(detail: &MessageDetail) -> String {
 
 #[cfg(test)]
 mod tests {
-    use protocol::HandlerName;
-    use protocol::api::queues::{Attempt, LastError};
+    use cleave_protocol::HandlerName;
+    use cleave_protocol::api::queues::{Attempt, LastError};
 
     use super::*;
 

@@ -7,7 +7,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::{env, fmt};
 
-use load_predict::boundaries::list;
+use cleave_load_predict::boundaries::list;
 use serde::Deserialize;
 use serde_json::json;
 

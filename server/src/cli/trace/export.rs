@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use cleave_core::shutdown_signals::ShutdownSignals;
-use protocol::TraceId;
-use protocol::api::endpoints;
-use protocol::format::plural;
+use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_protocol::TraceId;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::format::plural;
 
 use crate::cli::Remote;
 use crate::cli::error::{Error, failed};

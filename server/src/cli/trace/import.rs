@@ -6,12 +6,12 @@ use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::foreign_edges::TimeRange;
+use cleave_protocol::api::traces::Imported;
+use cleave_protocol::format::{count, plural};
 use cleave_traces::otlp::files::paths::{self, FileError};
 use cleave_traces::otlp::files::{Document, PART_BYTES};
-use protocol::api::endpoints;
-use protocol::api::foreign_edges::TimeRange;
-use protocol::api::traces::Imported;
-use protocol::format::{count, plural};
 use serde::Serialize;
 
 use crate::cli::Remote;

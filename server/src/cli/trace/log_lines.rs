@@ -1,7 +1,7 @@
 //! The log lines of a trace as text, with their time since its start. Pure.
 
-use protocol::api::logs::LogPage;
-use protocol::api::traces::TraceSummary;
+use cleave_protocol::api::logs::LogPage;
+use cleave_protocol::api::traces::TraceSummary;
 
 use crate::cli::output::{Table, duration, log_text};
 
@@ -34,9 +34,9 @@ pub(super) fn render(trace: &TraceSummary, page: LogPage) -> String {
 
 #[cfg(test)]
 mod tests {
-    use protocol::api::logs::LogLine;
-    use protocol::log_record::LogRecord;
-    use protocol::{HandlerName, NodeName, SpanId, TraceId};
+    use cleave_protocol::api::logs::LogLine;
+    use cleave_protocol::log_record::LogRecord;
+    use cleave_protocol::{HandlerName, NodeName, SpanId, TraceId};
 
     use super::*;
 

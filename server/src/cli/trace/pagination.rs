@@ -2,9 +2,9 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use cleave_core::clock::Clock;
-use protocol::api::endpoints;
-use protocol::api::traces::{TracePage, TraceQuery};
+use cleave_call::clock::Clock;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::traces::{TracePage, TraceQuery};
 
 use crate::cli::client::Client;
 use crate::cli::error::Error;

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use protocol::api::endpoints;
-use protocol::api::heatmap::HeatmapQuery;
-use protocol::api::search::{SearchCoverage, SearchSummary};
-use protocol::api::traces::{TracePage, TraceQuery};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::heatmap::HeatmapQuery;
+use cleave_protocol::api::search::{SearchCoverage, SearchSummary};
+use cleave_protocol::api::traces::{TracePage, TraceQuery};
 use serde::Serialize;
 
 use super::pagination::{self, PAGE_MAX};

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use cleave_core::telemetry::fields;
-use cleave_core::text::escape;
-use protocol::api::traces::{SpanRow, TraceDetail};
-use protocol::external::DB_QUERY_TEXT;
-use protocol::format::{duration_f64, plural};
-use protocol::span::{CallerStages, Span, Stages, Value};
-use protocol::{SpanStatus, Transport};
+use cleave_call::telemetry::fields;
+use cleave_call::text::escape;
+use cleave_protocol::api::traces::{SpanRow, TraceDetail};
+use cleave_protocol::external::DB_QUERY_TEXT;
+use cleave_protocol::format::{duration_f64, plural};
+use cleave_protocol::span::{CallerStages, Span, Stages, Value};
+use cleave_protocol::{SpanStatus, Transport};
 
 use crate::cli::output::{Table, duration, enum_name, log_text};
 
@@ -150,7 +150,7 @@ fn slowest_call(rows: &[SpanRow]) -> Option<(&Span, &CallerStages)> {
 fn steps(span: &Span, stages: &CallerStages) -> String {
     let peer = span.peer.as_ref().map_or("its callee", |peer| peer.as_str());
     let callee = if span.transport == Some(Transport::Queue) { "queue" } else { peer };
-    let rows = protocol::steps::steps(stages, span.connect_ns(), callee);
+    let rows = cleave_protocol::steps::steps(stages, span.connect_ns(), callee);
     let table = Table::new(&rows)
         .left("STEP", |step| {
             match (step.kind.is_numbered(), step.is_half_of_measured) {
@@ -174,8 +174,8 @@ fn steps(span: &Span, stages: &CallerStages) -> String {
 mod tests {
     use std::sync::Arc;
 
-    use protocol::api::traces::TraceSummary;
-    use protocol::{CalleeStages, HandlerName, NodeName, SpanId, SpanKind, TraceId};
+    use cleave_protocol::api::traces::TraceSummary;
+    use cleave_protocol::{CalleeStages, HandlerName, NodeName, SpanId, SpanKind, TraceId};
 
     use super::*;
 
@@ -261,7 +261,7 @@ mod tests {
         let mut foreign = row(1, 0, 100, None);
         foreign.span.name = Arc::from("\x1b[31mred\nline");
         foreign.span.status = SpanStatus::Failed {
-            code: protocol::ErrorCode::Rejected,
+            code: cleave_protocol::ErrorCode::Rejected,
             message: "\x1b]0;title\x07".to_owned(),
         };
         let text = tree(&[foreign]);
@@ -325,7 +325,7 @@ mod tests {
             "{text}"
         );
         let mut first_call = detail.spans[0].span.clone();
-        let connect = (protocol::span::CONNECT_NS.into(), Value::Int(70));
+        let connect = (cleave_protocol::span::CONNECT_NS.into(), Value::Int(70));
         first_call.attributes.push(connect);
         let with_handshake = steps(&first_call, &stages);
         let line = with_handshake

@@ -3,7 +3,7 @@
 //! `cargo xtask test` fetches this third-party script and sets its path in CLEAVE_AXE. If it cannot, it sets an
 //! empty path and reports the check as skipped.
 
-use chromium::Page;
+use cleave_chromium::Page;
 
 /// Adds serious and critical findings to the problems of the page, so that one test run reports all of them.
 pub(super) async fn check(page: &mut Page, what: &str) {

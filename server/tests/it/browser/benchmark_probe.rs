@@ -2,7 +2,7 @@
 //!
 //! The benchmark runs rarely. This test fails as soon as a page no longer has what the probe needs.
 
-use chromium::Chromium;
+use cleave_chromium::Chromium;
 
 use super::malformed_trace::TRACE;
 use super::{resilience, screenshots_dir};

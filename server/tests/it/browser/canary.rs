@@ -1,6 +1,6 @@
 //! The card of a canary on the handler's page: both versions' numbers, the share, rollback and promotion.
 
-use chromium::Chromium;
+use cleave_chromium::Chromium;
 
 use super::gallery::Gallery;
 use super::{run_scenario, screenshots_dir};

@@ -1,6 +1,6 @@
 //! The chat example in two pages of a browser.
 
-use chromium::Chromium;
+use cleave_chromium::Chromium;
 
 use super::{run_scenario, screenshots_dir};
 use crate::support::Home;

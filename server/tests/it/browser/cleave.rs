@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chromium::Page;
+use cleave_chromium::Page;
 use serde_json::json;
 
 /// Opens a page through the navigation.

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 
-use chromium::{Chromium, Page};
+use cleave_chromium::{Chromium, Page};
 use serde_json::json;
 
 use super::gallery::Gallery;

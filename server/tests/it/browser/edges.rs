@@ -1,6 +1,6 @@
 //! Actions on the edges page: reading the activity of an edge and choosing the period of the figures.
 
-use chromium::Page;
+use cleave_chromium::Page;
 
 const PERIOD: &str = "[data-action='period']";
 

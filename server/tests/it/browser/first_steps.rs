@@ -1,7 +1,7 @@
 //! The first five minutes with an application that has no scenario: from the first page to a trace across processes and
 //! to the cost of a split, each in at most three clicks and without scrolling. Then the other tests of the Load page.
 
-use chromium::{Chromium, Page};
+use cleave_chromium::{Chromium, Page};
 use serde_json::json;
 
 use super::gallery::Gallery;

@@ -6,10 +6,10 @@
 use std::io::Write;
 use std::path::Path;
 
-use chromium::{Chromium, Page};
+use cleave_chromium::{Chromium, Page};
+use cleave_protocol::api::endpoints;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use protocol::api::endpoints;
 use serde_json::{Value, json};
 
 use super::gallery::Gallery;

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use chromium::{Page, Theme};
+use cleave_chromium::{Page, Theme};
 
 use super::{axe, is_set, screenshots_dir};
 

@@ -1,6 +1,6 @@
 //! Actions on the handler pages: reading a contract, filling a form, calling, uploading, deleting.
 
-use chromium::Page;
+use cleave_chromium::Page;
 
 use super::cleave;
 use super::gallery::Gallery;

@@ -1,7 +1,7 @@
 //! Everyday jobs, each without a detour: find the slowest checkout, find out why a request failed, measure a split, and
 //! find anything by name.
 
-use chromium::Page;
+use cleave_chromium::Page;
 use serde_json::json;
 
 use super::cleave;

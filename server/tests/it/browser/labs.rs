@@ -4,7 +4,7 @@ mod from_demo;
 mod lessons;
 mod picture;
 
-use chromium::Page;
+use cleave_chromium::Page;
 
 use super::cleave;
 use crate::labs;

@@ -1,6 +1,6 @@
 //! Live lists whose response arrives later than an event.
 
-use chromium::{Chromium, Page};
+use cleave_chromium::{Chromium, Page};
 
 use super::resilience::call;
 use super::{map, run_scenario, screenshots_dir};

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use chromium::{Chromium, Page, Theme};
+use cleave_chromium::{Chromium, Page, Theme};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -1,8 +1,8 @@
 //! The tour by keyboard alone: each step is completed and shows its result. A button undoes all changes, and so does
 //! leaving the tour.
 
-use chromium::Page;
-use protocol::api::calls::MessageSize;
+use cleave_chromium::Page;
+use cleave_protocol::api::calls::MessageSize;
 
 use super::cleave;
 use super::gallery::Gallery;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use chromium::Page;
+use cleave_chromium::Page;
 use serde_json::json;
 
 use super::cleave;

@@ -1,7 +1,7 @@
 //! Actions on the map and in the edge costs: dragging, undoing, using the menu, finding and hiding handlers, viewing the
 //! past, opening an edge.
 
-use chromium::Page;
+use cleave_chromium::Page;
 use serde_json::json;
 
 use super::gallery::Gallery;

@@ -2,13 +2,13 @@
 //!
 //! A request to `api` calls `notes` once by HTTP, and `users` twice by HTTP and once by WIT.
 
-use chromium::{Chromium, Page};
-use protocol::api::edge_costs::EdgeCosts;
-use protocol::api::load_runs::LoadRun;
-use protocol::api::load_tests::LoadSummary;
-use protocol::api::traces::TraceDetail;
-use protocol::format::duration;
-use protocol::http_call;
+use cleave_chromium::{Chromium, Page};
+use cleave_protocol::api::edge_costs::EdgeCosts;
+use cleave_protocol::api::load_runs::LoadRun;
+use cleave_protocol::api::load_tests::LoadSummary;
+use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::format::duration;
+use cleave_protocol::http_call;
 use serde_json::{Value, json};
 
 use super::gallery::Gallery;

@@ -1,6 +1,6 @@
 //! Policies on the map: the panel of an edge changes them, and an open breaker looks open.
 
-use chromium::{Chromium, Page, Theme};
+use cleave_chromium::{Chromium, Page, Theme};
 
 use super::resilience::run_off_thread;
 use super::{axe, is_set, run_scenario, screenshots_dir};

@@ -1,8 +1,8 @@
 //! Actions on the pages of queues: pausing, sending, reading errors, correcting and retrying messages.
 
-use chromium::Page;
+use cleave_chromium::Page;
+use cleave_protocol::api::queues::Queue;
 use http::Method;
-use protocol::api::queues::Queue;
 use serde_json::{Value, json};
 
 use super::cleave;

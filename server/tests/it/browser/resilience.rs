@@ -2,7 +2,7 @@
 //!
 //! Each scenario starts and ends with a working page, without a manual reload.
 
-use chromium::{Chromium, Page, Theme};
+use cleave_chromium::{Chromium, Page, Theme};
 use http::Method;
 use serde_json::{Value, json};
 

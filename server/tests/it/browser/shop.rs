@@ -2,7 +2,7 @@
 //!
 //! Everything is clicked and typed, and the content of each page is checked.
 
-use chromium::Page;
+use cleave_chromium::Page;
 
 use super::gallery::Gallery;
 

@@ -1,6 +1,6 @@
 //! Actions on a trace: collapsing, zooming, changing the view, following a message, comparing.
 
-use chromium::Page;
+use cleave_chromium::Page;
 
 use super::gallery::Gallery;
 

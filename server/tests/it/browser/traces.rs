@@ -1,6 +1,6 @@
 //! Actions in the list of traces: typing a query, selecting on the heatmap, using facets, saving, comparing, scrolling.
 
-use chromium::Page;
+use cleave_chromium::Page;
 use serde_json::json;
 
 use super::gallery::Gallery;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chromium::Chromium;
-use protocol::api::endpoints;
+use cleave_chromium::Chromium;
+use cleave_protocol::api::endpoints;
 
 use super::resilience::run_off_thread;
 use super::{run_scenario, screenshots_dir};

@@ -6,10 +6,10 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use cleave_protocol::MachineName;
+use cleave_protocol::api::machines::Machine;
 use http::Method;
 use parking_lot::Mutex;
-use protocol::MachineName;
-use protocol::api::machines::Machine;
 use serde_json::{Value, json};
 
 use super::start;

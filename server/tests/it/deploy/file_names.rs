@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use messaging::conformance::servers;
-use protocol::api::handlers::Handler;
+use cleave_protocol::api::handlers::Handler;
+use cleave_queue_engines::conformance::servers;
 use serde_json::{Value, json};
 
 use super::wait_rejected;

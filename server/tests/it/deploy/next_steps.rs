@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::Command;
 
+use cleave_protocol::api::handlers::{Handler, NextStep, NextStepKind};
 use http::Method;
-use protocol::api::handlers::{Handler, NextStep, NextStepKind};
 
 use crate::support::{
     CommandOutput, Home, Req, cleave, cleave_in, component, componentize, finish, read_component,

@@ -1,7 +1,7 @@
 //! `examples/redis-queue`: two home nodes that work on the same queue.
 
-use messaging::conformance::servers::{Server, redis};
-use protocol::api::queues::Queue;
+use cleave_protocol::api::queues::Queue;
+use cleave_queue_engines::conformance::servers::{Server, redis};
 
 use super::{DocumentedCommand, check_command, deploy, documented_commands, read};
 use crate::support::{Home, cleave_in, wait_for};

@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use messaging::conformance::servers::zookeeper;
-use protocol::api::queues::Queue;
+use cleave_protocol::api::queues::Queue;
+use cleave_queue_engines::conformance::servers::zookeeper;
 
 use super::{check_command, deploy, documented_commands, read, split};
 use crate::support::{Home, cleave, finish, wait_for};

@@ -1,6 +1,6 @@
 //! A service changes its `.proto` file, and Cleave restarts. Each value keeps its field number.
 
-#[path = "../../../grpc/src/wit/tests/random_file.rs"]
+#[path = "../../../crates/grpc/src/wit/tests/random_file.rs"]
 mod random_file;
 
 use rand::SeedableRng as _;

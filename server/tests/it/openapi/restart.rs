@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::api::endpoints;
+use cleave_protocol::api::endpoints;
 use serde_json::{Value, json};
 
 use crate::call_measurements::PUBLIC_CATALOG;

@@ -7,8 +7,8 @@ use cleave_grpc::channel::Channel;
 use cleave_grpc::prost_reflect::prost::Message as _;
 use cleave_grpc::prost_reflect::{DescriptorPool, DynamicMessage};
 use cleave_grpc::{Code, Status, frame, reflection_client};
+use cleave_protocol::api::traces::TraceDetail;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use protocol::api::traces::TraceDetail;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
@@ -211,7 +211,7 @@ fn calls_have_the_trace_and_the_timeout_of_the_client() {
             .await
             .unwrap();
         let (mut sender, connection) = h2::client::handshake(stream).await.unwrap();
-        cleave_core::shutdown::Tasks::new().spawn("connection", connection);
+        cleave_call::shutdown::Tasks::new().spawn("connection", connection);
         let request =
             http::Request::post(format!("http://localhost{path}")).header("content-type", "application/grpc");
         let (response, mut out) = sender

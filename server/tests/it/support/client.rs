@@ -3,6 +3,9 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use cleave_protocol::api::Page;
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::problem::Problem;
 use http::header::{HeaderName, HeaderValue};
 use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -10,9 +13,6 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy::Client as Pool;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use protocol::api::Page;
-use protocol::api::endpoint::Endpoint;
-use protocol::api::problem::Problem;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::runtime::Runtime;

@@ -89,22 +89,22 @@ pub(crate) fn faulty_consumer() -> Vec<u8> {
 /// Builds a component that forwards the messages of `wasi:messaging` to `news`. It rejects those that begin with `!`
 /// with the error `no price`.
 pub(crate) fn message_forwarder() -> Vec<u8> {
-    let module = include_str!("../../../runtime/src/tests/message_forwarder.wat");
-    let world = include_str!("../../../runtime/src/tests/message_forwarder.wit");
+    let module = include_str!("../../../crates/runtime/src/tests/message_forwarder.wat");
+    let world = include_str!("../../../crates/runtime/src/tests/message_forwarder.wit");
     componentize(module, wit_parser::Resolve::default(), world)
 }
 
 /// Builds a component that logs its secret `key`.
 pub(crate) fn settings_reader() -> Vec<u8> {
-    let module = include_str!("../../../runtime/src/tests/settings_reader.wat");
-    let world = include_str!("../../../runtime/src/tests/settings_reader.wit");
+    let module = include_str!("../../../crates/runtime/src/tests/settings_reader.wat");
+    let world = include_str!("../../../crates/runtime/src/tests/settings_reader.wit");
     componentize(module, wit_parser::Resolve::default(), world)
 }
 
 /// Builds a component that writes and reads the object `a` in the container `b`.
 pub(crate) fn blob_user() -> Vec<u8> {
-    let module = include_str!("../../../runtime/src/tests/blob_user.wat");
-    let world = include_str!("../../../runtime/src/tests/blob_user.wit");
+    let module = include_str!("../../../crates/runtime/src/tests/blob_user.wat");
+    let world = include_str!("../../../crates/runtime/src/tests/blob_user.wit");
     componentize(module, contracts(), world)
 }
 

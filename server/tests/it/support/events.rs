@@ -1,8 +1,8 @@
 //! Reads the event stream.
 
+use cleave_protocol::api::endpoints;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use protocol::api::endpoints;
 
 use super::client::{Client, Req, block_on};
 

@@ -7,8 +7,8 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use messaging::conformance::history::{History, HistoryStep, Operation, Problem, check};
-use protocol::format;
+use cleave_protocol::format;
+use cleave_queue_engines::conformance::history::{History, HistoryStep, Operation, Problem, check};
 
 /// Number of rounds after which a new cluster starts, so that its history stays short.
 const CLUSTER_ROUNDS: u32 = 10;

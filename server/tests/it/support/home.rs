@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use protocol::api::endpoints;
-use protocol::api::handlers::{Handler, HandlerState};
-use protocol::api::nodes::Node;
-use protocol::api::placement::{Accepted, PlacementStatus};
-use protocol::api::queues::Queue;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::{Handler, HandlerState};
+use cleave_protocol::api::nodes::Node;
+use cleave_protocol::api::placement::{Accepted, PlacementStatus};
+use cleave_protocol::api::queues::Queue;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

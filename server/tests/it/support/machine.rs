@@ -6,8 +6,8 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::ExitStatus;
 
-use protocol::api::endpoints;
-use protocol::api::machines::{CreatedMachineToken, Machine, MachineState};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::machines::{CreatedMachineToken, Machine, MachineState};
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use messaging::Settled;
-use messaging::conformance::history::{
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::Message;
+use cleave_queue_engines::Settled;
+use cleave_queue_engines::conformance::history::{
     Answer, Delivery, History, HistoryStep, Intent, Label, Operation, Recorder, parse_label,
 };
-use protocol::api::endpoints;
-use protocol::api::queues::Message;
 use serde_json::{Value, json};
 
 use super::client::{Client, Req};

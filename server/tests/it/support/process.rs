@@ -3,8 +3,8 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use common::procfs::ProcessStat;
-use messaging::conformance::servers::wait_until_stopped;
+use cleave_common::procfs::ProcessStat;
+use cleave_queue_engines::conformance::servers::wait_until_stopped;
 
 /// Returns a command whose process gets SIGHUP. Under `nohup`, it would inherit that the tests ignore this signal.
 #[expect(unsafe_code, reason = "the standard library cannot reset a signal")]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use cleave_protocol::url;
 use http::Method;
-use protocol::url;
 
 use super::client::{Client, Req, Response};
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::history::{EdgeHistory, History};
+use cleave_protocol::api::traces::{TraceQuery, TraceSummary};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::history::{EdgeHistory, History};
-use protocol::api::traces::{TraceQuery, TraceSummary};
 
 use super::hold::Hold;
 use crate::activity::{Activity, Subject, prepend, response_codes, typical_traces};

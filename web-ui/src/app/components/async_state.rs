@@ -3,8 +3,8 @@
 //! The view is rebuilt only when its state changes, so live data never replaces elements that the user interacts with.
 //! The loading placeholder takes the place of the data.
 
+use cleave_protocol::api::problem::Problem;
 use leptos::prelude::*;
-use protocol::api::problem::Problem;
 
 use super::prose;
 use crate::app::live::FetchState;

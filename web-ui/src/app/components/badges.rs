@@ -1,9 +1,9 @@
 //! Small elements that look the same on every page: handler names, states, page headers and statistics.
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::handlers::{Handler, HandlerState};
+use cleave_protocol::api::nodes::NodeState;
 use leptos::prelude::*;
-use protocol::HandlerName;
-use protocol::api::handlers::{Handler, HandlerState};
-use protocol::api::nodes::NodeState;
 use wasm_bindgen_futures::JsFuture;
 
 use crate::app::live::live;

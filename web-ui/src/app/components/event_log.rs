@@ -1,7 +1,7 @@
 //! Entries of the event log: time, subject and event.
 
+use cleave_protocol::api::event_log::{EventKind, LifecycleEvent};
 use leptos::prelude::*;
-use protocol::api::event_log::{EventKind, LifecycleEvent};
 
 use super::badges;
 use super::prose;

@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
+use cleave_protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges};
 use leptos::prelude::*;
-use protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges};
 
 use crate::app::components::table;
 use crate::app::shell;

@@ -1,8 +1,8 @@
 //! A log line of a handler, as the log page and the handler page show it.
 
+use cleave_protocol::api::logs::LogLine;
+use cleave_protocol::readable::readable;
 use leptos::prelude::*;
-use protocol::api::logs::LogLine;
-use protocol::readable::readable;
 
 use super::badges;
 use crate::app::shell;

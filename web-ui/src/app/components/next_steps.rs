@@ -1,7 +1,7 @@
 //! What to do with a deployed handler: its address or a command that calls it, and what it lacks.
 
+use cleave_protocol::api::handlers::{NextStep, NextStepKind};
 use leptos::prelude::*;
-use protocol::api::handlers::{NextStep, NextStepKind};
 
 use super::{badges, prose};
 use crate::{deployment, headlines};

@@ -1,7 +1,7 @@
 //! Sentences of the server, such as errors and warnings. They mark names and commands with backticks.
 
+use cleave_protocol::readable::readable;
 use leptos::prelude::*;
-use protocol::readable::readable;
 
 /// Returns a text in which the parts between backticks are code.
 pub fn with_code(text: &str) -> AnyView {

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::problem::Problem;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use leptos::{ev, html};
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::handlers::Handler;
-use protocol::api::problem::Problem;
 use web_sys::File;
 
 use crate::app::api;

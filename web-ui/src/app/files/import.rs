@@ -3,10 +3,10 @@
 //! A damaged file is named and skipped. At the end the UI shows the imported traces, unless the user has opened another
 //! page meanwhile.
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::file_kind::WrongFile;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::file_kind::WrongFile;
 use web_sys::File;
 
 use crate::app::api;

@@ -5,10 +5,10 @@ mod placements;
 
 use std::sync::Arc;
 
+use cleave_protocol::api::diff::{Diff, DiffPath, PathSide, Shift};
+use cleave_protocol::api::endpoints;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::diff::{Diff, DiffPath, PathSide, Shift};
-use protocol::api::endpoints;
 
 use super::trace::{capture_palette, class};
 use crate::app::components::{async_state, badges};

@@ -9,11 +9,11 @@ mod suggestion;
 
 use std::time::Duration;
 
+use cleave_protocol::Transport;
+use cleave_protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts};
+use cleave_protocol::api::endpoints;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::Transport;
-use protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts};
-use protocol::api::endpoints;
 
 use crate::app::components::{async_state, badges, period_fields};
 use crate::app::live::{FetchState, follow, live, store_result};
@@ -213,7 +213,7 @@ fn table(edges: EdgesState) -> AnyView {
     .into_any()
 }
 
-fn total(stages: &protocol::CallerStages) -> u64 {
+fn total(stages: &cleave_protocol::CallerStages) -> u64 {
     edge_costs::stack(stages).iter().map(|part| part.ns).sum()
 }
 

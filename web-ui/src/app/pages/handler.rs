@@ -9,13 +9,13 @@ mod logs;
 
 use std::sync::Arc;
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::event_log::LifecycleEvent;
+use cleave_protocol::api::handlers::{Handler, HandlerDetail, HandlerState, HandlerStats, NextStep};
+use cleave_protocol::api::traces::TraceQuery;
+use cleave_protocol::control::InstanceEnds;
 use leptos::prelude::*;
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::event_log::LifecycleEvent;
-use protocol::api::handlers::{Handler, HandlerDetail, HandlerState, HandlerStats, NextStep};
-use protocol::api::traces::TraceQuery;
-use protocol::control::InstanceEnds;
 
 use self::canary::Canaries;
 use super::handlers::{compile_time, instances};

@@ -1,8 +1,8 @@
 //! Handlers page: state, exports and imports of all handlers, and the upload area.
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::handlers::{Handler, HandlerState, Import, ImportKind};
 use leptos::prelude::*;
-use protocol::HandlerName;
-use protocol::api::handlers::{Handler, HandlerState, Import, ImportKind};
 
 use super::handler::canary::{self, Canaries};
 use crate::app::components::first_handler::first_handler;

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::logs::{LogLine, LogPage, LogQuery, Severity};
+use cleave_protocol::api::problem::Problem;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::logs::{LogLine, LogPage, LogQuery, Severity};
-use protocol::api::problem::Problem;
 
 use crate::app::components::hold::Hold;
 use crate::app::components::prose::with_code;

@@ -23,15 +23,15 @@ mod traffic;
 
 use std::collections::BTreeSet;
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::edge_costs::EdgeCosts;
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::history::History;
+use cleave_protocol::api::map::{MapLayout, MapQuery};
+use cleave_protocol::api::placement::PlacementStatus;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::HandlerName;
-use protocol::api::edge_costs::EdgeCosts;
-use protocol::api::edges::Edge;
-use protocol::api::endpoints;
-use protocol::api::history::History;
-use protocol::api::map::{MapLayout, MapQuery};
-use protocol::api::placement::PlacementStatus;
 
 use self::first_steps::FirstSteps;
 use self::foreign::ForeignState;

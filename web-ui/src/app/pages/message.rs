@@ -6,12 +6,12 @@ mod content;
 mod edit;
 mod history;
 
+use cleave_protocol::QueueName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::problem::Problem;
+use cleave_protocol::api::queues::{Message, MessageDetail, MessageEdit, MessageSelector, MessageState};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::QueueName;
-use protocol::api::endpoints;
-use protocol::api::problem::Problem;
-use protocol::api::queues::{Message, MessageDetail, MessageEdit, MessageSelector, MessageState};
 
 use super::queue::counters;
 use super::queue::row::moment;

@@ -4,11 +4,11 @@
 mod events;
 mod machines;
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::nodes::{Node, NodeState};
+use cleave_protocol::{HandlerName, NodeName};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::nodes::{Node, NodeState};
-use protocol::{HandlerName, NodeName};
 
 use crate::app::components::{async_state, badges, confirm, prose};
 use crate::app::live::{Live, live};

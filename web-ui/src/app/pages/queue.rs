@@ -11,9 +11,9 @@ mod search;
 mod selection;
 pub mod send;
 
+use cleave_protocol::QueueName;
+use cleave_protocol::api::queues::{Engine, Queue};
 use leptos::prelude::*;
-use protocol::QueueName;
-use protocol::api::queues::{Engine, Queue};
 
 use self::control::Panel;
 use super::queues::{expected_wait, find, obstacle, oldest};

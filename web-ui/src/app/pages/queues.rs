@@ -2,9 +2,9 @@
 
 mod topics;
 
+use cleave_protocol::QueueName;
+use cleave_protocol::api::queues::Queue;
 use leptos::prelude::*;
-use protocol::QueueName;
-use protocol::api::queues::Queue;
 
 use crate::app::components::{async_state, badges};
 use crate::app::live::{Live, live};

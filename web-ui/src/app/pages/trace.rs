@@ -20,14 +20,14 @@ mod typical;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::problem::Problem;
+use cleave_protocol::api::rows::{Rows, TraceHead};
+use cleave_protocol::api::traces::LinkedTrace;
+use cleave_protocol::{SpanKind, TraceId};
 use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::problem::Problem;
-use protocol::api::rows::{Rows, TraceHead};
-use protocol::api::traces::LinkedTrace;
-use protocol::{SpanKind, TraceId};
 
 pub use self::chart::{CHAR_WIDTH, Canvas, Colours, TextStyle, capture_palette, class};
 use self::state::TraceState;

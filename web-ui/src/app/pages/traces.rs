@@ -17,11 +17,11 @@ mod selection;
 
 use std::sync::Arc;
 
+use cleave_protocol::api::facets::Facets;
+use cleave_protocol::api::heatmap::Heatmap;
+use cleave_protocol::api::search::{SearchCoverage, SearchSummary};
+use cleave_protocol::api::traces::{TraceQuery, TraceSummary};
 use leptos::prelude::*;
-use protocol::api::facets::Facets;
-use protocol::api::heatmap::Heatmap;
-use protocol::api::search::{SearchCoverage, SearchSummary};
-use protocol::api::traces::{TraceQuery, TraceSummary};
 
 use crate::app::components::hold::Hold;
 use crate::app::components::{async_state, badges};

@@ -4,12 +4,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use cleave_grpc::prost_reflect::prost::encoding;
+use cleave_load_model::scenario::Inputs;
+use cleave_load_model::secrets;
 use http::HeaderMap;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use load_model::scenario::Inputs;
-use load_model::secrets;
 use tokio::net::TcpListener;
 
 use super::*;
@@ -30,11 +30,11 @@ message Note {
 struct Folder(tempfile::TempDir);
 
 impl Inputs for Folder {
-    fn bytes(&self, _: &str) -> Result<Vec<u8>, protocol::InvalidInput> {
+    fn bytes(&self, _: &str) -> Result<Vec<u8>, cleave_protocol::InvalidInput> {
         Err("no such file".into())
     }
 
-    fn text(&self, _: &str) -> Result<String, protocol::InvalidInput> {
+    fn text(&self, _: &str) -> Result<String, cleave_protocol::InvalidInput> {
         Err("no such file".into())
     }
 
@@ -42,7 +42,7 @@ impl Inputs for Folder {
         self.0.path().join(file)
     }
 
-    fn environment(&self, _: &str) -> Result<String, protocol::InvalidInput> {
+    fn environment(&self, _: &str) -> Result<String, cleave_protocol::InvalidInput> {
         Err("it is not set".into())
     }
 }

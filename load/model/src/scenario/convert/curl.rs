@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use common::toml_document::Problem;
-use protocol::{InvalidInput, invalid};
+use cleave_common::toml_document::Problem;
+use cleave_protocol::{InvalidInput, invalid};
 
 use super::shell::{self, Command};
 use super::{Body, Field, Headers, Recorded};

@@ -1,7 +1,7 @@
 //! Reads the requests of a HAR file (HTTP Archive 1.2). Browsers differ in the fields that they leave out.
 
 use base64::Engine;
-use common::toml_document::Problem;
+use cleave_common::toml_document::Problem;
 use serde::Deserialize;
 
 use super::{Body, Field, Headers, Recorded, RecordedResponse};

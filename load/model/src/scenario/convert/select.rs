@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use common::toml_document::Problem;
+use cleave_common::toml_document::Problem;
 
 use super::{Recorded, listed, mentions};
 

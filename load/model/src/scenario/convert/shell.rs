@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
 
-use common::toml_document::Problem;
+use cleave_common::toml_document::Problem;
 
 use super::VARIABLE_MARK;
 

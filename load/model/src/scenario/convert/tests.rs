@@ -1,6 +1,6 @@
 //! Recordings of browsers and shells, and the scenarios that they give.
 
-use common::splitmix64::mix;
+use cleave_common::splitmix64::mix;
 use serde_json::{Value as Json, json};
 
 use super::*;
@@ -12,15 +12,15 @@ mod round_trip;
 struct AnyInput;
 
 impl Inputs for AnyInput {
-    fn bytes(&self, _: &str) -> Result<Vec<u8>, protocol::InvalidInput> {
+    fn bytes(&self, _: &str) -> Result<Vec<u8>, cleave_protocol::InvalidInput> {
         Ok(Vec::new())
     }
 
-    fn text(&self, _: &str) -> Result<String, protocol::InvalidInput> {
+    fn text(&self, _: &str) -> Result<String, cleave_protocol::InvalidInput> {
         Ok(String::new())
     }
 
-    fn environment(&self, _: &str) -> Result<String, protocol::InvalidInput> {
+    fn environment(&self, _: &str) -> Result<String, cleave_protocol::InvalidInput> {
         Ok("1".to_owned())
     }
 }

@@ -1,7 +1,7 @@
 //! Reads the body of a step: JSON, a form, a multipart form with files, text or a file.
 
-use common::toml_document::values::string;
-use common::toml_document::{Item, Section};
+use cleave_common::toml_document::values::string;
+use cleave_common::toml_document::{Item, Section};
 use http::Method;
 use http::header::CONTENT_TYPE;
 use serde_json::Value as Json;

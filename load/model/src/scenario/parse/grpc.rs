@@ -1,8 +1,8 @@
 //! Reads the method and the message of a gRPC step, and the `.proto` file of a scenario.
 
+use cleave_common::toml_document::{Item, Section};
 use cleave_grpc::prost_reflect::DescriptorPool;
 use cleave_grpc::proto_file;
-use common::toml_document::{Item, Section};
 
 use super::Reader;
 use super::values::non_empty;

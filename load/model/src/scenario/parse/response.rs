@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
+use cleave_common::toml_document::values::{InvalidValue, integer, text};
+use cleave_common::toml_document::{Item, Section};
 use cleave_grpc::{Code, status};
-use common::toml_document::values::{InvalidValue, integer, text};
-use common::toml_document::{Item, Section};
+use cleave_protocol::{InvalidInput, invalid};
 use percent_encoding::percent_decode_str;
-use protocol::{InvalidInput, invalid};
 use regex::bytes::{Regex, RegexBuilder};
 use toml::de::DeValue;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use common::toml_document::values::text;
-use common::toml_document::{Item, Section};
+use cleave_common::toml_document::values::text;
+use cleave_common::toml_document::{Item, Section};
+use cleave_protocol::{InvalidInput, invalid};
 use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::{HeaderName, Method};
-use protocol::{InvalidInput, invalid};
 
 use super::Reader;
 use super::values::{duration, non_empty, scalar};

@@ -1,6 +1,6 @@
 //! Valid scenario files, and the problems reported for invalid ones.
 
-use common::splitmix64::mix;
+use cleave_common::splitmix64::mix;
 
 use super::*;
 
@@ -11,11 +11,11 @@ fn scenario(text: &str) -> Result<Scenario, Problems> {
 struct Files;
 
 impl Inputs for Files {
-    fn bytes(&self, _: &str) -> Result<Vec<u8>, protocol::InvalidInput> {
+    fn bytes(&self, _: &str) -> Result<Vec<u8>, cleave_protocol::InvalidInput> {
         Err("no such file".into())
     }
 
-    fn text(&self, file: &str) -> Result<String, protocol::InvalidInput> {
+    fn text(&self, file: &str) -> Result<String, cleave_protocol::InvalidInput> {
         Ok(if file == "bad.csv" {
             "a,b\n1\n"
         } else {
@@ -24,7 +24,7 @@ impl Inputs for Files {
         .to_owned())
     }
 
-    fn environment(&self, _: &str) -> Result<String, protocol::InvalidInput> {
+    fn environment(&self, _: &str) -> Result<String, cleave_protocol::InvalidInput> {
         Err("it is not set".into())
     }
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-pub(super) use common::toml_document::values::json;
-use common::toml_document::values::{InvalidValue, string, type_name};
-use protocol::{InvalidInput, invalid};
+pub(super) use cleave_common::toml_document::values::json;
+use cleave_common::toml_document::values::{InvalidValue, string, type_name};
+use cleave_protocol::{InvalidInput, invalid};
 use serde_json::Value as Json;
 use toml::de::DeValue;
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use common::toml_document::values::{InvalidValue, boolean};
-use common::toml_document::{Item, Section};
-use protocol::{InvalidInput, invalid};
+use cleave_common::toml_document::values::{InvalidValue, boolean};
+use cleave_common::toml_document::{Item, Section};
+use cleave_protocol::{InvalidInput, invalid};
 use toml::de::DeValue;
 
 use super::values::{json, non_empty, scalar};

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use cleave_protocol::api::predictions::TraceGapKind;
 use cleave_traces::service_calls::Name;
-use protocol::api::predictions::TraceGapKind;
 
 use super::{Recording, Request};
 use crate::REQUESTS_MIN;

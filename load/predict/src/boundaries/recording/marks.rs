@@ -1,7 +1,7 @@
 //! `Mark`: the module of each span of a trace, and the calls that it makes or serves. Counts these on their edges.
 
+use cleave_protocol::api::predictions::{PricedEdgeKind, TraceGapKind};
 use cleave_traces::service_calls::{Lack, Name, PartyKind, ServiceCall};
-use protocol::api::predictions::{PricedEdgeKind, TraceGapKind};
 
 use super::{Boundary, Crossing, Edge, Ends, Recording, Trace};
 use crate::boundaries::modules::Modules;

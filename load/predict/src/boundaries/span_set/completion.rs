@@ -2,8 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use cleave_protocol::{InvalidInput, invalid};
 use cleave_traces::service_calls::{Name, Party, PartyKind, TraceCalls};
-use protocol::{InvalidInput, invalid};
 
 use super::{Record, SpanSet};
 use crate::boundaries::simplify::{Exclusions, simplify};
@@ -38,7 +38,7 @@ impl SpanSet {
             .request
             .batch
             .iter()
-            .filter_map(|edge| protocol::edge_ends(edge));
+            .filter_map(|edge| cleave_protocol::edge_ends(edge));
         self.batched = edges.map(|ends| ends.map(|name| self.names.add(name))).collect();
         Ok(())
     }

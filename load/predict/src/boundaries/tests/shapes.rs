@@ -1,6 +1,6 @@
 //! Shapes of real systems whose traces mislead a plain replay. Each has a known truth.
 
-use protocol::api::predictions::{ChangeRange, FindingKind};
+use cleave_protocol::api::predictions::{ChangeRange, FindingKind};
 
 use super::*;
 
@@ -249,7 +249,7 @@ fn range_ends_with_the_frameworks_of_the_cheapest_requests() {
 fn sampling_error_covers_the_truth_and_shrinks_with_more_requests() {
     let range = |ids: std::ops::Range<u128>| {
         let trace = |id: u128| {
-            let duration = 2_001 + load_model::schedule::splitmix64(1, id as u64) % 1_000;
+            let duration = 2_001 + cleave_load_model::schedule::splitmix64(1, id as u64) % 1_000;
             traces(
                 id..id + 1,
                 &[

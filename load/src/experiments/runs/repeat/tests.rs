@@ -1,6 +1,6 @@
 //! What a plan must keep to repeat a run, and what it must not.
 
-use load_model::schedule::Arrivals;
+use cleave_load_model::schedule::Arrivals;
 
 use super::*;
 
@@ -24,7 +24,7 @@ fn plan(options: &Options, rate_per_s: f64) -> RunPlan {
 
 #[test]
 fn hash_depends_on_everything_that_changes_the_schedule() {
-    let base = options(load_model::scenario::SHOP);
+    let base = options(cleave_load_model::scenario::SHOP);
     let hash = |change: fn(&mut Options), rate: f64| {
         let mut options = base.clone();
         change(&mut options);

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use load_generator::client::{Failure, Target};
-use load_generator::test_server::ClosedPort;
-use load_generator::variables::VariableValues;
-use load_model::scenario::Scenario;
-use load_model::schedule::splitmix64;
+use cleave_load_generator::client::{Failure, Target};
+use cleave_load_generator::test_server::ClosedPort;
+use cleave_load_generator::variables::VariableValues;
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::schedule::splitmix64;
 
 use super::super::answer::tests::page;
 use super::super::replay::{self, Exchange};

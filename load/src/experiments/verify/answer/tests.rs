@@ -1,7 +1,7 @@
 //! Comparisons of pages with changing parts.
 
+use cleave_load_model::schedule::splitmix64;
 use http::StatusCode;
-use load_model::schedule::splitmix64;
 
 use super::*;
 

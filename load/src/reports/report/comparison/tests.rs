@@ -1,6 +1,6 @@
 //! Simulated comparisons with a known truth, which end by the rule of a real one.
 
-use common::splitmix64::{INCREMENT, mix, to_unit_f64};
+use cleave_common::splitmix64::{INCREMENT, mix, to_unit_f64};
 
 use super::*;
 use crate::statistics::distribution::Distribution;
@@ -198,7 +198,7 @@ fn change_that_a_run_could_detect_is_usually_found() {
     // Every third comparison has 18 rounds.
     let longest = |factor| simulate(450, 4, machine(factor)).into_iter().skip(2).step_by(3);
     let detectable = Vec::from_iter(longest(1.0).filter_map(|(_, metric, _)| metric.resolution));
-    let factor = 1.0 + common::statistics::mean(&detectable);
+    let factor = 1.0 + cleave_common::statistics::mean(&detectable);
     let found = longest(factor).filter(|(_, metric, _)| metric.verdict == Verdict::Longer);
     let found = found.count();
     assert!((105..=135).contains(&found), "{found} of 150 runs find {factor}");

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use common::statistics::Test;
-use load_generator::client::Failure;
-use load_generator::recorder::Sample;
+use cleave_common::statistics::Test;
+use cleave_load_generator::client::Failure;
+use cleave_load_generator::recorder::Sample;
 
 use crate::reports::report::{Comparison, PlacementResult, Report};
 use crate::reports::threshold::Threshold;

@@ -5,10 +5,10 @@
 use std::future::Future;
 
 use bytes::{Bytes, BytesMut};
-use cleave_core::shutdown::Tasks;
-use cleave_core::telemetry::{new_span_id, new_trace_id};
-use protocol::TraceContext;
-use protocol::frame::{
+use cleave_call::shutdown::Tasks;
+use cleave_call::telemetry::{new_span_id, new_trace_id};
+use cleave_protocol::TraceContext;
+use cleave_protocol::frame::{
     Body, CALL_HEAD_BYTES_MAX, CallHead, FrameError, REPLY_HEAD_BYTES_MAX, ReplyHead, Status, decode_call,
     decode_reply, encode_call, encode_reply,
 };

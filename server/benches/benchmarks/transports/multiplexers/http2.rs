@@ -3,12 +3,12 @@
 use std::future::poll_fn;
 
 use bytes::{Bytes, BytesMut};
-use cleave_core::shutdown::Tasks;
+use cleave_call::shutdown::Tasks;
+use cleave_protocol::frame::MUX_CHUNK_BYTES_MAX;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::{Method, Request, Response, Uri};
-use protocol::frame::MUX_CHUNK_BYTES_MAX;
 
 use super::call_stream::{CallStream, INLINE_BYTES_MAX, Multiplexer, answer};
 use super::sockets::Socket;

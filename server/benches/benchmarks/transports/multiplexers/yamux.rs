@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
-use cleave_core::shutdown::Tasks;
+use cleave_call::shutdown::Tasks;
+use cleave_protocol::frame::MUX_CHUNK_BYTES_MAX;
 use futures_util::task::AtomicWaker;
 use futures_util::{AsyncRead, AsyncWrite, AsyncWriteExt as _, StreamExt as _};
 use parking_lot::Mutex;
-use protocol::frame::MUX_CHUNK_BYTES_MAX;
 use tokio::io::{AsyncRead as _, AsyncWrite as _, BufStream, ReadBuf};
 use yamux::{Config, Connection, Mode, Stream};
 

@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use chromium::{Chromium, Page};
-use protocol::api::endpoints;
+use cleave_chromium::{Chromium, Page};
+use cleave_protocol::api::endpoints;
 use serde_json::json;
 
 use super::super::{run_scenario, screenshots_dir};

@@ -1,6 +1,6 @@
 //! The headline that each step of the labs must show, as a regular expression.
 
-use chromium::Page;
+use cleave_chromium::Page;
 use serde_json::json;
 
 const HALF_DONE: &str =

@@ -1,6 +1,6 @@
 //! The picture of a lab shows what its steps have done, causes faults, and replays the run.
 
-use chromium::Page;
+use cleave_chromium::Page;
 use serde_json::json;
 
 /// Lists labels that cover a participant, and controls that do not stand beside the text within 900 px.

@@ -1,8 +1,8 @@
 //! List of placement changes and new versions, each with a comparison of the traces before and after it.
 
+use cleave_protocol::api::endpoints;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
 
 use crate::app::{api, shell};
 use crate::before_after::{BeforeAfter, recent_changes};

@@ -1,8 +1,8 @@
 //! Comparison of the stored traces of one process with those of a split.
 
+use cleave_protocol::api::endpoints;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
 
 use crate::app::api;
 use crate::route::Route;

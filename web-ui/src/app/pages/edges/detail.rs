@@ -1,10 +1,10 @@
 //! Details of an expanded edge: the nine steps at p50 and p99, the predicted overhead per transport, links, and the
 //! activity of the last hour.
 
+use cleave_protocol::Transport;
+use cleave_protocol::api::edge_costs::{CostSample, EdgeCost};
+use cleave_protocol::api::traces::TraceQuery;
 use leptos::prelude::*;
-use protocol::Transport;
-use protocol::api::edge_costs::{CostSample, EdgeCost};
-use protocol::api::traces::TraceQuery;
 
 use super::suggestion::map_link;
 use crate::app::components::activity::activity_of_edge;

@@ -1,8 +1,8 @@
 //! Card with the edges of foreign services. Their figures come from stored traces only, so they have no rates.
 
+use cleave_protocol::api::edge_costs::EdgeCosts;
+use cleave_protocol::api::foreign_edges::ForeignEdges;
 use leptos::prelude::*;
-use protocol::api::edge_costs::EdgeCosts;
-use protocol::api::foreign_edges::ForeignEdges;
 
 use crate::app::components::foreign_edges;
 use crate::app::live::FetchState;

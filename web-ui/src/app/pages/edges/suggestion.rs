@@ -1,7 +1,7 @@
 //! The split or merge that would change the transport of an edge, with its predicted effect.
 
+use cleave_protocol::api::edge_costs::{EdgeCost, SAMPLE_REQUESTS_MIN};
 use leptos::prelude::*;
-use protocol::api::edge_costs::{EdgeCost, SAMPLE_REQUESTS_MIN};
 
 use crate::app::optional::OptionalSignal;
 use crate::map::Move;

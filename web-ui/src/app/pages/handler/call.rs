@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::calls::{CallReply, CallRequest, RecordedCall};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::problem::Problem;
+use cleave_protocol::api::queues::{Message, MessageState};
+use cleave_protocol::api::wit::{Interface, Side};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::HandlerName;
-use protocol::api::calls::{CallReply, CallRequest, RecordedCall};
-use protocol::api::endpoints;
-use protocol::api::problem::Problem;
-use protocol::api::queues::{Message, MessageState};
-use protocol::api::wit::{Interface, Side};
 use serde_json::Value;
 
 use crate::app::components::form::{self, Form};

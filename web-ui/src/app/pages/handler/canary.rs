@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::canaries::{Canary, CanaryShare, CanaryState, VersionStats, percent};
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::endpoints;
 use leptos::prelude::*;
-use protocol::HandlerName;
-use protocol::api::canaries::{Canary, CanaryShare, CanaryState, VersionStats, percent};
-use protocol::api::endpoint::Endpoint;
-use protocol::api::endpoints;
 
 use crate::app::components::{confirm, prose};
 use crate::app::live::{FetchState, LiveList, fetch_items_into, fetch_on_connect};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use cleave_protocol::api::handlers::{Export, Remotability};
+use cleave_protocol::api::wit::{Interface, Member, Side, Signature, TypeDef, TypeKind};
 use leptos::prelude::*;
-use protocol::api::handlers::{Export, Remotability};
-use protocol::api::wit::{Interface, Member, Side, Signature, TypeDef, TypeKind};
 use wasm_bindgen::JsCast;
 use web_sys::HtmlElement;
 

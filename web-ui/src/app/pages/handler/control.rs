@@ -1,9 +1,9 @@
 //! Buttons that restart, stop and start the handler.
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::HandlerAction;
 use leptos::prelude::*;
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::handlers::HandlerAction;
 
 use crate::app::api;
 use crate::app::components::{confirm, prose};

@@ -1,9 +1,9 @@
 //! Callers and callees of a handler with live rates, and the providers of its imports.
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::handlers::{Import, ImportKind, describe_unsupported};
 use leptos::prelude::*;
-use protocol::HandlerName;
-use protocol::api::edges::Edge;
-use protocol::api::handlers::{Import, ImportKind, describe_unsupported};
 
 use crate::app::components::badges;
 use crate::app::components::table::table;

@@ -1,10 +1,10 @@
 //! Latest log lines of a handler.
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::logs::{LogLine, LogQuery};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::logs::{LogLine, LogQuery};
 
 use crate::app::api;
 use crate::app::components::{async_state, log_lines};

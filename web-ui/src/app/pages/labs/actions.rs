@@ -2,12 +2,12 @@
 
 mod measured_order;
 
+use cleave_protocol::api::calls::{CallReply, CallRequest};
+use cleave_protocol::api::faults::HandlerFault;
+use cleave_protocol::api::{Page, endpoints};
+use cleave_protocol::{HandlerName, TraceId};
 use futures_util::future::join_all;
 use leptos::prelude::*;
-use protocol::api::calls::{CallReply, CallRequest};
-use protocol::api::faults::HandlerFault;
-use protocol::api::{Page, endpoints};
-use protocol::{HandlerName, TraceId};
 use serde_json::{Value, json};
 
 use self::measured_order::MeasuredOrder;

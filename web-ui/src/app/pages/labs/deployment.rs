@@ -1,10 +1,10 @@
 //! `Deployment`: adds the participants of a lab to a demo, and removes them again.
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::HandlerState;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::handlers::HandlerState;
 
 use crate::app::api::{self, problem_text};
 use crate::app::components::async_state;

@@ -1,9 +1,9 @@
 //! Live state of the participants: the calls that read it, and their latest changes.
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::handlers::Handler;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::HandlerName;
-use protocol::api::handlers::Handler;
 
 use super::actions;
 use crate::app::live::{LiveList, live};

@@ -6,12 +6,12 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::nodes::{Node, NodeState};
+use cleave_protocol::api::queues::{Message, Paused};
+use cleave_protocol::{CallerStages, Span, TraceId, Transport};
 use leptos::task::spawn_local;
-use protocol::api::endpoint::Endpoint;
-use protocol::api::endpoints;
-use protocol::api::nodes::{Node, NodeState};
-use protocol::api::queues::{Message, Paused};
-use protocol::{CallerStages, Span, TraceId, Transport};
 use serde_json::json;
 
 use super::result::StepResult;

@@ -3,8 +3,8 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use cleave_protocol::api::endpoints;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
 use serde_json::json;
 
 use super::actions::{EMAIL_QUEUE, OnProgress, get};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use protocol::SpanKind;
-use protocol::api::traces::TraceDetail;
-use protocol::span::Stages;
+use cleave_protocol::SpanKind;
+use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::span::Stages;
 
 use super::actions::{OnProgress, move_apart};
 use super::result::StepResult;

@@ -3,9 +3,9 @@
 //! Each call crosses exactly one socket. So the catalog runs with the ingress for gRPC and JSON, and in a process of its
 //! own for binary RPC.
 
+use cleave_protocol::api::calls::{CallProtocol, Measurement, MeasurementRequest};
+use cleave_protocol::api::endpoints;
 use leptos::prelude::*;
-use protocol::api::calls::{CallProtocol, Measurement, MeasurementRequest};
-use protocol::api::endpoints;
 use serde_json::json;
 
 use super::actions::{OnProgress, move_together, split_catalog};

@@ -1,7 +1,7 @@
 //! Result of a tour step: values, the steps of a call, a chart and links.
 
+use cleave_protocol::TraceId;
 use leptos::prelude::*;
-use protocol::TraceId;
 
 use super::bar;
 use super::protocols::Comparison;

@@ -5,8 +5,8 @@
 
 use std::cell::Cell;
 
-use protocol::api::edges::{Delivery, DeliveryChange};
-use protocol::api::endpoints;
+use cleave_protocol::api::edges::{Delivery, DeliveryChange};
+use cleave_protocol::api::endpoints;
 use serde_json::{Value, json};
 
 use super::actions::{EMAIL_EDGE, OnProgress, get};

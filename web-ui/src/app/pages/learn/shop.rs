@@ -1,11 +1,11 @@
 //! Calls that the tour makes to the shop, such as a recommendation or an order.
 
-use protocol::TraceId;
-use protocol::api::calls::{CallReply, CallRequest};
-use protocol::api::endpoints;
-use protocol::api::traces::TraceDetail;
-use protocol::span::Stages;
-use protocol::{CallerStages, Span, SpanKind};
+use cleave_protocol::TraceId;
+use cleave_protocol::api::calls::{CallReply, CallRequest};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::span::Stages;
+use cleave_protocol::{CallerStages, Span, SpanKind};
 use serde_json::{Value, json};
 
 use crate::app::api::{self, problem_text};

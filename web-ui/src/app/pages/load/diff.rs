@@ -1,8 +1,8 @@
 //! Comparison of two stored runs, with the words and tables of `cleave load diff`.
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_runs::{LoadDiff, LoadDiffCell, LoadDiffColumn, LoadDiffSection};
 use leptos::prelude::*;
-use protocol::api::endpoints;
-use protocol::api::load_runs::{LoadDiff, LoadDiffCell, LoadDiffColumn, LoadDiffSection};
 
 use crate::app::components::{async_state, badges};
 use crate::app::live::{FetchState, fetch_into, fetch_on_connect};

@@ -1,8 +1,8 @@
 //! Form for a load test, with the equivalent command.
 
+use cleave_protocol::api::placement::Placement;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::placement::Placement;
 
 use super::progress::{CurrentTest, is_running, start};
 use crate::app::components::badges;

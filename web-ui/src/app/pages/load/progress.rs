@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestSecond, LoadTestState};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestSecond, LoadTestState};
 
 use crate::app::api;
 use crate::app::components::activity::chart;

@@ -1,9 +1,9 @@
 //! Report of a stored run or of the last test, in a frame, because it is a complete page with its own styles.
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_tests::LoadSummary;
 use leptos::html;
 use leptos::prelude::*;
-use protocol::api::endpoints;
-use protocol::api::load_tests::LoadSummary;
 use wasm_bindgen::JsCast;
 use wasm_bindgen::closure::Closure;
 

@@ -1,10 +1,10 @@
 //! List of stored runs, also of those that were started on the command line. Two of them can be selected for a
 //! comparison.
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_runs::{LoadRun, LoadRunPlacement};
+use cleave_protocol::api::load_tests::LoadWarning;
 use leptos::prelude::*;
-use protocol::api::endpoints;
-use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
-use protocol::api::load_tests::LoadWarning;
 
 use super::progress::CurrentTest;
 use crate::app::components::async_state;

@@ -13,12 +13,12 @@ mod node;
 
 use std::collections::BTreeSet;
 
+use cleave_protocol::api::map::{MapLayout, Rect};
+use cleave_protocol::{HandlerName, NodeName, Transport};
 use leptos::attr::any_attribute::{AnyAttribute, IntoAnyAttribute};
 use leptos::html;
 use leptos::prelude::*;
 use leptos::tachys::html::style::style;
-use protocol::api::map::{MapLayout, Rect};
-use protocol::{HandlerName, NodeName, Transport};
 use wasm_bindgen::JsCast;
 use wasm_bindgen::prelude::Closure;
 
@@ -254,7 +254,7 @@ fn display_name(view: MapState, name: &HandlerName) -> String {
 /// Returns the handler's calls per second at the selected moment, or `None` for live data.
 fn past_rate(view: MapState, name: &HandlerName) -> Option<f64> {
     view.shown_unix_ms.get()?;
-    let rates = |edges: &Vec<protocol::api::edges::Edge>| {
+    let rates = |edges: &Vec<cleave_protocol::api::edges::Edge>| {
         let own = edges
             .iter()
             .filter(|edge| edge.callee == *name && edge.transport != Transport::Queue);

@@ -1,12 +1,12 @@
 //! Injected faults on the map: their marks on boxes and lines, a list of all active ones, and the form in the side
 //! panel.
 
+use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::faults::{FaultQuery, HandlerFault};
+use cleave_protocol::{HandlerName, NodeName};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoint::Endpoint;
-use protocol::api::endpoints;
-use protocol::api::faults::{FaultQuery, HandlerFault};
-use protocol::{HandlerName, NodeName};
 
 use super::{MapState, side_panel};
 use crate::activity::Subject;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::map::MapLayout;
 use leptos::ev::KeyboardEvent;
 use leptos::prelude::*;
-use protocol::HandlerName;
-use protocol::api::map::MapLayout;
 
 use super::MapState;
 use crate::app::focus;

@@ -2,10 +2,10 @@
 //!
 //! The steps follow the state of the node, so they work in any order. The browser remembers that they were hidden.
 
+use cleave_protocol::api::placement::Mode;
+use cleave_protocol::api::traces::TraceSummary;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::placement::Mode;
-use protocol::api::traces::TraceSummary;
 
 use super::placement_toggle::PlacementToggle;
 use super::traffic::Traffic;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::attention::Concern;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::HandlerName;
-use protocol::api::attention::Concern;
-use protocol::api::endpoints;
-use protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
 
 use super::MapState;
 use super::first_steps::FirstSteps;
@@ -40,7 +40,7 @@ pub fn events(view: MapState) -> AnyView {
                 (
                     event.unix_ms,
                     history::describe_event(event),
-                    event.change == protocol::api::history::NodeChange::Down,
+                    event.change == cleave_protocol::api::history::NodeChange::Down,
                 )
             });
             let placed = history

@@ -8,11 +8,11 @@ mod prediction;
 
 use std::time::Duration;
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::foreign_edges::{ForeignEdges, ForeignEdgesQuery};
+use cleave_protocol::api::predictions::Prediction;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::foreign_edges::{ForeignEdges, ForeignEdgesQuery};
-use protocol::api::predictions::Prediction;
 
 use crate::app::api;
 use crate::app::components::{async_state, badges, foreign_edges, period_fields};

@@ -1,8 +1,8 @@
 //! Chart of the last hour with a slider that selects a moment.
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::history::{History, NodeChange};
 use leptos::prelude::*;
-use protocol::api::endpoints;
-use protocol::api::history::{History, NodeChange};
 
 use super::MapState;
 use crate::app::components::async_state;

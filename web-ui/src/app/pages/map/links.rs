@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::map::MapLine;
+use cleave_protocol::{HandlerName, Transport};
 use leptos::prelude::*;
-use protocol::api::edges::Edge;
-use protocol::api::handlers::Handler;
-use protocol::api::map::MapLine;
-use protocol::{HandlerName, Transport};
 
 use crate::app::live::Live;
 use crate::app::optional::ListSignal;

@@ -1,11 +1,11 @@
 //! Menu of a handler box. It offers the same moves as dragging, for keyboard and screen reader users, and hides the
 //! handler.
 
+use cleave_protocol::api::map::{MapLayout, Rect};
+use cleave_protocol::{HandlerName, NodeName};
 use leptos::ev::KeyboardEvent;
 use leptos::html;
 use leptos::prelude::*;
-use protocol::api::map::{MapLayout, Rect};
-use protocol::{HandlerName, NodeName};
 
 use super::{MapState, find_bar, placement_change, side_panel};
 use crate::activity::Subject;

@@ -1,9 +1,9 @@
 //! Move of a handler: the forecast, the change itself and the measured result.
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::placement::{Mode, Placement, PlacementStatus};
 use leptos::prelude::*;
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::placement::{Mode, Placement, PlacementStatus};
 
 use super::MapState;
 use crate::app::components::prose;

@@ -1,9 +1,9 @@
 //! Switch between together and apart, with the progress of the change and its errors.
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::placement::{Mode, Placement, PlacementStatus};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::placement::{Mode, Placement, PlacementStatus};
 
 use crate::app::api;
 use crate::app::components::prose;

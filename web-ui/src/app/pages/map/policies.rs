@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::policies::{PolicySettings, RETRIES_DEFAULT};
+use cleave_protocol::policy::BreakerPolicy;
+use cleave_protocol::{EdgeName, HandlerName, InterfaceName, Transport};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::edges::Edge;
-use protocol::api::endpoints;
-use protocol::api::policies::{PolicySettings, RETRIES_DEFAULT};
-use protocol::policy::BreakerPolicy;
-use protocol::{EdgeName, HandlerName, InterfaceName, Transport};
 
 use super::MapState;
 use crate::activity::Subject;

@@ -4,11 +4,13 @@
 
 use std::cmp::Ordering;
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_tests::{
+    ComparedPlacement, LoadTestRequest, LoadTestState, scenario_for_path,
+};
+use cleave_protocol::api::placement::Placement;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::load_tests::{ComparedPlacement, LoadTestRequest, LoadTestState, scenario_for_path};
-use protocol::api::placement::Placement;
 
 use crate::app::api;
 use crate::app::components::prose;

@@ -1,8 +1,8 @@
 //! Form that changes a message that waits or is dead.
 
+use cleave_protocol::api::queues::{MessageDetail, MessageEdit, MessageState};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::queues::{MessageDetail, MessageEdit, MessageState};
 
 use super::MessagePage;
 use crate::app::components::text_field::{FormError, error_of, text_field};

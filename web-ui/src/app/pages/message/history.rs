@@ -1,8 +1,8 @@
 //! History of a message, newest first: its state, the failed attempts with their errors, and how it was sent. Each entry
 //! links to its trace.
 
+use cleave_protocol::api::queues::{Attempt, LastError, MessageDetail, MessageState};
 use leptos::prelude::*;
-use protocol::api::queues::{Attempt, LastError, MessageDetail, MessageState};
 
 use super::MessagePage;
 use crate::app::components::{badges, prose};

@@ -1,8 +1,8 @@
 //! Events of nodes, handlers, faults and the placement. They are fetched again whenever one of these changes.
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::event_log::LifecycleEvent;
 use leptos::prelude::*;
-use protocol::api::endpoints;
-use protocol::api::event_log::LifecycleEvent;
 
 use crate::app::components::{async_state, event_log};
 use crate::app::live::{FetchState, fetch_items_into, follow, live};

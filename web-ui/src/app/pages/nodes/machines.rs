@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use cleave_protocol::MachineName;
+use cleave_protocol::api::doctor::TestedConnection;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::machines::{Machine, MachineState};
+use cleave_protocol::machine::MachineStatus;
 use leptos::prelude::*;
-use protocol::MachineName;
-use protocol::api::doctor::TestedConnection;
-use protocol::api::endpoints;
-use protocol::api::machines::{Machine, MachineState};
-use protocol::machine::MachineStatus;
 
 use crate::app::components::{async_state, prose};
 use crate::app::live::{FetchState, fetch_items_into, fetch_repeatedly, live};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use cleave_protocol::QueueName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::{QueueDetail, QueueMinute};
 use leptos::prelude::*;
-use protocol::QueueName;
-use protocol::api::endpoints;
-use protocol::api::queues::{QueueDetail, QueueMinute};
 
 use crate::app::components::activity::chart;
 use crate::app::components::prose;

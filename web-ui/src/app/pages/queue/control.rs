@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use cleave_protocol::QueueName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::{MessageCount, MessageSelector, Paused, Queue};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::QueueName;
-use protocol::api::endpoints;
-use protocol::api::queues::{MessageCount, MessageSelector, Paused, Queue};
 
 use super::replay;
 use super::send::{self, Target};

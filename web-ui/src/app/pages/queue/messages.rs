@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use cleave_protocol::QueueName;
+use cleave_protocol::api::problem::Problem;
+use cleave_protocol::api::queues::{Message, MessageSelector, MessageState, Queue};
+use cleave_protocol::api::{Page, endpoints};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::QueueName;
-use protocol::api::problem::Problem;
-use protocol::api::queues::{Message, MessageSelector, MessageState, Queue};
-use protocol::api::{Page, endpoints};
 
 use super::{counters, row, search, selection};
 use crate::app::api;

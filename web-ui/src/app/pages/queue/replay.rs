@@ -1,9 +1,9 @@
 //! Form that makes a subscribed queue receive messages of its topic again.
 
+use cleave_protocol::QueueName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::{Queue, ReplayRequest};
 use leptos::prelude::*;
-use protocol::QueueName;
-use protocol::api::endpoints;
-use protocol::api::queues::{Queue, ReplayRequest};
 
 use crate::app::api;
 use crate::app::components::{confirm, period_fields};

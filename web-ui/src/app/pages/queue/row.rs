@@ -1,8 +1,8 @@
 //! A message in the list: content, attempts, last error and traces.
 
+use cleave_protocol::api::queues::{Message, MessageSelector, MessageState};
+use cleave_protocol::span::Link;
 use leptos::prelude::*;
-use protocol::api::queues::{Message, MessageSelector, MessageState};
-use protocol::span::Link;
 use serde_json::Value;
 
 use super::messages::MessagesState;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::problem::Problem;
+use cleave_protocol::api::queues::{MessageCount, MessageSelector, MessageState};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::problem::Problem;
-use protocol::api::queues::{MessageCount, MessageSelector, MessageState};
 
 use super::messages::MessagesState;
 use crate::app::api;

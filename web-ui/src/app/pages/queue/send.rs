@@ -1,10 +1,10 @@
 //! Form that sends a message to a queue or publishes it to a topic.
 
+use cleave_protocol::QueueName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::Sent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::QueueName;
-use protocol::api::endpoints;
-use protocol::api::queues::Sent;
 
 use crate::app::api;
 use crate::app::components::text_field::{FormError, error_of, text_field};

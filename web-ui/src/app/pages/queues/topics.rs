@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use cleave_protocol::QueueName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::{Subscriber, Topic};
 use leptos::prelude::*;
-use protocol::QueueName;
-use protocol::api::endpoints;
-use protocol::api::queues::{Subscriber, Topic};
 
 use crate::app::components::async_state;
 use crate::app::live::{FetchState, fetch_items_into, fetch_repeatedly};

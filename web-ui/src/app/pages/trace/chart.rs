@@ -15,11 +15,11 @@ mod row_pool;
 use std::collections::HashSet;
 use std::rc::Rc;
 
+use cleave_protocol::SpanId;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::rows::{Overview, Rows};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::SpanId;
-use protocol::api::endpoints;
-use protocol::api::rows::{Overview, Rows};
 use wasm_bindgen::JsCast;
 use web_sys::{HtmlCanvasElement, HtmlElement};
 

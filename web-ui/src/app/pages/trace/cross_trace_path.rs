@@ -1,9 +1,9 @@
 //! Timeline of a request across queues: sender, waiting time and receiver of each message.
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::path::{PathSegment, TracePath};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::path::{PathSegment, TracePath};
 
 use super::chart::class;
 use super::state::TraceState;

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::rows::CallDetail;
+use cleave_protocol::api::traces::{SpanRow, StepsQuery};
+use cleave_protocol::external::DB_QUERY_TEXT;
+use cleave_protocol::readable::readable;
+use cleave_protocol::span::Stages;
+use cleave_protocol::{CalleeStages, CallerStages, HandlerName, Span, SpanStatus, Transport};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::rows::CallDetail;
-use protocol::api::traces::{SpanRow, StepsQuery};
-use protocol::external::DB_QUERY_TEXT;
-use protocol::readable::readable;
-use protocol::span::Stages;
-use protocol::{CalleeStages, CallerStages, HandlerName, Span, SpanStatus, Transport};
 
 use super::nine_steps::{self, TypicalTimes};
 use super::state::TraceState;

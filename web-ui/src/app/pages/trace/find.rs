@@ -4,11 +4,11 @@ use std::collections::HashSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cleave_protocol::SpanId;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::traces::FoundSpans;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::SpanId;
-use protocol::api::endpoints;
-use protocol::api::traces::FoundSpans;
 
 use super::state::TraceState;
 use crate::app::api;

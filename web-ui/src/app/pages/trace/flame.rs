@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
+use cleave_protocol::SpanId;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::rows::{Overview, Run};
 use leptos::html;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::SpanId;
-use protocol::api::endpoints;
-use protocol::api::rows::{Overview, Run};
 use wasm_bindgen::JsCast;
 use web_sys::{HtmlElement, MouseEvent, WheelEvent};
 

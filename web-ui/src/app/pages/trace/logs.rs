@@ -1,9 +1,9 @@
 //! All log lines of the trace, in chronological order. They are stored separately, so they exist for every span.
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::logs::{LogLine, LogQuery};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::logs::{LogLine, LogQuery};
 
 use super::state::TraceState;
 use crate::app::api;

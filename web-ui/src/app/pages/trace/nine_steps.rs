@@ -1,8 +1,8 @@
 //! The nine steps of a call: a diagram with two lanes, and a table that compares them with another transport.
 
+use cleave_protocol::api::traces::TypicalSteps;
+use cleave_protocol::{HandlerName, Span, Transport};
 use leptos::prelude::*;
-use protocol::api::traces::TypicalSteps;
-use protocol::{HandlerName, Span, Transport};
 
 use super::typical::TypicalByTransport;
 use crate::app::live::FetchState;

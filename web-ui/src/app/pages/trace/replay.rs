@@ -1,9 +1,9 @@
 //! Arguments of the selected call, and a button that repeats it. Empty if the arguments were not stored.
 
+use cleave_protocol::api::calls::CallRequest;
+use cleave_protocol::api::rows::CallDetail;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::calls::CallRequest;
-use protocol::api::rows::CallDetail;
 
 use crate::app::api;
 use crate::app::components::{badges, prose};

@@ -1,10 +1,10 @@
 //! Sequence diagram: one lifeline per handler, grouped by node. Calls are numbered from top to bottom.
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::logs::{LogLine, LogQuery};
+use cleave_protocol::api::rows::Rows;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::logs::{LogLine, LogQuery};
-use protocol::api::rows::Rows;
 
 use super::chart::class;
 use super::state::TraceState;
@@ -30,7 +30,7 @@ const MESSAGE_HEIGHT: f64 = 27.0;
 const HEADER_HEIGHT: f64 = 62.0;
 
 /// Diagram, with the omitted calls.
-type SequenceView = (Sequence, Vec<protocol::SpanId>, u64);
+type SequenceView = (Sequence, Vec<cleave_protocol::SpanId>, u64);
 
 pub fn view(state: TraceState) -> AnyView {
     let drawing: RwSignal<FetchState<SequenceView>> = RwSignal::new(FetchState::Loading);
@@ -115,7 +115,7 @@ fn draw(state: TraceState, response: Rows, journal: &[LogLine]) -> SequenceView 
     (drawn, spans, total.saturating_sub(calls + hidden + 1))
 }
 
-fn diagram(state: TraceState, drawn: &Sequence, spans: &[protocol::SpanId], more: u64) -> AnyView {
+fn diagram(state: TraceState, drawn: &Sequence, spans: &[cleave_protocol::SpanId], more: u64) -> AnyView {
     let distance =
         (WIDTH / drawn.lifelines.len().max(1) as f64).clamp(LIFELINE_SPACING_MIN, LIFELINE_SPACING);
     let width = drawn.lifelines.len() as f64 * distance + 20.0;
@@ -170,7 +170,7 @@ fn diagram(state: TraceState, drawn: &Sequence, spans: &[protocol::SpanId], more
 fn arrow(
     state: TraceState,
     message: &Message,
-    spans: &[protocol::SpanId],
+    spans: &[cleave_protocol::SpanId],
     (from, to): (f64, f64),
     y: f64,
 ) -> AnyView {

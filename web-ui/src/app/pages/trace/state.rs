@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_protocol::api::rows::TraceHead;
+use cleave_protocol::{SpanId, TraceId};
 use leptos::prelude::*;
-use protocol::api::rows::TraceHead;
-use protocol::{SpanId, TraceId};
 
 use super::chart::Chart;
 use crate::app::live::FetchState;

@@ -1,9 +1,9 @@
 //! Toolbar of the trace page: view, zoom, levels, focus, search and comparison.
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::traces::TraceSummary;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::traces::TraceSummary;
 
 use super::chart::Chart;
 use super::find::{self, SpanSearch};

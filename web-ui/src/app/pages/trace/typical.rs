@@ -2,11 +2,11 @@
 //!
 //! A late response is never shown for another function. An error affects only this part of the page.
 
+use cleave_protocol::Transport;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::traces::{StepsQuery, TypicalSteps};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::Transport;
-use protocol::api::endpoints;
-use protocol::api::traces::{StepsQuery, TypicalSteps};
 
 use crate::app::api;
 use crate::app::live::FetchState;

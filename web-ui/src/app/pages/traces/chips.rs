@@ -1,7 +1,7 @@
 //! Active filters. A click removes a filter.
 
+use cleave_protocol::api::traces::TraceQuery;
 use leptos::prelude::*;
-use protocol::api::traces::TraceQuery;
 
 use super::{TracesState, time_context};
 use crate::filters::{Filter, chips, with_filter};

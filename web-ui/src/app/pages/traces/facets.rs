@@ -2,9 +2,9 @@
 //!
 //! Counts are updated in place. The order of the values stays the same during a search.
 
+use cleave_protocol::api::facets::{Facet, Facets};
+use cleave_protocol::{EdgeName, HandlerName};
 use leptos::prelude::*;
-use protocol::api::facets::{Facet, Facets};
-use protocol::{EdgeName, HandlerName};
 
 use super::TracesState;
 use crate::app::live::live;

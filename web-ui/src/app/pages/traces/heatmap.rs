@@ -9,10 +9,10 @@ mod legend;
 
 use std::sync::Arc;
 
+use cleave_protocol::api::heatmap::Heatmap;
 use leptos::ev;
 use leptos::html;
 use leptos::prelude::*;
-use protocol::api::heatmap::Heatmap;
 use web_sys::{KeyboardEvent, PointerEvent};
 
 use super::{TracesState, time_context};

@@ -3,10 +3,10 @@
 //! A list of 10,000 rows scrolls as fast as one of 20. Screen readers get the index of each row. The keyboard focus
 //! also reaches rows that have no element yet. Older traces are fetched before the end is reached.
 
+use cleave_protocol::TraceId;
 use leptos::ev;
 use leptos::html;
 use leptos::prelude::*;
-use protocol::TraceId;
 use wasm_bindgen::JsCast;
 
 use super::TracesState;

@@ -11,7 +11,7 @@ use super::TracesState;
 use crate::app::live::live;
 use crate::app::while_shown;
 use crate::format;
-use protocol::api::traces::{TraceQuery, TraceSort};
+use cleave_protocol::api::traces::{TraceQuery, TraceSort};
 
 /// Scroll distance that pauses the list, in px.
 const SCROLL_THRESHOLD: f64 = 48.0;

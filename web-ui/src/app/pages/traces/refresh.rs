@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::problem::Problem;
+use cleave_protocol::api::search::SearchResult;
+use cleave_protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::problem::Problem;
-use protocol::api::search::SearchResult;
-use protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
 
 use super::live_tail::Pause;
 use super::{PAGE_SIZE, TracesState};

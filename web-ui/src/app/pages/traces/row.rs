@@ -1,7 +1,7 @@
 //! Table row of a trace.
 
+use cleave_protocol::api::traces::TraceSummary;
 use leptos::prelude::*;
-use protocol::api::traces::TraceSummary;
 
 use crate::app::live::live;
 use crate::app::shell;
@@ -69,7 +69,7 @@ pub fn cells(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
 /// Returns the error of a trace, or the number of its failed spans.
 fn error_text(trace: &TraceSummary) -> Option<String> {
     match (&trace.error, trace.errors) {
-        (Some(error), _) => Some(protocol::readable::readable(error)),
+        (Some(error), _) => Some(cleave_protocol::readable::readable(error)),
         (None, 0) => None,
         (None, errors) => Some(format!(
             "{} failed",

@@ -2,10 +2,10 @@
 //!
 //! A third selection replaces the second. The selection does not depend on the list's content.
 
+use cleave_protocol::TraceId;
+use cleave_protocol::api::search::SearchCoverage;
+use cleave_protocol::api::traces::{TraceQuery, TraceSort, TraceSummary};
 use leptos::prelude::*;
-use protocol::TraceId;
-use protocol::api::search::SearchCoverage;
-use protocol::api::traces::{TraceQuery, TraceSort, TraceSummary};
 
 use super::{TracesState, live_tail};
 use crate::app::optional::OptionalSignal;

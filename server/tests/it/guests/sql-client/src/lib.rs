@@ -28,8 +28,8 @@ mod component {
             "../../../../../handlers/wit",
             "../../../../templates/deps/spin-sqlite",
             "../../../../templates/deps/spin-postgres",
-            "../../../../runtime/wit/fermyon-spin-2.wit",
-            "../../../../runtime/wit/spin-postgres-3.wit",
+            "../../../../crates/runtime/wit/fermyon-spin-2.wit",
+            "../../../../crates/runtime/wit/spin-postgres-3.wit",
         ],
         generate_all,
     });

@@ -2,8 +2,8 @@
 //!
 //! The participants count calls, messages and writes. The server measures the time until the answer.
 
+use cleave_protocol::TraceId;
 use leptos::prelude::*;
-use protocol::TraceId;
 use serde::Deserialize as _;
 use serde_json::json;
 

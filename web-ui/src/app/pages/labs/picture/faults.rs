@@ -1,10 +1,10 @@
 //! Faults and values that the user gives to participants in the picture. They act on the running lab, also during a replay.
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::faults::HandlerFault;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::HandlerName;
-use protocol::api::endpoints;
-use protocol::api::faults::HandlerFault;
 use serde_json::json;
 
 use super::super::actions;

@@ -4,11 +4,11 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::logs::{LINES_MAX, LogPage, LogQuery};
+use cleave_protocol::log_record::LogRecord;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::logs::{LINES_MAX, LogPage, LogQuery};
-use protocol::log_record::LogRecord;
 
 use super::Player;
 use crate::app::api;

@@ -2,10 +2,10 @@
 //!
 //! Touch input scrolls and never drags. A click stays a click.
 
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::map::{MapLayout, Rect};
 use leptos::ev::PointerEvent;
 use leptos::prelude::*;
-use protocol::HandlerName;
-use protocol::api::map::{MapLayout, Rect};
 use wasm_bindgen::JsCast;
 
 use super::super::placement_change::DragState;

@@ -1,9 +1,9 @@
 //! Lines between the boxes, with their labels, and the same edges as a list. The lines are rebuilt when the layout
 //! changes; the labels are updated in place.
 
+use cleave_protocol::api::map::MapLine;
+use cleave_protocol::{HandlerName, Transport};
 use leptos::prelude::*;
-use protocol::api::map::MapLine;
-use protocol::{HandlerName, Transport};
 
 use super::super::MapState;
 use super::super::links::MapLink;

@@ -1,7 +1,7 @@
 //! Boxes of databases, gRPC services and TCP servers. They are on no node, so they cannot be dragged. Each opens the side panel.
 
+use cleave_protocol::HandlerName;
 use leptos::prelude::*;
-use protocol::HandlerName;
 
 use super::super::{MapState, side_panel};
 use super::{handler_rect, names, placed};

@@ -1,7 +1,7 @@
 //! Box around the nodes of one machine, if they run on several.
 
+use cleave_protocol::MachineName;
 use leptos::prelude::*;
-use protocol::MachineName;
 
 use super::super::MapState;
 use super::placed;

@@ -1,9 +1,9 @@
 //! Box of a node, with its state and usage, live or at the selected moment.
 
+use cleave_protocol::NodeName;
+use cleave_protocol::api::history::NodeChange;
+use cleave_protocol::api::nodes::Node;
 use leptos::prelude::*;
-use protocol::NodeName;
-use protocol::api::history::NodeChange;
-use protocol::api::nodes::Node;
 
 use super::super::MapState;
 use super::{node_rect, placed};

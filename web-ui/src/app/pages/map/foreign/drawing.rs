@@ -2,15 +2,15 @@
 //!
 //! A foreign box has a dashed border, and its caption says what it is. `crate::foreign::diagram` decides what is drawn.
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::foreign_edges::EdgeEndKind;
+use cleave_protocol::api::map::{HandlerBox, MapGraph, MapLayout, MapLine, Rect};
+use cleave_protocol::api::predictions::Prediction;
+use cleave_protocol::api::traces::TraceQuery;
+use cleave_protocol::{HandlerName, NodeName};
 use leptos::html;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::endpoints;
-use protocol::api::foreign_edges::EdgeEndKind;
-use protocol::api::map::{HandlerBox, MapGraph, MapLayout, MapLine, Rect};
-use protocol::api::predictions::Prediction;
-use protocol::api::traces::TraceQuery;
-use protocol::{HandlerName, NodeName};
 
 use super::super::drawing::drag::{DragArea, HandlerDrag};
 use super::super::drawing::{box_rect, node_rect, placed, tip, track_width};

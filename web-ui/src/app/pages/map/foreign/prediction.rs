@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use cleave_protocol::TraceId;
+use cleave_protocol::api::predictions::{PredictedOperation, Prediction, RankedBoundary};
 use leptos::prelude::*;
-use protocol::TraceId;
-use protocol::api::predictions::{PredictedOperation, Prediction, RankedBoundary};
 
 use super::ForeignState;
 use crate::app::api;

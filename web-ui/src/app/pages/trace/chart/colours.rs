@@ -6,8 +6,8 @@
 use std::cell::Cell;
 use std::collections::HashMap;
 
+use cleave_protocol::HandlerName;
 use leptos::prelude::*;
-use protocol::HandlerName;
 use wasm_bindgen::JsCast;
 use web_sys::HtmlElement;
 

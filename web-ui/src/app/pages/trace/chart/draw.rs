@@ -1,6 +1,6 @@
 //! Drawing of the waterfall: axis, grid, bars, labels and the critical path.
 
-use protocol::api::rows::RowBar;
+use cleave_protocol::api::rows::RowBar;
 
 use super::canvas::{CHAR_WIDTH, Canvas, TextStyle};
 use super::colours::Colours;

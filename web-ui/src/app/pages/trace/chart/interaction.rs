@@ -317,7 +317,7 @@ impl Chart {
     }
 
     /// Handles a click on a row or its fold button.
-    fn handle_click(&mut self, event: &MouseEvent) -> Option<protocol::SpanId> {
+    fn handle_click(&mut self, event: &MouseEvent) -> Option<cleave_protocol::SpanId> {
         let place = self.row_at(f64::from(event.client_y()))?;
         let target = event
             .target()
@@ -337,7 +337,7 @@ impl Chart {
     }
 
     /// Selects a row. A row that stands for several calls is expanded.
-    fn select_row(&mut self, place: u64) -> Option<protocol::SpanId> {
+    fn select_row(&mut self, place: u64) -> Option<cleave_protocol::SpanId> {
         let key = self.rows.get(place)?.row.key;
         if key.repeats {
             self.toggle_fold(place);
@@ -386,7 +386,7 @@ impl Chart {
     }
 
     /// Returns the span of the row after the selected one, or before it.
-    pub fn adjacent_span(&self, forward: bool) -> Option<protocol::SpanId> {
+    pub fn adjacent_span(&self, forward: bool) -> Option<cleave_protocol::SpanId> {
         let chosen = self.state.and_then(|state| state.selected.get_untracked());
         let at = chosen
             .and_then(|span| self.rows.find(span))

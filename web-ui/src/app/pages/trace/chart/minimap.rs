@@ -3,8 +3,8 @@
 //! The runs are drawn once, and again only when the data, the colours or the width change. Zooming and panning copy
 //! that image and dim the rest.
 
+use cleave_protocol::api::rows::Overview;
 use leptos::prelude::*;
-use protocol::api::rows::Overview;
 use wasm_bindgen::JsCast;
 use web_sys::HtmlCanvasElement;
 

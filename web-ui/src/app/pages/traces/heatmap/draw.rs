@@ -1,7 +1,7 @@
 //! Drawing of the heat map: cells, axes and the latency distribution. Cells with errors have their own colour and are
 //! hatched.
 
-use protocol::api::heatmap::Heatmap;
+use cleave_protocol::api::heatmap::Heatmap;
 
 use super::super::time_context;
 use crate::app::pages::trace::{CHAR_WIDTH, Canvas, Colours, TextStyle};

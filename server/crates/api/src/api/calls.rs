@@ -1,0 +1,296 @@
+//! `call/{interface}/{function}`: calls a function. The call is sampled if the request does not forbid it, has the
+//! caller `cli` and is never queued.
+//!
+//! The slash in an interface name can be written as it is or as `%2F`. Instead of the interface, the path can have a
+//! handler that exports only one function of this name.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::Json;
+use axum::extract::Request;
+use cleave_call::api_cpu;
+use cleave_call::dispatch::{Call, Dispatch};
+use cleave_call::json;
+use cleave_call::telemetry::{OpenSpan, redact_error, redact_json};
+use cleave_protocol::api::Page;
+use cleave_protocol::api::calls::{CallReply, CallRequest, ProtoFile};
+use cleave_protocol::api::handlers::Export;
+use cleave_protocol::{
+    CallError, HandlerName, InterfaceName, SpanKind, SpanStatus, TraceContext, TraceId, did_you_mean,
+};
+use serde_json::Value;
+
+use serde_json::value::RawValue;
+
+use super::extract::{FunctionParam, parse_json, read_json};
+use super::handlers::handler_not_found;
+use super::{AppState, JsonResult, single_page};
+use crate::Context;
+use cleave_ingress::CallableFunction;
+use cleave_ingress::error::Failure;
+
+/// Default and maximum timeout of a call.
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
+const TIMEOUT_MAX: Duration = Duration::from_secs(300);
+
+pub(super) async fn call(
+    app: AppState,
+    FunctionParam { interface, function }: FunctionParam,
+    request: Request,
+) -> JsonResult<CallReply> {
+    // The arguments stay text, so their number needs no limit.
+    let request: CallRequest<Option<Box<RawValue>>> = parse_json(read_json(request).await?.as_bytes())?;
+    let function = find_remotable(&app, &interface, &function)?;
+    let timeout = timeout(&request)?;
+    let args = json::encode_arguments(&function.ty, &request.args)
+        .map_err(|error| Failure::from_json_error(&error, "/args"))?;
+    let mut head = app.sampler.sample_manual();
+    head.sampled &= request.sampled.unwrap_or(true);
+    // A call with the trace of a queue's attempt would write in the transaction of that attempt.
+    let is_free = |trace_id: &TraceId| !app.queues.transactions().contains(*trace_id);
+    head.trace_id = request.trace_id.filter(is_free).unwrap_or(head.trace_id);
+    let began = Instant::now();
+    let call = Call {
+        caller: HandlerName::cli(),
+        handler: Some(function.handler.clone()),
+        function: Arc::clone(&function.path),
+        type_hash: None,
+        args,
+        deadline: began + timeout,
+        trace: head,
+        hop: 0,
+        lift_ns: 0,
+        body: None,
+    };
+    let result = dispatch_call(&app, call, &function).await;
+    let duration_ns = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
+    let result = result.map_err(|failure| failure.with_trace_id(head.trace_id))?;
+    Ok(Json(CallReply {
+        result,
+        trace_id: head.trace_id,
+        duration_ns,
+    }))
+}
+
+pub(super) async fn protos(app: AppState) -> Json<Page<ProtoFile>> {
+    let api = app.home.public_api();
+    let is_served = |name: &str| {
+        api.services()
+            .any(|(_, service)| service.parent_file().name() == name)
+    };
+    let files = api
+        .generated
+        .clone()
+        .into_iter()
+        .filter(|(name, _)| is_served(name));
+    single_page(files.map(|(name, text)| ProtoFile { name, text }).collect())
+}
+
+async fn dispatch_call(
+    context: &Context,
+    mut call: Call,
+    function: &CallableFunction,
+) -> Result<Value, Failure> {
+    let mut span = open_span(context, &call.trace, function);
+    if let Some(span) = &span {
+        call.trace = span.context();
+    }
+    let reply = api_cpu::exclude(async { context.router.dispatch(call).await }).await;
+    if let Some(span) = &mut span {
+        span.span_mut().status = match &reply {
+            Ok(reply) if reply.is_err => SpanStatus::Err,
+            Ok(_) => SpanStatus::Ok,
+            Err(error) => failed_status(error),
+        };
+    }
+    let secrets = context.recorder.secrets();
+    let mut reply = reply.map_err(|error| Failure::from_call_error(&redact_error(secrets, error)))?;
+    // The span of the call must end before the root span.
+    drop(reply.span.take());
+    drop(span);
+    let mut result = json::decode_result(&function.ty, &reply.value).map_err(|error| {
+        Failure::bad_gateway(format!(
+            "`{}` returned a value of another type: {error}",
+            function.path
+        ))
+    })?;
+    // Other results are the data that the caller has asked for.
+    if reply.is_err {
+        redact_json(secrets, &mut result);
+    }
+    Ok(result)
+}
+
+fn failed_status(error: &CallError) -> SpanStatus {
+    SpanStatus::Failed {
+        code: error.code,
+        message: error.message.clone(),
+    }
+}
+
+fn open_span(context: &Context, head: &TraceContext, function: &CallableFunction) -> Option<OpenSpan> {
+    let name = Arc::from(format!("call {}", function.path));
+    OpenSpan::begin_root(
+        &context.recorder,
+        head,
+        SpanKind::Internal,
+        &HandlerName::cli(),
+        &name,
+    )
+}
+
+fn timeout<Args>(request: &CallRequest<Args>) -> Result<Duration, Failure> {
+    let timeout = request.timeout_ms.map_or(TIMEOUT_DEFAULT, Duration::from_millis);
+    if timeout.is_zero() || timeout > TIMEOUT_MAX {
+        let detail = format!(
+            "`timeout_ms` is {}; write 1 to {}",
+            timeout.as_millis(),
+            TIMEOUT_MAX.as_millis()
+        );
+        return Err(Failure::invalid(detail).with_pointer("/timeout_ms"));
+    }
+    Ok(timeout)
+}
+
+/// Finds a function whose values can leave the process.
+pub(super) fn find_remotable(
+    context: &Context,
+    text: &str,
+    function: &str,
+) -> Result<CallableFunction, Failure> {
+    let function = find_function(context, text, function)?;
+    if let Some(obstacle) = function.ty.remote_call_obstacle() {
+        let detail = format!(
+            "`{}` uses a {obstacle}, which cannot be sent to another process",
+            function.path
+        );
+        return Err(Failure::not_remotable(detail));
+    }
+    Ok(function)
+}
+
+/// Finds the function of `[HANDLER@]INTERFACE` or `HANDLER`. The `@` of a handler is before the slash, the `@` of a
+/// version after it.
+pub(super) fn find_function(
+    context: &Context,
+    text: &str,
+    function: &str,
+) -> Result<CallableFunction, Failure> {
+    if !text.contains([':', '/']) {
+        let handler = HandlerName::parse(text).map_err(Failure::invalid)?;
+        return find_in_handler(context, &handler, function);
+    }
+    let slash = text.find('/').unwrap_or(text.len());
+    let (handler, interface) = match text[..slash].split_once('@') {
+        Some((handler, _)) => (Some(handler), &text[handler.len() + 1..]),
+        None => (None, text),
+    };
+    let handler = handler
+        .map(HandlerName::parse)
+        .transpose()
+        .map_err(Failure::invalid)?;
+    let interface = InterfaceName::parse(interface).map_err(Failure::invalid)?;
+    let found = context.home.function(handler.as_ref(), &interface, function);
+    found.ok_or_else(|| {
+        Failure::not_found(suggest_alternatives(
+            context,
+            handler.as_ref(),
+            &interface,
+            function,
+        ))
+    })
+}
+
+/// Finds a function in all interfaces that a handler exports.
+fn find_in_handler(
+    context: &Context,
+    name: &HandlerName,
+    function: &str,
+) -> Result<CallableFunction, Failure> {
+    let handlers = context.home.handlers();
+    let handler = handlers.iter().find(|known| known.name == *name);
+    let exports = &handler.ok_or_else(|| handler_not_found(context, name))?.exports;
+    let matches = exports.iter().filter(|export| has_function(export, function));
+    match matches.collect::<Vec<_>>().as_slice() {
+        [] => {
+            let functions: Vec<&str> = exports
+                .iter()
+                .flat_map(|export| &export.functions)
+                .map(|known| known.name.as_str())
+                .collect();
+            let hint = did_you_mean(function, functions.iter().copied());
+            Err(Failure::not_found(format!(
+                "`{name}` has no function `{function}`; see `cleave handler ls`{hint}"
+            )))
+        }
+        [export] => {
+            let found = context.home.function(Some(name), &export.interface, function);
+            found.ok_or_else(|| handler_not_found(context, name))
+        }
+        [export, other, ..] => Err(Failure::invalid(format!(
+            "`{name}` has `{function}` in `{}` and `{}`; write `{name}@{}`",
+            export.interface, other.interface, export.interface
+        ))),
+    }
+}
+
+fn has_function(export: &Export, function: &str) -> bool {
+    export.functions.iter().any(|known| known.name == function)
+}
+
+/// Describes why a function was not found, with similar or available names.
+fn suggest_alternatives(
+    context: &Context,
+    handler: Option<&HandlerName>,
+    interface: &InterfaceName,
+    function: &str,
+) -> String {
+    let handlers = context.home.handlers();
+    if let Some(name) = handler
+        && !handlers.iter().any(|known| known.name == *name)
+    {
+        let hint = did_you_mean(name.as_str(), handlers.iter().map(|known| known.name.as_str()));
+        return format!("there is no handler `{name}`; see `cleave handler ls`{hint}");
+    }
+    let of = handlers
+        .iter()
+        .filter(|known| handler.is_none_or(|name| known.name == *name));
+    let exports: Vec<_> = of.flat_map(|known| &known.exports).collect();
+    let same: Vec<_> = exports
+        .iter()
+        .filter(|export| export.interface.unversioned() == interface.unversioned())
+        .collect();
+    let others: Vec<_> = same
+        .iter()
+        .filter(|export| has_function(export, function))
+        .map(|export| format!("`{}`", export.interface))
+        .collect();
+    if !others.is_empty() {
+        // The function exists only in incompatible versions of the interface.
+        return format!(
+            "no handler exports `{interface}`; `{function}` is available in {}",
+            others.join(", ")
+        );
+    }
+    let functions: Vec<&str> = same
+        .iter()
+        .flat_map(|export| &export.functions)
+        .map(|known| known.name.as_str())
+        .collect();
+    if !functions.is_empty() {
+        let hint = did_you_mean(function, functions.iter().copied());
+        return format!(
+            "`{interface}` has no function `{function}`; it has {}{hint}",
+            functions.join(", ")
+        );
+    }
+    let hint = did_you_mean(
+        interface.as_str(),
+        exports.iter().map(|export| export.interface.unversioned()),
+    );
+    match handler {
+        Some(name) => format!("`{name}` does not export `{interface}`{hint}"),
+        None => format!("no handler exports `{interface}`; see `cleave handler ls`{hint}"),
+    }
+}

@@ -1,0 +1,116 @@
+//! `edges/costs`: the cost report of all edges. The report of the newest requests is cached for all clients.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use cleave_ingress::blocking::run_blocking;
+use cleave_ingress::error::Failure;
+use cleave_protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery};
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::foreign_edges::ForeignEdgesQuery;
+use cleave_protocol::{HandlerName, edge_name};
+use cleave_router::edges::{EdgeKey, costs};
+use cleave_traces::RequestSample;
+use tokio::time::Instant;
+
+use super::extract::QueryParams;
+use super::{AppState, JsonResult};
+use crate::Context;
+use crate::edge_list::edge_list;
+
+/// Time for which a report is reused. The next one reads only the traces that are new.
+const CACHE_TTL: Duration = Duration::from_secs(2);
+/// Maximum time to wait for the newest spans. If the store is slower, the report goes without them.
+const WRITER_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) async fn show(
+    app: AppState,
+    QueryParams(query): QueryParams<EdgeCostsQuery>,
+) -> JsonResult<EdgeCosts> {
+    let EdgeCostsQuery { since, until } = query;
+    // This also checks the period.
+    let foreign = app
+        .foreign_edges
+        .get(&app, ForeignEdgesQuery { since, until })
+        .await?;
+    Ok(Json(EdgeCosts {
+        foreign: (!foreign.services.is_empty()).then_some(foreign),
+        ..Arc::unwrap_or_clone(of_handlers(&app, query).await?)
+    }))
+}
+
+async fn of_handlers(app: &AppState, query: EdgeCostsQuery) -> Result<Arc<EdgeCosts>, Failure> {
+    // One report is computed at a time.
+    let mut newest = app.cost_report.lock().await;
+    if query != EdgeCostsQuery::default() {
+        return Ok(Arc::new(compute_for_period(app, query).await?));
+    }
+    let placed_ms = app.edges.placed_since_unix_ns().div_ceil(1_000_000);
+    let fresh = newest
+        .as_ref()
+        .filter(|(computed, report)| computed.elapsed() < CACHE_TTL && report.now_unix_ms > placed_ms);
+    if let Some((_, report)) = fresh {
+        return Ok(Arc::clone(report));
+    }
+    let report = Arc::new(compute(app).await?);
+    *newest = Some((Instant::now(), Arc::clone(&report)));
+    Ok(report)
+}
+
+async fn compute(context: &Context) -> Result<EdgeCosts, Failure> {
+    // Read first, so that the report is older than a change of the placement that it may have missed.
+    let now_unix_ms = context.recorder.clock().now_ms();
+    let since_unix_ns = context.edges.placed_since_unix_ns();
+    let listed = edge_list(context).await;
+    // Spans are stored in batches. Without this, an edge that was just called would have calls, but no sample.
+    let _ = tokio::time::timeout(WRITER_TIMEOUT, context.traces.wait_for_writer()).await;
+    let requests = context.traces.request_samples(search_keys(&listed)).await?;
+    let costs = run_blocking(move || costs::cost_report(listed, &stored(requests), since_unix_ns)).await?;
+    Ok(EdgeCosts { now_unix_ms, ..costs })
+}
+
+/// Returns the name of each edge, with its callee if the name alone also stands for other edges. The index of the
+/// traces has no external callees.
+fn search_keys(edges: &[Edge]) -> Vec<(String, Option<HandlerName>)> {
+    let mut callees: BTreeMap<String, Vec<&HandlerName>> = BTreeMap::new();
+    for edge in edges {
+        let name = edge_name(&edge.caller, &edge.interface);
+        callees.entry(name).or_default().push(&edge.callee);
+    }
+    let keys = callees.iter().flat_map(|(name, callees)| {
+        let callees = callees
+            .iter()
+            .map(|callee| (callees.len() > 1 && !callee.is_external()).then(|| (*callee).clone()));
+        callees.map(|callee| (name.clone(), callee))
+    });
+    keys.collect()
+}
+
+async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<EdgeCosts, Failure> {
+    let listed = edge_list(context).await;
+    let requests = context
+        .traces
+        .requests_of_period(query.since, query.until)
+        .await?;
+    let report = run_blocking(move || costs::cost_report_for_period(listed, &stored(requests)));
+    let mut costs = report.await?;
+    for edge in &mut costs.edges {
+        let key = EdgeKey::new(&edge.caller, &edge.callee, &edge.interface);
+        edge.period_rate_per_s = context.edges.rate_between(&key, query.since, query.until);
+    }
+    costs.now_unix_ms = context.recorder.clock().now_ms();
+    Ok(costs)
+}
+
+fn stored(requests: Vec<RequestSample>) -> Vec<costs::Request> {
+    let convert = |request: RequestSample| costs::Request {
+        start_unix_ns: request.start_unix_ns,
+        duration_ns: request.duration_ns,
+        is_continuation: request.is_continuation,
+        calls: request.calls,
+        awaited: request.awaited,
+    };
+    requests.into_iter().map(convert).collect()
+}

@@ -1,0 +1,32 @@
+//! `edges`: call metrics of all edges, with the depth of their queues. `edges/delivery`: direct or queued calls.
+//! `edges/foreign`: the edges of other programs, from stored traces.
+
+use axum::Json;
+use cleave_ingress::error::Failure;
+use cleave_protocol::api::Page;
+use cleave_protocol::api::edges::{DeliveryChange, Edge};
+use cleave_protocol::api::foreign_edges::{ForeignEdges, ForeignEdgesQuery};
+use http::StatusCode;
+
+use super::extract::{JsonBody, QueryParams};
+use super::{AppState, JsonResult, single_page};
+use crate::edge_list::edge_list;
+
+pub(super) async fn list(app: AppState) -> Json<Page<Edge>> {
+    single_page(edge_list(&app).await)
+}
+
+pub(super) async fn foreign(
+    app: AppState,
+    QueryParams(query): QueryParams<ForeignEdgesQuery>,
+) -> JsonResult<ForeignEdges> {
+    app.foreign_edges.get(&app, query).await.map(Json)
+}
+
+pub(super) async fn set_delivery(
+    app: AppState,
+    JsonBody(DeliveryChange { edge, via }): JsonBody<DeliveryChange>,
+) -> Result<StatusCode, Failure> {
+    app.home.set_delivery(&edge, via)?;
+    Ok(StatusCode::NO_CONTENT)
+}

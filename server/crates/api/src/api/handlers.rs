@@ -1,0 +1,76 @@
+//! `handlers`, `handlers/{name}`, and restarting, stopping and starting a handler.
+
+use axum::Json;
+use cleave_ingress::error::Failure;
+use cleave_protocol::api::Page;
+use cleave_protocol::api::handlers::{Handler, HandlerAction, HandlerDetail};
+use cleave_protocol::{HandlerName, did_you_mean};
+use http::StatusCode;
+
+use super::extract::{EmptyBody, JsonBody, PathParam, WasmBody};
+use super::{AppState, JsonResult, single_page};
+use crate::Context;
+
+pub(super) async fn list(app: AppState) -> Json<Page<Handler>> {
+    single_page(app.home.handlers())
+}
+
+pub(super) async fn show(
+    app: AppState,
+    PathParam(name): PathParam<HandlerName>,
+) -> JsonResult<HandlerDetail> {
+    find_handler(&app, &name).map(Json)
+}
+
+pub(super) async fn put(
+    app: AppState,
+    PathParam(name): PathParam<HandlerName>,
+    WasmBody(bytes): WasmBody,
+) -> JsonResult<Handler> {
+    Ok(Json(app.home.put_handler(name, bytes).await?))
+}
+
+pub(super) async fn delete(
+    app: AppState,
+    PathParam(name): PathParam<HandlerName>,
+) -> Result<StatusCode, Failure> {
+    if app.home.delete_handler(name.clone()).await? {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(handler_not_found(&app, &name))
+    }
+}
+
+pub(super) fn control(
+    action: HandlerAction,
+    app: AppState,
+    PathParam(name): PathParam<HandlerName>,
+    _: JsonBody<EmptyBody>,
+) -> Result<StatusCode, Failure> {
+    match app.home.control_handler(&name, action)? {
+        true => Ok(StatusCode::NO_CONTENT),
+        false if app.home.handler(&name).is_none() => Err(handler_not_found(&app, &name)),
+        false => Err(Failure::invalid(format!(
+            "`{name}` is not in service, so it cannot {}; see `cleave handler ls`",
+            action.as_str()
+        ))),
+    }
+}
+
+/// Returns a handler, or 404 if it does not exist.
+pub(super) fn find_handler(app: &AppState, name: &HandlerName) -> Result<HandlerDetail, Failure> {
+    app.home.handler(name).ok_or_else(|| handler_not_found(app, name))
+}
+
+pub(super) fn handler_not_found(context: &Context, name: &HandlerName) -> Failure {
+    if name.is_external() {
+        return Failure::not_found(format!(
+            "`{name}` is a database or a server, not a handler; name a handler that calls it, see `cleave edge ls`"
+        ));
+    }
+    let handlers = context.home.handlers();
+    let hint = did_you_mean(name.as_str(), handlers.iter().map(|known| known.name.as_str()));
+    Failure::not_found(format!(
+        "there is no handler `{name}`; see `cleave handler ls`{hint}"
+    ))
+}

@@ -1,0 +1,99 @@
+//! `load-tests` and `load-runs`: starts load tests, and lists and shows stored runs.
+
+use axum::Json;
+use axum::response::{Html, IntoResponse, Response};
+use cleave_ingress::blocking::run_blocking;
+use cleave_ingress::error::Failure;
+use cleave_protocol::api::Page;
+use cleave_protocol::api::load_runs::{LoadDiff, LoadDiffQuery, LoadRun};
+use cleave_protocol::api::load_tests::{LoadSummary, LoadTest, LoadTestRequest, LoadTestStatus};
+use http::StatusCode;
+use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+
+use super::extract::{JsonBody, PathParam, QueryParams};
+use super::{AppState, JsonResult, single_page};
+use crate::load_tests::{Error, LoadTests};
+use crate::request_guard::APPLICATION_JSON;
+
+/// Policy of a report. It has inline styles, but no scripts. Only pages of this server may embed it.
+const REPORT_CONTENT_SECURITY: &str =
+    "default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'self'";
+
+pub(super) async fn current(app: AppState) -> Json<LoadTestStatus> {
+    let tests = &app.load_tests;
+    let file = tests.scenario_file();
+    Json(LoadTestStatus {
+        test: tests.current(),
+        has_scenario: file.is_some(),
+        scenario_file: file.map(|file| file.display().to_string()),
+    })
+}
+
+pub(super) async fn start(
+    app: AppState,
+    JsonBody(request): JsonBody<LoadTestRequest>,
+) -> Result<(StatusCode, Json<LoadTest>), Failure> {
+    let started = app.load_tests.start(&request)?;
+    Ok((StatusCode::ACCEPTED, Json(started)))
+}
+
+pub(super) async fn stop(app: AppState) -> Result<StatusCode, Failure> {
+    if app.load_tests.stop() {
+        Ok(StatusCode::ACCEPTED)
+    } else {
+        Err(Failure::not_found("no load test is running"))
+    }
+}
+
+pub(super) async fn runs(app: AppState) -> JsonResult<Page<LoadRun>> {
+    read(app, LoadTests::runs).await.map(single_page)
+}
+
+pub(super) async fn run(app: AppState, PathParam(id): PathParam<u32>) -> Result<Response, Failure> {
+    let json = read(app, move |tests| Ok(tests.report(id)?.to_json())).await?;
+    Ok(([(CONTENT_TYPE, APPLICATION_JSON)], json).into_response())
+}
+
+pub(super) async fn remove(app: AppState, PathParam(id): PathParam<u32>) -> Result<StatusCode, Failure> {
+    read(app, move |tests| tests.remove(id)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn summary(app: AppState, PathParam(id): PathParam<u32>) -> JsonResult<LoadSummary> {
+    read(app, move |tests| Ok(tests.report(id)?.summary()))
+        .await
+        .map(Json)
+}
+
+pub(super) async fn diff(
+    app: AppState,
+    PathParam(id): PathParam<u32>,
+    QueryParams(LoadDiffQuery { baseline }): QueryParams<LoadDiffQuery>,
+) -> JsonResult<LoadDiff> {
+    read(app, move |tests| tests.diff(id, baseline)).await.map(Json)
+}
+
+pub(super) async fn report(app: AppState, PathParam(id): PathParam<u32>) -> Result<Response, Failure> {
+    read(app, move |tests| Ok(tests.report(id)?.to_document().to_html()))
+        .await
+        .map(report_page)
+}
+
+pub(super) async fn last_report(app: AppState) -> Result<Response, Failure> {
+    let page = read(app, LoadTests::last_page).await?;
+    page.map(report_page).ok_or_else(|| {
+        Failure::not_found("the last load test has no report of its own; `cleave load ls` lists stored runs")
+    })
+}
+
+fn report_page(page: String) -> Response {
+    ([(CONTENT_SECURITY_POLICY, REPORT_CONTENT_SECURITY)], Html(page)).into_response()
+}
+
+/// Reads stored runs outside the async threads.
+async fn read<T: Send + 'static>(
+    app: AppState,
+    read: impl FnOnce(&LoadTests) -> Result<T, Error> + Send + 'static,
+) -> Result<T, Failure> {
+    Ok(run_blocking(move || read(&app.load_tests)).await??)
+}

@@ -1,0 +1,119 @@
+//! `machines`, `machines/{name}`, `machines/{name}/draining`, `machine-tokens` and `machine-tokens/{id}`: the machines
+//! of the cluster, and the tokens with which others can join.
+
+use axum::Json;
+use cleave_ingress::error::Failure;
+use cleave_placement::cluster::{ClusterData, Role, TokenRecord};
+use cleave_protocol::MachineName;
+use cleave_protocol::api::Page;
+use cleave_protocol::api::machines::{CreatedMachineToken, Draining, Machine, MachineToken, NewMachineToken};
+use http::StatusCode;
+
+use super::extract::{JsonBody, PathParam};
+use super::{AppState, JsonResult, single_page};
+use crate::MachineApi;
+
+/// Maximum length of the note for a token, in bytes.
+const NAME_BYTES_MAX: usize = 100;
+
+pub(super) async fn list(app: AppState) -> Json<Page<Machine>> {
+    let machines = app.machines.as_ref();
+    single_page(machines.map_or_else(Vec::new, |machines| machines.list()))
+}
+
+pub(super) async fn set_draining(
+    app: AppState,
+    PathParam(name): PathParam<MachineName>,
+    JsonBody(request): JsonBody<Draining>,
+) -> JsonResult<Draining> {
+    let machines = cluster(&app)?;
+    require_remote(&name, "cannot be drained; stop it with Ctrl-C in its terminal")?;
+    let change = |data: &mut ClusterData| {
+        let Some(machine) = data.machines.get_mut(&name) else {
+            return Ok(false);
+        };
+        machine.draining = request.draining;
+        Ok(true)
+    };
+    if machines.store().update(change).await? {
+        Ok(Json(request))
+    } else {
+        Err(machine_not_found(&name, &machines.list()))
+    }
+}
+
+pub(super) async fn remove(
+    app: AppState,
+    PathParam(name): PathParam<MachineName>,
+) -> Result<StatusCode, Failure> {
+    let machines = cluster(&app)?;
+    require_remote(&name, "cannot be removed from its own cluster")?;
+    let change = |data: &mut ClusterData| Ok(data.machines.remove(&name).is_some());
+    if machines.store().update(change).await? {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(machine_not_found(&name, &machines.list()))
+    }
+}
+
+pub(super) async fn tokens(app: AppState) -> Json<Page<MachineToken>> {
+    let Some(machines) = &app.machines else {
+        return single_page(Vec::new());
+    };
+    let data = machines.store().data();
+    let now_ms = app.recorder.clock().reread().now_ms();
+    let is_listed = |token: &&TokenRecord| token.role == Role::Machine && token.check(now_ms).is_ok();
+    let tokens = data.tokens.iter().filter(is_listed).map(|token| MachineToken {
+        id: token.id.clone(),
+        name: token.name.clone(),
+        expires_unix_ms: token.expires_unix_ms,
+        uses: token.uses,
+    });
+    single_page(tokens.collect())
+}
+
+pub(super) async fn create_token(
+    app: AppState,
+    JsonBody(request): JsonBody<NewMachineToken>,
+) -> Result<(StatusCode, Json<CreatedMachineToken>), Failure> {
+    if request.name.len() > NAME_BYTES_MAX {
+        let detail = format!("the name of a token has at most {NAME_BYTES_MAX} bytes");
+        return Err(Failure::invalid(detail).with_pointer("/name"));
+    }
+    let created = cluster(&app)?.create_token(request).await?;
+    Ok((StatusCode::CREATED, Json(created)))
+}
+
+pub(super) async fn revoke_token(
+    app: AppState,
+    PathParam(id): PathParam<String>,
+) -> Result<StatusCode, Failure> {
+    let store = cluster(&app)?.store();
+    if store.revoke_token(&id, |role| role == Role::Machine).await? {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(Failure::not_found(format!(
+            "there is no token `{id}`; see `cleave machine token ls`"
+        )))
+    }
+}
+
+fn cluster(app: &AppState) -> Result<&dyn MachineApi, Failure> {
+    let detail = "this node has no cluster; start it with `cleave up --listen IP:7443`";
+    app.machines.as_deref().ok_or_else(|| Failure::no_cluster(detail))
+}
+
+fn require_remote(name: &MachineName, reason: &str) -> Result<(), Failure> {
+    if *name == MachineName::home() {
+        return Err(Failure::invalid(format!("the machine of the home node {reason}")));
+    }
+    Ok(())
+}
+
+fn machine_not_found(name: &MachineName, known: &[Machine]) -> Failure {
+    let hint =
+        cleave_protocol::did_you_mean(name.as_str(), known.iter().map(|machine| machine.name.as_str()));
+    Failure::not_found(format!(
+        "there is no machine `{name}`; see `cleave machine ls`{hint}"
+    ))
+}

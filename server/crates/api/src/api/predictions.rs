@@ -1,0 +1,49 @@
+//! `predictions`: what merging or splitting foreign services would do, from their stored traces. It changes nothing.
+
+use std::sync::Arc;
+
+use axum::Json;
+use cleave_ingress::blocking::run_blocking;
+use cleave_ingress::error::Failure;
+use cleave_load_predict::boundaries::SpanSet;
+use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
+use cleave_protocol::format::count;
+
+use super::extract::JsonBody;
+use super::{AppState, JsonResult};
+
+/// Maximum number of traces and of spans in one prediction. They limit its time and its memory.
+const TRACES_MAX: u32 = 5_000;
+const SPANS_MAX: usize = 200_000;
+
+pub(super) async fn predict(
+    app: AppState,
+    JsonBody(request): JsonBody<PredictionRequest>,
+) -> JsonResult<Prediction> {
+    let PredictionRequest { since, until, .. } = request;
+    let mut spans = SpanSet::new(&request).map_err(Failure::invalid)?;
+    let turn = Arc::clone(&app.predicting).lock_owned().await;
+    let found = app
+        .traces
+        .foreign_traces(since, until, TRACES_MAX, SPANS_MAX)
+        .await?;
+    let read = found.traces.len() as u64;
+    let stored = found.stored;
+    let predicted = run_blocking(move || {
+        // The work goes on if the client disconnects, so the turn ends only with it.
+        let _turn = turn;
+        for trace in found.traces {
+            spans.add(&trace);
+        }
+        spans.predict()
+    });
+    let mut prediction = predicted.await?.map_err(Failure::invalid)?;
+    if read < stored {
+        prediction.notes.push(format!(
+            "This is an even sample of {} of the {} stored traces. `cleave predict --traces` reads all traces of files.",
+            count(read),
+            count(stored)
+        ));
+    }
+    Ok(Json(prediction))
+}

@@ -1,0 +1,106 @@
+//! `queues/{name}/messages/count`, `retry` and `delete`: operations on selected messages.
+//!
+//! The deprecated paths differ only in the type `B` of their body.
+
+use axum::Json;
+use cleave_ingress::error::Failure;
+use cleave_protocol::QueueName;
+use cleave_protocol::api::queues::{MessageCount, MessageSelector, RetryResult};
+use cleave_queue_engines::{KEY_BYTES_MAX, Selection};
+
+use crate::Context;
+use crate::api::extract::{PathParam, SelectionBody};
+use crate::api::{AppState, JsonResult};
+
+/// Maximum number of ids in one selection.
+const IDS_MAX: usize = 10_000;
+
+pub(in crate::api) async fn count<B: Into<MessageSelector>>(
+    app: AppState,
+    PathParam(queue): PathParam<QueueName>,
+    SelectionBody(request): SelectionBody<B>,
+) -> JsonResult<MessageCount> {
+    let selection = selection(&app, queue, request.into()).await?;
+    let messages = app.queues.count(&selection).await?;
+    Ok(Json(MessageCount { messages }))
+}
+
+pub(in crate::api) async fn retry<B: Into<MessageSelector>>(
+    app: AppState,
+    PathParam(queue): PathParam<QueueName>,
+    SelectionBody(request): SelectionBody<B>,
+) -> JsonResult<RetryResult> {
+    let selection = selection(&app, queue, request.into()).await?;
+    let retried = app.queues.retry(&selection).await?;
+    Ok(Json(RetryResult { retried }))
+}
+
+pub(in crate::api) async fn delete<B: Into<MessageSelector>>(
+    app: AppState,
+    PathParam(queue): PathParam<QueueName>,
+    SelectionBody(request): SelectionBody<B>,
+) -> JsonResult<MessageCount> {
+    let selection = selection(&app, queue, request.into()).await?;
+    let messages = app.queues.delete(&selection).await?;
+    Ok(Json(MessageCount { messages }))
+}
+
+/// Converts a selection of messages of an existing queue, and checks its limits.
+pub(super) async fn selection(
+    context: &Context,
+    queue: QueueName,
+    request: MessageSelector,
+) -> Result<Selection, Failure> {
+    super::require_queue(context, &queue).await?;
+    check(&request)?;
+
+    let mut selection = Selection {
+        state: request.state,
+        since_ms: request.since_unix_ms,
+        until_ms: request.until_unix_ms,
+        ..Selection::all(queue)
+    };
+    if let Some(ids) = request.ids {
+        selection = selection.with_ids(ids).map_err(|_| empty("ids"))?;
+    }
+    if let Some(key) = &request.key {
+        selection = selection.with_key(key).map_err(|_| empty("key"))?;
+    }
+    if let Some(error) = &request.error {
+        selection = selection.with_error(error).map_err(|_| empty("error"))?;
+    }
+    Ok(selection)
+}
+
+fn empty(name: &str) -> Failure {
+    Failure::invalid(format!("the condition `{name}` is empty; give it a value"))
+        .with_pointer(format!("/{name}"))
+}
+
+fn check(request: &MessageSelector) -> Result<(), Failure> {
+    if request.all && request.has_conditions() {
+        let detail =
+            "`all` cannot be combined with conditions; leave it out to select the messages that match them";
+        return Err(Failure::invalid(detail).with_pointer("/all"));
+    }
+    if !request.all && !request.has_conditions() {
+        return Err(Failure::invalid(
+            r#"the body selects no messages; send conditions such as `{"state": "dead"}`, or `{"all": true}`"#,
+        ));
+    }
+
+    let ids = request.ids.as_ref().map_or(0, Vec::len);
+    if ids > IDS_MAX {
+        let detail = format!(
+            "{ids} ids are too many, at most {IDS_MAX} are accepted; send several requests, or select by other conditions"
+        );
+        return Err(Failure::invalid(detail).with_pointer("/ids"));
+    }
+    for (name, text) in [("key", &request.key), ("error", &request.error)] {
+        if text.as_ref().is_some_and(|text| text.len() > KEY_BYTES_MAX) {
+            let detail = format!("`{name}` has more than {KEY_BYTES_MAX} bytes, the maximum");
+            return Err(Failure::invalid(detail).with_pointer(format!("/{name}")));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,73 @@
+//! `tokens`, `tokens/{id}` and `audit`: the access tokens of users on other machines, and what users did.
+
+use std::sync::Arc;
+
+use axum::Json;
+use cleave_ingress::blocking::run_blocking;
+use cleave_ingress::error::Failure;
+use cleave_placement::cluster::access::Access;
+use cleave_protocol::api::Page;
+use cleave_protocol::api::access::{AccessToken, AuditEntry, AuditQuery, CreatedAccessToken, NewAccessToken};
+use http::StatusCode;
+
+use super::extract::{JsonBody, PathParam, QueryParams};
+use super::{AppState, JsonResult, single_page};
+
+/// Maximum length of a token's name in bytes.
+const NAME_BYTES_MAX: usize = 100;
+/// Number of entries of the audit log in an answer.
+const ENTRIES_DEFAULT: usize = 100;
+const ENTRIES_MAX: usize = 10_000;
+
+pub(super) async fn list(app: AppState) -> Json<Page<AccessToken>> {
+    let access = app.access.as_ref();
+    single_page(access.map_or_else(Vec::new, |access| access.tokens()))
+}
+
+pub(super) async fn create(
+    app: AppState,
+    JsonBody(new): JsonBody<NewAccessToken>,
+) -> Result<(StatusCode, Json<CreatedAccessToken>), Failure> {
+    let access = access(&app)?;
+    if new.name.trim().is_empty() || new.name.len() > NAME_BYTES_MAX {
+        let detail = format!("name the user or program that gets the token, in 1 to {NAME_BYTES_MAX} bytes");
+        return Err(Failure::invalid(detail).with_pointer("/name"));
+    }
+    let token = access.create_token(new).await?;
+    let created = CreatedAccessToken {
+        id: token.id(),
+        token: token.to_secret_text(),
+        url: app.home.status().ui_url,
+    };
+    Ok((StatusCode::CREATED, Json(created)))
+}
+
+pub(super) async fn revoke(app: AppState, PathParam(id): PathParam<String>) -> Result<StatusCode, Failure> {
+    if access(&app)?.revoke_token(&id).await? {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(Failure::not_found(format!(
+            "there is no valid token `{id}`; see `cleave token ls`"
+        )))
+    }
+}
+
+pub(super) async fn audit(
+    app: AppState,
+    QueryParams(query): QueryParams<AuditQuery>,
+) -> JsonResult<Page<AuditEntry>> {
+    let access = Arc::clone(access(&app)?);
+    let limit = query.limit.unwrap_or(ENTRIES_DEFAULT).min(ENTRIES_MAX);
+    let entries = run_blocking(move || access.audit_entries(limit))
+        .await?
+        .map_err(|error| Failure::internal(&error))?;
+    Ok(single_page(entries))
+}
+
+fn access(app: &AppState) -> Result<&Arc<Access>, Failure> {
+    let detail = "only programs on this machine can reach this node, and they need no token; to let other machines in, \
+                  set `listen` or `proxy_listen` in [ui]";
+    app.access
+        .as_ref()
+        .ok_or_else(|| Failure::no_access_control(detail))
+}

@@ -1,0 +1,266 @@
+//! The listener of the web UI: its files, the API (`api`, `events`), and the interfaces for other tools.
+//!
+//! Invariants:
+//! - Every request has a limit in size and time. Connections and error responses are those of `cleave-ingress`.
+//! - Requests to the UI's port come from this machine or from a user (`access_guard`), and from Cleave's own pages or
+//!   from programs (`request_guard`). Only health checks are open to everyone.
+//! - On shutdown, requests in progress finish within a time limit, and event streams end at once.
+//! - The CPU time of this listener is not the application's (`cleave_call::api_cpu`), except for calls of handlers.
+//! - [`load_tests`]: one test runs at a time, and its target is always this node's ingress.
+//!
+//! [`Context`] has the stores and the router. For everything else the API asks [`HomeApi`], which the node
+//! implements.
+
+mod access_guard;
+mod api;
+mod assets;
+#[cfg(test)]
+mod compat_tests;
+mod edge_list;
+mod events;
+mod foreign_edge_cache;
+#[cfg(test)]
+mod heatmap_tests;
+#[cfg(test)]
+mod ingress_tests;
+mod jaeger;
+pub mod load_tests;
+mod login;
+mod map;
+mod metrics;
+mod otlp;
+mod request_guard;
+mod route_roles;
+mod state;
+#[cfg(test)]
+mod streaming_tests;
+mod tempo;
+#[cfg(test)]
+mod test_harness;
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod tls_tests;
+mod trace_search;
+mod work_streams;
+
+use std::sync::Arc;
+
+pub use otlp::{OtlpReceiver, serve_otlp};
+
+use bytes::Bytes;
+use cleave_broker::queue::{Consumers, Queues};
+use cleave_call::api_cpu;
+use cleave_call::rejection::Rejection;
+use cleave_call::shutdown::Tasks;
+use cleave_call::telemetry::{Recorder, Sampler};
+use cleave_ingress::error::Failure;
+use cleave_placement::PlacementController;
+use cleave_placement::cluster;
+use cleave_placement::cluster::access::Access;
+use cleave_protocol::api::Page;
+use cleave_protocol::api::attention::Concern;
+use cleave_protocol::api::canaries::{Canary, CanarySettings};
+use cleave_protocol::api::doctor::TestedConnection;
+use cleave_protocol::api::edges::{Delivery, Edge};
+use cleave_protocol::api::event_log::{EventLogQuery, LifecycleEvent};
+use cleave_protocol::api::faults::HandlerFault;
+use cleave_protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, Lab};
+use cleave_protocol::api::machines::{CreatedMachineToken, Machine, NewMachineToken};
+use cleave_protocol::api::nodes::{Node, UsageHistory};
+use cleave_protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
+use cleave_protocol::control::RejectionCounters;
+use cleave_protocol::{EdgePattern, HandlerName, InvalidInput, NodeName};
+use cleave_router::Router;
+use cleave_router::edges::Edges;
+use cleave_traces::Traces;
+use cleave_traces::logs::Logs;
+use futures_util::future::BoxFuture;
+use hyper_util::service::TowerToHyperService;
+use tokio::net::TcpListener;
+
+use crate::load_tests::LoadTests;
+
+use access_guard::AccessGuard;
+use cleave_ingress::connections::{self, ClientKind};
+use cleave_ingress::{HomeState, Listener, WebsocketService};
+
+/// Shared state of the API.
+pub struct Context {
+    /// Dispatches the calls of requests.
+    pub router: Arc<Router>,
+    /// Records the spans of requests.
+    pub recorder: Arc<Recorder>,
+    /// Decides which requests are traced.
+    pub sampler: Arc<Sampler>,
+    /// The trace store.
+    pub traces: Traces,
+    /// Load tests of this node.
+    pub load_tests: LoadTests,
+    /// The log store.
+    pub logs: Logs,
+    /// Metrics of all edges.
+    pub edges: Arc<Edges>,
+    pub placement: PlacementController,
+    pub queues: Queues,
+    /// The consumers of the queues.
+    pub consumers: Consumers,
+    /// The policies against overload and failures.
+    pub policies: Arc<dyn PolicyApi>,
+    /// Handlers and nodes.
+    pub home: Arc<dyn HomeApi>,
+    /// The machines of the cluster, if there is one.
+    pub machines: Option<Arc<dyn MachineApi>>,
+    /// Users on other machines. `None` if only programs on this machine can reach the UI.
+    pub access: Option<Arc<Access>>,
+    /// Receives and converts the spans of other programs.
+    pub otlp: Arc<OtlpReceiver>,
+    /// The WebSocket connections of the ingress.
+    pub websockets: Arc<WebsocketService>,
+}
+
+/// A change of a handler's canary.
+#[derive(Debug)]
+pub enum CanaryCommand {
+    /// Starts one with this component.
+    Start(Bytes, CanarySettings),
+    SetShare(f64),
+    Promote,
+    RollBack,
+}
+
+/// Returns true for the selected faults.
+pub type FaultFilter = Box<dyn Fn(&HandlerFault) -> bool + Send + Sync>;
+
+/// Interface of the home node for the API.
+pub trait HomeApi: HomeState {
+    /// Returns a handler with its WIT.
+    fn handler(&self, name: &HandlerName) -> Option<HandlerDetail>;
+
+    /// Returns all nodes, home first.
+    fn nodes(&self) -> Vec<Node>;
+
+    /// Updates the memory that [`Self::nodes`] returns, which otherwise happens once a second.
+    fn measure_memory(&self) -> BoxFuture<'_, ()>;
+
+    /// Returns the CPU usage and memory of all nodes over the last minutes.
+    fn node_usage(&self) -> UsageHistory;
+
+    /// Returns the numbers of connections and calls that each node has rejected, home first.
+    fn rejections(&self) -> Vec<(NodeName, RejectionCounters)>;
+
+    /// Kills a child's process, as a crash would. Returns false if none is running.
+    fn kill_node(&self, name: &NodeName) -> bool;
+
+    /// Returns lifecycle events, newest first.
+    fn event_log(&self, query: &EventLogQuery) -> Page<LifecycleEvent>;
+
+    /// Returns the injected faults with their remaining time.
+    fn faults(&self) -> Vec<HandlerFault>;
+
+    /// Injects faults, and waits until all running nodes apply them.
+    fn set_faults(&self, faults: Vec<HandlerFault>) -> BoxFuture<'_, ()>;
+
+    /// Ends the selected faults on all nodes. Returns their number.
+    fn clear_faults(&self, selected: FaultFilter) -> BoxFuture<'_, usize>;
+
+    /// Ends the instances of a handler on all nodes, as a crash would. Returns false if it runs nowhere.
+    fn kill_handler(&self, name: HandlerName) -> BoxFuture<'_, bool>;
+
+    /// Deploys a component and waits until it serves or is rejected.
+    fn put_handler(&self, name: HandlerName, bytes: Bytes) -> BoxFuture<'_, Result<Handler, Rejection>>;
+
+    /// Returns the running or the last canary of each handler.
+    fn canaries(&self) -> Vec<Canary>;
+
+    /// Changes the canary of a handler, and waits until all running nodes apply that.
+    fn control_canary(
+        &self,
+        name: HandlerName,
+        command: CanaryCommand,
+    ) -> BoxFuture<'_, Result<(), Rejection>>;
+
+    /// Deletes a handler's file and waits until the handler is removed. Returns false if there is none.
+    fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>>;
+
+    /// Returns the labs whose participants have a configuration here.
+    fn labs(&self) -> Vec<Lab>;
+
+    /// Writes or deletes the files of the participants of one of these labs.
+    fn set_lab(&self, name: String, is_deployed: bool) -> BoxFuture<'_, Result<(), Rejection>>;
+
+    /// Restarts, stops or starts a handler. Returns false if no version of it could serve.
+    fn control_handler(&self, name: &HandlerName, action: HandlerAction) -> Result<bool, Rejection>;
+
+    /// Changes the delivery of an edge until the node restarts.
+    fn set_delivery(&self, edge: &EdgePattern, delivery: Delivery) -> Result<(), Rejection>;
+
+    /// Returns the problems that no other list shows: those of the disk, of stores, databases, migrations and instances.
+    fn concerns(&self) -> BoxFuture<'_, Vec<Concern>>;
+
+    /// Accepts that a store is lost.
+    fn accept_loss(&self, store: String) -> BoxFuture<'_, Result<(), Failure>>;
+}
+
+/// Interface of the policies for the API. A change lasts until the node restarts, and an invalid one returns its
+/// reason.
+pub trait PolicyApi: Send + Sync + 'static {
+    fn settings(&self) -> PolicySettings;
+
+    /// Turns policies on or off.
+    fn change(&self, change: PolicyChange) -> Result<(), InvalidInput>;
+
+    /// Replaces the policy of an edge.
+    fn set_edge(&self, change: &EdgePolicyChange) -> Result<(), InvalidInput>;
+
+    /// Replaces the rate limit of a route.
+    fn set_route(&self, change: &RouteLimit) -> Result<(), InvalidInput>;
+
+    /// Waits until all running nodes apply the current policies. Returns false if that takes too long.
+    fn wait_until_applied(&self) -> BoxFuture<'_, bool>;
+
+    /// Adds to each edge its policy, and what the policies have decided.
+    fn describe(&self, edges: &mut [Edge]);
+}
+
+/// Interface of the cluster for the API.
+pub trait MachineApi: Send + Sync + 'static {
+    /// Returns all machines, home's first.
+    fn list(&self) -> Vec<Machine>;
+
+    /// Returns the document with the machines and the tokens. The node follows its changes.
+    fn store(&self) -> &cluster::ClusterStore;
+
+    /// Creates a token with which machines can join.
+    fn create_token(
+        &self,
+        new: NewMachineToken,
+    ) -> BoxFuture<'_, Result<CreatedMachineToken, cluster::Error>>;
+
+    /// Tests the connections between all machines.
+    fn test_connections(&self) -> BoxFuture<'_, Vec<TestedConnection>>;
+}
+
+/// Serves the UI and the API until the tasks are cancelled, then finishes requests in progress.
+pub async fn serve_ui(listener: Listener, context: Arc<Context>, tasks: Tasks) {
+    let port = match listener.sockets.first().map(TcpListener::local_addr) {
+        Some(Ok(address)) => address.port(),
+        _ => {
+            tracing::error!("the UI's listener has no address");
+            return;
+        }
+    };
+    let tasks = tasks.for_api();
+    let hub = events::Hub::start(Arc::clone(&context), &tasks);
+    let guard = AccessGuard {
+        port,
+        access: context.access.clone(),
+        public_url: context.home.status().ui_url,
+        proxies: Arc::clone(&listener.proxies),
+        tasks: tasks.clone(),
+    };
+    let router = api::router(context, hub, guard);
+    let service = TowerToHyperService::new(router);
+    let serving = connections::serve(listener.into_sockets(), service, ClientKind::Operator, tasks);
+    api_cpu::count(serving).await;
+}

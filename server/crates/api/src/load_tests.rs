@@ -1,0 +1,237 @@
+//! `LoadTests`: runs `cleave load` as a separate process against this node's own ingress, one at a time, and reads the
+//! stored runs.
+//!
+//! A separate process does not disturb the node, and has the same options and results as the command line. The target is
+//! never part of a request, so that nobody can send load to other hosts through this API.
+
+mod diff;
+mod input;
+mod process;
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cleave_call::clock::Clock;
+use cleave_call::shutdown::Tasks;
+use cleave_ingress::error::Failure;
+use cleave_load::experiments::runs::{self, Store};
+use cleave_load::reports::report::Report;
+use cleave_protocol::api::load_runs::{LoadDiff, LoadRun};
+use cleave_protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestState, SCENARIO_FILE};
+use cleave_protocol::format::shell_word;
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+/// Folder below the data directory for stored runs, if the environment names no home directory.
+const RUNS_FOLDER: &str = "load-runs";
+/// Folder below the data directory for the files of a test.
+const INPUT_FOLDER: &str = "load-test";
+/// File in that folder with the report of a test that is no stored run.
+const REPORT_FILE: &str = "report.html";
+
+/// Reason for a failed operation.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The request is not valid.
+    #[error("{0}")]
+    Invalid(String),
+    /// Only one test can run at a time.
+    #[error("a load test is running; wait for its end or stop it")]
+    Busy,
+    /// No run has this number.
+    #[error("there is no stored run {0}; `cleave load ls` lists them")]
+    NotFound(String),
+    /// A file cannot be read or written, or the process cannot be started.
+    #[error("{0}")]
+    Io(String),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Invalid(message) => Self::invalid(message),
+            Error::Busy => Self::load_test_running(error),
+            Error::NotFound(_) => Self::not_found(error),
+            Error::Io(_) => Self::internal(&error),
+        }
+    }
+}
+
+impl From<runs::Error> for Error {
+    fn from(error: runs::Error) -> Self {
+        match error {
+            runs::Error::NotFound(id) => Self::NotFound(id),
+            error => Self::Io(error.to_string()),
+        }
+    }
+}
+
+/// Load tests of one home node.
+pub struct LoadTests {
+    /// Addresses of the ingress and of the API.
+    target: SocketAddr,
+    api: SocketAddr,
+    input: PathBuf,
+    /// File of the scenario for requests without one. It need not exist.
+    scenario: PathBuf,
+    store: Store,
+    directory: PathBuf,
+    clock: Clock,
+    tasks: Tasks,
+    current: Arc<Mutex<Option<Current>>>,
+}
+
+/// The running or last test.
+struct Current {
+    test: LoadTest,
+    stop: CancellationToken,
+}
+
+impl LoadTests {
+    /// Creates the load tests of a node with this data directory. `project` is the folder of its `cleave.toml`. Tests
+    /// stop with `tasks`.
+    pub fn new(
+        data: &Path,
+        project: &Path,
+        target: SocketAddr,
+        api: SocketAddr,
+        clock: Clock,
+        tasks: Tasks,
+    ) -> Self {
+        let directory = Store::default_directory().unwrap_or_else(|| data.join(RUNS_FOLDER));
+        let scenario = project.join(SCENARIO_FILE);
+        Self {
+            target,
+            api,
+            input: data.join(INPUT_FOLDER),
+            scenario: std::path::absolute(&scenario).unwrap_or(scenario),
+            store: Store::new(&directory),
+            directory,
+            clock,
+            tasks,
+            current: Arc::default(),
+        }
+    }
+
+    /// Starts a test.
+    pub fn start(&self, request: &LoadTestRequest) -> Result<LoadTest, Error> {
+        let mut current = self.current.lock();
+        let is_running = |current: &Current| current.test.state == LoadTestState::Running;
+        if current.as_ref().is_some_and(is_running) {
+            return Err(Error::Busy);
+        }
+        // The scenario of a request can have passwords, so it goes through a pipe and not into a file.
+        let mut stored = request.clone();
+        let piped = stored.scenario.take();
+        input::prepare(&stored, &self.input)?;
+        let needs_scenario = request.scenario.is_none() && !request.predict && request.repeat.is_none();
+        let scenario = self
+            .scenario_file()
+            .filter(|_| needs_scenario)
+            .map(|file| format!("--scenario={}", file.display()));
+        let mut command = request.command(&self.target.to_string(), &self.api.to_string());
+        command.extend(scenario.iter().map(|option| format!(" {}", shell_word(option))));
+        let test = LoadTest {
+            command,
+            started_unix_ms: self.clock.now_ms(),
+            ..LoadTest::default()
+        };
+        let stop = self.tasks.token().child_token();
+        let started = Current {
+            test: test.clone(),
+            stop: stop.clone(),
+        };
+        *current = Some(started);
+        drop(current);
+        let mut arguments = request.subcommand();
+        arguments.extend(stored.options(&format!("{}/", self.input.display())));
+        arguments.extend(piped.is_some().then(|| "--untrusted-scenario".to_owned()));
+        let remedy = needs_scenario.then(|| {
+            format!(
+                "\nTests that the web UI starts without a scenario use the file `{}`.",
+                self.scenario.display()
+            )
+        });
+        arguments.extend(scenario);
+        arguments.extend(self.own_options(request));
+        let report = self.input.join(REPORT_FILE);
+        let shown = Arc::clone(&self.current);
+        let update = move |change: &dyn Fn(&mut LoadTest)| {
+            if let Some(current) = shown.lock().as_mut() {
+                change(&mut current.test);
+            }
+        };
+        self.tasks.for_api().spawn("load-test", async move {
+            process::run(&arguments, piped, remedy.as_deref(), &report, stop, update).await
+        });
+        Ok(test)
+    }
+
+    /// Returns the options that no request can choose: the addresses, and the place of the result.
+    fn own_options(&self, request: &LoadTestRequest) -> Vec<String> {
+        let mut options = vec![format!("--server=http://{}", self.api)];
+        if !request.predict {
+            options.push(format!("--target=http://{}", self.target));
+            options.push("--progress=json".to_owned());
+        }
+        if request.is_stored() || request.more_options.contains_key("baseline") {
+            options.push(format!("--runs-dir={}", self.directory.display()));
+        }
+        if !request.is_stored() {
+            options.push(format!("--html={}", self.input.join(REPORT_FILE).display()));
+        }
+        options
+    }
+
+    /// Returns the scenario of the project, if it has one.
+    pub fn scenario_file(&self) -> Option<&Path> {
+        self.scenario.is_file().then_some(&self.scenario)
+    }
+
+    /// Returns the report of the last test, if it has ended and is no stored run. Blocks on files.
+    pub fn last_page(&self) -> Result<Option<String>, Error> {
+        let file = self.input.join(REPORT_FILE);
+        let has_report = self.current().is_some_and(|test| test.has_report);
+        let page = has_report.then(|| std::fs::read_to_string(&file)).transpose();
+        page.map_err(|error| Error::Io(format!("cannot read `{}`: {error}", file.display())))
+    }
+
+    /// Returns the running or last test.
+    pub fn current(&self) -> Option<LoadTest> {
+        self.current.lock().as_ref().map(|current| current.test.clone())
+    }
+
+    /// Stops the running test. Its report covers what ran, and a comparison restores the placement. Returns false if
+    /// none is running.
+    pub fn stop(&self) -> bool {
+        let current = self.current.lock();
+        let running = current
+            .as_ref()
+            .filter(|current| current.test.state == LoadTestState::Running);
+        running.map(|current| current.stop.cancel()).is_some()
+    }
+
+    /// Returns the stored runs, the newest first. Blocks on files.
+    pub fn runs(&self) -> Result<Vec<LoadRun>, Error> {
+        Ok(self.store.list()?)
+    }
+
+    /// Reads the report of a stored run. Blocks on files.
+    pub fn report(&self, id: u32) -> Result<Report, Error> {
+        Ok(self.store.read(id)?)
+    }
+
+    /// Compares a stored run with an earlier one. Blocks on files.
+    pub fn diff(&self, id: u32, baseline: u32) -> Result<LoadDiff, Error> {
+        diff::compare(&self.report(id)?, baseline, self.report(baseline)?)
+    }
+
+    /// Deletes a stored run. Blocks on files.
+    pub fn remove(&self, id: u32) -> Result<(), Error> {
+        Ok(self.store.remove(id)?)
+    }
+}
+
+#[cfg(test)]
+mod tests;

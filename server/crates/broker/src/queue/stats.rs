@@ -1,0 +1,280 @@
+//! `QueueStats`: counters of a queue since the start, its rates over the last ten seconds, and its last hour by minute.
+//! Pure.
+//!
+//! All times are in ms on a scale that never jumps back. They count only what happens on this node.
+
+use std::collections::VecDeque;
+
+use cleave_protocol::api::queues::QueueMinute;
+use cleave_queue_engines::Settled;
+use hdrhistogram::Histogram;
+
+/// Length of the window over which rates are computed.
+const WINDOW_SECONDS: usize = 10;
+const MINUTE_MS: i64 = 60_000;
+/// Number of minutes in the history, including the current one.
+const MINUTES_MAX: i64 = 60;
+
+/// Upper bounds of the buckets of [`QueueTotals::waits`].
+pub const WAIT_BOUNDS_MS: [u64; 12] = [
+    1, 5, 10, 50, 100, 500, 1_000, 5_000, 10_000, 60_000, 300_000, 3_600_000,
+];
+
+/// Counters of one queue for collectors, which compute their own rates.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct QueueTotals {
+    /// Number of messages that died.
+    pub dead: u64,
+    /// Number of settlements and extensions that came after the end of their lease.
+    pub late_answers: u64,
+    /// Number of leased messages by the time that they had waited for a consumer: one for each of [`WAIT_BOUNDS_MS`],
+    /// and one for longer times.
+    pub waits: [u64; WAIT_BOUNDS_MS.len() + 1],
+    /// Sum of these times.
+    pub waited_ms: u64,
+}
+
+/// Counters of one queue.
+#[derive(Debug, Clone, Default)]
+pub(super) struct QueueStats {
+    done: u64,
+    failed_attempts: u64,
+    pub totals: QueueTotals,
+    enqueued: EventRate,
+    processed: EventRate,
+    /// Number of foreground consumers.
+    pub workers: u32,
+    /// Why no handler could process the last message, until one can.
+    pub missing_handler: Option<String>,
+    history: History,
+}
+
+/// Counters and rates of one queue at one moment, for lists.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct QueueCounts {
+    pub done: u64,
+    pub failed_attempts: u64,
+    pub enqueue_rate_per_s: f64,
+    pub done_rate_per_s: f64,
+}
+
+impl QueueStats {
+    /// Counts a new message.
+    pub(super) fn record_enqueued(&mut self, now_ms: i64) {
+        self.enqueued.add(now_ms, 1);
+        self.history.current(now_ms).events.enqueued += 1;
+    }
+
+    /// Records how long a leased message had waited for a consumer.
+    pub(super) fn record_wait(&mut self, now_ms: i64, wait_ms: u64) {
+        let minute = self.history.current(now_ms);
+        minute.events.wait_max_ms = minute.events.wait_max_ms.max(wait_ms);
+        // Fails only for values beyond 2^62.
+        let _ = minute.waits.record(wait_ms);
+        let bucket = WAIT_BOUNDS_MS.partition_point(|bound| *bound < wait_ms);
+        self.totals.waits[bucket] += 1;
+        self.totals.waited_ms = self.totals.waited_ms.saturating_add(wait_ms);
+    }
+
+    /// Records the end of an attempt that took `run_ms`.
+    pub(super) fn record_attempt(&mut self, now_ms: i64, run_ms: u64, settled: Settled) {
+        let minute = self.history.current(now_ms);
+        minute.events.run_max_ms = minute.events.run_max_ms.max(run_ms);
+        let _ = minute.runs.record(run_ms);
+        if settled == Settled::Done {
+            minute.events.done += 1;
+            self.done += 1;
+            self.processed.add(now_ms, 1);
+        } else {
+            minute.events.failed_attempts += 1;
+            let dead = u64::from(settled == Settled::Dead);
+            minute.events.dead += dead;
+            self.totals.dead += dead;
+            self.failed_attempts += 1;
+        }
+    }
+
+    /// Returns the counters and rates.
+    pub(super) fn counts(&self, now_ms: i64) -> QueueCounts {
+        QueueCounts {
+            done: self.done,
+            failed_attempts: self.failed_attempts,
+            enqueue_rate_per_s: self.enqueued.per_second(now_ms),
+            done_rate_per_s: self.processed.per_second(now_ms),
+        }
+    }
+
+    /// Returns one entry per minute from `started_ms` to `now_ms`, at most 60, oldest first. `shift_ms` is the
+    /// difference to the wall clock.
+    pub(super) fn history(&self, started_ms: i64, now_ms: i64, shift_ms: i64) -> Vec<QueueMinute> {
+        let last = now_ms / MINUTE_MS;
+        let first = (started_ms / MINUTE_MS).max(last - MINUTES_MAX + 1);
+        let minutes = (first..=last).map(|number| QueueMinute {
+            at_unix_ms: number * MINUTE_MS + shift_ms,
+            ..self.history.minute(number)
+        });
+        minutes.collect()
+    }
+}
+
+/// Events per minute. Minutes without events take no memory.
+#[derive(Debug, Clone, Default)]
+struct History {
+    /// Finished minutes with their numbers, oldest first.
+    finished: VecDeque<(i64, QueueMinute)>,
+    current: Option<CurrentMinute>,
+}
+
+#[derive(Debug, Clone)]
+struct CurrentMinute {
+    number: i64,
+    events: QueueMinute,
+    waits: Histogram<u32>,
+    runs: Histogram<u32>,
+}
+
+impl CurrentMinute {
+    fn new(number: i64) -> Self {
+        let histogram = || Histogram::new(1).expect("one digit is within what a histogram can");
+        Self {
+            number,
+            events: QueueMinute::default(),
+            waits: histogram(),
+            runs: histogram(),
+        }
+    }
+
+    /// Returns the events with their medians.
+    fn summary(&self) -> QueueMinute {
+        // A histogram rounds up, and a median above the maximum would look wrong.
+        let median = |histogram: &Histogram<u32>, max: u64| histogram.value_at_quantile(0.5).min(max);
+        QueueMinute {
+            wait_p50_ms: median(&self.waits, self.events.wait_max_ms),
+            run_p50_ms: median(&self.runs, self.events.run_max_ms),
+            ..self.events
+        }
+    }
+}
+
+impl History {
+    /// Returns the minute of `now_ms`, and finishes the previous one.
+    fn current(&mut self, now_ms: i64) -> &mut CurrentMinute {
+        let number = now_ms / MINUTE_MS;
+        if let Some(previous) = self.current.take_if(|current| current.number < number) {
+            self.finished.push_back((previous.number, previous.summary()));
+            while self
+                .finished
+                .front()
+                .is_some_and(|(finished, _)| *finished <= number - MINUTES_MAX)
+            {
+                self.finished.pop_front();
+            }
+        }
+        self.current.get_or_insert_with(|| CurrentMinute::new(number))
+    }
+
+    fn minute(&self, number: i64) -> QueueMinute {
+        let current = self.current.iter().find(|current| current.number == number);
+        let finished = self.finished.iter().find(|(finished, _)| *finished == number);
+        current
+            .map(CurrentMinute::summary)
+            .or_else(|| finished.map(|(_, events)| *events))
+            .unwrap_or_default()
+    }
+}
+
+/// Events per second, averaged over the window.
+#[derive(Debug, Clone, Default)]
+struct EventRate {
+    counts: [u64; WINDOW_SECONDS],
+    /// Second of the newest count.
+    second: i64,
+}
+
+impl EventRate {
+    /// Counts events that happened at `now_ms`.
+    fn add(&mut self, now_ms: i64, events: u64) {
+        self.advance(now_ms / 1_000);
+        self.counts[slot(self.second)] += events;
+    }
+
+    /// Returns the events per second over the window that ends at `now_ms`.
+    fn per_second(&self, now_ms: i64) -> f64 {
+        let mut rate = self.clone();
+        rate.advance(now_ms / 1_000);
+        rate.counts.iter().sum::<u64>() as f64 / WINDOW_SECONDS as f64
+    }
+
+    /// Clears the counts that left the window. A time before the newest second counts as the newest second.
+    fn advance(&mut self, second: i64) {
+        let steps = (second - self.second).clamp(0, WINDOW_SECONDS as i64);
+        for step in 1..=steps {
+            self.counts[slot(second - steps + step)] = 0;
+        }
+        self.second = self.second.max(second);
+    }
+}
+
+fn slot(second: i64) -> usize {
+    second.rem_euclid(WINDOW_SECONDS as i64) as usize
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rate_ignores_events_before_window() {
+        let mut rate = EventRate::default();
+        rate.add(1_000_000_000_000, 30);
+        rate.add(1_000_000_004_000, 20);
+        assert_eq!(rate.per_second(1_000_000_004_999), 5.0);
+        assert_eq!(rate.per_second(1_000_000_009_999), 5.0);
+        assert_eq!(rate.per_second(1_000_000_010_000), 2.0);
+        assert_eq!(rate.per_second(1_000_000_014_000), 0.0);
+        assert_eq!(rate.per_second(1_000_000_900_000), 0.0);
+    }
+
+    #[test]
+    fn history_has_every_minute_of_the_last_hour() {
+        let start = 1_000 * MINUTE_MS;
+        let mut stats = QueueStats::default();
+        stats.record_enqueued(start);
+        for (wait_ms, run_ms, settled) in [
+            (3, 5, Settled::Done),
+            (4, 6, Settled::Retry { due_ms: 0 }),
+            (900, 7, Settled::Dead),
+        ] {
+            stats.record_wait(start, wait_ms);
+            stats.record_attempt(start, run_ms, settled);
+        }
+        let first = QueueMinute {
+            at_unix_ms: start + 7,
+            enqueued: 1,
+            done: 1,
+            failed_attempts: 2,
+            dead: 1,
+            wait_p50_ms: 4,
+            wait_max_ms: 900,
+            run_p50_ms: 6,
+            run_max_ms: 7,
+        };
+        assert_eq!(stats.history(start + 9, start + 10, 7), [first]);
+        let totals = QueueTotals {
+            dead: 1,
+            late_answers: 0,
+            waits: [0, 2, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0],
+            waited_ms: 907,
+        };
+        assert_eq!(stats.totals, totals);
+        stats.record_enqueued(start + 2 * MINUTE_MS);
+        let history = stats.history(start, start + 3 * MINUTE_MS, 7);
+        let enqueued: Vec<u64> = history.iter().map(|minute| minute.enqueued).collect();
+        assert_eq!((enqueued, history[0]), (vec![1, 0, 1, 0], first));
+
+        stats.record_enqueued(start + 61 * MINUTE_MS);
+        let history = stats.history(start, start + 61 * MINUTE_MS, 0);
+        assert_eq!((history.len(), history[0].enqueued), (60, 1));
+        assert_eq!(stats.history.finished.len(), 1, "older minutes are dropped");
+    }
+}

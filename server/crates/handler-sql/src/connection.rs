@@ -1,0 +1,87 @@
+//! `Connection` and `Connector`: the choice between SQLite and Postgres.
+
+use cleave_postgres::{Address, InvalidUrl, Purpose};
+use cleave_protocol::builtin::settings::DatabaseSettings;
+
+use crate::postgres::PostgresConnection;
+use crate::sqlite::SqliteConnection;
+use crate::{Error, Rows, Statement, System, Value};
+
+/// Opens the connections to one database.
+pub(crate) enum Connector {
+    Sqlite,
+    /// The error says why the URL cannot be used on this machine.
+    Postgres(Result<Box<cleave_postgres::Connector>, InvalidUrl>),
+}
+
+impl Connector {
+    pub(crate) fn new(settings: &DatabaseSettings) -> Self {
+        if settings.address.starts_with('/') {
+            crate::register_math_functions();
+            Self::Sqlite
+        } else if settings.address.is_empty() {
+            // Home withholds the URL.
+            let reason = "this node is a copy, and does not use the server of its original; name another one, and \
+                          delete `identity/origin.json`";
+            Self::Postgres(Err(InvalidUrl(reason.to_owned())))
+        } else {
+            let address = Address::parse(&settings.address, Purpose::Application);
+            Self::Postgres(address.map(|address| Box::new(cleave_postgres::Connector::new(address))))
+        }
+    }
+
+    pub(crate) fn system(&self) -> System {
+        match self {
+            Self::Sqlite => System::Sqlite,
+            Self::Postgres(_) => System::Postgres,
+        }
+    }
+
+    pub(crate) fn server(&self) -> Option<(&str, u16)> {
+        match self {
+            Self::Postgres(Ok(server)) => Some(server.first_host()),
+            _ => None,
+        }
+    }
+
+    /// Notes that a connection was lost, so that the address can lead to something else now.
+    pub(crate) fn distrust(&self) {
+        if let Self::Postgres(Ok(server)) = self {
+            server.distrust();
+        }
+    }
+
+    pub(crate) async fn connect(&self, settings: &DatabaseSettings) -> Result<Connection, Error> {
+        Ok(match self {
+            Self::Sqlite => Connection::Sqlite(SqliteConnection::open(settings).await?),
+            Self::Postgres(server) => Connection::Postgres(PostgresConnection::open(server, settings).await?),
+        })
+    }
+}
+
+/// An open connection. Dropping it ends its statement and its transaction.
+pub(crate) enum Connection {
+    Sqlite(SqliteConnection),
+    Postgres(PostgresConnection),
+}
+
+impl Connection {
+    pub(crate) async fn execute(
+        &mut self,
+        settings: &DatabaseSettings,
+        statement: &Statement,
+        parameters: Vec<Value>,
+    ) -> Result<Rows, Error> {
+        match self {
+            Self::Sqlite(connection) => connection.execute(statement, parameters).await,
+            Self::Postgres(connection) => connection.execute(settings, statement, &parameters).await,
+        }
+    }
+
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        match self {
+            Self::Sqlite(connection) => connection.is_in_transaction(),
+            Self::Postgres(connection) => connection.is_in_transaction,
+        }
+    }
+}

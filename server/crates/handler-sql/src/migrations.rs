@@ -1,0 +1,272 @@
+//! `Migrations`: the SQL files of a folder, which create and change the tables of one database.
+//!
+//! They are recorded in the table of sqlx. So a database can also be migrated with its command line.
+
+mod folder;
+mod history;
+mod run;
+mod store;
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::iter;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::Path;
+use std::time::Duration;
+
+use cleave_protocol::builtin::settings::DatabaseSettings;
+use cleave_protocol::{InvalidInput, invalid};
+use sqlx::migrate::{Migration, MigrationType};
+use sqlx::sqlite::SqliteConnectOptions;
+use sqlx::{
+    AssertSqlSafe, ConnectOptions as _, Executor as _, PgConnection, SqlSafeStr as _, SqliteConnection,
+};
+
+use crate::connection::Connector;
+use crate::postgres::PostgresConnection;
+use crate::{Error, System, sqlite};
+pub use folder::list;
+use history::{History, Row};
+use run::{Mode, Run};
+
+/// The table in which sqlx records the applied migrations.
+pub(crate) const MIGRATIONS_TABLE: &str = "_sqlx_migrations";
+/// Maximum size of a file.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+/// The first line of a file whose statement cannot run in a transaction.
+const NO_TRANSACTION: &str = "-- no-transaction";
+/// Time for which a migration waits for the transactions of handlers in SQLite.
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// The checksums of migrations in hexadecimal digits, by their numbers.
+pub type Checksums = BTreeMap<i64, String>;
+
+/// The files of a folder, by their numbers.
+#[derive(Default)]
+pub struct Migrations(BTreeMap<i64, MigrationFile>);
+
+pub struct MigrationFile {
+    /// Its path within the folder.
+    pub name: String,
+    pub checksum: String,
+    /// The whole file, with Unix line ends.
+    migration: Migration,
+}
+
+impl MigrationFile {
+    pub fn number(&self) -> i64 {
+        self.migration.version
+    }
+
+    fn order(&self) -> (i64, i64) {
+        folder::order(&self.name, self.number())
+    }
+
+    /// Returns the checksums that this text can have. `sqlx migrate` computes one with the line ends that it finds.
+    fn checksums(&self) -> impl Iterator<Item = String> {
+        let with_windows_line_ends = move || {
+            let text = AssertSqlSafe(self.migration.sql.as_str().replace('\n', "\r\n")).into_sql_str();
+            to_hex(&Migration::new(0, "".into(), MigrationType::Simple, text, false).checksum)
+        };
+        iter::once(self.checksum.clone()).chain(iter::once_with(with_windows_line_ends))
+    }
+}
+
+impl Migrations {
+    /// Reads the files that [`list`] finds. The error is a sentence. Blocks.
+    pub fn read(folder: &Path) -> Result<Self, InvalidInput> {
+        let mut migrations = BTreeMap::new();
+        for (number, name) in list(folder)? {
+            let migration = read_file(&folder.join(&name), number, folder::description(&name))?;
+            let file = MigrationFile {
+                name,
+                checksum: to_hex(&migration.checksum),
+                migration,
+            };
+            migrations.insert(number, file);
+        }
+        Ok(Self(migrations))
+    }
+
+    /// Returns the files in the order in which they run.
+    pub fn files(&self) -> impl Iterator<Item = &MigrationFile> {
+        let mut files = Vec::from_iter(self.0.values());
+        files.sort_by_cached_key(|file| file.order());
+        files.into_iter()
+    }
+
+    pub fn checksums(&self) -> Checksums {
+        self.files()
+            .map(|file| (file.number(), file.checksum.clone()))
+            .collect()
+    }
+
+    /// Checks that handlers can use the database, and applies the new migrations. Creates a missing SQLite file.
+    pub async fn apply(&self, settings: &DatabaseSettings) -> Result<(), Error> {
+        self.apply_only(settings, &self.checksums(), &|_| {}).await
+    }
+
+    /// Like [`Self::apply`], but only for some files. Fails if one of them is neither applied nor in the folder.
+    pub async fn apply_only(
+        &self,
+        settings: &DatabaseSettings,
+        wanted: &Checksums,
+        on_applied: &(dyn Fn(&str) + Sync),
+    ) -> Result<(), Error> {
+        self.run(settings, wanted, Mode::Apply(on_applied)).await
+    }
+
+    /// Does all that [`Self::apply_only`] does before its first file.
+    pub async fn check(&self, settings: &DatabaseSettings, wanted: &Checksums) -> Result<(), Error> {
+        self.run(settings, wanted, Mode::Check).await
+    }
+
+    /// Fails if a database with these records would refuse the folder.
+    pub fn compare(&self, applied: &Applied) -> Result<(), Error> {
+        let history = History::new(&applied.database, applied.rows.clone());
+        run::plan(&history, self, &self.checksums(), applied.system).map(drop)
+    }
+
+    async fn run(
+        &self,
+        settings: &DatabaseSettings,
+        wanted: &Checksums,
+        mode: Mode<'_>,
+    ) -> Result<(), Error> {
+        match Connector::new(settings) {
+            Connector::Sqlite => {
+                create_file(Path::new(&settings.address)).map_err(|error| {
+                    Error::Misconfigured(format!("`{}` cannot be created: {error}", settings.address))
+                })?;
+                let mut run = sqlite_run(settings).await?;
+                let script = AssertSqlSafe(sqlite::store::migration_settings(settings));
+                let prepared = run.connection.execute(script).await;
+                prepared.map_err(|error| explain_sqlite(settings, &error))?;
+                run.apply(self, wanted, mode).await
+            }
+            Connector::Postgres(server) => {
+                let connection = PostgresConnection::open(&server, settings).await?;
+                postgres_run(connection, settings).apply(self, wanted, mode).await
+            }
+        }
+    }
+}
+
+/// The records of a database's migrations.
+pub struct Applied {
+    database: String,
+    system: System,
+    rows: Vec<Row>,
+}
+
+impl Applied {
+    pub fn checksums(&self) -> Checksums {
+        self.rows
+            .iter()
+            .map(|(number, _, checksum, _)| (*number, to_hex(checksum)))
+            .collect()
+    }
+}
+
+/// Returns the checksums of the readable files by their names, even in a folder that [`list`] refuses. Blocks.
+pub fn readable_files(folder: &Path) -> BTreeMap<String, String> {
+    let with_checksum = |name: String| {
+        let migration = read_file(&folder.join(&name), 0, "").ok()?;
+        Some((name, to_hex(&migration.checksum)))
+    };
+    folder::candidates(folder)
+        .into_iter()
+        .filter_map(with_checksum)
+        .collect()
+}
+
+/// Returns the migrations that a database has. Changes nothing, and waits for no migration.
+pub async fn applied(settings: &DatabaseSettings) -> Result<Applied, Error> {
+    match Connector::new(settings) {
+        Connector::Sqlite if !Path::new(&settings.address).exists() => Ok(Applied {
+            database: settings.name.clone(),
+            system: System::Sqlite,
+            rows: Vec::new(),
+        }),
+        Connector::Sqlite => sqlite_run(settings).await?.applied().await,
+        Connector::Postgres(server) => {
+            let connection = PostgresConnection::open(&server, settings).await?;
+            postgres_run(connection, settings).applied().await
+        }
+    }
+}
+
+async fn sqlite_run(settings: &DatabaseSettings) -> Result<Run<'_, SqliteConnection>, Error> {
+    let options = SqliteConnectOptions::new()
+        .filename(&settings.address)
+        .busy_timeout(LOCK_WAIT_MAX)
+        .disable_statement_logging();
+    let connection = options.connect().await;
+    Ok(Run {
+        connection: connection.map_err(|error| explain_sqlite(settings, &error))?,
+        settings,
+        system: System::Sqlite,
+    })
+}
+
+fn postgres_run(connection: PostgresConnection, settings: &DatabaseSettings) -> Run<'_, PgConnection> {
+    Run {
+        connection: connection.into_driver(),
+        settings,
+        system: System::Postgres,
+    }
+}
+
+fn to_hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}
+
+fn explain_sqlite(settings: &DatabaseSettings, error: &sqlx::Error) -> Error {
+    match error.as_database_error() {
+        Some(refusal) => {
+            let code = refusal.code().and_then(|code| code.parse().ok());
+            sqlite::explain_code(settings, code.unwrap_or_default(), refusal.message())
+        }
+        None => Error::Misconfigured(error.to_string()),
+    }
+}
+
+fn read_file(path: &Path, number: i64, description: &str) -> Result<Migration, InvalidInput> {
+    let text = File::open(path)
+        .map_err(cleave_call::text::Error::Read)
+        .and_then(|file| cleave_call::text::read(file, FILE_BYTES_MAX))
+        .map_err(|error| invalid!("`{}` cannot be read: {error}", path.display()))?;
+    // Git can change the line ends of a file, which must not change its checksum.
+    let unix_text = AssertSqlSafe(text.replace("\r\n", "\n")).into_sql_str();
+    let has_no_transaction = text.starts_with(NO_TRANSACTION);
+    Ok(Migration::new(
+        number,
+        description.to_owned().into(),
+        MigrationType::Simple,
+        unix_text,
+        has_no_transaction,
+    ))
+}
+
+/// Creates a file that only this user can read. It never opens one that exists, because closing that would release the
+/// locks of this process's connections.
+pub(crate) fn create_file(path: &Path) -> std::io::Result<()> {
+    if let Some(folder) = path.parent() {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    }
+    match File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)
+    {
+        Ok(_) => tracing::info!("created the empty database `{}`", path.display()),
+        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}

@@ -1,0 +1,156 @@
+//! `History`: the migrations that a database has recorded, compared with the files. Pure.
+//!
+//! Records without a file are allowed, because an older version of the application may be deployed again. But a file
+//! with the text or the name of such a record has only got another number, and must not run again.
+
+use std::collections::{BTreeMap, HashMap};
+
+use cleave_protocol::{InvalidInput, invalid};
+
+use super::{Checksums, MigrationFile, Migrations, folder, store, to_hex};
+
+/// A row of the table: number, description, checksum and success.
+pub(super) type Row = (i64, String, Vec<u8>, bool);
+
+struct Record {
+    description: String,
+    checksum: String,
+    has_ended: bool,
+}
+
+pub(super) struct History<'d> {
+    pub(super) database: &'d str,
+    records: BTreeMap<i64, Record>,
+}
+
+impl<'d> History<'d> {
+    pub(super) fn new(database: &'d str, rows: Vec<Row>) -> Self {
+        let records = rows
+            .into_iter()
+            .map(|(number, description, checksum, has_ended)| {
+                let record = Record {
+                    description,
+                    checksum: to_hex(&checksum),
+                    has_ended,
+                };
+                (number, record)
+            });
+        Self {
+            database,
+            records: records.collect(),
+        }
+    }
+
+    /// Returns the wanted files that have not run. Fails if the folder contradicts the records.
+    pub(super) fn new_files<'m>(
+        &self,
+        migrations: &'m Migrations,
+        wanted: &Checksums,
+    ) -> Result<Vec<&'m MigrationFile>, InvalidInput> {
+        self.check_ended(migrations)?;
+        self.check_numbers(migrations, wanted)?;
+        self.check_texts(migrations)?;
+
+        let new = wanted
+            .iter()
+            .filter(|(number, _)| !self.records.contains_key(number));
+        new.map(|(number, checksum)| {
+            let file = migrations.0.get(number);
+            file.filter(|file| file.checksum == *checksum).ok_or_else(|| {
+                invalid!(
+                    "the database `{}` lacks the migration {number}, whose file was changed or removed after its \
+                     deployment; check the folder",
+                    self.database
+                )
+            })
+        })
+        .collect()
+    }
+
+    fn is_applied(&self, file: &MigrationFile) -> bool {
+        let record = self.records.get(&file.number());
+        record.is_some_and(|record| file.checksums().any(|checksum| checksum == record.checksum))
+    }
+
+    fn check_ended(&self, migrations: &Migrations) -> Result<(), InvalidInput> {
+        let Some((number, _)) = self.records.iter().find(|(_, record)| !record.has_ended) else {
+            return Ok(());
+        };
+        let file = migrations.0.get(number);
+        let name = file.map_or_else(|| number.to_string(), |file| file.name.clone());
+        Err(invalid!(
+            "the migration `{name}` of the database `{}` has begun, but has not ended; {}",
+            self.database,
+            how_to_go_on(*number)
+        ))
+    }
+
+    fn check_numbers(&self, migrations: &Migrations, wanted: &Checksums) -> Result<(), InvalidInput> {
+        let mut by_checksum = HashMap::new();
+        let mut by_title = HashMap::new();
+        for (number, record) in &self.records {
+            let file = migrations.0.get(number);
+            if !file.is_some_and(|file| self.is_applied(file)) {
+                by_checksum.insert(record.checksum.as_str(), *number);
+            }
+            if file.is_none() {
+                by_title.extend(title(&record.description).map(|title| (title, *number)));
+            }
+        }
+
+        let database = self.database;
+        let files = migrations
+            .files()
+            .filter(|file| wanted.contains_key(&file.number()));
+        for file in files.filter(|file| !self.is_applied(file)) {
+            let name = &file.name;
+            if let Some(former) = file
+                .checksums()
+                .find_map(|checksum| by_checksum.get(checksum.as_str()))
+            {
+                return Err(invalid!(
+                    "the migration `{name}` was renumbered: the database `{database}` has it as number {former}; give it \
+                     that number again, or run `{}`",
+                    store::renumber(*former, file.number())
+                ));
+            }
+            if let Some(former) = title(&file.migration.description).and_then(|title| by_title.get(&title)) {
+                return Err(invalid!(
+                    "the migration `{name}` seems renumbered and changed: the database `{database}` has one of this name \
+                     as number {former}; restore that file, or rename this one if it is a new migration"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_texts(&self, migrations: &Migrations) -> Result<(), InvalidInput> {
+        let mut recorded = migrations
+            .files()
+            .filter(|file| self.records.contains_key(&file.number()));
+        let Some(changed) = recorded.find(|file| !self.is_applied(file)) else {
+            return Ok(());
+        };
+        Err(invalid!(
+            "the migration `{}` was changed after the database `{}` got it; restore the file, and put the change into a \
+             new one",
+            changed.name,
+            self.database
+        ))
+    }
+}
+
+/// Returns the words of a description that its author has chosen, if there are any.
+fn title(description: &str) -> Option<Vec<String>> {
+    let mut words = folder::words(description);
+    words.retain(|word| !["sql", "up", "do"].contains(&word.as_str()));
+    (!words.is_empty()).then_some(words)
+}
+
+pub(super) fn how_to_go_on(number: i64) -> String {
+    format!(
+        "it has no single transaction, so a part may have taken effect: undo that and run `{}`, or do the rest and run `{}`",
+        store::delete(number),
+        store::set_success(number, true).as_str()
+    )
+}

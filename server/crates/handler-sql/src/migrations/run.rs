@@ -1,0 +1,266 @@
+//! `Run`: applies the new migrations on one connection, each at most once.
+//!
+//! A file in a transaction is recorded in that transaction. Any other one is first recorded as begun, the way sqlx does
+//! it for databases without such transactions, so that neither Cleave nor `sqlx migrate` repeats it.
+
+use std::time::Duration;
+
+use cleave_protocol::builtin::settings::DatabaseSettings;
+use sqlx::migrate::{Migrate, MigrateError, Migration};
+use sqlx::{
+    AssertSqlSafe, Connection, Executor as _, PgConnection, SqlSafeStr as _, SqlStr, SqliteConnection,
+};
+
+use super::history::{History, Row, how_to_go_on};
+use super::{Applied, Checksums, MIGRATIONS_TABLE, MigrationFile, Migrations, explain_sqlite, store};
+use crate::statement::{Commits, UpSection};
+use crate::{Error, System, postgres, sqlite};
+
+/// Postgres's code for a lock that was not free in time.
+const LOCK_NOT_AVAILABLE: &str = "55P03";
+/// Time in which handlers have a table for themselves, before a migration asks for its lock again.
+const LOCK_PAUSE: Duration = Duration::from_secs(2);
+/// Interval at which a node asks whether another one has ended its migrations.
+const TURN_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) struct Run<'s, C> {
+    pub(super) connection: C,
+    pub(super) settings: &'s DatabaseSettings,
+    pub(super) system: System,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Mode<'m> {
+    /// Ends before the first file.
+    Check,
+    /// Reports the name of each file that has been applied.
+    Apply(&'m (dyn Fn(&str) + Sync)),
+}
+
+/// A connection of sqlx. With a bound on `Executor` instead, the compiler cannot tell that a run is `Send`.
+pub(super) trait Driver: Connection + Migrate {
+    fn run(&mut self, script: SqlStr) -> impl Future<Output = sqlx::Result<()>> + Send;
+
+    /// Keeps other nodes out. Returns false if one of them migrates.
+    fn try_lock(&mut self) -> impl Future<Output = sqlx::Result<bool>> + Send;
+
+    /// Returns the recorded migrations, or none if their table is missing.
+    fn rows(&mut self) -> impl Future<Output = sqlx::Result<Vec<Row>>> + Send;
+}
+
+impl Driver for SqliteConnection {
+    async fn run(&mut self, script: SqlStr) -> sqlx::Result<()> {
+        self.execute(script).await.map(drop)
+    }
+
+    async fn try_lock(&mut self) -> sqlx::Result<bool> {
+        Ok(true)
+    }
+
+    async fn rows(&mut self) -> sqlx::Result<Vec<Row>> {
+        store::sqlite_rows(self).await
+    }
+}
+
+impl Driver for PgConnection {
+    async fn run(&mut self, script: SqlStr) -> sqlx::Result<()> {
+        self.execute(script).await.map(drop)
+    }
+
+    async fn try_lock(&mut self) -> sqlx::Result<bool> {
+        store::try_lock(self).await
+    }
+
+    async fn rows(&mut self) -> sqlx::Result<Vec<Row>> {
+        store::postgres_rows(self).await
+    }
+}
+
+impl<C: Driver> Run<'_, C> {
+    pub(super) async fn apply(
+        mut self,
+        migrations: &Migrations,
+        wanted: &Checksums,
+        mode: Mode<'_>,
+    ) -> Result<(), Error> {
+        let applied = self.apply_new(migrations, wanted, mode).await;
+        let _ = self.connection.close().await;
+        applied
+    }
+
+    pub(super) async fn applied(mut self) -> Result<Applied, Error> {
+        let rows = self.connection.rows().await;
+        let rows = rows.map_err(|error| self.explain(error.into()));
+        let _ = self.connection.close().await;
+        Ok(Applied {
+            database: self.settings.name.clone(),
+            system: self.system,
+            rows: rows?,
+        })
+    }
+
+    async fn apply_new(
+        &mut self,
+        migrations: &Migrations,
+        wanted: &Checksums,
+        mode: Mode<'_>,
+    ) -> Result<(), Error> {
+        if migrations.0.is_empty() && wanted.is_empty() {
+            return Ok(());
+        }
+        let database = &self.settings.name;
+        let rows = self.lock_and_read().await;
+        let history = History::new(database, rows.map_err(|error| self.explain(error))?);
+        let planned = plan(&history, migrations, wanted, self.system)?;
+        let Mode::Apply(on_applied) = mode else {
+            return Ok(());
+        };
+
+        for (file, up) in planned {
+            if let Some(line) = up.down_line {
+                tracing::info!(
+                    database,
+                    "leaving out the down section in line {line} of `{}`",
+                    file.name
+                );
+            }
+            let name = &file.name;
+            tracing::info!(
+                database,
+                "applying the migration `{name}` to the database `{database}`"
+            );
+            let migration = complete(&file.migration, &up, self.system);
+            self.apply_file(file, &migration).await?;
+            on_applied(name);
+        }
+        Ok(())
+    }
+
+    /// Keeps other nodes out, and returns the records.
+    async fn lock_and_read(&mut self) -> Result<Vec<Row>, MigrateError> {
+        // A statement that waits for the lock has a snapshot. `CREATE INDEX CONCURRENTLY` of the lock's owner would wait
+        // for the end of that.
+        let mut is_logged = false;
+        while !self.connection.try_lock().await? {
+            if !std::mem::replace(&mut is_logged, true) {
+                let database = &self.settings.name;
+                tracing::info!("waiting for another session that migrates the database `{database}`");
+            }
+            tokio::time::sleep(TURN_INTERVAL).await;
+        }
+
+        self.connection.ensure_migrations_table(MIGRATIONS_TABLE).await?;
+        Ok(self.connection.rows().await?)
+    }
+
+    async fn apply_file(&mut self, file: &MigrationFile, migration: &Migration) -> Result<(), Error> {
+        let applied = if migration.no_tx {
+            self.apply_without_transaction(migration).await
+        } else {
+            self.apply_in_transaction(migration, &file.name).await
+        };
+        applied.map_err(|error| {
+            let has_begun = migration.no_tx && matches!(error, MigrateError::ExecuteMigration(..));
+            let name = &file.name;
+            let database = &self.settings.name;
+            let failed = format!("the migration `{name}` of the database `{database}` has failed");
+            match self.explain(error) {
+                error if has_begun => {
+                    Error::Misconfigured(format!("{failed}: {error}; {}", how_to_go_on(migration.version)))
+                }
+                lost @ Error::Unreachable(_) => lost,
+                error => Error::Misconfigured(format!("{failed}: {error}")),
+            }
+        })
+    }
+
+    async fn apply_in_transaction(&mut self, migration: &Migration, name: &str) -> Result<(), MigrateError> {
+        let mut is_logged = false;
+        loop {
+            let applied = self.connection.apply(MIGRATIONS_TABLE, migration).await;
+            let Err(MigrateError::ExecuteMigration(sqlx::Error::Database(error), _)) = &applied else {
+                return applied.map(drop);
+            };
+            if error.code().as_deref() != Some(LOCK_NOT_AVAILABLE) {
+                return applied.map(drop);
+            }
+            if !std::mem::replace(&mut is_logged, true) {
+                tracing::warn!("the migration `{name}` waits for a lock that another session holds");
+            }
+            // The driver sends the rollback with the next message.
+            self.connection.ping().await?;
+            tokio::time::sleep(LOCK_PAUSE).await;
+        }
+    }
+
+    async fn apply_without_transaction(&mut self, migration: &Migration) -> Result<(), MigrateError> {
+        let connection = &mut self.connection;
+        let number = migration.version;
+        connection.run(store::BEGIN).await?;
+        connection.skip(MIGRATIONS_TABLE, migration).await?;
+        connection.run(store::set_success(number, false)).await?;
+        connection.run(store::COMMIT).await?;
+        let outcome = connection.run(migration.sql.clone()).await;
+        outcome.map_err(|error| MigrateError::ExecuteMigration(error, number))?;
+        Ok(connection.run(store::set_success(number, true)).await?)
+    }
+
+    fn explain(&self, error: MigrateError) -> Error {
+        let (MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _)) = error else {
+            let name = &self.settings.name;
+            return Error::Misconfigured(format!("the database `{name}` cannot be migrated: {error}"));
+        };
+        match self.system {
+            System::Sqlite => explain_sqlite(self.settings, &error),
+            System::Postgres => postgres::explain(self.settings, &error),
+        }
+    }
+}
+
+/// Checks the new files, and returns them in their order. The comments of applied files do not matter.
+pub(super) fn plan<'m>(
+    history: &History<'_>,
+    migrations: &'m Migrations,
+    wanted: &Checksums,
+    system: System,
+) -> Result<Vec<(&'m MigrationFile, UpSection)>, Error> {
+    let new = history.new_files(migrations, wanted);
+    let mut new = new.map_err(|reason| Error::Misconfigured(reason.into()))?;
+    new.sort_by_cached_key(|file| file.order());
+
+    let mut planned = Vec::new();
+    for file in new {
+        let up = UpSection::of(file.migration.sql.as_str(), system).map_err(|reason| {
+            Error::Misconfigured(format!(
+                "the migration `{}` of the database `{}` {reason}",
+                file.name, history.database
+            ))
+        })?;
+        planned.push((file, up));
+    }
+    Ok(planned)
+}
+
+/// Adds what the statements of a file need in their database. The checksum stays that of the whole file.
+fn complete(migration: &Migration, up: &UpSection, system: System) -> Migration {
+    let text = up.text.as_str();
+    let has_no_transaction = migration.no_tx || up.has_no_transaction;
+    let (text, no_tx) = match Commits::of(text, system) {
+        _ if has_no_transaction => (text, true),
+        Commits::None => (text, false),
+        // Cleave's transaction takes its place, so that the checks and the record are in it.
+        Commits::Around(inner) => (inner, false),
+        Commits::Other => (text, true),
+    };
+    let completed = match system {
+        System::Sqlite => sqlite::store::complete_migration(text),
+        // Postgres would run several statements in one transaction.
+        System::Postgres if has_no_transaction => text.to_owned(),
+        System::Postgres => postgres::store::complete_migration(text, !no_tx),
+    };
+    Migration {
+        sql: AssertSqlSafe(completed).into_sql_str(),
+        no_tx,
+        ..migration.clone()
+    }
+}

@@ -1,0 +1,392 @@
+//! Ingress: turns each HTTP request into a call of `cleave:http/exchange` and the reply into the response.
+//!
+//! `routes` selects the handler, or a folder for `static_files`. `/~ingress/traces/ID` leads to the trace in the web UI,
+//! so that pages of handlers can link to their trace. `functions` answers the requests to public functions, after
+//! their `guard`.
+//!
+//! Invariants: every response has its trace id in `x-trace-id`, and every handler gets it in `traceparent`. One
+//! deadline covers the time from the first byte to the response; it moves while a streamed body makes progress. An
+//! error is a small HTML page, or a problem document for clients that accept JSON. A closed connection cancels the
+//! call.
+
+mod admission;
+mod error_page;
+mod functions;
+mod guard;
+mod origins;
+mod request;
+mod response;
+mod route_limits;
+mod routes;
+mod shutdown_responder;
+mod static_files;
+mod upgrade;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use cleave_call::dispatch::{Call, Dispatch, Reply, boxed_in_place};
+use cleave_call::shutdown::Tasks;
+use cleave_call::telemetry::{OpenSpan, fields, http_status, propagation, redact_error};
+use cleave_protocol::api::START_ID_HEADER;
+use cleave_protocol::http_call::{self, FORWARDED_PREFIX, HEADERS_MAX, KEPT_PREFIX};
+use cleave_protocol::span::Value;
+use cleave_protocol::{CallError, ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext, TraceId};
+use functions::{Exchange, Protocol};
+use http::header::LOCATION;
+use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use hyper::body::Incoming;
+use request::{
+    ClientState, RequestBody, TRACEPARENT, check_transfer_coding, forwarded_headers, request_authority,
+};
+use response::{HandlerResponse, ResponseBody};
+use routes::{Target, outer_prefix};
+use upgrade::Upgrade;
+
+use super::Context;
+use super::connections::Peer;
+use super::error::Failure;
+use super::{forwarded, headers};
+
+pub use admission::Admission;
+pub use origins::Origins;
+pub use route_limits::RouteLimits;
+pub use routes::{IngressRoutes, RoutePattern};
+pub(super) use shutdown_responder::{duplicate_listener, refuse_connections};
+
+/// Response header with the trace id.
+const X_TRACE_ID: HeaderName = HeaderName::from_static("x-trace-id");
+/// Maximum length of the path in a span's name, in bytes. The attributes have the longer form.
+const SPAN_NAME_BYTES_MAX: usize = 128;
+/// Maximum length of the path in a span's attributes, in bytes.
+const SPAN_PATH_BYTES_MAX: usize = 1_024;
+
+/// Result of a request.
+enum RequestOutcome {
+    Answered(HandlerResponse),
+    File(Response<ResponseBody>),
+    /// The answer of a public function.
+    Function(functions::Answer),
+    /// The path leads to another one.
+    Redirected(String),
+    /// The path leads to a trace in the web UI.
+    Trace(TraceId),
+    Failed(Failure, Option<CallError>),
+}
+
+impl From<Failure> for RequestOutcome {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure, None)
+    }
+}
+
+/// Handles one request. `tasks` finish bodies that nobody wants any more.
+pub(super) async fn respond(
+    context: &Arc<Context>,
+    tasks: &Tasks,
+    request: Request<Incoming>,
+) -> Response<ResponseBody> {
+    let began = Instant::now();
+    let inbound = propagation::extract(request.headers());
+    // Calls with the trace of a queue's attempt belong to that attempt. A request must not, so it starts a trace of its
+    // own.
+    let inbound = inbound.filter(|inbound| !context.queues.transactions().contains(inbound.trace_id));
+    let head = context.sampler.sample(inbound);
+    let span = open_span(context, &head, inbound.is_some(), &request);
+    let trace = span.as_ref().map_or(head, OpenSpan::context);
+    let (parts, body) = request.into_parts();
+    let request = Request::from_parts(parts, ());
+    let is_head = *request.method() == Method::HEAD;
+    let exchange = Exchange {
+        context,
+        tasks,
+        request: &request,
+        trace,
+        began,
+    };
+    // The first two are boxed, so that they do not enlarge the future of every request.
+    let outcome = if let Some(protocol) = Protocol::of(context, &request) {
+        RequestOutcome::Function(boxed_in_place(|| exchange.respond(protocol, body)).await)
+    } else if let Some(upgrade) = Upgrade::find(context, &request) {
+        Box::pin(upgrade.respond(exchange)).await
+    } else {
+        forward_to_handler(context, tasks, (&request, body), trace, began).await
+    };
+    let (mut response, failed) = match outcome {
+        RequestOutcome::Answered(answer) => match answer.build(is_head, tasks) {
+            Ok(response) => (response, None),
+            Err(failure) => (error_response(context, &request, &failure, None, trace), None),
+        },
+        RequestOutcome::File(response) => (response, None),
+        RequestOutcome::Function((response, status)) => (response, Some(status)),
+        RequestOutcome::Redirected(to) => (redirect(StatusCode::PERMANENT_REDIRECT, &to), None),
+        RequestOutcome::Trace(id) => (redirect_to_trace(context, is_local(&request), id), None),
+        RequestOutcome::Failed(failure, error) => {
+            let stack = error.as_ref().and_then(|error| error.detail.as_deref());
+            let response = error_response(context, &request, &failure, stack, trace);
+            (response, Some(failed_status(&failure, error)))
+        }
+    };
+    let has_failed = match &failed {
+        // gRPC has its outcome in the trailers.
+        Some(SpanStatus::Failed { code, .. }) if response.status().is_success() => {
+            *code != ErrorCode::Rejected
+        }
+        _ => response.status().is_server_error(),
+    };
+    context.router.edges().count_request(began.elapsed(), has_failed);
+    if let Some(mut span) = span {
+        let code = response.status().as_u16();
+        let record = span.span_mut();
+        record.attributes.push((
+            fields::HTTP_RESPONSE_STATUS_CODE.into(),
+            Value::Int(i64::from(code)),
+        ));
+        record.status = failed.unwrap_or_else(|| http_status::of_handler(code));
+        response.body_mut().end_span(span);
+    }
+    let id = HeaderValue::try_from(trace.trace_id.to_string()).expect("hexadecimal digits");
+    response.headers_mut().insert(X_TRACE_ID, id);
+    response
+}
+
+fn open_span(
+    context: &Context,
+    head: &TraceContext,
+    is_inbound: bool,
+    request: &Request<Incoming>,
+) -> Option<OpenSpan> {
+    if !head.sampled {
+        return None;
+    }
+    let method = request.method().as_str();
+    let path = request.uri().path();
+    let start = |bytes_max| context.recorder.secrets().redact_and_cut(path, bytes_max);
+    // An encoded letter is three times as long.
+    let encoded = start(3 * SPAN_NAME_BYTES_MAX);
+    let route = cleave_protocol::readable::decode_letters(&encoded);
+    let route = &route[..route.floor_char_boundary(SPAN_NAME_BYTES_MAX)];
+    let name = Arc::from(format!("{method} {route}"));
+    let ingress = HandlerName::ingress();
+    let recorder = &context.recorder;
+    let mut span = if is_inbound {
+        OpenSpan::begin(recorder, head, SpanKind::Server, &ingress, &name)?
+    } else {
+        OpenSpan::begin_root(recorder, head, SpanKind::Server, &ingress, &name)?
+    };
+    let attributes = &mut span.span_mut().attributes;
+    attributes.push((fields::HTTP_REQUEST_METHOD.into(), Value::Text(method.into())));
+    attributes.push((
+        fields::URL_PATH.into(),
+        Value::Text(start(SPAN_PATH_BYTES_MAX).into()),
+    ));
+    Some(span)
+}
+
+/// Returns the status of a request without a response of its handler.
+fn failed_status(failure: &Failure, error: Option<CallError>) -> SpanStatus {
+    match error {
+        Some(CallError { code, message, .. }) => SpanStatus::Failed { code, message },
+        None => SpanStatus::Failed {
+            code: ErrorCode::Rejected,
+            message: failure.problem().detail.clone(),
+        },
+    }
+}
+
+async fn forward_to_handler(
+    context: &Context,
+    tasks: &Tasks,
+    (request, incoming): (&Request<()>, Incoming),
+    trace: TraceContext,
+    began: Instant,
+) -> RequestOutcome {
+    let authority = match check_transfer_coding(request.headers()).and_then(|()| request_authority(request)) {
+        Ok(authority) => authority,
+        Err(failure) => return failure.into(),
+    };
+    let outer_prefix = outer_prefix(request.headers());
+    let target = context
+        .ingress_routes
+        .resolve(request.uri(), authority.unwrap_or_default(), outer_prefix);
+    let (handler, path, prefix) = match target {
+        Ok(Target::Handler { name, path, prefix }) => (name, path, prefix),
+        Ok(Target::File { folder, path }) => {
+            let response = static_files::respond(folder, &path, request, outer_prefix).await;
+            return response.map_or_else(RequestOutcome::from, RequestOutcome::File);
+        }
+        Ok(Target::Redirect(to)) => return RequestOutcome::Redirected(to),
+        Ok(Target::Trace(id)) => return RequestOutcome::Trace(id),
+        Err(failure) => return failure.into(),
+    };
+    let addressed = (request, authority.unwrap_or_default());
+    if let Some(refusal) = context
+        .admission
+        .limit_rate(&context.router, addressed, &handler, trace)
+    {
+        return refusal;
+    }
+    let kept_prefix = match prefix.strip_prefix(outer_prefix) {
+        Some(own) if context.ingress_routes.keeps_prefix(&handler) => own.to_owned(),
+        _ => String::new(),
+    };
+    let headers = match handler_headers(request, trace, prefix, kept_prefix) {
+        Ok(headers) => headers,
+        Err(failure) => return failure.into(),
+    };
+    let deadline = began + context.ingress_timeout;
+    let body = match RequestBody::receive(context, tasks, request.headers(), incoming, deadline).await {
+        Ok(body) => body,
+        Err(failure) => return failure.into(),
+    };
+    let exchange = http_call::Request {
+        method: request.method().as_str().to_owned(),
+        scheme: forwarded::scheme(request.headers()).to_owned(),
+        authority: authority.unwrap_or("localhost").to_owned(),
+        path,
+        headers,
+        body: body.first,
+    };
+    let (stream, client) = body.rest.unzip();
+    let call = Call {
+        caller: HandlerName::ingress(),
+        handler: Some(handler),
+        function: Arc::clone(http_call::shared_function()),
+        type_hash: None,
+        args: exchange.encode(),
+        deadline,
+        trace,
+        hop: 0,
+        lift_ns: 0,
+        body: stream,
+    };
+    if let Err(error) = context.admission.check(&context.router, request, &call, began) {
+        return RequestOutcome::Failed(Failure::from_call_error(&error), Some(error));
+    }
+    match dispatch(context, call, client.as_deref()).await {
+        Ok(reply) => match HandlerResponse::from_reply(reply) {
+            Ok(answer) => RequestOutcome::Answered(answer),
+            Err(failure) => failure.into(),
+        },
+        Err(outcome) => outcome,
+    }
+}
+
+/// Returns the headers that the handler gets.
+fn handler_headers(
+    request: &Request<()>,
+    trace: TraceContext,
+    prefix: String,
+    kept_prefix: String,
+) -> Result<http_call::Headers, Failure> {
+    let mut headers = forwarded_headers(request.headers());
+    let own = [
+        (TRACEPARENT, trace.to_header()),
+        (FORWARDED_PREFIX, prefix),
+        (KEPT_PREFIX, kept_prefix),
+    ];
+    for (name, value) in own.into_iter().filter(|(_, value)| !value.is_empty()) {
+        // A request with the maximum number of headers is still forwarded.
+        if headers.len() < HEADERS_MAX {
+            headers.push((name.to_owned(), value.into()));
+        }
+    }
+    if headers.len() > HEADERS_MAX {
+        let count = headers.len();
+        let detail = format!("the request has {count} headers; the maximum is {HEADERS_MAX}");
+        return Err(Failure::too_many_headers(detail));
+    }
+    Ok(headers)
+}
+
+/// Calls the handler. `client` is set if the body of the request is streamed.
+async fn dispatch(
+    context: &Context,
+    call: Call,
+    client: Option<&ClientState>,
+) -> Result<Reply, RequestOutcome> {
+    // Read first, because the handler can arrive between the lookup of its route and the response.
+    let was_ready = context.home.is_ready();
+    let answered = match client {
+        None => context.router.dispatch(call).await,
+        Some(client) => {
+            let answered = tokio::select! {
+                biased;
+                answered = context.router.dispatch(call) => answered,
+                error = client.failed() => return Err(Failure::from_body_error(&error).into()),
+            };
+            // A handler in this process can answer right when its body fails.
+            if let Some(error) = client.error() {
+                return Err(Failure::from_body_error(error).into());
+            }
+            answered
+        }
+    };
+    answered.map_err(|error| {
+        let error = redact_error(context.recorder.secrets(), error);
+        let failure = match error.code {
+            // A missing handler may still be loading.
+            ErrorCode::NotFound if !was_ready => Failure::not_ready(),
+            ErrorCode::Deadline if client.is_some_and(ClientState::is_awaited) => Failure::request_timeout(),
+            _ => Failure::from_call_error(&error),
+        };
+        RequestOutcome::Failed(failure, Some(error))
+    })
+}
+
+fn redirect(status: StatusCode, to: &str) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::default());
+    *response.status_mut() = status;
+    if let Ok(to) = HeaderValue::try_from(to) {
+        response.headers_mut().insert(LOCATION, to);
+    }
+    response
+}
+
+fn redirect_to_trace(context: &Context, is_local: bool, id: TraceId) -> Response<ResponseBody> {
+    // The address of the web UI can change.
+    let mut response = redirect(StatusCode::TEMPORARY_REDIRECT, &trace_url(context, is_local, id));
+    if let Ok(start_id) = HeaderValue::try_from(context.home.status().start_id) {
+        response.headers_mut().insert(START_ID_HEADER, start_id);
+    }
+    response
+}
+
+fn error_response(
+    context: &Context,
+    request: &Request<()>,
+    failure: &Failure,
+    stack: Option<&str>,
+    trace: TraceContext,
+) -> Response<ResponseBody> {
+    let failure = failure.clone().with_trace_id(trace.trace_id);
+    let is_local = is_local(request);
+    let failure = if is_local { failure } else { failure.without_exception() };
+    let response = if error_page::prefers_json(request.headers()) {
+        error_page::problem_response(&failure)
+    } else {
+        let stack = stack.filter(|_| context.shows_stacks && is_local);
+        error_page::html_response(&failure, stack, &trace_url(context, is_local, trace.trace_id))
+    };
+    response.map(ResponseBody::from)
+}
+
+/// Returns true if a program on this machine sent the request, and not a reverse proxy on this machine.
+fn is_local<B>(request: &Request<B>) -> bool {
+    let is_loopback = |authority: &str| headers::loopback_port(authority).is_some();
+    let peer = request.extensions().get::<Peer>();
+    peer.is_some_and(|peer| peer.is_local)
+        && !request.headers().contains_key(forwarded::X_FORWARDED_FOR)
+        && request_authority(request).is_ok_and(|authority| authority.is_none_or(is_loopback))
+}
+
+/// Returns the URL of a trace in the UI. Programs on this machine get the local one, which needs no login.
+fn trace_url(context: &Context, is_local: bool, trace_id: TraceId) -> String {
+    let status = context.home.status();
+    let public = status.ui_url.filter(|_| !is_local);
+    let ui = public.unwrap_or_else(|| format!("http://{}", status.ui));
+    format!("{ui}/traces/{trace_id}")
+}
+
+#[cfg(test)]
+mod tests;

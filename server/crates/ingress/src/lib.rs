@@ -1,0 +1,169 @@
+//! The ingress, which turns requests into calls. The listener of the web UI shares its connections and its errors.
+//!
+//! Invariants:
+//! - Every request has a limit in size and time. Only [`error`] chooses the status of a failure.
+//! - On shutdown, requests in progress finish within a time limit.
+//! - [`https`]: unusable files never replace a certificate that works.
+//!
+//! Each request of a user runs this code, so the crate is optimized for speed. Not here: the API (`cleave-api`).
+
+pub mod blocking;
+pub mod body;
+pub mod connections;
+pub mod error;
+pub mod forwarded;
+pub mod headers;
+pub mod https;
+mod ingress;
+mod ip_network;
+mod listener;
+pub mod session_cookie;
+mod websocket;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use ingress::{Admission, IngressRoutes, Origins, RouteLimits, RoutePattern};
+pub use ip_network::{IpNetwork, any_contains};
+pub use listener::Listener;
+pub use websocket::{WebsocketLimits, WebsocketService};
+
+use cleave_broker::queue::Queues;
+use cleave_call::dispatch::boxed_in_place;
+use cleave_call::shutdown::Tasks;
+use cleave_call::telemetry::{Recorder, Sampler};
+use cleave_call::wit_type::FunctionType;
+use cleave_grpc::access::GuardName;
+use cleave_grpc::errors::HIDDEN_EXCEPTION;
+use cleave_grpc::public::PublicApi;
+use cleave_protocol::api::Status;
+use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName};
+use cleave_router::Router;
+use futures_util::future::{BoxFuture, join_all};
+use hyper::body::Incoming;
+use tokio::sync::watch;
+
+use connections::{ClientKind, Peer};
+
+/// Shared state of the ingress.
+pub struct Context {
+    /// Dispatches the calls of requests.
+    pub router: Arc<Router>,
+    /// Records the spans of requests.
+    pub recorder: Arc<Recorder>,
+    /// Decides which requests are traced.
+    pub sampler: Arc<Sampler>,
+    /// Knows the traces of attempts, which no request may join.
+    pub queues: Queues,
+    pub home: Arc<dyn HomeState>,
+    /// Handlers of the ingress.
+    pub ingress_routes: IngressRoutes,
+    /// Refuses requests to the ingress during an overload.
+    pub admission: Admission,
+    /// Longest time without progress of a request to the ingress.
+    pub ingress_timeout: Duration,
+    /// Maximum size of a request body at the ingress.
+    pub ingress_body_bytes_max: u64,
+    /// Other sites whose pages may call public functions and open WebSockets.
+    pub origins: Origins,
+    /// True if `cleave.toml` lists any interface as public.
+    pub has_public_interfaces: bool,
+    /// True if all clients get the exception of a crashed handler, and error pages for this machine its stack.
+    pub shows_stacks: bool,
+    /// The WebSocket connections of the ingress.
+    pub websockets: Arc<WebsocketService>,
+    /// The guards that decide before a handler is asked to accept a WebSocket.
+    pub websocket_guards: BTreeMap<HandlerName, GuardName>,
+}
+
+impl Context {
+    /// Returns what a client of a public function or a WebSocket may know about an error.
+    fn client_error(&self, error: &CallError) -> CallError {
+        match error.code {
+            ErrorCode::Trapped if !self.shows_stacks => CallError::new(error.code, HIDDEN_EXCEPTION),
+            // The function exists, but its handler does not run at the moment.
+            ErrorCode::NotFound => CallError::new(ErrorCode::Unreachable, &error.message),
+            _ => error.clone(),
+        }
+    }
+}
+
+/// A function that a request can call.
+#[derive(Debug, Clone)]
+pub struct CallableFunction {
+    /// Handler that exports it.
+    pub handler: HandlerName,
+    /// Versioned interface and function name.
+    pub path: Arc<FunctionPath>,
+    pub ty: FunctionType,
+}
+
+/// What both listeners need to know about the home node.
+pub trait HomeState: Send + Sync + 'static {
+    /// Returns all handlers, sorted by name.
+    fn handlers(&self) -> Vec<Handler>;
+
+    /// Finds a function. `interface` may lack a version; `handler` restricts the search to one handler.
+    fn function(
+        &self,
+        handler: Option<&HandlerName>,
+        interface: &InterfaceName,
+        function: &str,
+    ) -> Option<CallableFunction>;
+
+    /// Returns the functions that other programs may call at the ingress.
+    fn public_api(&self) -> Arc<PublicApi>;
+
+    /// Returns a summary of the node.
+    fn status(&self) -> Status;
+
+    /// Returns true if the node can serve calls.
+    fn is_ready(&self) -> bool;
+
+    /// Returns a counter that increases when handlers, nodes or the placement change.
+    fn changes(&self) -> watch::Receiver<u64>;
+}
+
+/// Serves the ingress until the tasks are cancelled, then finishes requests in progress. New connections get a 503
+/// response during that time.
+pub fn serve_ingress(listener: Listener, context: Arc<Context>, tasks: Tasks) -> BoxFuture<'static, ()> {
+    // A future is compiled in the crate that polls or boxes it, and only this crate is optimized for speed.
+    Box::pin(serve_until_cancelled(listener, context, tasks))
+}
+
+async fn serve_until_cancelled(listener: Listener, context: Arc<Context>, tasks: Tasks) {
+    let proxies = Arc::clone(&listener.proxies);
+    let mut sockets = Vec::new();
+    let mut spares = Vec::new();
+    for (socket, protocol) in listener.into_sockets() {
+        let (socket, spare) = ingress::duplicate_listener(socket);
+        sockets.push((socket, protocol.clone()));
+        spares.push((spare, protocol));
+    }
+    let closing = async {
+        tasks.cancelled().await;
+        let refusing = spares
+            .into_iter()
+            .map(|(spare, protocol)| ingress::refuse_connections(spare, protocol, &tasks));
+        join_all(refusing).await;
+    };
+    let body_tasks = tasks.clone();
+    let service = hyper::service::service_fn(move |mut request: http::Request<Incoming>| {
+        let context = Arc::clone(&context);
+        let tasks = body_tasks.clone();
+        if let Some(peer) = request.extensions().get::<Peer>().copied() {
+            forwarded::set_headers(request.headers_mut(), peer, &proxies);
+        }
+        // Boxed, because each service around this one would copy it.
+        boxed_in_place(|| async move {
+            Ok::<_, std::convert::Infallible>(ingress::respond(&context, &tasks, request).await)
+        })
+    });
+    let serving = connections::serve(sockets, service, ClientKind::External, tasks.clone());
+    tokio::select! {
+        () = serving => {}
+        () = closing => {}
+    }
+}

@@ -1,0 +1,337 @@
+//! `AccessControl`: the callers that each other node may act for, and the functions that those callers may call.
+//!
+//! Both follow from home's routes: the node of each handler, its imports, and their providers. The current routes
+//! count, but also routes that are being prepared and routes that were replaced recently. Nodes do not switch at the
+//! same moment, and calls by older routes may still run. A node without routes may act for nobody, because its machine
+//! may have been removed from the cluster.
+//!
+//! The permissions are computed here and enforced by the endpoint.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cleave_protocol::control::{NodeRoute, Routes};
+use cleave_protocol::policy::Fallback;
+use cleave_protocol::{FunctionPath, HandlerName, InterfaceName, NodeName, builtin, http_call};
+use cleave_runtime::host::names::selects_callees;
+use cleave_transport::{PeerTransport, Permissions};
+
+/// Time for which replaced routes still grant access. It is the maximum duration of a call by those routes.
+pub(super) const ACCESS_GRACE: Duration = Duration::from_secs(60);
+/// Maximum number of replaced routes. Changes come in bursts, and every change computes the permissions of all routes
+/// again.
+const OLDER_ROUTES_MAX: usize = 16;
+
+/// Permissions from all routes that still count.
+#[derive(Debug, Default)]
+pub(super) struct AccessControl {
+    prepared: Option<Arc<Routes>>,
+    current: Arc<Routes>,
+    /// Replaced routes with the time of their replacement, oldest first.
+    older: VecDeque<(Instant, Arc<Routes>)>,
+    /// Nodes that may act for handlers.
+    callers: HashSet<NodeName>,
+}
+
+impl AccessControl {
+    /// Grants access by routes that other nodes may apply before this one.
+    pub(super) fn prepare(&mut self, quic: &PeerTransport, routes: &Routes) {
+        if grants_equal(&self.current, routes) {
+            return;
+        }
+        self.prepared = Some(Arc::new(routes.clone()));
+        self.update_endpoint(quic);
+    }
+
+    /// Makes these routes the current ones.
+    pub(super) fn apply(&mut self, quic: &PeerTransport, routes: &Arc<Routes>) {
+        self.prepared = None;
+        let now = Instant::now();
+        let before = std::mem::replace(&mut self.current, Arc::clone(routes));
+        if !grants_equal(&before, routes) {
+            self.older.push_back((now, before));
+        }
+        self.prune(now);
+        self.update_endpoint(quic);
+    }
+
+    /// Removes expired routes.
+    pub(super) fn prune_expired(&mut self, quic: &PeerTransport) {
+        self.prune(Instant::now());
+        self.update_endpoint(quic);
+    }
+
+    /// Withdraws what only replaced routes grant to processes that have ended.
+    pub(super) fn withdraw_ended(&mut self, quic: &PeerTransport) {
+        if !self.older.is_empty() {
+            self.update_callers(quic);
+        }
+    }
+
+    fn update_endpoint(&mut self, quic: &PeerTransport) {
+        let mut permissions = Permissions::default();
+        self.all_routes()
+            .for_each(|routes| add_permissions(routes, &mut permissions));
+        quic.set_permissions(permissions);
+        self.update_callers(quic);
+    }
+
+    fn update_callers(&mut self, quic: &PeerTransport) {
+        let callers = self.next_callers(|node| quic.is_gone(&node.name, node.incarnation));
+        for (node, names) in callers {
+            if node != *quic.node() {
+                quic.set_callers(&node, names);
+            }
+        }
+    }
+
+    fn prune(&mut self, now: Instant) {
+        let is_old = |replaced: &Instant| now.saturating_duration_since(*replaced) >= ACCESS_GRACE;
+        while self.older.len() > OLDER_ROUTES_MAX || self.older.front().is_some_and(|(at, _)| is_old(at)) {
+            self.older.pop_front();
+        }
+    }
+
+    fn all_routes(&self) -> impl Iterator<Item = &Routes> {
+        let older = self.older.iter().map(|(_, routes)| routes);
+        older
+            .chain([&self.current])
+            .chain(&self.prepared)
+            .map(AsRef::as_ref)
+    }
+
+    /// Returns the handlers that each node may act for: those that it serves, and the gRPC services that these
+    /// import, whose credentials it needs. Includes nodes that may act for none any more.
+    /// Of replaced routes, only processes that still run count.
+    fn next_callers(
+        &mut self,
+        has_ended: impl Fn(&NodeRoute) -> bool,
+    ) -> HashMap<NodeName, HashSet<HandlerName>> {
+        let older = self.older.iter().flat_map(|(_, routes)| {
+            let ended: HashSet<&NodeName> = routes
+                .nodes
+                .iter()
+                .filter(|node| has_ended(node))
+                .map(|node| &node.name)
+                .collect();
+            let handlers = routes.handlers.iter();
+            handlers.filter(move |handler| !ended.contains(&handler.node))
+        });
+        let present = [&self.current]
+            .into_iter()
+            .chain(&self.prepared)
+            .flat_map(|routes| &routes.handlers);
+        let services: HashSet<_> = self.all_routes().flat_map(services_by_importer).collect();
+        let mut callers: HashMap<NodeName, HashSet<HandlerName>> = HashMap::new();
+        for handler in older.chain(present) {
+            let names = callers.entry(handler.node.clone()).or_default();
+            names.insert(handler.name.clone());
+            let own = services.iter().filter(|(importer, _)| **importer == handler.name);
+            names.extend(own.map(|(_, service)| (*service).clone()));
+        }
+        let nodes = callers.keys().cloned().collect();
+        for node in std::mem::replace(&mut self.callers, nodes) {
+            callers.entry(node).or_default();
+        }
+        callers
+    }
+}
+
+/// Returns each handler with each gRPC service that provides one of its imports.
+fn services_by_importer(routes: &Routes) -> impl Iterator<Item = (&HandlerName, &HandlerName)> {
+    routes.interfaces.iter().flat_map(move |route| {
+        let is_imported = |function: &FunctionPath| function.interface.is_compatible_with(&route.interface);
+        let services = route.providers.iter().filter(|name| name.is_external());
+        services.flat_map(move |service| {
+            let importers = routes
+                .permissions
+                .iter()
+                .filter(move |one| one.functions.iter().any(is_imported));
+            importers.map(move |importer| (&importer.caller, service))
+        })
+    })
+}
+
+fn grants_equal(one: &Routes, other: &Routes) -> bool {
+    let handler_nodes = |routes: &Routes| {
+        let handlers = routes.handlers.iter();
+        handlers
+            .map(|handler| (handler.name.clone(), handler.node.clone(), handler.http))
+            .collect::<Vec<_>>()
+    };
+    one.permissions == other.permissions
+        && one.interfaces == other.interfaces
+        && one.edge_providers == other.edge_providers
+        && one.queued_edges == other.queued_edges
+        && fallbacks(one).eq(fallbacks(other))
+        && handler_nodes(one) == handler_nodes(other)
+}
+
+/// Returns the caller, the interface and the handler of each fallback to a handler.
+fn fallbacks(routes: &Routes) -> impl Iterator<Item = (&HandlerName, &InterfaceName, &HandlerName)> {
+    routes
+        .policies
+        .0
+        .edges
+        .iter()
+        .filter_map(|edge| match &edge.policy.fallback {
+            Some(Fallback::Handler(handler)) => Some((&edge.caller, &edge.interface, handler)),
+            _ => None,
+        })
+}
+
+/// Adds the calls that these routes allow, each with its callee: another handler, the fallback or the queue of the edge,
+/// or a built-in service. A caller that selects its callees by name can call every provider of an interface that it imports.
+/// HTTP requests always name their callee.
+fn add_permissions(routes: &Routes, permissions: &mut Permissions) {
+    let queue = HandlerName::queue();
+    let providers: HashMap<String, &[HandlerName]> = routes
+        .interfaces
+        .iter()
+        .map(|route| (route.interface.semver_range(), route.providers.as_slice()))
+        .collect();
+    let queued: HashSet<(&HandlerName, String)> = routes
+        .queued_edges
+        .iter()
+        .map(|edge| (&edge.caller, edge.interface.semver_range()))
+        .collect();
+    let edge_providers: HashMap<(&HandlerName, String), &HandlerName> = routes
+        .edge_providers
+        .iter()
+        .map(|edge| ((&edge.caller, edge.interface.semver_range()), &edge.provider))
+        .collect();
+    let fallbacks: HashMap<(&HandlerName, String), &HandlerName> = fallbacks(routes)
+        .map(|(caller, interface, handler)| ((caller, interface.semver_range()), handler))
+        .collect();
+    for service in &routes.services {
+        permissions.allow(
+            &service.name,
+            &HandlerName::state(),
+            &builtin::settings::load_function(),
+        );
+    }
+    for permission in &routes.permissions {
+        let caller = &permission.caller;
+        let selects_callees = selects_callees(&permission.functions);
+        for function in &permission.functions {
+            let interface = function.interface.as_str();
+            let range = function.interface.semver_range();
+            if let Some(built_in) = builtin::provider(interface) {
+                permissions.allow(caller, built_in, function);
+            } else if interface == http_call::INTERFACE {
+                let web_handlers = routes.handlers.iter().filter(|handler| handler.http);
+                web_handlers.for_each(|callee| permissions.allow(caller, &callee.name, function));
+            }
+            let candidates = providers.get(&range).copied().unwrap_or_default();
+            let key = (caller, range);
+            let mut others = candidates.iter().filter(|name| *name != caller);
+            if selects_callees {
+                others.for_each(|callee| permissions.allow(caller, callee, function));
+            } else if let Some(callee) = edge_providers.get(&key).copied().or_else(|| others.next()) {
+                permissions.allow(caller, callee, function);
+            }
+            if let Some(fallback) = fallbacks.get(&key) {
+                permissions.allow(caller, fallback, function);
+            }
+            if queued.contains(&key) {
+                permissions.allow(caller, &queue, function);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use cleave_protocol::control::{HandlerRoute, Limits, Permission};
+    use cleave_protocol::{FunctionPath, Grants, InterfaceName};
+
+    use super::*;
+
+    fn handler(name: &str, node: NodeName) -> HandlerRoute {
+        HandlerRoute {
+            name: HandlerName::parse(name).unwrap(),
+            node,
+            artifact: String::new(),
+            http: false,
+            limits: Limits::default(),
+            grants: Grants::default(),
+        }
+    }
+
+    /// Returns routes with one handler on each node.
+    fn routes(nodes: &[&str]) -> Routes {
+        let names = || nodes.iter().map(|name| NodeName::parse(name).unwrap());
+        let nodes = names().map(|name| NodeRoute {
+            name,
+            address: SocketAddr::from(([10, 0, 0, 1], 7443)),
+            incarnation: 1,
+        });
+        let handlers = names().map(|node| {
+            let name = node.as_str().split('@').next().unwrap().to_owned();
+            handler(&name, node)
+        });
+        Routes {
+            nodes: nodes.collect(),
+            handlers: handlers.collect(),
+            ..Routes::default()
+        }
+    }
+
+    #[test]
+    fn node_without_routes_may_act_for_nobody() {
+        let node = NodeName::parse("cart@b").unwrap();
+        // Returns the number of handlers, or `None` if nothing changes for the node.
+        let handlers = |state: &mut AccessControl, has_ended: bool| {
+            let callers = state.next_callers(|route| has_ended && route.name == node);
+            callers.get(&node).map(HashSet::len)
+        };
+        let mut state = AccessControl {
+            current: Arc::new(routes(&["cart@b", "email"])),
+            ..AccessControl::default()
+        };
+        // Its process may have been restarted.
+        assert_eq!(handlers(&mut state, true), Some(1));
+        let before = std::mem::replace(&mut state.current, Arc::new(routes(&["cart", "email"])));
+        state.older.push_back((Instant::now(), before));
+        assert_eq!(
+            handlers(&mut state, false),
+            Some(1),
+            "its last calls may still run"
+        );
+        assert_eq!(handlers(&mut state, true), Some(0));
+        assert_eq!(handlers(&mut state, false), Some(1));
+        state.prune(Instant::now() + ACCESS_GRACE);
+        assert_eq!(handlers(&mut state, false), Some(0));
+        assert_eq!(handlers(&mut state, false), None);
+    }
+
+    /// Home gives a handler its settings, so no other handler and no other node may act as that handler.
+    #[test]
+    fn only_the_node_of_a_handler_loads_its_settings() {
+        let name = |name: &str| HandlerName::parse(name).unwrap();
+        let interface = InterfaceName::parse(builtin::settings::INTERFACE).unwrap();
+        let load = FunctionPath::new(interface, builtin::settings::LOAD);
+        let routes = Routes {
+            permissions: vec![Permission {
+                caller: name("mailer"),
+                functions: vec![load.clone()],
+            }],
+            ..routes(&["mailer", "greeter"])
+        };
+        let mut permissions = Permissions::default();
+        let mut expected = Permissions::default();
+        add_permissions(&routes, &mut permissions);
+        expected.allow(&name("mailer"), &HandlerName::state(), &load);
+        assert_eq!(permissions, expected);
+        let mut state = AccessControl {
+            current: Arc::new(routes),
+            ..AccessControl::default()
+        };
+        let callers = state.next_callers(|_| false);
+        let greeter = NodeName::parse("greeter").unwrap();
+        assert_eq!(callers[&greeter], HashSet::from([name("greeter")]));
+    }
+}

@@ -1,0 +1,199 @@
+//! Makes a backup: takes snapshots of the objects and databases, copies the databases, and writes the archive.
+//!
+//! Changes of objects wait while the snapshots begin, so that both show the same moment. Changes in a data folder wait
+//! for the end of its copy. The archive gets its name only when it is complete and on the disk.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use cleave_broker::queue::stored_moves;
+use cleave_call::clock::Clock;
+use cleave_runtime::host::blobstore::service::ObjectSnapshot;
+use cleave_sqlite::Snapshot;
+
+use super::archive::{self, Manifest};
+use super::{
+    DATABASES, DATABASES_FOLDER, FOLDERS, OBJECTS, Progress, QUEUE_FILES, RESTORING, TRACE_DATABASES,
+    TemporaryFolder, create_private_folder, data_folders, is_plain_file, lost_stores, names_in, queue_moves,
+    sql_databases,
+};
+use crate::origin::Origin;
+
+/// Where a backup is written.
+#[derive(Debug)]
+pub enum Destination {
+    /// A file, which is replaced if it exists. Temporary files are beside it.
+    File(PathBuf),
+    /// Standard output. Temporary files are in the data directory.
+    Output,
+}
+
+/// Makes a backup of the data directory of a home node, which may be running.
+pub fn create(
+    data: &Path,
+    destination: &Destination,
+    with_traces: bool,
+    progress: &mut dyn Progress,
+) -> Result<Manifest> {
+    check_directory(data)?;
+    lost_stores::check(data)?;
+    let begun = ObjectSnapshot::begin(&data.join(OBJECTS));
+    let (objects, pause) =
+        begun.with_context(|| format!("cannot read the objects in `{}`", data.display()))?;
+    let temporary = TemporaryFolder::create(temporary_path(data, destination)?)?;
+    let copies = temporary.0.join("data");
+    create_private_folder(&copies)?;
+    let created_unix_ms = Clock::system().now_ms();
+    QUEUE_FILES
+        .iter()
+        .try_for_each(|name| copy_file(data, &copies, name))?;
+    let mut databases = begin_snapshots(data, &DATABASES)?;
+    databases.extend(begin_snapshots(data, &sql_databases(data)?)?);
+    drop(pause);
+    queue_moves::check(data, &copies)?;
+
+    if with_traces {
+        databases.extend(begin_snapshots(data, &TRACE_DATABASES)?);
+    }
+    copy_files(data, &copies)?;
+    if data.join(DATABASES_FOLDER).is_dir() {
+        create_private_folder(&copies.join(DATABASES_FOLDER))?;
+    }
+    temporary.check_space(databases.iter().map(|(_, snapshot)| snapshot.bytes()).sum())?;
+    for (name, snapshot) in databases {
+        let copied = copy_database(&name, snapshot, &copies, progress);
+        copied.map_err(|error| match error {
+            cleave_sqlite::Error::Damaged { reason, .. } => {
+                anyhow!("`{name}` is damaged: {reason}; keep your earlier backups")
+            }
+            error => anyhow!("cannot copy `{name}`: {error}"),
+        })?;
+    }
+    data_folders::copy(data, &copies, &temporary, progress)?;
+    progress.begin("collecting the objects", 0);
+    let objects = objects
+        .complete()
+        .context("cannot make hard links of the objects")?;
+    // A store can have vanished while it was copied.
+    lost_stores::check(data)?;
+    lost_stores::forget_folders(&copies)?;
+    let sources = [(copies.as_path(), ""), (objects, OBJECTS)];
+    let manifest = Manifest::new(&sources, created_unix_ms, servers(&copies)?)?;
+    progress.begin("writing the archive", manifest.content.bytes);
+    let mut write = |output: &mut dyn Write| archive::write(output, &manifest, &sources, progress);
+    match destination {
+        Destination::Output => write(&mut io::stdout().lock()).context("cannot write to standard output")?,
+        Destination::File(path) => write_file(path, &temporary.0.join("archive"), &mut write)
+            .with_context(|| format!("cannot write `{}`", path.display()))?,
+    }
+    Ok(manifest)
+}
+
+/// Fails unless this is the complete data directory of a home node.
+fn check_directory(data: &Path) -> Result<()> {
+    let shown = data.display();
+    match File::open(data.join("identity/authority.pem")) {
+        Ok(_) if data.join(RESTORING).exists() => bail!("`cleave restore` has not finished in `{shown}`"),
+        Ok(_) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            bail!("cannot read `{shown}`; run this command as the user of the node, or as root")
+        }
+        Err(_) if data.join("identity/machine.json").exists() => {
+            bail!("`{shown}` belongs to a machine, which stores no data; back up its home node")
+        }
+        Err(_) => bail!("`{shown}` is not the data directory of a home node; name that with --data"),
+    }
+}
+
+fn temporary_path(data: &Path, destination: &Destination) -> Result<PathBuf> {
+    let Destination::File(path) = destination else {
+        return Ok(data.join(".backup.partial"));
+    };
+    let name = path.file_name().context("the path has no file name")?;
+    Ok(std::path::absolute(path)?.with_file_name(format!(".{}.partial", name.display())))
+}
+
+fn begin_snapshots(data: &Path, names: &[impl AsRef<str>]) -> Result<Vec<(String, Snapshot)>> {
+    let begin = |name: &str| {
+        let begun = Snapshot::begin(&data.join(name));
+        Ok((name.to_owned(), begun.map_err(|error| anyhow!("{error}"))?))
+    };
+    names
+        .iter()
+        .map(AsRef::as_ref)
+        .filter(|name| data.join(name).exists())
+        .map(begin)
+        .collect()
+}
+
+/// Copies a database, and checks the copy. The snapshot ends first, because it makes the node's write-ahead log grow.
+fn copy_database(
+    name: &str,
+    snapshot: Snapshot,
+    copies: &Path,
+    progress: &mut dyn Progress,
+) -> Result<(), cleave_sqlite::Error> {
+    let path = copies.join(name);
+    progress.begin(&format!("copying {name}"), snapshot.bytes());
+    snapshot.copy_to(&path, &mut |bytes| progress.advance(bytes))?;
+    drop(snapshot);
+    progress.begin(&format!("checking {name}"), 0);
+    Snapshot::check(&path)
+}
+
+/// Copies handlers, identity and audit log. The node replaces these files whole, or appends to them.
+fn copy_files(data: &Path, copies: &Path) -> Result<()> {
+    for name in names_in(data)?.iter().filter(|name| is_plain_file(name)) {
+        copy_file(data, copies, name)?;
+    }
+    for folder in FOLDERS.iter().filter(|folder| data.join(folder).exists()) {
+        let from = data.join(folder);
+        let to = copies.join(folder);
+        create_private_folder(&to)?;
+        // Hidden files are still being written.
+        for name in names_in(&from)?.iter().filter(|name| !name.starts_with('.')) {
+            copy_file(&from, &to, name)?;
+        }
+    }
+    Ok(())
+}
+
+/// Copies a file, if it exists.
+fn copy_file(from: &Path, to: &Path, name: &str) -> Result<()> {
+    let path = from.join(name);
+    match fs::copy(&path, to.join(name)) {
+        Err(error) if path.is_file() => {
+            Err(error).with_context(|| format!("cannot copy `{}`", path.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the servers that have further data, or `None` if the node has not recorded them.
+fn servers(data: &Path) -> Result<Option<Vec<String>>> {
+    let Some(Origin { mut servers, .. }) = Origin::read(data)? else {
+        return Ok(None);
+    };
+    servers.extend(stored_moves(data)?.values().filter_map(|moved| moved.to.server()));
+    Ok(Some(servers.into_iter().collect()))
+}
+
+fn write_file(
+    path: &Path,
+    partial: &Path,
+    write: &mut dyn FnMut(&mut dyn Write) -> Result<()>,
+) -> Result<()> {
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(partial)?;
+    write(&mut file)?;
+    file.sync_all()?;
+    fs::rename(partial, path)?;
+    // The new name is durable only when its folder is.
+    Ok(File::open(std::path::absolute(path)?.with_file_name("."))?.sync_all()?)
+}

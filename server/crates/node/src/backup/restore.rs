@@ -1,0 +1,210 @@
+//! Restores a backup: unpacks and checks it inside the data directory, then moves its files into their places.
+//!
+//! Nothing changes before the backup is known to be complete. Former data is moved aside, never deleted. If the process
+//! is killed while it moves files, a folder remains that keeps the node from starting.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read};
+use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use cleave_call::atomic_file;
+use cleave_sqlite::Snapshot;
+use serde::Serialize;
+use walkdir::WalkDir;
+
+use super::archive::{self, Manifest};
+use super::{
+    DATABASES, Progress, TRACE_DATABASES, TemporaryFolder, create_private_folder, is_backed_up, names_in,
+    queue_moves, sql_databases,
+};
+use crate::data_lock::DataLock;
+use crate::databases::keep_held_migrations;
+use crate::origin::Origin;
+
+/// Folder of a backup that is being unpacked.
+const UNPACKING: &str = ".unpacking";
+/// Folder that exists while files move into the data directory.
+pub(crate) const RESTORING: &str = ".restoring";
+/// Folder of the former data.
+const REPLACED: &str = "replaced";
+
+/// How a backup is restored.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RestoreOptions {
+    /// True if the data directory may have data.
+    pub force: bool,
+    /// True for a node that has its own identity, and uses no server.
+    pub as_copy: bool,
+}
+
+/// A restored backup.
+#[derive(Debug, Serialize)]
+pub struct Restored {
+    #[serde(flatten)]
+    pub manifest: Manifest,
+    pub is_copy: bool,
+    /// Folder with the former data, if there was any.
+    pub replaced: Option<PathBuf>,
+    /// Queues whose messages are not where the backup expects them.
+    pub warnings: Vec<String>,
+}
+
+/// Restores a backup into a data directory, which is created if it is missing.
+pub fn restore(
+    input: &mut dyn Read,
+    data: &Path,
+    options: RestoreOptions,
+    progress: &mut dyn Progress,
+) -> Result<Restored> {
+    let is_new = !data.exists();
+    let lock = DataLock::acquire(data)?;
+    let restored = restore_locked(input, data, options, progress);
+    if restored.is_err() && is_new {
+        let _ = fs::remove_file(data.join("lock")).and_then(|()| fs::remove_dir(data));
+    }
+    drop(lock);
+    restored
+}
+
+fn restore_locked(
+    input: &mut dyn Read,
+    data: &Path,
+    options: RestoreOptions,
+    progress: &mut dyn Progress,
+) -> Result<Restored> {
+    let former = former_data(data)?;
+    ensure!(
+        former.is_empty() || options.force,
+        "`{}` has data of a node ({}); choose an empty directory with --data, or add --force, which moves that data \
+         into the folder `{REPLACED}`",
+        data.display(),
+        former.join(", ")
+    );
+    let unpacked = TemporaryFolder::create(data.join(UNPACKING))?;
+    let manifest = archive::unpack(input, &unpacked, progress)?;
+    let own = DATABASES.into_iter().chain(TRACE_DATABASES).map(str::to_owned);
+    for name in own.chain(sql_databases(&unpacked.0)?) {
+        let path = unpacked.0.join(&name);
+        if path.exists() {
+            progress.begin(&format!("checking {name}"), 0);
+            let checked = Snapshot::check(&path);
+            checked.map_err(|error| anyhow!("`{name}` in the backup cannot be used: {error}"))?;
+        }
+    }
+    for name in former.iter().chain(&names_in(&unpacked.0)?) {
+        let path = data.join(name);
+        ensure!(
+            !path.is_symlink() && !is_mount_point(&path),
+            "`{}` is a link or a mount point, which cannot be replaced; restore into an empty directory with --data, and \
+             copy its files from there",
+            path.display()
+        );
+    }
+    let is_copy = set_identity(&unpacked.0, options.as_copy)?;
+    let warnings = if is_copy { Vec::new() } else { queue_moves::warnings(data, &unpacked.0) };
+    keep_held_migrations(data, &unpacked.0);
+    progress.begin("writing to the disk", 0);
+    give_to_owner(data, &unpacked.0).context("cannot give the files to the owner of the data directory")?;
+    sync_disk(&unpacked.0)?;
+    // The last moment at which the user can stop.
+    progress.advance(0)?;
+    let replaced = replace(data, &unpacked.0, &former)
+        .with_context(|| format!("cannot move the files in `{}`", data.display()))?;
+    Ok(Restored {
+        manifest,
+        is_copy,
+        replaced,
+        warnings,
+    })
+}
+
+/// Returns the names in a data directory that must make way. Configuration, compiled code and other files stay.
+fn former_data(data: &Path) -> Result<Vec<String>> {
+    let mut names = names_in(data)?;
+    names.retain(|name| {
+        let file = name.trim_end_matches("-wal").trim_end_matches("-shm");
+        let is_empty = fs::read_dir(data.join(name)).is_ok_and(|mut entries| entries.next().is_none());
+        (is_backed_up(file) && !is_empty) || name == RESTORING
+    });
+    names.sort();
+    Ok(names)
+}
+
+#[cfg(target_os = "linux")]
+fn is_mount_point(path: &Path) -> bool {
+    use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+    let found = statx(CWD, path, AtFlags::empty(), StatxFlags::empty());
+    found.is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn is_mount_point(path: &Path) -> bool {
+    let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
+    path.is_dir() && device(path) != device(&path.join(".."))
+}
+
+/// Marks unpacked files as restored. A copy loses everything with which it could reach the original's machines and
+/// engines. Returns true if the node is a copy.
+fn set_identity(folder: &Path, as_copy: bool) -> Result<bool> {
+    let origin = Origin::read(folder)?.unwrap_or_default().restored(as_copy);
+    if as_copy {
+        fs::remove_dir_all(folder.join("identity"))?;
+        create_private_folder(&folder.join("identity"))?;
+        match fs::remove_file(folder.join("queue-moves.json")) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            removed => removed?,
+        }
+    }
+    origin.write(folder).context("the backup has no identity")?;
+    Ok(origin.is_copy())
+}
+
+/// Lets the node write the files, although root restores them.
+fn give_to_owner(data: &Path, unpacked: &Path) -> Result<()> {
+    let owner = fs::metadata(data)?;
+    if rustix::process::geteuid().is_root() && owner.uid() != 0 {
+        for entry in WalkDir::new(unpacked)
+            .into_iter()
+            .chain(WalkDir::new(data.join("lock")))
+        {
+            lchown(entry?.path(), Some(owner.uid()), Some(owner.gid()))?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes all files to the disk of a folder. That is much faster than one by one.
+fn sync_disk(folder: &Path) -> Result<()> {
+    let folder = File::open(folder)?;
+    #[cfg(target_os = "linux")]
+    rustix::fs::syncfs(&folder)?;
+    #[cfg(not(target_os = "linux"))]
+    rustix::fs::sync();
+    Ok(folder.sync_all()?)
+}
+
+/// Moves the former data away, and the unpacked files into their places. Returns the folder of the former data.
+fn replace(data: &Path, unpacked: &Path, former: &[String]) -> Result<Option<PathBuf>> {
+    let restoring = data.join(RESTORING);
+    // The mark of an earlier attempt must stay until this one is complete.
+    fs::create_dir_all(&restoring)?;
+    File::open(data)?.sync_all()?;
+    let mut replaced = None;
+    if former.iter().any(|name| name != RESTORING) {
+        let folder = restoring.join(REPLACED);
+        fs::create_dir_all(&folder)?;
+        let folder = replaced.insert(atomic_file::set_aside(&folder, &data.join(REPLACED))?);
+        for name in former.iter().filter(|name| *name != RESTORING) {
+            fs::rename(data.join(name), folder.join(name))?;
+        }
+    }
+    for name in names_in(unpacked)? {
+        fs::rename(unpacked.join(&name), data.join(&name))?;
+    }
+    File::open(data)?.sync_all()?;
+    fs::remove_dir_all(&restoring)?;
+    File::open(data)?.sync_all()?;
+    Ok(replaced)
+}

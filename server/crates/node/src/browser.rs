@@ -1,0 +1,44 @@
+//! Opens a page in the user's browser. The browser's output is discarded, and Ctrl-C in the terminal does not reach it.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use cleave_call::console::print_line;
+use tokio::process::Command;
+
+/// Command that opens a page in the default browser of a Linux desktop.
+const OPEN_COMMAND: &str = "xdg-open";
+/// Time after which a running command counts as success. It may run as long as the browser, so its exit code is ignored
+/// then.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns true if there is a display for a browser window.
+pub(super) fn has_display() -> bool {
+    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    is_set("WAYLAND_DISPLAY") || is_set("DISPLAY")
+}
+
+/// Opens a page, or prints the reason why that is impossible.
+pub async fn open(page: String) {
+    if let Err(reason) = try_open(&page).await {
+        print_line(&format!("cannot open a browser: {reason}; open {page} yourself"));
+    }
+}
+
+async fn try_open(page: &str) -> Result<(), String> {
+    if !has_display() {
+        return Err("neither DISPLAY nor WAYLAND_DISPLAY is set".to_owned());
+    }
+    let mut opener = Command::new(OPEN_COMMAND)
+        .arg(page)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .process_group(0)
+        .spawn()
+        .map_err(|error| format!("cannot run `{OPEN_COMMAND}`: {error}"))?;
+    match tokio::time::timeout(OPEN_TIMEOUT, opener.wait()).await {
+        Ok(Ok(status)) if !status.success() => Err(format!("`{OPEN_COMMAND}` failed ({status})")),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,284 @@
+//! `ClusterConfig`: starts home's runtime, endpoint, node registry and reconciler.
+//!
+//! The modules are home's side of the other machines, and of the nodes that replace home. `agent` is their other side.
+
+mod copies;
+pub(crate) mod files;
+pub(crate) mod home;
+pub(crate) mod join;
+pub(crate) mod machine_monitor;
+pub(crate) mod machine_placement;
+pub(crate) mod machines;
+pub(crate) mod sealing_key;
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use cleave_call::clock::Clock;
+use cleave_call::shutdown::Tasks;
+use cleave_call::telemetry::Recorder;
+use cleave_placement::children::{NodeCommand, RestartPolicy};
+use cleave_placement::cluster::{
+    ClusterData, ClusterStore, Document, DocumentStorage, FileStorage, HomeRecord,
+};
+use cleave_placement::{ChildEvent, Children, Inventory, PlacementController, Reconciler};
+use cleave_protocol::NodeName;
+use cleave_protocol::api::placement::Placement;
+use cleave_protocol::control::{Control, NodeRoute, Routes, incarnation};
+use cleave_router::Router;
+use cleave_router::edges::Edges;
+use cleave_transport as transport;
+use cleave_transport::{CertificateAuthority, PeerTransport};
+use tokio::sync::mpsc;
+
+use super::cert_rotation;
+use super::event_log::EventLog;
+use super::local_dispatch::LocalDispatch;
+use super::local_node::LocalNode;
+use super::nodes::NodeRegistry;
+use super::services::{Services, built_in_exports};
+use crate::config::Config;
+use crate::origin::Directory;
+use home::ClusterHome;
+use join::MachineJoins;
+use machines::MachineRegistry;
+
+/// Maximum number of messages from children that wait for home.
+const CONTROL_QUEUE_MAX: usize = 1_024;
+/// Maximum number of connections to nodes on all machines of a cluster.
+pub(super) const CONNECTIONS_MAX: usize = 4_096;
+/// Number of ports for the other nodes of a machine, after the port of home or of the agent.
+const NODE_PORTS: u16 = 64;
+
+/// Messages of other nodes, with their sender.
+type ControlMessages = mpsc::Receiver<(NodeName, Control)>;
+
+/// Input of [`ClusterConfig::start`].
+pub(super) struct ClusterConfig<'a> {
+    pub(super) data: &'a Path,
+    pub(super) config: &'a Config,
+    pub(super) authority: Arc<CertificateAuthority>,
+    /// The document of the cluster, if there are other machines.
+    pub(super) store: Option<ClusterStore>,
+    pub(super) recorder: &'a Arc<Recorder>,
+    pub(super) edges: &'a Arc<Edges>,
+    pub(super) tasks: &'a Tasks,
+}
+
+/// Home's local node with its child nodes and the placement.
+pub(super) struct Cluster {
+    pub(super) local_node: Arc<LocalNode>,
+    pub(super) nodes: Arc<NodeRegistry>,
+    pub(super) placement: PlacementController,
+    /// The machines that have joined, if home has an address for them.
+    pub(super) machines: Option<Arc<MachineRegistry>>,
+    pub(super) control_messages: ControlMessages,
+    pub(super) child_events: mpsc::Receiver<ChildEvent>,
+}
+
+impl ClusterConfig<'_> {
+    /// Starts the runtime, the endpoint, the node registry and the reconciler.
+    pub(super) fn start(self, services: Services, placement: Placement) -> anyhow::Result<Cluster> {
+        let clock = self.recorder.clock().clone();
+        let sockets = clean_socket_directory(self.data)?;
+        let (local_node, control_messages) = self.start_local_node(services, &sockets)?;
+        let address = local_node.quic.local_addr();
+        let store = self
+            .store
+            .as_ref()
+            .filter(|_| self.config.cluster.listen.is_some());
+        let event_log = Arc::new(EventLog::new(clock.clone()));
+        let machines = store.map(|store| {
+            let joins = MachineJoins {
+                store: store.clone(),
+                authority: Arc::clone(&self.authority),
+                clock: clock.clone(),
+                address,
+                copies: Arc::default(),
+            };
+            joins.start(&local_node.quic, self.tasks);
+            MachineRegistry::start(joins, &local_node, &event_log, self.config.cluster.lost_after)
+        });
+        let (children, child_events) = self.children(machines.clone())?;
+        let (nodes, node_events) =
+            NodeRegistry::new(&self, &local_node, children, machines.clone(), event_log, sockets);
+        let rotation = cert_rotation::run_cert_rotation(Arc::clone(&nodes), clock);
+        let rotation = self.tasks.token().run_until_cancelled_owned(rotation);
+        self.tasks.spawn("certificate rotation", rotation);
+        let home_route = NodeRoute {
+            name: NodeName::home(),
+            address,
+            incarnation: incarnation(self.epoch(), 1),
+        };
+        let defaults = self.config.placement.clone();
+        let (placement, intake) = PlacementController::channel(defaults, placement, Inventory::default());
+        let reconciler = Reconciler::new(Arc::clone(&nodes), home_route, intake, node_events);
+        self.tasks.spawn("reconciler", reconciler.run(self.tasks.token()));
+        Ok(Cluster {
+            local_node,
+            nodes,
+            placement,
+            machines,
+            control_messages,
+            child_events,
+        })
+    }
+
+    /// Returns the supervisor of child nodes on all machines, and the receiver of their events.
+    fn children(
+        &self,
+        machines: Option<Arc<MachineRegistry>>,
+    ) -> anyhow::Result<(Children, mpsc::Receiver<ChildEvent>)> {
+        let mut command = NodeCommand::current_binary()?;
+        let policy = RestartPolicy::default();
+        command.hidden_variables.extend(self.config.secret_variables());
+        let clock = self.recorder.clock().clone();
+        let (children, events) = Children::new(command, policy, self.tasks.child(), clock);
+        let children = match machines {
+            Some(machines) => children.with_remote(machines),
+            None => children,
+        };
+        Ok((children.with_epoch(self.epoch()), events))
+    }
+
+    /// Starts home's own runtime and endpoint. Also returns the receiver of messages from other nodes.
+    fn start_local_node(
+        &self,
+        services: Services,
+        sockets: &Path,
+    ) -> anyhow::Result<(Arc<LocalNode>, ControlMessages)> {
+        let router = Router::new(Arc::clone(self.recorder), Arc::clone(self.edges));
+        let router = Arc::new(router.with_recorded_args(self.config.traces.arguments));
+        let runtime = cleave_host_bindings::runtime(
+            &self.code_cache(),
+            Arc::clone(&router) as _,
+            Arc::clone(self.recorder),
+        )?
+        .with_faults(Arc::clone(router.faults()))
+        .with_shedding(Arc::clone(router.shedding()));
+        let runtime = Arc::new(match self.config.cluster.listen {
+            Some(_) => runtime.with_component_store(),
+            None => runtime,
+        });
+        runtime.start_maintenance(self.tasks);
+        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(services));
+        let (control, control_messages) = mpsc::channel(CONTROL_QUEUE_MAX);
+        let endpoint = transport::Config {
+            socket_directory: Some(sockets.to_owned()),
+            ..self.endpoint_config()?
+        };
+        let quic = PeerTransport::bind(endpoint, Arc::clone(&local), control, self.tasks.child());
+        let quic = match self.config.cluster.listen {
+            Some(address) => quic.with_context(|| unusable_address(address))?,
+            None => quic?,
+        };
+        let local_node = LocalNode::new(runtime, router, local, quic, self.tasks);
+        *local_node.built_in_exports.lock() = built_in_exports();
+        local_node.grpc_services.open(self.config, self.data)?;
+        local_node.route_built_ins(&Routes::default());
+        Ok((local_node, control_messages))
+    }
+
+    /// Returns the configuration of home's endpoint, which is on loopback if there are no other machines.
+    fn endpoint_config(&self) -> anyhow::Result<transport::Config> {
+        let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let listen = self.config.cluster.listen;
+        let identity = self.authority.issue(&NodeName::home())?;
+        let incarnation = incarnation(self.epoch(), 1);
+        let config = transport::Config::new(listen.unwrap_or(any_port), identity, incarnation);
+        if listen.is_none() {
+            return Ok(transport::Config {
+                pings_on_demand: true,
+                ..config
+            });
+        }
+        let lost_after = self.config.cluster.lost_after;
+        Ok(transport::Config {
+            connections_max: CONNECTIONS_MAX,
+            // A silent connection ends before its machine counts as lost.
+            silence_max: lost_after / 2,
+            ping_interval: lost_after / 8,
+            ..config
+        })
+    }
+
+    /// Returns the epoch of the cluster, or 0 if there are no other machines.
+    fn epoch(&self) -> u32 {
+        self.store.as_ref().map_or(0, |store| store.data().epoch)
+    }
+
+    /// Returns the directory of compiled code.
+    pub(super) fn code_cache(&self) -> PathBuf {
+        self.data.join("code")
+    }
+}
+
+/// Opens the document of the cluster and begins a new epoch. Returns `None` if home has no address for other machines and
+/// cannot be replaced.
+pub(super) async fn open_cluster_store(
+    data: &Path,
+    config: &Config,
+    authority: &CertificateAuthority,
+    directory: Directory,
+    home: Option<&Arc<ClusterHome>>,
+) -> anyhow::Result<Option<ClusterStore>> {
+    let storage = match home {
+        Some(home) => {
+            // The machines of a cluster that had only one home node before.
+            if home.load().await?.is_none()
+                && let Some(former) = cluster_document(data).load().await?
+            {
+                let revision = 1;
+                home.replace(Document { revision, ..former }).await?;
+            }
+            Arc::clone(home) as Arc<dyn DocumentStorage>
+        }
+        None if config.cluster.listen.is_some() => cluster_document(data),
+        None => return Ok(None),
+    };
+    let store = ClusterStore::open(storage).await?;
+    let own = config.cluster.listen.map(|address| HomeRecord {
+        address,
+        store: config.store.as_ref().and_then(|store| store.engine.server()),
+    });
+    if let Some(own) = &own {
+        copies::check_home(&store.data(), own, directory, authority).await?;
+    }
+    let replaces_original = directory != Directory::Same && !store.data().machines.is_empty();
+    let now_ms = Clock::system().now_ms();
+    let begin = |data: &mut ClusterData| {
+        match home {
+            Some(home) => data.epoch = home.lease.epoch(),
+            None => data.begin_epoch(replaces_original.then_some(now_ms)),
+        }
+        data.home = own.clone().or_else(|| data.home.take());
+        Ok(())
+    };
+    store.update(begin).await?;
+    Ok(Some(store))
+}
+
+/// Returns the storage of the document in the data directory.
+pub(super) fn cluster_document(data: &Path) -> Arc<dyn DocumentStorage> {
+    Arc::new(FileStorage::new(&data.join("identity/cluster.json")))
+}
+
+/// Returns the message for an address that home or an agent cannot use for other machines.
+pub(super) fn unusable_address(address: SocketAddr) -> String {
+    format!("cannot use {address} for other machines; choose another address of this machine with --listen")
+}
+
+/// Returns the first and the last port for the nodes of a machine, whose home or agent has this port.
+pub(super) fn node_ports(port: u16) -> (u16, u16) {
+    (port.saturating_add(1), port.saturating_add(NODE_PORTS))
+}
+
+/// Returns the directory for Unix sockets, without the sockets that killed processes left behind. They can be deleted,
+/// because this process holds the lock of the data directory.
+pub(super) fn clean_socket_directory(data: &Path) -> std::io::Result<PathBuf> {
+    let sockets = std::path::absolute(data.join("sockets"))?;
+    let _ = std::fs::remove_dir_all(&sockets);
+    Ok(sockets)
+}

@@ -1,0 +1,116 @@
+//! The demo: a home node with the shop's handlers and configuration, both embedded in the binary.
+//!
+//! Invariants: a temporary data directory is deleted at exit, or by the next demo if the process was killed. In a
+//! directory of the user, files that the user changed are never overwritten.
+//!
+//! Not here: arguments and output (`cli::demo`), and the node itself (`home`).
+
+mod args;
+mod content;
+mod directory;
+mod files;
+pub(crate) mod labs;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use cleave_call::console::print_line;
+use cleave_call::shutdown_signals::ShutdownSignals;
+
+use super::browser;
+use super::data_lock::DataLock;
+use super::home::{HomeConfig, initial_placement};
+use super::listen::listen_near;
+use crate::config::Config;
+pub use args::DemoArgs;
+
+pub use content::Content;
+pub use directory::DataDirectory;
+pub(super) use files::install;
+pub use files::{Exported, export};
+
+/// Maximum time to wait for the placement before the addresses are printed.
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Information that is printed once the shop is running.
+#[derive(Debug)]
+pub struct StartupSummary {
+    /// Address of the shop.
+    pub shop_url: SocketAddr,
+    /// Address of the UI and the API.
+    pub ui_url: SocketAddr,
+    /// Default ports that were in use, each with its replacement.
+    pub replaced_ports: Vec<(u16, u16)>,
+    /// Handlers that were not updated, because the user changed them.
+    pub modified_handlers: Vec<String>,
+    /// Data directory, if it is not temporary.
+    pub data: Option<PathBuf>,
+}
+
+/// Runs the shop until it is interrupted. The caller must drop `data` only after all tasks have ended.
+pub async fn run(
+    args: &DemoArgs,
+    data: &mut Option<DataDirectory>,
+    on_started: impl FnOnce(&StartupSummary),
+) -> anyhow::Result<()> {
+    // Listen for signals before anything exists that must be cleaned up.
+    let mut interrupts = ShutdownSignals::listen()?.with_hangup()?;
+    let mut content = Content::new(args.labs);
+    if !args.labs {
+        // The page Labs can deploy their participants beside the shop.
+        content.config.to_mut().push_str(&labs::config());
+    }
+    let mut config = Config::parse(&content.config).expect("each demo is tested with its configuration");
+    for handler in labs::list().into_iter().flat_map(|lab| lab.handlers) {
+        config.expect_handler(&handler);
+        config.lab_handlers.insert(handler);
+    }
+    let requested = initial_placement(&config, args.node.placement.as_deref())?;
+    let placement = if args.labs { labs::placement(requested) } else { requested };
+    let directory = data.insert(DataDirectory::open(args.data.as_deref())?);
+    let path = directory.path().to_owned();
+    let mut lock = DataLock::acquire(&path)?;
+    if args.data.is_none() {
+        lock.mark_temporary()?;
+    }
+    let (ui, ui_replaced) = listen_near(args.node.ui, config.ui.listen, "--ui").await?;
+    let (ingress, ingress_replaced) =
+        listen_near(args.node.ingress, config.ingress.listen, "--ingress").await?;
+    if !args.labs {
+        content.handlers.extend(labs::deployed(&path));
+    }
+    let modified = install(&path, &content.handlers)?;
+    let subject = if args.labs { "labs" } else { "shop" };
+    print_line(&format!(
+        "starting the {subject}; the first start takes some seconds"
+    ));
+    let start = HomeConfig {
+        data: path,
+        config,
+        placement,
+        ui,
+        ingress,
+        cluster: None,
+    };
+    let home = tokio::select! {
+        home = start.run() => home?,
+        () = interrupts.next() => return Ok(()),
+    };
+    tokio::select! {
+        // A timeout is not an error: the UI shows the progress of the placement.
+        _ = tokio::time::timeout(PLACEMENT_TIMEOUT, home.wait_until_settled()) => {}
+        () = interrupts.next() => return home.shut_down(interrupts).await,
+    }
+    on_started(&StartupSummary {
+        shop_url: home.addresses.ingress,
+        ui_url: home.addresses.ui,
+        replaced_ports: ingress_replaced.into_iter().chain(ui_replaced).collect(),
+        modified_handlers: modified,
+        data: args.data.clone(),
+    });
+    if !args.no_open && browser::has_display() {
+        home.open_browser(if args.labs { "/labs" } else { "" });
+    }
+    home.run(interrupts).await
+}

@@ -1,0 +1,176 @@
+//! A demo as files: installed into a data directory, or exported for the user to change.
+//!
+//! Invariants: a file that the user changed is overwritten only on request, and no reader sees a partly written file.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use anyhow::{anyhow, bail};
+use cleave_call::atomic_file;
+use cleave_protocol::format::noun;
+
+use super::content::{Component, Content};
+
+/// Checksums of the installed files, in the format of `b3sum`. A file with another checksum was changed by the user.
+const CHECKSUM_FILE: &str = "demo.b3sums";
+
+/// Result of an export.
+#[derive(Debug)]
+pub struct Exported {
+    /// Directory of the handlers.
+    pub handlers: PathBuf,
+    /// Number of handlers.
+    pub count: usize,
+    /// Path of the configuration file.
+    pub config: PathBuf,
+}
+
+/// Installs the handlers of a demo into a data directory. Returns the names of those that were skipped, because the user
+/// changed them.
+pub(crate) fn install(data: &Path, handlers: &[Component]) -> anyhow::Result<Vec<String>> {
+    let folder = data.join("handlers");
+    let record = data.join(CHECKSUM_FILE);
+    let before = fs::read_to_string(&record).unwrap_or_default();
+    let before = read_checksums(&before);
+    // Other handlers keep their checksums, because labs are installed one by one.
+    let mut after = before.clone();
+    let mut modified = Vec::new();
+    for (name, bytes) in handlers {
+        let path = folder.join(name);
+        let current = read(&path)?;
+        let hash = |bytes: &[u8]| blake3::hash(bytes).to_hex().to_string();
+        let is_own = |current: &Vec<u8>| {
+            current.as_slice() == bytes.as_ref() || before.get(name.as_str()) == Some(&hash(current))
+        };
+        if current.as_ref().is_some_and(|current| !is_own(current)) {
+            modified.push(name.trim_end_matches(".wasm").to_owned());
+            continue;
+        }
+        if current.as_deref() != Some(bytes.as_ref()) {
+            write(&path, bytes)?;
+        }
+        after.insert(name, hash(bytes));
+    }
+    let lines: Vec<_> = after
+        .iter()
+        .map(|(name, hash)| format!("{hash}  {name}\n"))
+        .collect();
+    write(&record, lines.concat().as_bytes())?;
+    Ok(modified)
+}
+
+/// Writes the handlers and the configuration of a demo. `cleave up` finds both if it is started in `directory`.
+pub fn export(directory: &Path, content: &Content, force: bool) -> anyhow::Result<Exported> {
+    let handlers = directory.join("data/handlers");
+    let config = directory.join("cleave.toml");
+    let mut files: Vec<(PathBuf, &[u8])> = content
+        .handlers
+        .iter()
+        .map(|(name, bytes)| (handlers.join(name), bytes.as_ref()))
+        .collect();
+    files.push((config.clone(), content.config.as_bytes()));
+    let mut differing = Vec::new();
+    for (path, bytes) in &files {
+        if read(path)?.is_some_and(|current| current != *bytes) {
+            differing.push(format!("`{}`", path.display()));
+        }
+    }
+    if !differing.is_empty() && !force {
+        bail!(
+            "{} {} from the files of the demo; choose another directory, or overwrite with --force",
+            differing.join(", "),
+            noun(differing.len() as u64, "differs", "differ")
+        );
+    }
+    for (path, bytes) in &files {
+        write(path, bytes)?;
+    }
+    Ok(Exported {
+        handlers,
+        count: content.handlers.len(),
+        config,
+    })
+}
+
+fn read(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
+    use io::ErrorKind::{NotADirectory, NotFound};
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        // A dangling link belongs to the user. Its target may be about to be built again.
+        Err(error) if error.kind() == NotFound && path.is_symlink() => Ok(Some(Vec::new())),
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
+        Err(error) => Err(anyhow!(
+            "cannot read `{}`: {error}; move the file away",
+            path.display()
+        )),
+    }
+}
+
+/// Replaces a file, and creates its folder if necessary. A node may watch that folder.
+fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+    let parent = path.parent().unwrap_or_else(|| Path::new("."));
+    let written = fs::create_dir_all(parent).and_then(|()| atomic_file::write(path, bytes));
+    written.map_err(|error| {
+        anyhow!(
+            "cannot write `{}`: {error}; choose another directory",
+            path.display()
+        )
+    })
+}
+
+fn read_checksums(text: &str) -> BTreeMap<&str, String> {
+    let lines = text.lines().filter_map(|line| line.split_once("  "));
+    lines.map(|(hash, name)| (name, hash.to_owned())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cleave_embedded as embedded;
+
+    #[test]
+    fn keeps_dangling_symlink() {
+        let directory = tempfile::tempdir().unwrap();
+        let name = embedded::components()[0].path;
+        let link = directory.path().join("handlers").join(name);
+        fs::create_dir_all(directory.path().join("handlers")).unwrap();
+        std::os::unix::fs::symlink("not-built-yet.wasm", &link).unwrap();
+        assert_eq!(
+            install(directory.path(), &Content::shop().handlers).unwrap(),
+            [name.trim_end_matches(".wasm")]
+        );
+        assert!(link.is_symlink());
+    }
+
+    #[test]
+    fn updates_only_unmodified_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path();
+        let shop = Content::shop().handlers;
+        assert!(install(data, &shop).unwrap().is_empty());
+        let [first, second, third] = [0, 1, 2].map(|at| embedded::components()[at].path);
+        let path = |name: &str| data.join("handlers").join(name);
+        // Simulates a file that an older demo installed.
+        fs::write(path(first), "older").unwrap();
+        let record = fs::read_to_string(data.join(CHECKSUM_FILE)).unwrap();
+        let older = record.replace(
+            &blake3::hash(&embedded::components()[0].bytes())
+                .to_hex()
+                .to_string(),
+            blake3::hash(b"older").to_hex().as_ref(),
+        );
+        fs::write(data.join(CHECKSUM_FILE), older).unwrap();
+        fs::write(path(second), "changed").unwrap();
+        fs::remove_file(path(third)).unwrap();
+        for _ in 0..2 {
+            assert_eq!(install(data, &shop).unwrap(), [second.trim_end_matches(".wasm")]);
+            assert_eq!(fs::read(path(second)).unwrap(), b"changed");
+            for at in [0, 2] {
+                let file = &embedded::components()[at];
+                assert_eq!(fs::read(path(file.path)).unwrap(), file.bytes().as_ref());
+            }
+        }
+    }
+}

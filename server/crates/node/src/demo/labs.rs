@@ -1,0 +1,253 @@
+//! The labs: which component is deployed under which names, and the configuration of the participants.
+
+use std::fmt::Write as _;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use anyhow::bail;
+use cleave_embedded as embedded;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::handlers::Lab;
+use cleave_protocol::api::placement::{Mode, Placement};
+
+use super::content::Component;
+use super::install;
+
+/// Maximum number of processes for the participants of a role. If there are more participants, several share one.
+const PROCESSES_MAX: usize = 10;
+
+/// A role of a protocol.
+struct Role {
+    /// Name of its lab. The roles of a lab follow each other.
+    lab: &'static str,
+    /// Name of the component.
+    component: &'static str,
+    /// Names of the participants without their numbers, and how many there are.
+    participants: &'static [(&'static str, usize)],
+    /// Interfaces of the participants that it calls.
+    callees: &'static [&'static str],
+    /// True if the participants also send messages to each other, through a queue for each of them.
+    has_inbox: bool,
+}
+
+static ROLES: [Role; 6] = [
+    Role {
+        lab: "two-phase-commit",
+        component: "lab-coordinator",
+        participants: &[("checkout", 2)],
+        callees: &["cleave:labs/resource-manager"],
+        has_inbox: true,
+    },
+    Role {
+        lab: "two-phase-commit",
+        component: "lab-manager",
+        participants: &[("payment", 1), ("shipping", 1)],
+        callees: &["cleave:labs/coordinator"],
+        has_inbox: true,
+    },
+    Role {
+        lab: "paxos",
+        component: "lab-proposer",
+        participants: &[("proposer", 2)],
+        callees: &["cleave:labs/acceptor"],
+        has_inbox: false,
+    },
+    Role {
+        lab: "paxos",
+        component: "lab-acceptor",
+        participants: &[("acceptor", 5)],
+        callees: &[],
+        has_inbox: false,
+    },
+    Role {
+        lab: "raft",
+        component: "lab-raft",
+        participants: &[("raft", 5)],
+        callees: &["cleave:labs/raft"],
+        has_inbox: false,
+    },
+    Role {
+        lab: "gossip",
+        component: "lab-gossip",
+        participants: &[("gossip", 50)],
+        callees: &["cleave:labs/gossip"],
+        has_inbox: false,
+    },
+];
+
+impl Role {
+    /// Returns the handlers that run the component: `raft-1`, or `gossip-01` if there are ten or more.
+    fn handlers(&self) -> Vec<String> {
+        let mut handlers = Vec::new();
+        for (name, count) in self.participants {
+            let digits = count.to_string().len();
+            handlers.extend((1..=*count).map(|number| format!("{name}-{number:0digits$}")));
+        }
+        handlers
+    }
+
+    fn names(&self) -> Vec<HandlerName> {
+        let names = self.handlers().into_iter().map(|name| HandlerName::parse(&name));
+        names
+            .map(|name| name.expect("the table has valid names"))
+            .collect()
+    }
+}
+
+/// Returns all labs with their participants.
+pub(crate) fn list() -> Vec<Lab> {
+    let labs = ROLES.chunk_by(|one, next| one.lab == next.lab).map(|roles| Lab {
+        name: roles[0].lab.to_owned(),
+        handlers: roles.iter().flat_map(Role::names).collect(),
+    });
+    labs.collect()
+}
+
+/// Installs the participants of a lab into a data directory, or deletes them there.
+pub(crate) fn set(data: &Path, name: &str, is_deployed: bool) -> anyhow::Result<()> {
+    let components = components(|lab, _| lab == name);
+    if is_deployed {
+        return install(data, &components).map(drop);
+    }
+    for (file, _) in components {
+        let path = data.join("handlers").join(file);
+        if let Err(error) = std::fs::remove_file(&path)
+            && error.kind() != ErrorKind::NotFound
+        {
+            bail!(
+                "cannot delete `{}`: {error}; check its permissions",
+                path.display()
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Returns the current components of the participants that an earlier demo left in a data directory.
+pub(super) fn deployed(data: &Path) -> Vec<Component> {
+    components(|_, file| data.join("handlers").join(file).exists())
+}
+
+/// Returns the requested placement. In the mode `apart`, a role has at most [`PROCESSES_MAX`] processes.
+pub(super) fn placement(requested: Placement) -> Placement {
+    if requested.mode != Mode::Apart {
+        return requested;
+    }
+    let groups = ROLES.iter().flat_map(|role| {
+        let names = role.names();
+        let size = names.len().div_ceil(PROCESSES_MAX);
+        names.chunks(size).map(<[_]>::to_vec).collect::<Vec<_>>()
+    });
+    Placement {
+        mode: Mode::Groups,
+        groups: groups.collect(),
+        ..requested
+    }
+}
+
+/// Returns the participants that are wanted, by their lab and file name. Components that are not embedded are left out.
+pub(super) fn components(is_wanted: impl Fn(&str, &str) -> bool) -> Vec<Component> {
+    let mut components = Vec::new();
+    for role in &ROLES {
+        let files: Vec<_> = role
+            .handlers()
+            .into_iter()
+            .map(|name| format!("{name}.wasm"))
+            .filter(|file| is_wanted(role.lab, file))
+            .collect();
+        let path = format!("{}.wasm", role.component);
+        let embedded = embedded::labs().iter().find(|file| file.path == path);
+        if let Some(bytes) = embedded.filter(|_| !files.is_empty()).map(embedded::File::bytes) {
+            components.extend(files.into_iter().map(|file| (file, bytes.clone())));
+        }
+    }
+    components
+}
+
+/// Returns the configuration of the participants.
+pub(super) fn config() -> String {
+    let mut config = String::from(
+        "\
+# Configuration of the labs. The timer of a participant is a delayed message to the queue with its name. What it writes
+# then must be on disk before it calls others, so there are no transactions. Calls between participants have a short
+# timeout, so that one that does not answer cannot stop the others. Orders with an outbox need no calls: their messages
+# go to inboxes, which have transactions.
+",
+    );
+    let receivers = ROLES.iter().filter(|role| role.has_inbox);
+    let inboxes: Vec<_> = receivers
+        .flat_map(Role::handlers)
+        .map(|name| format!("{name}-inbox"))
+        .collect();
+    for role in &ROLES {
+        for name in role.handlers() {
+            let mut queues = vec![name.clone()];
+            if role.has_inbox {
+                queues.extend_from_slice(&inboxes);
+            }
+            let _ = write!(
+                config,
+                "
+[handler.{name}]
+queues = {queues:?}
+
+[queue.{name}]
+handler = \"{name}\"
+tries = 1000
+backoff = \"1s\"
+backoff_growth = \"fixed\"
+keep_done = \"1min\"
+transaction = false
+"
+            );
+            if role.has_inbox {
+                let _ = write!(
+                    config,
+                    "
+[queue.{name}-inbox]
+handler = \"{name}\"
+tries = 100
+backoff = \"1s\"
+backoff_growth = \"fixed\"
+"
+                );
+            }
+            for interface in role.callees {
+                let _ = write!(config, "\n[edge.\"{name} -> {interface}\"]\ntimeout = \"1s\"\n");
+            }
+        }
+    }
+    config
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+
+    #[test]
+    fn every_participant_has_a_component_and_a_timer() {
+        let handlers = components(|_, _| true);
+        let config = Config::parse(&config()).unwrap();
+        let names: Vec<_> = ROLES.iter().flat_map(Role::handlers).collect();
+        assert_eq!(names.len(), handlers.len(), "run `cargo xtask build --guests`");
+        let has_grant = |name: &String| config.grants.keys().any(|handler| handler.as_str() == name);
+        assert!(names.iter().all(has_grant));
+    }
+
+    #[test]
+    fn fifty_participants_share_ten_processes() {
+        let apart = Placement {
+            mode: Mode::Apart,
+            ..Placement::default()
+        };
+        let groups = placement(apart).groups;
+        let of = |name: &str| {
+            let mut sizes = groups.iter().filter(|group| group[0].as_str().starts_with(name));
+            (sizes.clone().count(), sizes.all(|group| group.len() == 5))
+        };
+        assert_eq!(of("gossip"), (10, true));
+        assert_eq!(of("raft"), (5, false));
+        assert_eq!(placement(Placement::default()), Placement::default());
+    }
+}

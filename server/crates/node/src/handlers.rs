@@ -1,0 +1,403 @@
+//! `Handlers`: the components in the handlers directory, loaded for placement and the API.
+//!
+//! Each file loads in a task of its own, see `loading.rs`, and its databases migrate after all checks, see
+//! `migration.rs`. After each change, all imports are resolved again.
+//!
+//! If a new file is rejected or incompatible with its callers, the previous version stays active. A file whose
+//! handler name belongs to another file is listed as rejected, under a similar name, see `file_names.rs`.
+
+mod canaries;
+mod delivery;
+mod describe;
+mod file_names;
+mod loading;
+mod migration;
+pub(crate) mod public;
+mod stop;
+mod upload;
+
+use std::collections::{BTreeMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::SystemTime;
+
+use cleave_call::clock::Clock;
+use cleave_call::rejection::Rejection;
+use cleave_grpc::public::PublicApi;
+use cleave_placement::{DeployedHandler, Inventory, plan};
+use cleave_protocol::api::event_log::EventKind;
+use cleave_protocol::control::{InstancePolicy, Limits, ServiceRoute};
+use cleave_protocol::{HandlerName, InterfaceName};
+use cleave_runtime::artifact::Artifact;
+use cleave_runtime::catalog::{self, Artifacts, Resolution, compat};
+use cleave_runtime::compile_queue::CompileQueue;
+use cleave_runtime::load_component::LoadedComponent;
+use cleave_runtime::{HandlerPolicy, Runtime, grants};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, Semaphore, watch};
+
+use super::databases::Databases;
+use super::event_log::EventLog;
+use super::grpc_services::GrpcServices;
+use super::local_node::LocalNode;
+use crate::config::{Config, EdgeName, EdgeRule};
+use crate::handler_files::HandlerFiles;
+use file_names::MisnamedFile;
+use loading::{Loading, READS_MAX};
+use migration::MigrationState;
+use public::PublicInterfaces;
+
+/// A component that can be served.
+#[derive(Clone)]
+pub(super) struct Version {
+    pub(super) accepted: Arc<LoadedComponent>,
+    since_unix_ms: u64,
+    /// Hash of the component without its read-only folders, which a refused release can have changed too. Empty on a node
+    /// without databases.
+    file_hash: String,
+}
+
+impl Version {
+    pub(super) fn artifact(&self) -> &Arc<Artifact> {
+        &self.accepted.artifact
+    }
+
+    /// Returns the version's name in the API: the first 12 characters of the content hash.
+    fn short_hash(&self) -> &str {
+        self.artifact().version()
+    }
+}
+
+#[derive(Default)]
+struct Entry {
+    /// Name of the handler's file in the directory.
+    file: String,
+    version: Option<Version>,
+    /// Version in the directory that cannot replace the active one yet.
+    pending_version: Option<Version>,
+    migration: MigrationState,
+    /// Reason why the current file cannot be used.
+    rejection: Option<Rejection>,
+    /// True if the user stopped the handler.
+    is_stopped: bool,
+    /// Latest load of the file, until it ends.
+    loading: Option<Loading>,
+}
+
+impl Entry {
+    /// Returns the active version, unless the handler is stopped.
+    fn serving(&self) -> Option<&Version> {
+        self.version.as_ref().filter(|_| !self.is_stopped)
+    }
+
+    /// Returns the instance policy of the active version.
+    fn policy(&self, limits: Limits) -> Option<InstancePolicy> {
+        let engine = self.version.as_ref()?.artifact().engine;
+        Some(limits.policy.unwrap_or_else(|| engine.default_policy()))
+    }
+}
+
+#[derive(Default)]
+struct HandlerTable {
+    entries: BTreeMap<HandlerName, Entry>,
+    /// Files that are rejected for their names.
+    misnamed_files: BTreeMap<PathBuf, MisnamedFile>,
+    resolution: Resolution,
+    /// Modification times of the last uploaded files, whose uploads have migrated the databases. A new handler has no
+    /// entry yet.
+    uploaded: BTreeMap<HandlerName, SystemTime>,
+    /// Handlers and hashes of pending versions whose migrations are to be started.
+    due_migrations: Vec<(HandlerName, String)>,
+    /// Last known provider of each import, kept after the provider was removed.
+    last_providers: BTreeMap<(HandlerName, InterfaceName), HandlerName>,
+}
+
+impl HandlerTable {
+    /// Returns the component of the selected version of each handler.
+    fn artifacts(&self, select: fn(&Entry) -> Option<&Version>) -> Artifacts {
+        self.entries
+            .iter()
+            .filter_map(|(name, entry)| Some((name.clone(), Arc::clone(select(entry)?.artifact()))))
+            .collect()
+    }
+
+    /// Returns the active versions, without stopped handlers.
+    fn serving(&self) -> Artifacts {
+        self.artifacts(Entry::serving)
+    }
+
+    /// Returns the versions that wait for activation.
+    fn pending_versions(&self) -> Artifacts {
+        self.artifacts(|entry| entry.pending_version.as_ref())
+    }
+
+    fn incompatible_versions(&self, newer: &Artifacts, config: &Config) -> BTreeMap<HandlerName, Rejection> {
+        if newer.is_empty() {
+            return BTreeMap::new();
+        }
+        compat::incompatible_versions(&self.serving(), newer, &config.interfaces, &config.ingress.root)
+    }
+
+    /// Activates the pending versions that fit, and finds the provider of each import.
+    fn resolve(&mut self, config: &Config, event_log: &EventLog) {
+        self.activate_compatible(config, event_log);
+        self.resolution = catalog::resolve(&self.serving(), &config.interfaces);
+        let Self {
+            entries,
+            resolution,
+            last_providers,
+            ..
+        } = self;
+        last_providers.retain(|(importer, _), _| entries.contains_key(importer));
+        last_providers.extend(resolution.served_by.clone());
+    }
+
+    /// Asks for the migrations of the pending versions that are not `refused`. Returns these versions, without the ones
+    /// that need a version whose databases are not migrated yet.
+    fn migrated_versions(
+        &mut self,
+        refused: &BTreeMap<HandlerName, Rejection>,
+        config: &Config,
+    ) -> Artifacts {
+        let mut migrated = self.pending_versions();
+        migrated.retain(|name, artifact| {
+            let entry = self.entries.get_mut(name).filter(|_| !refused.contains_key(name));
+            let Some(entry) = entry else { return false };
+            if entry.migration == MigrationState::Waiting {
+                entry.migration = MigrationState::Running;
+                self.due_migrations.push((name.clone(), artifact.hash.clone()));
+            }
+            entry.migration == MigrationState::Done
+        });
+        let too_early = self.incompatible_versions(&migrated, config);
+        migrated.retain(|name, _| !too_early.contains_key(name));
+        migrated
+    }
+
+    /// Activates all pending versions that are compatible with their callers and have their migrations, in one step.
+    fn activate_compatible(&mut self, config: &Config, event_log: &EventLog) {
+        let mut refused = self.incompatible_versions(&self.pending_versions(), config);
+        let migrated = self.migrated_versions(&refused, config);
+        for (name, entry) in &mut self.entries {
+            let Some(newer) = entry.pending_version.take() else {
+                continue;
+            };
+            let rejection = refused.remove(name);
+            let version = newer.short_hash();
+            match &rejection {
+                None if migrated.contains_key(name) => {
+                    tracing::info!(handler = %name, version, "handler `{name}` has a new version");
+                    event_log.record_handler(
+                        name,
+                        EventKind::HandlerServes,
+                        format!("version {version} replaced the previous one"),
+                    );
+                }
+                Some(reason) if entry.rejection.as_ref() != Some(reason) => {
+                    tracing::warn!(handler = %name, version, "`{}` cannot replace the running version: {reason}", entry.file);
+                    let text = format!("version {version} cannot replace the running version: {reason}");
+                    event_log.record_handler(name, EventKind::HandlerRefused, text);
+                }
+                _ => {}
+            }
+            if migrated.contains_key(name) {
+                entry.version = Some(newer);
+            } else {
+                entry.pending_version = Some(newer);
+            }
+            entry.rejection = rejection;
+        }
+    }
+}
+
+/// All handlers of a home node.
+pub(super) struct Handlers {
+    runtime: Arc<Runtime>,
+    config: Arc<Config>,
+    clock: Clock,
+    event_log: Arc<EventLog>,
+    table: RwLock<HandlerTable>,
+    /// It is never locked together with the table.
+    files: Mutex<HandlerFiles>,
+    /// The running or the last canary of each handler. It is locked after the table.
+    canaries: Mutex<BTreeMap<HandlerName, canaries::Release>>,
+    changes: watch::Sender<u64>,
+    /// Rules of edges, initially those of the configuration.
+    edge_rules: RwLock<BTreeMap<EdgeName, EdgeRule>>,
+    /// Notified when a handler was loaded, removed, stopped or started, or the delivery of an edge changed.
+    switched: Notify,
+    /// True once all files that existed at startup are loaded and known to the placement.
+    is_initial_scan_done: AtomicBool,
+    compilations: CompileQueue,
+    /// Permits to read files.
+    reads: Semaphore,
+    pub(crate) databases: Databases,
+    grpc_services: Arc<GrpcServices>,
+    public: PublicInterfaces,
+}
+
+impl Handlers {
+    pub(super) fn new(
+        node: &LocalNode,
+        data: &Path,
+        config: Arc<Config>,
+        clock: Clock,
+        event_log: Arc<EventLog>,
+        databases: Databases,
+        public: PublicInterfaces,
+    ) -> Self {
+        let changes = watch::Sender::new(0);
+        let edge_rules = RwLock::new(config.edges.clone());
+        Self {
+            edge_rules,
+            runtime: Arc::clone(&node.runtime),
+            config,
+            clock,
+            event_log,
+            databases,
+            grpc_services: Arc::clone(&node.grpc_services),
+            public,
+            table: RwLock::default(),
+            files: Mutex::new(HandlerFiles::read(data)),
+            canaries: Mutex::default(),
+            changes,
+            switched: Notify::new(),
+            is_initial_scan_done: AtomicBool::new(false),
+            compilations: CompileQueue::default(),
+            reads: Semaphore::new(READS_MAX),
+        }
+    }
+
+    /// Returns a counter that increases with each change.
+    pub(super) fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    /// Marks the initial scan as done: all files are loaded and known to the placement.
+    pub(super) fn set_initial_scan_done(&self) {
+        self.is_initial_scan_done.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_initial_scan_done(&self) -> bool {
+        self.is_initial_scan_done.load(Ordering::Acquire)
+    }
+
+    /// Notifies subscribers of a change that the API shows with the handlers.
+    pub(super) fn notify_changed(&self) {
+        self.changes.send_modify(|count| *count += 1);
+    }
+
+    fn resolve(&self) {
+        self.resolve_table(&mut self.table.write());
+        self.notify_changed();
+    }
+
+    fn resolve_table(&self, table: &mut HandlerTable) {
+        table.resolve(&self.config, &self.event_log);
+        self.end_outdated_canaries(table);
+        self.public.update(table);
+    }
+
+    /// Returns the functions that other programs may call.
+    pub(super) fn public_api(&self) -> Arc<PublicApi> {
+        self.public.api()
+    }
+
+    /// Returns the names of all handlers.
+    pub(super) fn names(&self) -> Vec<HandlerName> {
+        self.table.read().entries.keys().cloned().collect()
+    }
+
+    /// Returns the content hashes of all active and pending versions.
+    pub(super) fn hashes(&self) -> HashSet<String> {
+        let table = self.table.read();
+        let versions = table
+            .entries
+            .values()
+            .flat_map(|entry| entry.version.iter().chain(&entry.pending_version));
+        versions.map(|version| version.artifact().hash.clone()).collect()
+    }
+
+    /// Returns the active version of a handler.
+    pub(super) fn version(&self, name: &HandlerName) -> Option<Version> {
+        self.table.read().entries.get(name)?.version.clone()
+    }
+
+    /// Returns the components of all active versions, also those of stopped handlers.
+    pub(super) fn artifacts(&self) -> Artifacts {
+        self.table.read().artifacts(|entry| entry.version.as_ref())
+    }
+
+    /// Returns the provider of each import.
+    pub(super) fn resolution(&self) -> Resolution {
+        self.table.read().resolution.clone()
+    }
+
+    /// Returns the current provider of an import.
+    pub(super) fn provider(&self, importer: &HandlerName, import: &InterfaceName) -> Option<HandlerName> {
+        let table = self.table.read();
+        let key = (importer.clone(), import.clone());
+        table.resolution.served_by.get(&key).cloned()
+    }
+
+    /// Returns the last known provider of an import.
+    pub(super) fn last_provider(
+        &self,
+        importer: &HandlerName,
+        import: &InterfaceName,
+    ) -> Option<HandlerName> {
+        let table = self.table.read();
+        let key = (importer.clone(), import.clone());
+        table.last_providers.get(&key).cloned()
+    }
+
+    /// Binds the active versions and the canaries to the gRPC services, and returns the routes of these.
+    fn bind_services(&self, table: &HandlerTable) -> Vec<ServiceRoute> {
+        let canaries = self.canaries.lock();
+        let active = table
+            .entries
+            .iter()
+            .map(|(name, entry)| (name, entry.version.as_ref()));
+        let versions = active.chain(canaries.iter().map(|(name, release)| (name, release.version())));
+        let components = versions.filter_map(|(name, version)| Some((name, &*version?.accepted)));
+        self.grpc_services.bind(&Vec::from_iter(components))
+    }
+
+    /// Returns the input of the placement. `queued_edges` adds the queued edges.
+    pub(super) fn inventory(&self) -> Inventory {
+        let listed = self.list();
+        let bound = plan::members(&listed);
+        let table = self.table.read();
+        let mut inventory = Inventory {
+            interfaces: table.resolution.interfaces.clone(),
+            edge_providers: table.resolution.edge_providers.clone(),
+            services: self.bind_services(&table),
+            ..Inventory::default()
+        };
+        let stopped = table.entries.iter().filter(|(_, entry)| entry.is_stopped);
+        inventory.stopped = stopped.map(|(name, _)| name.clone()).collect();
+        for (name, entry) in &table.entries {
+            let Some(version) = entry.serving() else { continue };
+            let member = bound.iter().find(|member| member.name == *name);
+            inventory.handlers.push(DeployedHandler {
+                name: name.clone(),
+                artifact: version.artifact().hash.clone(),
+                http: version.artifact().http,
+                limits: self.config.limits(name),
+                calls: grants::allowed_functions(version.artifact(), &self.config.grants(name)),
+                grants: self.config.grants(name),
+                local_edges: member.map(|member| member.bound_to.clone()).unwrap_or_default(),
+            });
+        }
+        inventory
+    }
+}
+
+/// Returns the limits and grants of a handler in `cleave.toml`.
+fn configured_terms(config: &Config, name: &HandlerName) -> HandlerPolicy {
+    HandlerPolicy {
+        limits: config.limits(name),
+        grants: config.grants(name),
+    }
+}

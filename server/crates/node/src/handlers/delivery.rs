@@ -1,0 +1,114 @@
+//! Delivery of edges: the rules of `cleave.toml`, and changes to them while Cleave runs.
+
+use std::collections::BTreeMap;
+
+use cleave_call::rejection::Rejection;
+use cleave_protocol::api::edges::Delivery;
+use cleave_protocol::{EdgePattern, HandlerName, InterfaceName, KnownEdge};
+
+use super::Handlers;
+use crate::config::{EdgeName, EdgeRule, Problem, known_edges};
+use crate::queued_edges;
+
+impl Handlers {
+    /// Returns the edges that the handlers can use.
+    pub(crate) fn known_edges(&self) -> Vec<KnownEdge> {
+        known_edges(&self.artifacts(), &self.resolution())
+    }
+
+    /// Adds the configured rules whose interfaces have become known, and returns the warnings about such rules.
+    pub(crate) fn resolve_edge_rules(&self, known: &[KnownEdge]) -> Vec<Problem> {
+        let resolved = self.config.resolve_edges(known);
+        let mut rules = self.edge_rules.write();
+        for (edge, rule) in resolved.rules {
+            rules.entry(edge).or_insert(rule);
+        }
+        resolved.warnings
+    }
+
+    /// Returns the current rules of all edges that have one.
+    pub(crate) fn edge_rules(&self) -> BTreeMap<EdgeName, EdgeRule> {
+        self.edge_rules.read().clone()
+    }
+
+    /// Changes the rules until the home node restarts, and passes them on.
+    pub(crate) fn change_edge_rules<T>(
+        &self,
+        change: impl FnOnce(&mut BTreeMap<EdgeName, EdgeRule>) -> T,
+    ) -> T {
+        let outcome = change(&mut self.edge_rules.write());
+        self.switched.notify_one();
+        outcome
+    }
+
+    /// Returns true if a handler's calls to an interface go through a queue.
+    pub(super) fn is_queued(&self, caller: &HandlerName, interface: &InterfaceName) -> bool {
+        let rules = self.edge_rules.read();
+        EdgeName::find_rule(&rules, caller, interface).is_some_and(|(_, rule)| rule.via == Delivery::Queue)
+    }
+
+    /// Changes the delivery of an edge until the home node restarts. Messages that already wait are delivered when the
+    /// edge is queued again.
+    pub(crate) fn set_delivery(&self, edge: &EdgePattern, via: Delivery) -> Result<(), Rejection> {
+        let rejection = |reason| Rejection::new(reason, "see its imports with `cleave handler ls`");
+        let edge = &edge.only_name(&self.known_edges()).map_err(rejection)?;
+        let import = queued_edges::check(self, edge, via).map_err(rejection)?;
+        let rules = self.edge_rules();
+        let applied = EdgeName::find_rule(&rules, &edge.caller, &import);
+        if via == Delivery::Queue && applied.is_some_and(|(_, rule)| !rule.policy.is_empty()) {
+            let reason = format!("`{edge}` has a policy, which queued calls cannot have");
+            return Err(Rejection::new(reason, "remove it with `cleave policy rm`"));
+        }
+        if set_via(&mut self.edge_rules.write(), edge, &import, via) {
+            tracing::info!(edge = %edge, "calls of `{edge}` now use a {}", via.as_str());
+            self.notify_changed();
+            self.switched.notify_one();
+        }
+        Ok(())
+    }
+}
+
+/// Changes the delivery in the rule that applies to an import, or adds a rule. Returns true if the delivery changed.
+fn set_via(
+    rules: &mut BTreeMap<EdgeName, EdgeRule>,
+    edge: &EdgeName,
+    import: &InterfaceName,
+    via: Delivery,
+) -> bool {
+    // It can name the interface with another version or without one.
+    let applied = EdgeName::find_rule(rules, &edge.caller, import).map(|(name, _)| name.clone());
+    let rule = rules.entry(applied.unwrap_or_else(|| edge.clone())).or_default();
+    std::mem::replace(&mut rule.via, via) != via
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_import_has_one_rule_however_its_version_is_written() {
+        let edge = |text: &str| text.parse::<EdgeName>().unwrap();
+        let configured = EdgeRule {
+            tries: 7,
+            ..EdgeRule::default()
+        };
+        let mut rules = BTreeMap::from([(edge("checkout -> shop:email/email"), configured.clone())]);
+        let import = InterfaceName::parse("shop:email/email@0.1.2").unwrap();
+        for (name, via) in [
+            ("checkout -> shop:email/email@0.1.0", Delivery::Queue),
+            ("checkout -> shop:email/email", Delivery::Call),
+            ("checkout -> shop:email/email@0.1.2", Delivery::Queue),
+        ] {
+            assert!(set_via(&mut rules, &edge(name), &import, via));
+            assert!(!set_via(&mut rules, &edge(name), &import, via));
+            let rule = EdgeRule {
+                via,
+                ..configured.clone()
+            };
+            assert_eq!(
+                rules,
+                BTreeMap::from([(edge("checkout -> shop:email/email"), rule)])
+            );
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Describes the handlers for the API.
+
+use std::collections::BTreeMap;
+
+use cleave_protocol::api::handlers::{Caller, Handler, HandlerState, RefusedFile};
+use cleave_protocol::control::InstancePolicy;
+use cleave_protocol::{HandlerName, InterfaceName};
+use cleave_runtime::catalog::Resolution;
+use cleave_runtime::{HandlerPolicy, describe, grants};
+
+use super::file_names::file_name;
+use super::{Entry, Handlers, Version, configured_terms};
+
+impl Handlers {
+    /// Returns all handlers for the API, without nodes and metrics. Files that are rejected for their names come last.
+    pub(crate) fn list(&self) -> Vec<Handler> {
+        let table = self.table.read();
+        let mut listed: Vec<Handler> = table
+            .entries
+            .iter()
+            .map(|(name, entry)| self.to_api_handler(name, entry, &table.resolution))
+            .collect();
+        self.add_callers(&mut listed);
+        for (name, path, rejection) in table.misnamed_files() {
+            let entry = Entry {
+                rejection: Some(rejection.clone()),
+                ..Entry::default()
+            };
+            listed.push(Handler {
+                file: Some(file_name(path)),
+                source_file: None,
+                ..describe_entry(&name, &entry, &table.resolution, HandlerPolicy::default())
+            });
+        }
+        listed
+    }
+
+    fn to_api_handler(&self, name: &HandlerName, entry: &Entry, resolution: &Resolution) -> Handler {
+        let is_queued = |interface: &InterfaceName| self.is_queued(name, interface);
+        let missing = describe::missing(name, resolution, is_queued);
+        let listed = describe_entry(name, entry, resolution, configured_terms(&self.config, name));
+        let descriptions = missing.iter().map(describe::describe_missing);
+        let mut handler = Handler {
+            warnings: listed.warnings.into_iter().chain(descriptions).collect(),
+            missing,
+            policy: entry.policy(self.config.limits(name)),
+            ..listed
+        };
+        handler.warnings.extend(self.public.api().notes(name).cloned());
+        handler
+            .warnings
+            .extend(self.databases.warnings(&handler.grants.databases));
+        let artifact = entry.version.as_ref().map(Version::artifact);
+        if let Some(artifact) = artifact {
+            handler
+                .warnings
+                .extend(self.grpc_services.warnings(name, artifact, resolution));
+        }
+        if artifact.is_some_and(|artifact| self.runtime.is_single_use(artifact)) {
+            handler.policy = Some(InstancePolicy::Fresh);
+        }
+        handler
+    }
+
+    /// Adds to each handler the callers that depend on it.
+    fn add_callers(&self, listed: &mut [Handler]) {
+        let mut callers: BTreeMap<HandlerName, Vec<Caller>> = BTreeMap::new();
+        for caller in listed.iter() {
+            for import in &caller.imports {
+                let Some(callee) = &import.served_by else { continue };
+                callers.entry(callee.clone()).or_default().push(Caller {
+                    handler: caller.name.clone(),
+                    interface: import.interface.clone(),
+                    functions: import.functions.clone(),
+                    queued: self.is_queued(&caller.name, &import.interface),
+                });
+            }
+        }
+        for handler in listed {
+            handler.callers = callers.remove(&handler.name).unwrap_or_default();
+        }
+    }
+}
+
+fn describe_entry(
+    name: &HandlerName,
+    entry: &Entry,
+    resolution: &Resolution,
+    terms: HandlerPolicy,
+) -> Handler {
+    let state = match (&entry.version, &entry.rejection) {
+        (None, Some(rejection)) if entry.loading.is_none() => HandlerState::Rejected {
+            reason: rejection.reason.clone(),
+            remedy: rejection.remedy.clone(),
+        },
+        (None, _) => HandlerState::Loading,
+        (Some(_), _) if entry.is_stopped => HandlerState::Down {
+            reason: "it was stopped".to_owned(),
+        },
+        (Some(_), _) => HandlerState::Serving,
+    };
+    let mut warnings = resolution.warnings.get(name).cloned().unwrap_or_default();
+    if let (Some(_), Some(rejection)) = (&entry.version, &entry.rejection) {
+        warnings.insert(
+            0,
+            format!("a newer file was rejected, and the previous version is still active: {rejection}"),
+        );
+    }
+    if let Some(version) = &entry.version {
+        warnings.extend(grants::import_warnings(version.artifact(), name, &terms.grants));
+    }
+    let refused = entry
+        .rejection
+        .as_ref()
+        .filter(|_| entry.version.is_some())
+        .map(|rejection| RefusedFile {
+            version: entry
+                .pending_version
+                .as_ref()
+                .map(|newer| newer.short_hash().to_owned()),
+            reason: rejection.reason.clone(),
+            remedy: rejection.remedy.clone(),
+        });
+    let compiling = entry
+        .loading
+        .as_ref()
+        .and_then(|loading| loading.compiling.as_ref());
+    let version = entry.version.as_ref();
+    let accepted = version.map(|version| &version.accepted);
+    let artifact = version.map(Version::artifact);
+    Handler {
+        name: name.clone(),
+        file: None,
+        source_file: Some(entry.file.clone()).filter(|file| *file != name.default_file_name()),
+        state,
+        version: version
+            .map(|version| version.short_hash().to_owned())
+            .unwrap_or_default(),
+        size_bytes: accepted.map_or(0, |accepted| accepted.size_bytes),
+        compile_ms: accepted.map_or(0, |accepted| accepted.compile_ms),
+        compiling: compiling.map(|progress| progress.snapshot()),
+        stopped: entry.is_stopped,
+        refused,
+        since_unix_ms: version.map(|version| version.since_unix_ms),
+        http: artifact.is_some_and(|artifact| artifact.http),
+        exports: accepted
+            .map(|accepted| describe::exports(name, &accepted.artifact, &accepted.docs, resolution))
+            .unwrap_or_default(),
+        policy: None,
+        engine: artifact.map(|artifact| artifact.engine),
+        imports: artifact
+            .map(|artifact| describe::imports(name, artifact, resolution))
+            .unwrap_or_default(),
+        missing: Vec::new(),
+        callers: Vec::new(),
+        limits: terms.limits,
+        grants: terms.grants,
+        nodes: Vec::new(),
+        stats: Default::default(),
+        warnings,
+        next_steps: Vec::new(),
+    }
+}

@@ -1,0 +1,273 @@
+//! `Loading`: a file of the handlers directory that is being read, compiled and started once.
+//!
+//! Files load at the same time, so that a large component delays no other one. If a file changes while it loads, the
+//! earlier load is cancelled.
+
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cleave_call::rejection::Rejection;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::event_log::EventKind;
+use cleave_runtime::compile_queue::CompileProgress;
+use cleave_runtime::load_component::{ComponentFile, read_file};
+use tokio::task::spawn_blocking;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::file_names::file_name;
+use super::{Handlers, MigrationState, Version, configured_terms};
+use crate::folder;
+
+/// Interval at which subscribers are notified of the progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of files that are read at a time. More would not be faster.
+pub(super) const READS_MAX: usize = 4;
+
+/// The latest load of a handler's file, in the table.
+pub(super) struct Loading {
+    /// Cancels the load when another one replaces it or the file is deleted.
+    _replaced: DropGuard,
+    /// Progress of the compilation. `None` while the file is read, and if its code is cached.
+    pub(super) compiling: Option<Arc<CompileProgress>>,
+    /// True for a new component that has passed its checks at the start.
+    pub(super) is_ready_to_migrate: bool,
+}
+
+/// A file to load.
+pub(crate) struct FileLoad {
+    pub(crate) path: PathBuf,
+    pub(crate) name: HandlerName,
+    replaced: CancellationToken,
+}
+
+impl Handlers {
+    /// Lists a file that was created or changed as loading, or the successor of a deleted one. Returns `None` if there is
+    /// nothing to load.
+    pub(crate) fn begin_load(&self, path: PathBuf) -> Option<FileLoad> {
+        let path = self.file_to_load(path)?;
+        let name = folder::handler_name(&path);
+        let replaced = CancellationToken::new();
+        let loading = Loading {
+            _replaced: replaced.clone().drop_guard(),
+            compiling: None,
+            is_ready_to_migrate: false,
+        };
+        let mut table = self.table.write();
+        let entry = table.entries.entry(name.clone()).or_default();
+        entry.loading = Some(loading);
+        entry.file = file_name(&path);
+        drop(table);
+        self.notify_changed();
+        Some(FileLoad { path, name, replaced })
+    }
+
+    /// Loads a file, and activates its version if its callers can use it. Returns true if that is the first version of a
+    /// handler, and nobody has uploaded it.
+    pub(crate) async fn finish_load(&self, load: &FileLoad) -> bool {
+        let loaded = async {
+            let mut version = self.load(&load.path, &load.name, Some(load)).await;
+            if version.is_err() && !self.was_file_accepted(load).await {
+                version = self.hold_if_refused(&load.name, version).await;
+            }
+            let version = version?;
+            let migration = self.migrate_for_file(&load.name, &load.path, &version).await?;
+            Ok((version, migration))
+        };
+        let loaded = load.replaced.run_until_cancelled(loaded).await;
+        let Some(outcome) = loaded else { return false };
+
+        let is_first = outcome.is_ok() && self.version(&load.name).is_none();
+        let is_copied = is_first && !self.is_uploaded(&load.name, &load.path).await;
+        self.record_load_result(load, outcome);
+        is_copied
+    }
+
+    async fn was_file_accepted(&self, load: &FileLoad) -> bool {
+        let hash = self.hash_file(&load.path).await;
+        hash.is_ok_and(|hash| self.databases.was_accepted(&load.name, &hash))
+    }
+
+    /// Waits for the checks of the other files that share a database with a handler. A refusal holds the pending files.
+    pub(super) async fn wait_for_other_checks(&self, name: &HandlerName) {
+        let mut changes = self.changes();
+        if let Some(entry) = self.table.write().entries.get_mut(name)
+            && let Some(loading) = &mut entry.loading
+        {
+            loading.is_ready_to_migrate = true;
+        }
+        self.notify_changed();
+
+        let databases = self.config.grants(name).databases;
+        let shares_database = |other: &HandlerName| {
+            self.config
+                .grants(other)
+                .databases
+                .iter()
+                .any(|database| databases.contains(database))
+        };
+        loop {
+            let is_waiting = self.table.read().entries.iter().any(|(other, entry)| {
+                entry
+                    .loading
+                    .as_ref()
+                    .is_some_and(|loading| !loading.is_ready_to_migrate)
+                    && shares_database(other)
+            });
+            if !is_waiting || changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Loads a version without migrating its databases or activating it. `listed` is the load whose progress is shown.
+    pub(super) async fn load(
+        &self,
+        path: &Path,
+        name: &HandlerName,
+        listed: Option<&FileLoad>,
+    ) -> Result<Version, Rejection> {
+        let file = self.read(path, name).await?;
+        let file_hash = self.hash_file(path).await?;
+        let terms = configured_terms(&self.config, name);
+        let progress = file.compile_progress();
+        let runtime = Arc::clone(&self.runtime);
+        let own_name = name.clone();
+        let own_terms = terms.clone();
+        let compile = move || file.compile(&runtime, &own_name, own_terms);
+        let compiled = match progress {
+            None => spawn_blocking(compile).await.ok(),
+            Some(progress) => {
+                if let Some(load) = listed {
+                    self.set_compiling(load, &progress);
+                }
+                self.compile(&progress, compile).await
+            }
+        };
+        let accepted = compiled.unwrap_or_else(|| Err(unexpected_failure()))?;
+        let artifact = &accepted.artifact;
+        self.runtime.try_start(name, artifact, terms).await?;
+        Ok(Version {
+            accepted: Arc::new(accepted),
+            since_unix_ms: self.clock.now_ms(),
+            file_hash,
+        })
+    }
+
+    async fn read(&self, path: &Path, name: &HandlerName) -> Result<ComponentFile, Rejection> {
+        let _permit = self.reads.acquire().await;
+        let runtime = Arc::clone(&self.runtime);
+        let path = path.to_owned();
+        let folders = self.config.folder_sources(name);
+        let wit = self.config.wit_folder(name);
+        let read = spawn_blocking(move || ComponentFile::read(&runtime, &path, &folders, wit.as_deref()));
+        read.await.unwrap_or_else(|_| Err(unexpected_failure()))
+    }
+
+    async fn hash_file(&self, path: &Path) -> Result<String, Rejection> {
+        if self.databases.is_empty() {
+            return Ok(String::new());
+        }
+        let _permit = self.reads.acquire().await;
+        let path = path.to_owned();
+        let hashed = spawn_blocking(move || read_file(&path).map(|file| blake3::hash(&file).to_string()));
+        hashed.await.unwrap_or_else(|_| Err(unexpected_failure()))
+    }
+
+    /// Runs a compilation, and notifies subscribers of its progress.
+    async fn compile<T: Send + 'static>(
+        &self,
+        progress: &CompileProgress,
+        compile: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let mut compiled = pin!(self.compilations.run(progress, compile));
+        let mut interval = tokio::time::interval(PROGRESS_INTERVAL);
+        loop {
+            tokio::select! {
+                biased;
+                compiled = &mut compiled => return compiled,
+                _ = interval.tick() => self.notify_changed(),
+            }
+        }
+    }
+
+    fn set_compiling(&self, load: &FileLoad, progress: &Arc<CompileProgress>) {
+        let mut table = self.table.write();
+        let entry = table.entries.get_mut(&load.name);
+        let loading = entry.and_then(|entry| entry.loading.as_mut());
+        if let Some(loading) = loading.filter(|_| !load.replaced.is_cancelled()) {
+            loading.compiling = Some(Arc::clone(progress));
+        }
+    }
+
+    /// Records the result of a load, unless another load has replaced it.
+    fn record_load_result(&self, load: &FileLoad, outcome: Result<(Version, MigrationState), Rejection>) {
+        let name = &load.name;
+        let mut table = self.table.write();
+        let entry = table.entries.get_mut(name);
+        // Loads are cancelled while the table is locked.
+        let Some(entry) = entry.filter(|_| !load.replaced.is_cancelled()) else {
+            return;
+        };
+        entry.loading = None;
+        entry.pending_version = None;
+        entry.rejection = None;
+        entry.migration = MigrationState::Done;
+        match (outcome, &entry.version) {
+            // The file is the active version again.
+            (Ok((version, _)), Some(serving)) if serving.artifact().hash == version.artifact().hash => {}
+            (Ok((version, migration)), Some(_)) => {
+                entry.migration = migration;
+                entry.pending_version = Some(version);
+            }
+            (Ok((version, _)), None) => {
+                let text = format!("version {} deployed", version.short_hash());
+                self.event_log
+                    .record_handler(name, EventKind::HandlerServes, text);
+                entry.version = Some(version);
+            }
+            (Err(rejection), _) => {
+                self.log_rejection(name, &entry.file, &rejection);
+                entry.rejection = Some(rejection);
+            }
+        }
+        // Under the same lock, so that nobody sees a loaded handler without its routes.
+        self.resolve_table(&mut table);
+        drop(table);
+        self.notify_changed();
+    }
+
+    pub(super) fn log_rejection(&self, name: &HandlerName, file: &str, rejection: &Rejection) {
+        tracing::warn!(handler = %name, "`{file}` is rejected: {rejection}");
+        self.event_log
+            .record_handler(name, EventKind::HandlerRefused, rejection.to_string());
+    }
+
+    /// Returns the handlers whose files are being loaded.
+    pub(crate) fn loading(&self) -> Vec<HandlerName> {
+        let table = self.table.read();
+        let loading = table.entries.iter().filter(|(_, entry)| entry.loading.is_some());
+        loading.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Waits until each file is loaded, or is being compiled and `may_remain`.
+    pub(crate) async fn wait_for_loads(&self, may_remain: impl Fn(&CompileProgress) -> bool) {
+        let mut changes = self.changes();
+        let is_awaited = |loading: &Loading| !loading.compiling.as_deref().is_some_and(&may_remain);
+        loop {
+            let is_done = {
+                let table = self.table.read();
+                let mut loading = table.entries.values().filter_map(|entry| entry.loading.as_ref());
+                !loading.any(is_awaited)
+            };
+            if is_done || changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+fn unexpected_failure() -> Rejection {
+    Rejection::new("loading the file failed unexpectedly", "report this as a bug")
+}

@@ -1,0 +1,46 @@
+//! Stops handlers and starts them again, without a change to their files.
+//!
+//! A stopped handler is treated like one without a file: direct calls fail, and queued ones wait. It is started again by
+//! the user or by the next start of the home node.
+
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::event_log::EventKind;
+
+use super::Handlers;
+
+impl Handlers {
+    /// Stops or starts a handler. Returns false if it has no version that could serve.
+    pub(crate) fn set_stopped(&self, name: &HandlerName, is_stopped: bool) -> bool {
+        let was_stopped = {
+            let mut table = self.table.write();
+            let entry = table
+                .entries
+                .get_mut(name)
+                .filter(|entry| entry.version.is_some());
+            let Some(entry) = entry else { return false };
+            std::mem::replace(&mut entry.is_stopped, is_stopped)
+        };
+        if was_stopped == is_stopped {
+            return true;
+        }
+        let (kind, text) = if is_stopped {
+            (EventKind::HandlerGone, "stopped by a user")
+        } else {
+            (EventKind::HandlerServes, "started by a user")
+        };
+        self.event_log.record_handler(name, kind, text);
+        self.resolve();
+        self.switched.notify_one();
+        true
+    }
+
+    /// Reports that a handler was loaded or removed.
+    pub(crate) fn notify_switched(&self) {
+        self.switched.notify_one();
+    }
+
+    /// Waits until a handler was loaded, stopped or started. One call covers all changes since the previous one.
+    pub(crate) async fn switched(&self) {
+        self.switched.notified().await;
+    }
+}

@@ -1,0 +1,98 @@
+//! Writes uploaded components to the handlers directory, if they are valid. From there they are loaded like other files.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use cleave_call::rejection::Rejection;
+use cleave_protocol::HandlerName;
+
+use super::{Handlers, Version};
+
+/// A file that is deleted on drop, unless it was renamed.
+pub(super) struct TemporaryFile(PathBuf);
+
+impl Drop for TemporaryFile {
+    fn drop(&mut self) {
+        // A leftover is harmless: its name is hidden, so it is not loaded as a handler.
+        let _ = std::fs::remove_file(&self.0);
+    }
+}
+
+impl Handlers {
+    /// Checks that a component could replace the handler's current version, migrates its databases, and writes it
+    /// to `folder`. A rejected upload changes nothing there. Returns the version.
+    pub(crate) async fn upload(
+        &self,
+        folder: &Path,
+        name: &HandlerName,
+        bytes: &[u8],
+    ) -> Result<String, Rejection> {
+        let (version, temporary) = self.load_bytes(folder, name, bytes).await?;
+        self.hold_if_refused(name, self.check_replaces(name, &version))
+            .await?;
+        let migrated = match self.migrations_of_promotion(name, bytes) {
+            Some(migrated) => self.databases.with_accepted(migrated),
+            None => self.migrate(name, &version).await?,
+        };
+
+        if let Some(modified) = modified_time(&temporary.0).await {
+            self.table.write().uploaded.insert(name.clone(), modified);
+        }
+        // Without an await, so that a cancelled upload cannot end between these two steps.
+        self.replace_file(name, &temporary)?;
+        self.databases.accept(name, &version.file_hash, migrated);
+        Ok(version.short_hash().to_owned())
+    }
+
+    /// Replaces the handler's file, whatever its name is. Meanwhile, no other file can get the handler name.
+    fn replace_file(&self, name: &HandlerName, temporary: &TemporaryFile) -> Result<(), Rejection> {
+        let files = self.files.lock();
+        let target = files.path(name);
+        std::fs::rename(&temporary.0, &target).map_err(|error| write_rejection(&target, &error))
+    }
+
+    /// Returns true if a handler's file is that of its last upload.
+    pub(super) async fn is_uploaded(&self, name: &HandlerName, path: &Path) -> bool {
+        let uploaded = self.table.read().uploaded.get(name).copied();
+        uploaded.is_some() && uploaded == modified_time(path).await
+    }
+
+    /// Loads a component from a hidden file in `folder`, without activating it.
+    pub(super) async fn load_bytes(
+        &self,
+        folder: &Path,
+        name: &HandlerName,
+        bytes: &[u8],
+    ) -> Result<(Version, TemporaryFile), Rejection> {
+        let failed = |error| write_rejection(&self.files.lock().path(name), &error);
+        let number = rand::random::<u32>();
+        let temporary = TemporaryFile(folder.join(format!(".{name}.{number:08x}.upload")));
+        tokio::fs::create_dir_all(folder).await.map_err(failed)?;
+        tokio::fs::write(&temporary.0, bytes).await.map_err(failed)?;
+        let loaded = self.load(&temporary.0, name, None).await;
+        Ok((self.hold_if_refused(name, loaded).await?, temporary))
+    }
+
+    pub(super) fn check_replaces(&self, name: &HandlerName, version: &Version) -> Result<(), Rejection> {
+        let table = self.table.read();
+        let mut newer = table.pending_versions();
+        let entry = table.entries.get(name);
+        if entry.is_some_and(|entry| entry.version.is_some()) {
+            newer.insert(name.clone(), Arc::clone(version.artifact()));
+        }
+        let mut refused = table.incompatible_versions(&newer, &self.config);
+        refused.remove(name).map_or(Ok(()), Err)
+    }
+}
+
+async fn modified_time(path: &Path) -> Option<SystemTime> {
+    tokio::fs::metadata(path).await.ok()?.modified().ok()
+}
+
+fn write_rejection(target: &Path, error: &std::io::Error) -> Rejection {
+    Rejection::new(
+        format!("`{}` cannot be written: {error}", target.display()),
+        "check the permissions of the directory",
+    )
+}

@@ -1,0 +1,124 @@
+//! Tells the user where a home node that has started can be reached, and how to reach a new handler.
+
+use std::path::Path;
+use std::time::Duration;
+
+use cleave_call::console::print_line;
+use cleave_call::text::escape;
+use cleave_ingress::HomeState as _;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::next_steps::describe_steps;
+use cleave_runtime::compile_queue::CompileProgress;
+
+use super::api_backend::{has_version, is_serving};
+use super::{Home, args};
+use crate::browser;
+use crate::config::Config;
+use crate::next_steps::NextSteps;
+
+/// Maximum time for which an announcement waits until calls reach its handler, which may lack a machine.
+const ROUTES_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Home {
+    /// Opens a page of the UI in a browser, in the background. An empty path is the first page.
+    pub(crate) fn open_browser(&self, path: &str) {
+        let page = format!("http://{}{path}", self.addresses.ui);
+        let opened = self
+            .listener_tasks
+            .token()
+            .run_until_cancelled_owned(browser::open(page));
+        self.listener_tasks.spawn("browser", opened);
+    }
+
+    pub(super) async fn print_addresses(&self) {
+        print_line(&format!("Cleave   http://{}", self.addresses.ui));
+        self.print_access();
+        print_line(&format!("ingress  http://{}", self.addresses.ingress));
+        if let Some(url) = &self.addresses.public_ingress {
+            print_line(&format!("         {url}"));
+        }
+        self.otlp.addresses().iter().for_each(|line| print_line(line));
+        if let Some(machines) = &self.machines {
+            for line in machines.joins.instructions().await {
+                print_line(&line);
+            }
+        }
+        let count = self.handlers.names().len();
+        let folder = self.handlers_folder();
+        print_line(&format!("handlers {count} in {}", folder.display()));
+        if count == 0 {
+            args::next_steps(&folder).iter().for_each(|line| print_line(line));
+        }
+        for name in self.handlers.loading() {
+            print_line(&format!(
+                "compiling {name}; `cleave handler ls` shows the progress"
+            ));
+        }
+    }
+
+    /// Adds the next steps to a handler that has a version.
+    pub(super) fn with_next_steps(&self, mut handler: Handler) -> Handler {
+        let Some(version) = self.handlers.version(&handler.name) else {
+            return handler;
+        };
+
+        // Only a public UI has users on other machines.
+        let local = format!("http://{}", self.addresses.ingress);
+        let public = self.addresses.public_ingress.as_ref();
+        let steps = NextSteps {
+            name: &handler.name,
+            artifact: version.artifact(),
+            imports: &handler.imports,
+            missing: &handler.missing,
+            config: &self.config,
+            ingress_url: public.filter(|_| self.addresses.is_ui_public).unwrap_or(&local),
+        };
+        handler.next_steps = steps.list();
+        handler
+    }
+
+    /// Prints the next steps of the handler in a file, once calls reach it. Returns false if it was rejected.
+    pub(super) async fn announce(&self, name: &HandlerName, file: &Path) -> bool {
+        let mut changes = self.handlers.changes();
+        while self.handlers.loading().contains(name) && changes.changed().await.is_ok() {}
+        // Files that came with it may provide its imports.
+        self.handlers.wait_for_loads(CompileProgress::is_large).await;
+        if self.handlers.version(name).is_none() {
+            return false;
+        }
+
+        if let Ok(Some(handler)) = tokio::time::timeout(ROUTES_TIMEOUT, self.wait_until_routed(name)).await {
+            let Handler {
+                version, next_steps, ..
+            } = self.with_next_steps(handler);
+            let is_default = self.addresses.ui == Config::default().ui.listen;
+            let server = format!(" --server http://{}", self.addresses.ui);
+            let steps = describe_steps(&next_steps, if is_default { "" } else { &server });
+            let file = file.to_string_lossy();
+            let file = escape(&file);
+            print_line(format!("{name} serves version {version} from {file}\n{steps}").trim_end());
+        }
+        true
+    }
+
+    /// Returns `None` if the handler is removed before.
+    async fn wait_until_routed(&self, name: &HandlerName) -> Option<Handler> {
+        let mut changes = self.handlers.changes();
+        let mut routed = self.placement.routed();
+        loop {
+            let handler = self
+                .handlers()
+                .into_iter()
+                .find(|handler| handler.name == *name)?;
+            if has_version(&routed.borrow_and_update(), name, &handler.version) && is_serving(&handler) {
+                return Some(handler);
+            }
+
+            tokio::select! {
+                changed = changes.changed() => changed.ok()?,
+                changed = routed.changed() => changed.ok()?,
+            }
+        }
+    }
+}

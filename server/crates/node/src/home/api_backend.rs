@@ -1,0 +1,441 @@
+//! Home's state for the HTTP API, collected for each request, and the changes that the API asks for.
+
+mod canaries;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use cleave_api::{CanaryCommand, FaultFilter, HomeApi};
+use cleave_call::rejection::Rejection;
+use cleave_common::error_chain;
+use cleave_grpc::public::PublicApi;
+use cleave_ingress::error::Failure;
+use cleave_ingress::{CallableFunction, HomeState};
+use cleave_placement::Inventory;
+use cleave_protocol::api::attention::Concern;
+use cleave_protocol::api::canaries::{Canary, CanaryState};
+use cleave_protocol::api::edges::Delivery;
+use cleave_protocol::api::event_log::{EventKind, EventLogQuery, LifecycleEvent};
+use cleave_protocol::api::faults::HandlerFault;
+use cleave_protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, HandlerState, Lab};
+use cleave_protocol::api::nodes::{Node, NodeState, UsageHistory};
+use cleave_protocol::api::{Page, Status};
+use cleave_protocol::control::RejectionCounters;
+use cleave_protocol::{EdgePattern, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
+use cleave_runtime::load_component::check_size;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tokio::sync::watch;
+
+use super::Home;
+use crate::affinity::exported_functions;
+use crate::cluster::machine_monitor::disk_problem;
+use crate::demo::labs;
+
+/// Timeout for loading, compiling and placing an uploaded handler.
+const DEPLOY_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Home {
+    pub(super) fn handlers_folder(&self) -> PathBuf {
+        self.data.join("handlers")
+    }
+
+    /// Adds the nodes and metrics of each handler.
+    fn add_live_stats(&self, mut listed: Vec<Handler>) -> Vec<Handler> {
+        let status = self.placement.status();
+        self.edges.add_calls(&mut listed);
+        let nodes = self.nodes();
+        let instances: Vec<_> = self
+            .local_node
+            .runtime
+            .instance_stats()
+            .into_iter()
+            .chain(self.nodes.instance_stats())
+            .collect();
+        let created = self.nodes.count_instances();
+        for handler in &mut listed {
+            let created = created.get(&handler.name).copied().unwrap_or_default();
+            let stats = &mut handler.stats;
+            stats.instances_created = created.all;
+            stats.instances_cold = created.cold;
+            let place = status.handlers.get(&handler.name);
+            handler.nodes = place.map(|place| place.nodes.clone()).unwrap_or_default();
+            let own: Vec<&Node> = nodes
+                .iter()
+                .filter(|node| handler.nodes.contains(&node.name))
+                .collect();
+            let is_down = !own.is_empty() && own.iter().all(|node| node.state == NodeState::Down);
+            if is_down && handler.state == HandlerState::Serving {
+                let reasons = own.iter().find_map(|node| node.last_error.clone());
+                let reason = reasons.unwrap_or_else(|| "its node stopped".to_owned());
+                handler.state = HandlerState::Down { reason };
+            }
+            for (_, metrics) in instances.iter().filter(|(name, _)| *name == handler.name) {
+                stats.instances_idle += metrics.idle;
+                stats.instances_busy += metrics.busy;
+                stats.instance_start_p50_us = stats.instance_start_p50_us.max(metrics.start_p50_us);
+                stats.instances_ended += metrics.ended;
+                stats.memory_bytes += metrics.memory_bytes;
+                stats.run_ns += metrics.run_ns;
+                stats.run_calls += metrics.run_calls;
+            }
+        }
+        listed
+    }
+
+    /// Replaces the instances of a handler on every node, and the processes of its child nodes. Returns false if it
+    /// serves nowhere.
+    fn restart(&self, name: &HandlerName) -> Result<bool, Rejection> {
+        let status = self.placement.status();
+        let Some(place) = status.handlers.get(name).filter(|place| !place.nodes.is_empty()) else {
+            return Ok(false);
+        };
+        for node in &place.nodes {
+            let outcome = if *node == NodeName::home() {
+                self.redeploy(name)
+            } else {
+                self.placement.drain(node).map(drop).map_err(Into::into)
+            };
+            outcome.map_err(|error| {
+                Rejection::new(error.to_string(), "try again after the current placement change")
+            })?;
+        }
+        let text = "restarted by a user";
+        self.nodes
+            .event_log
+            .record_handler(name, EventKind::HandlerServes, text);
+        Ok(true)
+    }
+
+    /// Replaces the instances of a handler on the home node. Active calls finish in the old ones.
+    fn redeploy(&self, name: &HandlerName) -> anyhow::Result<()> {
+        let runtime = &self.local_node.runtime;
+        let deployed = runtime.deployed().into_iter().find(|(known, ..)| known == name);
+        let (_, artifact, policy) = deployed.with_context(|| format!("`{name}` is being moved"))?;
+        Ok(runtime.deploy(name, &artifact, policy)?)
+    }
+
+    /// Deploys a component, waits until it serves, and makes sure that the next home node has it too.
+    async fn deploy(&self, name: HandlerName, bytes: Bytes) -> Result<Handler, Rejection> {
+        if name.is_reserved() {
+            return Err(Rejection::new(
+                format!("`{name}` is a reserved name"),
+                "choose another name",
+            ));
+        }
+        check_size(bytes.len() as u64)?;
+        let mut changes = self.handlers.changes();
+        let mut routed = self.placement.routed();
+        let version = self
+            .handlers
+            .upload(&self.handlers_folder(), &name, &bytes)
+            .await?;
+        let outcome = tokio::time::timeout(DEPLOY_TIMEOUT, async {
+            loop {
+                changes.borrow_and_update();
+                let is_routed = has_version(&routed.borrow_and_update(), &name, &version);
+                let mut listed = self.handlers().into_iter();
+                let found = listed.find(|handler| handler.name == name && handler.file.is_none());
+                // A rejection with another version belongs to an earlier file. This file was validated already, but it
+                // is still rejected if it cannot replace a version that was deployed in the meantime.
+                match found {
+                    Some(Handler {
+                        refused: Some(refused),
+                        ..
+                    }) if refused.version.as_ref() == Some(&version) => {
+                        return Err(Rejection::new(refused.reason, refused.remedy));
+                    }
+                    Some(handler)
+                        if handler.version == version
+                            && handler.refused.is_none()
+                            && (handler.stopped || is_routed && is_serving(&handler)) =>
+                    {
+                        return Ok(handler);
+                    }
+                    _ => {}
+                }
+                let changed = tokio::select! {
+                    biased;
+                    changed = changes.changed() => changed,
+                    changed = routed.changed() => changed,
+                };
+                if changed.is_err() {
+                    return Err(Rejection::new(
+                        "the node is shutting down",
+                        "try again after its restart",
+                    ));
+                }
+            }
+        });
+        let deployed = outcome.await.map_err(|_| {
+            let reason = format!("the handler was not ready within {DEPLOY_TIMEOUT:?}");
+            Rejection::new(reason, "check its state with `cleave handler ls`")
+        })??;
+        if let Some(cluster) = &self.cluster {
+            cluster.files.store(&cluster.lease).await.map_err(|error| {
+                let reason = format!(
+                    "the handler runs, but the next home node would not have it yet: {}",
+                    error_chain::describe(&*error)
+                );
+                Rejection::new(reason, "check the database of [store] and try again")
+            })?;
+        }
+        Ok(self.with_next_steps(deployed))
+    }
+}
+
+pub(super) fn has_version(inventory: &Inventory, name: &HandlerName, version: &str) -> bool {
+    let mut handlers = inventory.handlers.iter();
+    handlers.any(|handler| handler.name == *name && handler.artifact.starts_with(version))
+}
+
+pub(super) fn is_serving(handler: &Handler) -> bool {
+    handler.state == HandlerState::Serving && !handler.nodes.is_empty()
+}
+
+impl HomeState for Home {
+    fn function(
+        &self,
+        handler: Option<&HandlerName>,
+        interface: &InterfaceName,
+        function: &str,
+    ) -> Option<CallableFunction> {
+        let mut routes = self.handlers.resolution().interfaces;
+        routes.retain(|route| interface.covers(&route.interface));
+        let candidates = match handler {
+            Some(name) => vec![name.clone()],
+            None => routes.iter().flat_map(|route| route.providers.clone()).collect(),
+        };
+        candidates.into_iter().find_map(|name| {
+            if name.is_external() {
+                let route = routes.iter().find(|route| route.providers.contains(&name))?;
+                let path = Arc::new(FunctionPath::new(route.interface.clone(), function));
+                let ty = self.local_node.runtime.function_type(&name, &path, None)?;
+                let handler = name;
+                return Some(CallableFunction { handler, path, ty });
+            }
+            let version = self.handlers.version(&name)?;
+            let found = exported_functions(version.artifact()).find(|candidate| {
+                interface.covers(&candidate.path.interface) && candidate.path.function.as_ref() == function
+            })?;
+            Some(CallableFunction {
+                handler: name,
+                path: Arc::clone(&found.path),
+                ty: found.ty.clone(),
+            })
+        })
+    }
+
+    fn handlers(&self) -> Vec<Handler> {
+        self.add_live_stats(self.handlers.list())
+    }
+
+    fn public_api(&self) -> Arc<PublicApi> {
+        self.handlers.public_api()
+    }
+
+    fn status(&self) -> Status {
+        let folder = self.handlers_folder();
+        // Fails only if the working directory was deleted.
+        let folder = std::path::absolute(&folder).unwrap_or(folder);
+        let (requests_per_s, failed_requests_per_s) = self.edges.request_rates();
+        Status {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            data: self.data.display().to_string(),
+            handlers_folder: folder.display().to_string(),
+            ui: self.addresses.ui.to_string(),
+            ingress: self.addresses.ingress.to_string(),
+            ui_url: self.addresses.public_ui.clone(),
+            ingress_url: self.addresses.public_ingress.clone(),
+            cluster: self.nodes.cluster_address.map(|address| address.to_string()),
+            sampling: self.sampler.mode().to_string(),
+            started_unix_ms: self.nodes.started_unix_ms,
+            start_id: self.start_id.clone(),
+            requests_per_s,
+            failed_requests_per_s,
+            spans: self.stores.traces.counts(),
+            otlp: self.otlp.status().map(Box::new),
+            store_faults: self.stores.faults(),
+        }
+    }
+
+    fn is_ready(&self) -> bool {
+        // Handlers that are added later do not make the node unready.
+        self.is_ready.load(Ordering::Acquire) || {
+            let is_ready = self.handlers.is_initial_scan_done() && self.placement.is_placed();
+            self.is_ready.fetch_or(is_ready, Ordering::AcqRel);
+            is_ready
+        }
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        self.handlers.changes()
+    }
+}
+
+impl HomeApi for Home {
+    fn handler(&self, name: &HandlerName) -> Option<HandlerDetail> {
+        let handler = self
+            .handlers()
+            .into_iter()
+            .find(|handler| handler.name == *name)?;
+        let (wit, interfaces) = self
+            .handlers
+            .version(name)
+            .map(|version| (version.accepted.wit.clone(), version.accepted.interfaces.clone()))
+            .unwrap_or_default();
+        Some(HandlerDetail {
+            handler: self.with_next_steps(handler),
+            wit,
+            interfaces,
+        })
+    }
+
+    fn nodes(&self) -> Vec<Node> {
+        let status = self.placement.status();
+        let home = NodeName::home();
+        let of_home = status
+            .handlers
+            .iter()
+            .filter(|(_, place)| place.nodes.contains(&home));
+        self.nodes.list(of_home.map(|(name, _)| name.clone()).collect())
+    }
+
+    fn measure_memory(&self) -> BoxFuture<'_, ()> {
+        self.nodes.measure_memory().boxed()
+    }
+
+    fn node_usage(&self) -> UsageHistory {
+        self.nodes.usage()
+    }
+
+    fn rejections(&self) -> Vec<(NodeName, RejectionCounters)> {
+        self.nodes.rejections()
+    }
+
+    fn kill_node(&self, name: &NodeName) -> bool {
+        self.nodes.kill(name)
+    }
+
+    fn event_log(&self, query: &EventLogQuery) -> Page<LifecycleEvent> {
+        self.nodes.event_log.page(query)
+    }
+
+    fn faults(&self) -> Vec<HandlerFault> {
+        self.nodes.faults().list()
+    }
+
+    fn set_faults(&self, faults: Vec<HandlerFault>) -> BoxFuture<'_, ()> {
+        self.nodes.set_faults(faults).boxed()
+    }
+
+    fn clear_faults(&self, selected: FaultFilter) -> BoxFuture<'_, usize> {
+        self.nodes.clear_faults(selected).boxed()
+    }
+
+    fn kill_handler(&self, name: HandlerName) -> BoxFuture<'_, bool> {
+        async move { self.nodes.kill_handler(&name).await }.boxed()
+    }
+
+    fn put_handler(&self, name: HandlerName, bytes: Bytes) -> BoxFuture<'_, Result<Handler, Rejection>> {
+        self.deploy(name, bytes).boxed()
+    }
+
+    fn labs(&self) -> Vec<Lab> {
+        if self.config.lab_handlers.is_empty() { Vec::new() } else { labs::list() }
+    }
+
+    fn set_lab(&self, name: String, is_deployed: bool) -> BoxFuture<'_, Result<(), Rejection>> {
+        let data = self.data.clone();
+        async move {
+            let written = tokio::task::spawn_blocking(move || labs::set(&data, &name, is_deployed))
+                .await
+                .unwrap_or_else(|error| Err(error.into()));
+            written.map_err(|error| Rejection::new(error_chain::describe(&*error), "then try again"))
+        }
+        .boxed()
+    }
+
+    fn canaries(&self) -> Vec<Canary> {
+        let mut canaries = self.handlers.canaries();
+        for canary in canaries
+            .iter_mut()
+            .filter(|canary| canary.state == CanaryState::Running)
+        {
+            canary.notes.extend(self.nodes_without_canary(&canary.handler));
+        }
+        canaries
+    }
+
+    fn control_canary(
+        &self,
+        name: HandlerName,
+        command: CanaryCommand,
+    ) -> BoxFuture<'_, Result<(), Rejection>> {
+        self.run_canary_command(name, command).boxed()
+    }
+
+    fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>> {
+        let path = self.handlers.listed_path(&name);
+        async move {
+            if let Some(waiting) = self.handlers.waiting_file(&name) {
+                let reason = format!("`{}` would become the handler `{name}`", waiting.display());
+                return Err(Rejection::new(reason, "remove or rename that file first"));
+            }
+
+            let mut changes = self.handlers.changes();
+            match std::fs::remove_file(&path) {
+                Ok(()) => {}
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
+                Err(error) => {
+                    let reason = format!("`{}` cannot be deleted: {error}", path.display());
+                    return Err(Rejection::new(reason, "check the permissions of the directory"));
+                }
+            }
+            let removal = tokio::time::timeout(DEPLOY_TIMEOUT, async {
+                let is_listed = || self.handlers.names().contains(&name) || self.handlers.is_misnamed(&path);
+                while is_listed() && changes.changed().await.is_ok() {}
+            });
+            removal.await.map(|()| true).map_err(|_| {
+                let reason =
+                    format!("the file is deleted, but `{name}` is still listed after {DEPLOY_TIMEOUT:?}");
+                Rejection::new(reason, "check its state with `cleave handler ls`")
+            })
+        }
+        .boxed()
+    }
+
+    fn control_handler(&self, name: &HandlerName, action: HandlerAction) -> Result<bool, Rejection> {
+        match action {
+            HandlerAction::Restart => self.restart(name),
+            HandlerAction::Stop => Ok(self.handlers.set_stopped(name, true)),
+            HandlerAction::Start => Ok(self.handlers.set_stopped(name, false)),
+        }
+    }
+
+    fn set_delivery(&self, edge: &EdgePattern, delivery: Delivery) -> Result<(), Rejection> {
+        self.handlers.set_delivery(edge, delivery)
+    }
+
+    fn accept_loss(&self, store: String) -> BoxFuture<'_, Result<(), Failure>> {
+        self.stores.monitor.accept(store).boxed()
+    }
+
+    fn concerns(&self) -> BoxFuture<'_, Vec<Concern>> {
+        async move {
+            let disk = disk_problem(&self.data).map(|text| Concern::new("disk", MachineName::home(), text));
+            let (stores, databases) = tokio::join!(self.stores.concerns(), self.handlers.database_concerns());
+            let instances = self.nodes.dropped_instances();
+            disk.into_iter()
+                .chain(stores)
+                .chain(databases)
+                .chain(instances)
+                .collect()
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,161 @@
+//! `cleave up FILE…`: serves the files of the command line.
+//!
+//! The handlers folder gets a link to each file. So a file that is built again is served again, and an upload or a removal
+//! changes only the link. Without `--data`, the data directory is temporary.
+
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use cleave_call::console::print_line;
+use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_common::address::Address;
+use cleave_protocol::HandlerName;
+use cleave_runtime::inspect::inspect;
+use cleave_runtime::load_component::read_file;
+use futures_util::future::join_all;
+
+use super::args::UpArgs;
+use super::up::start;
+use super::{Home, initial_placement};
+use crate::config::Config;
+use crate::data_lock::DataLock;
+use crate::demo::DataDirectory;
+use crate::folder::handler_name;
+use crate::handler_files::HandlerFiles;
+use crate::origin;
+
+/// A file of the command line.
+struct GivenFile<'a> {
+    path: &'a Path,
+    name: HandlerName,
+    serves_http: bool,
+}
+
+/// Runs home until Ctrl-C. Fails if none of the files serves.
+pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<DataDirectory>) -> Result<()> {
+    let files = read_all(&args.files)?;
+    check_stores(args, &config)?;
+    if let Some(first) = files.iter().find(|file| file.serves_http) {
+        config.set_default_root(&first.name);
+    }
+    let placement = initial_placement(&config, args.node.placement.as_deref())?;
+
+    // Listen for signals before anything exists that must be cleaned up.
+    let mut interrupts = ShutdownSignals::listen()?.with_hangup()?;
+    let data = data.insert(DataDirectory::open(args.data.as_deref())?).path();
+    let mut lock = DataLock::acquire(data)?;
+    if args.data.is_none() {
+        lock.mark_temporary()?;
+    }
+    origin::check_restored(data, &mut config)?;
+    link_all(&files, data)?;
+
+    let home = tokio::select! {
+        home = Box::pin(start(args, data, config, placement, None)) => home?,
+        () = interrupts.next() => return Ok(()),
+    };
+    home.print_addresses().await;
+    if args.data.is_none() {
+        print_line("Ctrl-C deletes state, messages and traces; `--data DIR` keeps them");
+    }
+
+    let is_served = tokio::select! {
+        is_served = announce_all(&home, &files) => is_served,
+        () = interrupts.next() => return home.shut_down(interrupts).await,
+    };
+    if !is_served {
+        home.stop().await;
+        bail!("no file can be served; the lines above have the reasons");
+    }
+    if args.open {
+        home.open_browser("");
+    }
+    home.run(interrupts).await
+}
+
+/// Reads the files, so that a mistake in an argument is reported before anything starts.
+fn read_all(paths: &[PathBuf]) -> Result<Vec<GivenFile<'_>>> {
+    let mut files: Vec<GivenFile<'_>> = Vec::new();
+    for path in paths {
+        let name = handler_name(path);
+        let shown = path.display().to_string();
+        let wit = read_file(path).and_then(|bytes| Ok(inspect(&bytes)?.wit));
+        let wit = wit.map_err(|rejection| {
+            let text = format!("`{shown}`: {rejection}");
+            anyhow!(if shown.contains("://") {
+                Address::new(&shown).hide_secrets(&text)
+            } else {
+                text
+            })
+        })?;
+
+        if let Some(other) = files.iter().find(|other| other.name == name) {
+            let other = other.path.display();
+            bail!("`{other}` and `{shown}` would both become the handler `{name}`; rename one of them");
+        }
+        let serves_http = ["incoming-handler", "handler"]
+            .iter()
+            .any(|interface| wit.contains(&format!("export wasi:http/{interface}@")));
+        files.push(GivenFile {
+            path,
+            name,
+            serves_http,
+        });
+    }
+    Ok(files)
+}
+
+/// Refuses a configuration with which these files would work on the messages of another node.
+fn check_stores(args: &UpArgs, config: &Config) -> Result<()> {
+    if config.store.is_some() {
+        bail!(
+            "the handlers of a cluster with [store] come from its database; start it without files, and use \
+             `cleave deploy`"
+        );
+    }
+    if let Some(server) = origin::queue_servers(config)
+        .next()
+        .filter(|_| args.data.is_none())
+    {
+        bail!(
+            "the configuration keeps messages in {server}, which needs a data directory that lasts; choose one with \
+             --data, or another configuration with --config"
+        );
+    }
+    Ok(())
+}
+
+/// Links all files into the handlers folder, or none if one of their handlers has another file there.
+fn link_all(files: &[GivenFile<'_>], data: &Path) -> Result<()> {
+    let existing = HandlerFiles::read(data);
+    let mut links = Vec::new();
+    for GivenFile { path, name, .. } in files {
+        let link = existing.path(name);
+        match link.canonicalize() {
+            Ok(target) if path.canonicalize().is_ok_and(|given| given == target) => {}
+            Ok(_) => bail!(
+                "the handler `{name}` already has the file `{}`; remove that, or choose another directory with --data",
+                link.display()
+            ),
+            Err(_) => links.push((std::path::absolute(path)?, link)),
+        }
+    }
+
+    let folder = data.join("handlers");
+    std::fs::create_dir_all(&folder).with_context(|| format!("cannot create `{}`", folder.display()))?;
+    for (target, link) in links {
+        // An earlier start has linked a file that is gone.
+        let removed = if link.is_symlink() { std::fs::remove_file(&link) } else { Ok(()) };
+        removed
+            .and_then(|()| symlink(target, &link))
+            .with_context(|| format!("cannot create the link `{}`", link.display()))?;
+    }
+    Ok(())
+}
+
+/// Prints the next steps of each file as soon as it serves. Returns false if all are rejected.
+async fn announce_all(home: &Home, files: &[GivenFile<'_>]) -> bool {
+    let announced = files.iter().map(|file| home.announce(&file.name, file.path));
+    join_all(announced).await.contains(&true)
+}

@@ -1,0 +1,58 @@
+//! The node: builds its parts in dependency order, owns them, and stops them in reverse order.
+//!
+//! `home` is the node that the user starts, with listeners, databases and placement. `child` is a node that home
+//! starts; it only runs handlers. Both follow home's routes with the same code, `local_node`. `cluster` is home's side
+//! of the other machines, and `agent` is the node on each of them. [`config`] reads `cleave.toml`.
+//!
+//! Invariants:
+//! - This is the only crate that knows more than one implementation of `Dispatch`.
+//! - All problems of a configuration are reported together, each with its line and the nearest known name.
+//! - A deployed handler is stored for the next home node before its user gets an answer.
+//! - The key of a cluster is never in a database without encryption.
+//! - No key, handler or state is replaced by that of another node without a copy.
+
+mod access_control;
+mod affinity;
+mod agent;
+pub mod backup;
+mod bindings_file;
+mod browser;
+mod cert_rotation;
+mod child;
+mod cluster;
+mod code_cleanup;
+pub mod config;
+mod data_lock;
+mod databases;
+pub mod demo;
+pub mod dev;
+mod event_log;
+pub mod folder;
+mod former_names;
+pub mod grpc_services;
+mod handler_files;
+mod handlers;
+mod home;
+mod listen;
+mod local_dispatch;
+mod local_node;
+pub mod next_steps;
+mod nodes;
+mod origin;
+mod otlp;
+mod placement_events;
+pub mod policies;
+mod process_monitor;
+mod protos_file;
+mod queue_consumers;
+mod queued_edges;
+mod services;
+mod stores;
+
+pub use agent::args::JoinArgs;
+pub use agent::join;
+pub use browser::open as open_browser;
+pub use child::child;
+pub use cleave_broker::queue::TARGET_LOST;
+pub use home::args::{NodeArgs, UpArgs, quoted};
+pub use home::up::up;

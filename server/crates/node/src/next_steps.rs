@@ -1,0 +1,141 @@
+//! `NextSteps`: tells a user how to reach a component, and what it lacks. Pure.
+//!
+//! The API, the log and `cleave check` all show these steps.
+
+use cleave_call::json::example_arguments;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::handlers::{Import, MissingImport, NextStep, NextStepKind, describe_unsupported};
+use cleave_protocol::builtin::program::is_run;
+use cleave_protocol::builtin::websocket;
+use cleave_protocol::format::shell_word;
+use cleave_runtime::artifact::{Artifact, ExportedFunction, ExportedInterface};
+use cleave_runtime::describe::describe_missing;
+use cleave_runtime::grants::suggested_grants;
+use cleave_runtime::message_consumer::is_consumer;
+
+use crate::config::Config;
+
+/// Maximum number of interfaces that get an example call.
+const CALLS_MAX: usize = 3;
+
+/// A component in the surroundings in which it serves.
+#[derive(Debug, Clone, Copy)]
+pub struct NextSteps<'a> {
+    pub name: &'a HandlerName,
+    pub artifact: &'a Artifact,
+    pub imports: &'a [Import],
+    pub missing: &'a [MissingImport],
+    pub config: &'a Config,
+    /// URL of the ingress, without a path.
+    pub ingress_url: &'a str,
+}
+
+impl NextSteps<'_> {
+    /// Returns the ways to reach the component, then the grants and imports that it lacks.
+    pub fn list(self) -> Vec<NextStep> {
+        let mut steps = self.ways_to_reach();
+
+        let grants = suggested_grants(self.artifact, self.name, &self.config.grants(self.name));
+        steps.extend(grants.map(|lines| {
+            let text = "its imports may need these grants; add those that it uses to cleave.toml, and restart Cleave";
+            step(NextStepKind::Configure, text, lines)
+        }));
+
+        let missing = self.missing.iter().map(describe_missing);
+        steps.extend(
+            missing
+                .chain(describe_unsupported(self.imports))
+                .map(|text| NextStep {
+                    kind: NextStepKind::Provide,
+                    text,
+                    code: None,
+                }),
+        );
+        steps
+    }
+
+    fn ways_to_reach(self) -> Vec<NextStep> {
+        let Self { name, artifact, .. } = self;
+        let exports = || artifact.exports.iter();
+        let mut steps = Vec::new();
+
+        let url = format!(
+            "{}{}",
+            self.ingress_url,
+            self.config.ingress_routes().path_to(name)
+        );
+        if artifact.http {
+            steps.push(step(NextStepKind::Open, "send it a request", url.clone()));
+        }
+        if exports().any(is_websocket) {
+            let url = url.replacen("http", "ws", 1);
+            steps.push(step(NextStepKind::Open, "connect a WebSocket", url));
+        }
+        if exports().any(|export| is_run(&export.name)) {
+            steps.push(step(
+                NextStepKind::Command,
+                "run it",
+                format!("cleave run {name}"),
+            ));
+        }
+        if exports().any(|export| is_consumer(&export.name)) {
+            steps.push(self.message());
+        }
+
+        let called = exports()
+            .filter(|export| !is_websocket(export) && !is_run(&export.name) && !is_consumer(&export.name));
+        let calls =
+            called.filter_map(|export| export.functions.iter().find_map(|function| self.call(function)));
+        steps.extend(calls.take(CALLS_MAX));
+        steps
+    }
+
+    /// Returns the command that sends a message to a consumer, or the lines that give it a queue.
+    fn message(self) -> NextStep {
+        let name = self.name;
+        let mut queues = self.config.queue.consumers.iter();
+        match queues.find(|(_, queue)| queue.handler.as_ref() == Some(name)) {
+            Some((queue, _)) => {
+                let command = format!("cleave queue publish {queue} text");
+                step(NextStepKind::Command, "send it a message", command)
+            }
+            None => step(
+                NextStepKind::Configure,
+                "to send it messages, add a queue to cleave.toml, and restart Cleave",
+                format!("[queue.{name}]\nhandler = \"{name}\""),
+            ),
+        }
+    }
+
+    /// Returns `None` for a function that the command line cannot call.
+    fn call(self, function: &ExportedFunction) -> Option<NextStep> {
+        let path = &function.path;
+        // The functions of resources have names such as `[static]counter.total`.
+        if function.call_obstacle.is_some() || path.function.starts_with('[') {
+            return None;
+        }
+
+        let all = self.artifact.exports.iter().flat_map(|export| &export.functions);
+        let target = match all.filter(|other| other.path.function == path.function).count() {
+            1 => self.name.to_string(),
+            _ => format!("{}@{}", self.name, path.interface),
+        };
+        let mut command = format!("cleave call {target} {}", shell_word(&path.function));
+        if !function.ty.params.is_empty() {
+            command = format!("{command} {}", shell_word(&example_arguments(&function.ty)?));
+        }
+        Some(step(NextStepKind::Command, "call a function", command))
+    }
+}
+
+fn is_websocket(export: &ExportedInterface) -> bool {
+    export.name.as_str() == websocket::EVENTS
+}
+
+fn step(kind: NextStepKind, text: &str, code: String) -> NextStep {
+    NextStep {
+        kind,
+        text: text.to_owned(),
+        code: Some(code),
+    }
+}

@@ -1,0 +1,267 @@
+//! `Origin`: what a data directory remembers of its last start, in `identity/origin.json`.
+//!
+//! With it, a node notices that its directory is a copy or a restored backup, and that servers with its data are no longer
+//! configured. The file has no secrets. Deleting it makes the directory an original.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+use anyhow::{Context as _, ensure};
+use cleave_broker::queue::EngineAddress;
+use cleave_call::atomic_file;
+use serde::{Deserialize, Serialize};
+
+use crate::backup::RESTORING;
+use crate::config::Config;
+
+const FILE: &str = "identity/origin.json";
+
+/// Content of the file.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Origin {
+    /// The folder `identity` from which a home node last controlled machines.
+    folder: Option<FolderId>,
+    /// Servers of `[store]` and of the queue engines.
+    pub(crate) servers: BTreeSet<String>,
+    /// True if the directory was restored with `--as-copy`.
+    is_copy: bool,
+    /// True if queues may have used message ids that `queue.db` does not know.
+    pub(crate) raises_ids: bool,
+}
+
+/// What a folder keeps when it is renamed or mounted elsewhere, and loses when it is copied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct FolderId {
+    inode: u64,
+    /// Not every file system knows it.
+    created_ms: Option<u128>,
+}
+
+/// How a data directory relates to that of the last start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Directory {
+    Same,
+    /// Its files were copied by another program.
+    Copied,
+    /// It is new, restored, or from an earlier version.
+    Unknown,
+}
+
+impl Origin {
+    /// Reads the file. Returns `None` if there is none.
+    pub(crate) fn read(data: &Path) -> anyhow::Result<Option<Self>> {
+        let path = data.join(FILE);
+        let json = match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            read => read.with_context(|| format!("cannot read `{}`", path.display()))?,
+        };
+        serde_json::from_slice(&json).with_context(|| {
+            format!(
+                "`{}` is damaged; delete it if this node is not a copy",
+                path.display()
+            )
+        })
+    }
+
+    pub(crate) fn write(&self, data: &Path) -> io::Result<()> {
+        atomic_file::write_private(&data.join(FILE), &serde_json::to_vec_pretty(self)?)
+    }
+
+    /// Returns the origin of a restored backup of this directory.
+    pub(crate) fn restored(self, as_copy: bool) -> Self {
+        Self {
+            folder: None,
+            servers: if as_copy { BTreeSet::new() } else { self.servers },
+            is_copy: self.is_copy || as_copy,
+            raises_ids: true,
+        }
+    }
+
+    pub(crate) fn is_copy(&self) -> bool {
+        self.is_copy
+    }
+
+    pub(crate) fn directory(&self, data: &Path) -> Directory {
+        let Some((known, found)) = self.folder.zip(FolderId::read(data)) else {
+            return Directory::Unknown;
+        };
+        let times = known.created_ms.zip(found.created_ms);
+        if known.inode == found.inode && times.is_none_or(|(known, found)| known == found) {
+            Directory::Same
+        } else {
+            Directory::Copied
+        }
+    }
+
+    /// Records this start in the file, whose content is `last`. Call it before the databases are opened.
+    pub(crate) fn record(last: Option<&Self>, data: &Path, config: &Config) -> Self {
+        let next = Self::next(last, data, config);
+        // A node must start although its disk is full.
+        if last != Some(&next)
+            && let Err(error) = next.write(data)
+        {
+            tracing::warn!(%error, "cannot write `{}`", data.join(FILE).display());
+        }
+        next
+    }
+
+    fn next(last: Option<&Self>, data: &Path, config: &Config) -> Self {
+        let is_database_lost = last.is_some() && !data.join("queue.db").exists();
+        let last = last.cloned().unwrap_or_default();
+        let is_copied = last.directory(data) == Directory::Copied;
+        let servers = servers(config);
+        for server in last.servers.difference(&servers) {
+            tracing::warn!("cleave.toml no longer names {server}; what is stored there is not used");
+        }
+        if is_copied && let Some(server) = last.servers.intersection(&servers).next() {
+            tracing::warn!(
+                "this data directory is a copy, and shares {server} with its original; to try a backup, use \
+                 `cleave restore --as-copy`"
+            );
+        }
+        // A copy remains one until it may control machines.
+        let stays_copy =
+            is_copied && config.cluster.listen.is_none() && data.join("identity/cluster.json").exists();
+        Self {
+            folder: if stays_copy { last.folder } else { FolderId::read(data) },
+            is_copy: last.is_copy,
+            raises_ids: last.raises_ids
+                || is_copied
+                || is_database_lost
+                || queue_servers(config).next().is_some(),
+            servers,
+        }
+    }
+}
+
+impl FolderId {
+    fn read(data: &Path) -> Option<Self> {
+        let metadata = fs::metadata(data.join("identity")).ok()?;
+        let created = metadata.created().ok();
+        Some(Self {
+            inode: metadata.ino(),
+            created_ms: created.and_then(|time| Some(time.duration_since(UNIX_EPOCH).ok()?.as_millis())),
+        })
+    }
+}
+
+/// Fails if the directory is restored only in part. If it is a copy, removes the servers and machines from the
+/// configuration, which is usually that of the original.
+pub(crate) fn check_restored(data: &Path, config: &mut Config) -> anyhow::Result<()> {
+    ensure!(
+        !data.join(RESTORING).exists(),
+        "`cleave restore` was interrupted in `{}`; run it again with --force",
+        data.display()
+    );
+    if !Origin::read(data)?.is_some_and(|origin| origin.is_copy) {
+        return Ok(());
+    }
+    let mut unused = Vec::from_iter(servers(config));
+    unused.extend((!config.machines.is_empty()).then(|| "`machines`".to_owned()));
+    if !unused.is_empty() {
+        tracing::warn!(
+            "this node is a copy, so it runs alone and does not use {} of cleave.toml; to use them, delete `{}`",
+            unused.join(", "),
+            data.join(FILE).display()
+        );
+    }
+    config.store = None;
+    config.machines.clear();
+    config
+        .databases
+        .values_mut()
+        .for_each(|database| database.is_withheld = true);
+    config.queue.engine = EngineAddress::Sqlite;
+    let consumers = config.queue.consumers.values_mut();
+    consumers.for_each(|queue| queue.engine = None);
+    Ok(())
+}
+
+/// Returns all servers that store data of the node.
+fn servers(config: &Config) -> BTreeSet<String> {
+    queue_servers(config).chain(config.database_servers()).collect()
+}
+
+/// Returns the servers that store messages or state of the node.
+pub(crate) fn queue_servers(config: &Config) -> impl Iterator<Item = String> {
+    let consumers = config.queue.consumers.values();
+    let engines = consumers.filter_map(|queue| queue.engine.as_ref());
+    let store = config.store.iter().map(|store| &store.engine);
+    let all = engines.chain([&config.queue.engine]).chain(store);
+    all.filter_map(EngineAddress::server)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn start(data: &Path, config: &Config) -> Origin {
+        let next = Origin::record(Origin::read(data).unwrap().as_ref(), data, config);
+        fs::write(data.join("queue.db"), "").unwrap();
+        next
+    }
+
+    #[test]
+    fn renamed_directory_is_the_same_and_a_copied_one_is_not() {
+        let root = tempfile::tempdir().unwrap();
+        let [first, renamed, copy] = ["a", "b", "c"].map(|name| root.path().join(name));
+        fs::create_dir_all(first.join("identity")).unwrap();
+        let origin = start(&first, &Config::default());
+        fs::rename(&first, &renamed).unwrap();
+        assert_eq!(origin.directory(&renamed), Directory::Same);
+        assert!(!start(&renamed, &Config::default()).raises_ids);
+
+        fs::create_dir_all(copy.join("identity")).unwrap();
+        origin.write(&copy).unwrap();
+        fs::write(copy.join("identity/cluster.json"), "").unwrap();
+        let copied = start(&copy, &Config::default());
+        assert_eq!(copied.directory(&copy), Directory::Copied);
+        assert!(copied.raises_ids);
+
+        fs::remove_file(renamed.join("queue.db")).unwrap();
+        assert!(start(&renamed, &Config::default()).raises_ids);
+    }
+
+    #[test]
+    fn copy_uses_no_server_and_the_file_has_no_password() {
+        let data = tempfile::tempdir().unwrap();
+        fs::create_dir(data.path().join("identity")).unwrap();
+        let text = "[queue]\nengine = \"redis://:hidden@cache/2\"\n\
+                    [queue.mail]\nengine = \"postgres://ann@db/shop?password=hidden\"\n";
+        let mut config = Config::parse(text).unwrap();
+        let origin = start(data.path(), &config);
+        assert_eq!(
+            Vec::from_iter(&origin.servers),
+            ["postgres://db/shop", "redis://cache/2"]
+        );
+        check_restored(data.path(), &mut config).unwrap();
+        assert_eq!(servers(&config).len(), 2);
+        origin.restored(true).write(data.path()).unwrap();
+        check_restored(data.path(), &mut config).unwrap();
+        assert!(servers(&config).is_empty());
+    }
+
+    #[tokio::test]
+    async fn copy_does_not_reach_the_database_of_handlers() {
+        let data = tempfile::tempdir().unwrap();
+        fs::create_dir(data.path().join("identity")).unwrap();
+        let mut config =
+            Config::parse("[database.orders]\nurl = \"postgres://ann:hidden@db.invalid/orders\"").unwrap();
+        let origin = start(data.path(), &config);
+        assert_eq!(Vec::from_iter(&origin.servers), ["postgres://db.invalid/orders"]);
+        assert!(!origin.raises_ids);
+        origin.restored(true).write(data.path()).unwrap();
+        check_restored(data.path(), &mut config).unwrap();
+        let databases = config
+            .locate_databases(&mut Default::default(), data.path())
+            .unwrap();
+        let migrations = cleave_handler_sql::migrations::Migrations::default();
+        let refusal = migrations.apply(&databases[0]).await.unwrap_err().to_string();
+        assert!(refusal.contains("this node is a copy"), "{refusal}");
+    }
+}

@@ -1,0 +1,145 @@
+//! `ProcessMonitor`: CPU time and memory of the nodes on this machine.
+//!
+//! Reading the memory (PSS) of a process takes milliseconds, and its resident size microseconds. So the memory is read
+//! again only if the resident size has changed, or if a node has started or ended, which changes the shares of all.
+//! Otherwise a reading is used for [`AGE_MAX`], however often somebody asks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use cleave_call::cpu_clock;
+use cleave_common::procfs;
+use cleave_protocol::NodeName;
+use cleave_protocol::machine::ProcessUsage;
+use parking_lot::Mutex;
+
+/// Maximum age of a reading. Other programs can begin to share pages without any change of the resident size.
+const AGE_MAX: Duration = Duration::from_secs(30);
+/// Change of the resident size, in percent of the memory, above which the memory is read again.
+const CHANGE_PERCENT_MAX: u64 = 3;
+
+/// The last readings of some processes.
+#[derive(Debug, Default)]
+pub(crate) struct ProcessMonitor {
+    by_pid: Mutex<BTreeMap<u32, Sizes>>,
+    /// Locked during a measurement. Lists of nodes do not wait for it.
+    measuring: Mutex<()>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Sizes {
+    resident_bytes: u64,
+    memory: Option<MemoryReading>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct MemoryReading {
+    bytes: u64,
+    at: Instant,
+    /// Resident size at that time.
+    resident_bytes: u64,
+}
+
+impl MemoryReading {
+    fn is_current(&self, resident_bytes: u64, now: Instant) -> bool {
+        let change = resident_bytes.abs_diff(self.resident_bytes);
+        now.duration_since(self.at) < AGE_MAX && change * 100 <= self.bytes * CHANGE_PERCENT_MAX
+    }
+}
+
+impl ProcessMonitor {
+    /// Updates the memory of these processes, and forgets all others. Blocks on `/proc`.
+    pub(crate) fn measure(&self, pids: &BTreeSet<u32>) {
+        self.measure_with(pids, Instant::now(), procfs::resident_bytes, procfs::memory_bytes);
+    }
+
+    fn measure_with(
+        &self,
+        pids: &BTreeSet<u32>,
+        now: Instant,
+        read_resident: impl Fn(u32) -> Option<u64>,
+        read_memory: impl Fn(u32) -> Option<u64>,
+    ) {
+        let _measuring = self.measuring.lock();
+        let mut known = self.by_pid.lock().clone();
+        if !known.keys().eq(pids) {
+            known.clear();
+        }
+
+        for &pid in pids {
+            let resident_bytes = read_resident(pid).unwrap_or_default();
+            let read = || {
+                read_memory(pid).map(|bytes| MemoryReading {
+                    bytes,
+                    at: now,
+                    resident_bytes,
+                })
+            };
+            let last = known.get(&pid).and_then(|sizes| sizes.memory);
+            let memory = last
+                .filter(|last| last.is_current(resident_bytes, now))
+                .or_else(read);
+            known.insert(
+                pid,
+                Sizes {
+                    resident_bytes,
+                    memory,
+                },
+            );
+        }
+        *self.by_pid.lock() = known;
+    }
+
+    /// Returns the current CPU time of a node's process, and its memory at the last measurement.
+    pub(crate) fn usage(&self, node: NodeName, pid: u32) -> ProcessUsage {
+        let sizes = self.by_pid.lock().get(&pid).copied();
+        let resident_bytes = sizes
+            .map(|sizes| sizes.resident_bytes)
+            .or_else(|| procfs::resident_bytes(pid));
+        ProcessUsage {
+            node,
+            cpu_seconds: cpu_clock::process_seconds(pid).unwrap_or_default(),
+            memory_bytes: sizes.and_then(|sizes| Some(sizes.memory?.bytes)),
+            resident_bytes: resident_bytes.unwrap_or_default(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn reads_the_memory_only_if_it_may_have_changed() {
+        let monitor = ProcessMonitor::default();
+        let start = Instant::now();
+        let reads = |pids: &[u32], second, resident_bytes| {
+            let count = Cell::new(0);
+            let read_memory = |_| {
+                count.set(count.get() + 1);
+                Some(1_000)
+            };
+            let now = start + Duration::from_secs(second);
+            monitor.measure_with(
+                &pids.iter().copied().collect(),
+                now,
+                |_| Some(resident_bytes),
+                read_memory,
+            );
+            count.get()
+        };
+
+        assert_eq!(reads(&[1], 0, 5_000), 1);
+        assert_eq!(reads(&[1], 1, 5_020), 0);
+        let usage = monitor.usage(NodeName::home(), 1);
+        assert_eq!((usage.memory_bytes, usage.resident_bytes), (Some(1_000), 5_020));
+
+        assert_eq!(reads(&[1], 2, 5_040), 1, "small changes add up");
+        assert_eq!(reads(&[1, 2], 3, 5_040), 2, "a node has started");
+        assert_eq!(reads(&[1], 4, 5_040), 1, "a node has ended");
+        assert_eq!(reads(&[1], 33, 5_040), 0);
+        assert_eq!(reads(&[1], 34, 5_040), 1, "the reading is old");
+    }
+}

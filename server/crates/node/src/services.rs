@@ -1,0 +1,101 @@
+//! `Services`: what home serves for the capabilities of handlers, and the calls of queued edges.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use cleave_broker::queue::{QueueDispatch, QueueEdge};
+use cleave_broker::state::StateDispatch;
+use cleave_call::dispatch::{Call, Dispatch, Dispatcher, ReplyFuture};
+use cleave_ingress::WebsocketService;
+use cleave_protocol::builtin::settings::DatabaseSettings;
+use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TypeHash, builtin};
+use cleave_runtime::host::blobstore::service::{self as blobs, BlobDispatch};
+use cleave_runtime::host::service_functions;
+use cleave_runtime::host::settings::service::SettingsDispatch;
+use cleave_transport::ExportEntry;
+
+use super::stores::Stores;
+use crate::config::Config;
+
+/// Serves the calls of the reserved handlers `state` and `queue`.
+pub(super) struct Services {
+    /// Each service with the name of its interface.
+    services: Vec<(&'static str, Dispatcher)>,
+    pub(super) queued_edges: Arc<QueueEdge>,
+    /// The callee of queued edges.
+    queue_name: HandlerName,
+    pub(super) websockets: Arc<WebsocketService>,
+}
+
+impl Services {
+    pub(super) fn new(data: &Path, config: &Config, stores: &Stores, settings: SettingsDispatch) -> Self {
+        let recorder = || Arc::clone(&stores.recorder);
+        let transactions = stores.queues.transactions().clone();
+        let state = StateDispatch::new(stores.state.clone(), transactions, recorder());
+        let blobs = BlobDispatch::new(data.join("blobs"), config.blobs.max_bytes, recorder());
+        let queue = QueueDispatch::new(stores.queues.clone(), recorder(), config.grants.clone());
+        let websockets = Arc::new(WebsocketService::new(config.websocket, recorder()));
+        let services: Vec<(_, Dispatcher)> = vec![
+            (builtin::state::INTERFACE, Arc::new(state)),
+            (blobs::INTERFACE, Arc::new(blobs)),
+            (builtin::settings::INTERFACE, Arc::new(settings)),
+            (builtin::queue::INTERFACE, Arc::new(queue)),
+            (builtin::websocket::INTERFACE, Arc::clone(&websockets) as _),
+        ];
+        let is_started =
+            |path: FunctionPath| services.iter().any(|(name, _)| *name == path.interface.as_str());
+        assert!(
+            service_functions().all(is_started),
+            "the service of every capability is started here"
+        );
+        Self {
+            services,
+            queued_edges: Arc::new(QueueEdge::new(stores.queues.clone(), recorder())),
+            queue_name: HandlerName::queue(),
+            websockets,
+        }
+    }
+}
+
+impl Dispatch for Services {
+    fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
+        let interface = &call.function.interface;
+        let callee = call.handler.as_ref();
+        let provider = builtin::provider(interface.as_str());
+        if provider.is_none() && callee == Some(&self.queue_name) {
+            return self.queued_edges.dispatch(call);
+        }
+        let is_called = |name: &str| name.split('@').next() == Some(interface.unversioned());
+        match self.services.iter().find(|(name, _)| is_called(name)) {
+            Some((_, service)) if provider == callee => service.dispatch(call),
+            _ => Box::pin(std::future::ready(Err(CallError::new(
+                ErrorCode::NotFound,
+                format!("there is no function `{}`", call.function),
+            )))),
+        }
+    }
+}
+
+/// Returns the built-in functions that home serves to other nodes. Their types are fixed, so the type hash is zero.
+pub(super) fn built_in_exports() -> Vec<ExportEntry> {
+    let export = |function: FunctionPath| ExportEntry {
+        handler: (builtin::provider(function.interface.as_str()).cloned())
+            .expect("services have built-in interfaces"),
+        function,
+        type_hash: TypeHash([0; 16]),
+    };
+    service_functions().map(export).collect()
+}
+
+/// Returns the service with the settings of all handlers, and the addresses of the databases.
+pub(super) fn read_settings(
+    config: &Config,
+    data: &Path,
+) -> anyhow::Result<(SettingsDispatch, Vec<DatabaseSettings>)> {
+    config.check_static_folders(data)?;
+    config.check_handler_files(data)?;
+    let mut settings = config.read_settings()?;
+    config.locate_data_folders(&mut settings, data)?;
+    let databases = config.locate_databases(&mut settings, data)?;
+    Ok((SettingsDispatch::new(settings), databases))
+}

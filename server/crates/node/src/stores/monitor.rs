@@ -1,0 +1,356 @@
+//! `StoreMonitor`: compares the ids of all stores with the [`Registry`] while home runs.
+//!
+//! It asks at the start and the end, regularly, and for each list of what needs attention. Traces and log lines have no
+//! id: they expire anyway, and deleting their files is a way to make room.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cleave_broker::queue::{QueueStore, Queues};
+use cleave_handler_sql::{Identity, Inspector, System};
+use cleave_ingress::error::Failure;
+use cleave_protocol::api::attention::Concern;
+use cleave_queue_engines::StoreId;
+use futures_util::future::join_all;
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::registry::{CLUSTER, Found, Loss, Observation, Place, QUEUE_FILE, Registry};
+use super::{document_id, folder_id};
+use crate::backup::OBJECTS;
+use crate::config::{DATA_FOLDERS, DATABASES_FOLDER};
+
+/// Pause between two regular checks.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The same for the databases of handlers, each of which needs a new connection.
+const DATABASE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Why the stores are checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    /// Nothing has the databases of the handlers open yet, so a missing file can be replaced.
+    Start,
+    Regular,
+    /// Somebody waits for the result.
+    Request,
+    /// No more messages are sent. So a server that has none can leave the configuration.
+    Shutdown,
+}
+
+impl Occasion {
+    /// Returns the time that servers have.
+    fn timeout(self) -> Duration {
+        Duration::from_secs(match self {
+            Self::Regular => 15,
+            Self::Start | Self::Request => 2,
+            Self::Shutdown => 5,
+        })
+    }
+}
+
+pub(crate) struct StoreMonitor {
+    data: PathBuf,
+    queues: Queues,
+    databases: Vec<Inspector>,
+    state: Mutex<State>,
+}
+
+struct State {
+    registry: Registry,
+    /// The content of the file, once this process has written it.
+    written: Option<Registry>,
+    /// For each store, the start of the newest check that it has answered, or the time at which its loss was accepted.
+    /// Answers to earlier checks are outdated.
+    known_at: HashMap<String, Instant>,
+}
+
+impl StoreMonitor {
+    pub(super) fn new(
+        data: &Path,
+        registry: Registry,
+        queues: Queues,
+        databases: Vec<Inspector>,
+    ) -> Arc<Self> {
+        let state = State {
+            registry,
+            written: None,
+            known_at: HashMap::new(),
+        };
+        Arc::new(Self {
+            data: data.to_owned(),
+            queues,
+            databases,
+            state: Mutex::new(state),
+        })
+    }
+
+    /// Makes the first check. Returns true if `queue.db` is not the remembered file.
+    pub(super) async fn start(self: &Arc<Self>) -> bool {
+        let (losses, left) = tokio::join!(self.check(Occasion::Start), self.left_behind());
+        left.iter().for_each(|concern| tracing::warn!("{concern}"));
+        losses.iter().any(|loss| loss.name == QUEUE_FILE)
+    }
+
+    /// Checks regularly, and when a move changes the engines.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut changed = self.queues.stores_changed();
+        loop {
+            let _ = timeout(INTERVAL, changed).await;
+            changed = self.queues.stores_changed();
+            self.check(Occasion::Regular).await;
+        }
+    }
+
+    /// Returns the lost stores, the messages in unused ones, and the stuck checkpoints of handlers' databases.
+    pub(super) async fn concerns(self: &Arc<Self>) -> Vec<Concern> {
+        let (mut all, left) = tokio::join!(self.check(Occasion::Request), self.left_behind());
+        all.extend(left);
+        for database in &self.databases {
+            let problem = database.checkpoint_problem().await;
+            all.extend(problem.map(|text| Concern::new("database", database.name(), text)));
+        }
+        all
+    }
+
+    /// Accepts the loss of a store, and remembers the one in its place.
+    pub(crate) async fn accept(self: &Arc<Self>, name: String) -> Result<(), Failure> {
+        self.check(Occasion::Request).await;
+        let monitor = Arc::clone(self);
+        let accepted = spawn_blocking(move || monitor.forget(&name)).await;
+        accepted.map_err(|error| Failure::internal(&error))??;
+        self.check(Occasion::Request).await;
+        Ok(())
+    }
+
+    /// Asks a database of handlers now. Returns the description of its loss, unless an empty one is in its place.
+    pub(crate) async fn database_loss(&self, database: &str) -> Option<String> {
+        let inspector = self.databases.iter().find(|one| one.name() == database)?;
+        let known = self.state.lock().await.registry.clone();
+        let seen = observe_database(inspector, &known, &HashMap::new(), Occasion::Request).await;
+
+        let entry = known.stores.iter().find(|entry| entry.name == seen.name)?;
+        let loss = entry.compare(&seen.found)?;
+        let is_empty = inspector.is_empty(Occasion::Request.timeout()).await;
+        (!is_empty).then(|| entry.explain(loss))
+    }
+
+    /// Returns the description of the loss of a store, as the last check has found it.
+    pub(crate) async fn known_loss(&self, name: &str) -> Option<String> {
+        let state = self.state.lock().await;
+        let (entry, loss) = state.registry.losses().find(|(entry, _)| entry.name == name)?;
+        Some(entry.explain(loss))
+    }
+
+    /// Asks all stores, and returns the losses.
+    pub(crate) async fn check(self: &Arc<Self>, occasion: Occasion) -> Vec<Concern> {
+        let begun = Instant::now();
+        let (known, known_at) = {
+            let state = self.state.lock().await;
+            (state.registry.clone(), state.known_at.clone())
+        };
+        let engines = join_all(
+            self.queues
+                .stores()
+                .into_iter()
+                .map(|store| self.observe_engine(store, occasion)),
+        );
+        let databases = join_all(
+            self.databases
+                .iter()
+                .map(|one| observe_database(one, &known, &known_at, occasion)),
+        );
+        let (mut all, databases) = tokio::join!(engines, databases);
+        all.extend(databases);
+
+        let monitor = Arc::clone(self);
+        let recorded = spawn_blocking(move || monitor.record(all, begun, occasion)).await;
+        recorded.unwrap_or_else(|_| describe_losses(&known))
+    }
+
+    /// A database that does not answer needs attention by itself.
+    async fn left_behind(&self) -> Vec<Concern> {
+        let found = timeout(Occasion::Request.timeout(), self.queues.left_behind()).await;
+        found.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
+    async fn observe_engine(&self, store: QueueStore, occasion: Occasion) -> Observation {
+        let id = timeout(occasion.timeout(), store.id())
+            .await
+            .ok()
+            .and_then(Result::ok);
+        if let (None, Some(file), Some(id)) = (&store.server, self.queues.file().cloned(), id.clone()) {
+            let check = move || {
+                file.check_id(id.as_str())
+                    .map_or(Found::Id(id), |_| Found::NoFile)
+            };
+            return Observation {
+                name: QUEUE_FILE.to_owned(),
+                place: Place::queue_file(),
+                found: spawn_blocking(check).await.unwrap_or(Found::NoAnswer),
+            };
+        }
+
+        if let Some(id) = &id {
+            self.queues.remember_queues(&store, id).await;
+        }
+
+        let may_have_data = if store.server.is_none() {
+            true
+        } else if occasion == Occasion::Shutdown && id.is_some() {
+            !matches!(
+                timeout(occasion.timeout(), store.has_messages()).await,
+                Ok(Ok(false))
+            )
+        } else {
+            !store.queues.is_empty()
+        };
+        Observation {
+            name: store.server.unwrap_or_else(|| CLUSTER.to_owned()),
+            place: Place::QueueServer { may_have_data },
+            found: id.map_or(Found::NoAnswer, Found::Id),
+        }
+    }
+
+    fn observe_folder(&self, name: &str, known: &Registry) -> Option<Observation> {
+        let folder = self.data.join(name);
+        let found = if known.contains(name) {
+            folder_id::read(&folder)
+        } else if name == OBJECTS || folder.is_dir() {
+            folder_id::read_or_create(&folder)
+        } else {
+            return None;
+        };
+        Some(Observation {
+            name: name.to_owned(),
+            place: Place::Folder,
+            found: found.unwrap_or(Found::NoAnswer),
+        })
+    }
+
+    /// Updates the registry and its file. Returns the losses. Blocks.
+    fn record(&self, mut all: Vec<Observation>, begun: Instant, occasion: Occasion) -> Vec<Concern> {
+        let mut state = self.state.blocking_lock();
+        let before = describe_losses(&state.registry);
+        for seen in all.iter_mut().filter(|seen| seen.found != Found::NoAnswer) {
+            let newest = state.known_at.entry(seen.name.clone()).or_insert(begun);
+            if *newest > begun {
+                seen.found = Found::NoAnswer;
+            } else {
+                *newest = begun;
+            }
+        }
+
+        let folders = [OBJECTS, DATA_FOLDERS].into_iter();
+        all.extend(folders.filter_map(|name| self.observe_folder(name, &state.registry)));
+        all.extend(document_id::FILES.map(|name| Observation {
+            name: name.to_owned(),
+            place: Place::Document,
+            found: document_id::read(&self.data.join(name)).unwrap_or(Found::NoAnswer),
+        }));
+        state.registry.update(&all);
+        let mut losses = describe_losses(&state.registry);
+        for loss in losses
+            .iter()
+            .filter(|loss| occasion == Occasion::Start || !before.contains(loss))
+        {
+            tracing::warn!("{loss}");
+        }
+
+        // A node must run although its disk is full. The next check tries again.
+        if state.written.as_ref() != Some(&state.registry) {
+            match self.write(&state.registry) {
+                Ok(()) => state.written = Some(state.registry.clone()),
+                Err(error) => losses.push(Concern::new("store", "identity", not_written(&error))),
+            }
+        }
+        losses
+    }
+
+    /// Removes a lost store from the registry and its file. Blocks.
+    fn forget(&self, name: &str) -> Result<(), Failure> {
+        let mut state = self.state.blocking_lock();
+        let loss = state.registry.losses().find(|(entry, _)| entry.name == name);
+        let Some((_, loss)) = loss else {
+            return Err(Failure::not_found(format!(
+                "no store `{name}` is lost; `cleave status` names those that are"
+            )));
+        };
+        if loss == Loss::Missing {
+            return Err(Failure::restart_required(format!(
+                "the node has no file in the place of `{name}`; restart it, then accept the loss"
+            )));
+        }
+
+        let mut registry = state.registry.clone();
+        registry.accept(name);
+        self.write(&registry)
+            .map_err(|error| Failure::store_unavailable(not_written(&error)))?;
+        state.written = Some(registry.clone());
+        state.registry = registry;
+        state.known_at.insert(name.to_owned(), Instant::now());
+        tracing::info!("the loss of the store `{name}` is accepted");
+        Ok(())
+    }
+
+    fn write(&self, registry: &Registry) -> io::Result<()> {
+        if self.queues.file().is_none() {
+            registry.write_shared(&self.data)?;
+        }
+        registry.write(&self.data)
+    }
+}
+
+async fn observe_database(
+    database: &Inspector,
+    known: &Registry,
+    known_at: &HashMap<String, Instant>,
+    occasion: Occasion,
+) -> Observation {
+    let name = format!("database.{}", database.name());
+    let place = match database.system() {
+        System::Sqlite => Place::File {
+            path: format!("{DATABASES_FOLDER}/{}.db", database.name()),
+        },
+        System::Postgres => Place::DatabaseServer,
+    };
+    if occasion == Occasion::Regular
+        && known_at
+            .get(&name)
+            .is_some_and(|at| at.elapsed() < DATABASE_INTERVAL)
+    {
+        let found = Found::NoAnswer;
+        return Observation { name, place, found };
+    }
+
+    // A lost database in a server gets no new id, because the operator may be loading a dump with the old one.
+    let is_replaced = occasion == Occasion::Start && database.system() == System::Sqlite;
+    let new_id = (is_replaced || !known.contains(&name)).then(|| StoreId::random().to_string());
+    let known_id = known.id(&name).map(StoreId::as_str);
+    let found = match database.identify(known_id, new_id, occasion.timeout()).await {
+        Ok(Identity::Id(id)) => Found::Id(id.into()),
+        Ok(Identity::NoId) => Found::NoId,
+        Ok(Identity::NoFile) => Found::NoFile,
+        Err(error) => {
+            tracing::debug!(%error, "the id of `{name}` cannot be read");
+            Found::NoAnswer
+        }
+    };
+    Observation { name, place, found }
+}
+
+fn describe_losses(registry: &Registry) -> Vec<Concern> {
+    registry
+        .losses()
+        .map(|(entry, loss)| Concern::new("store", &entry.name, entry.explain(loss)))
+        .collect()
+}
+
+fn not_written(error: &io::Error) -> String {
+    format!(
+        "the ids of the stores cannot be written: {error}; check the disk and the permissions of the data directory"
+    )
+}

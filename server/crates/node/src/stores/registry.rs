@@ -1,0 +1,352 @@
+//! `Registry`: the ids of the stores that a data directory has used, in `identity/stores.json`, and which of them are lost.
+//!
+//! A loss lasts until the store with the remembered id is back, or the operator accepts it. A store that does not answer
+//! keeps its state. The file has no secrets.
+
+mod renames;
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use cleave_call::atomic_file;
+use cleave_queue_engines::StoreId;
+use serde::{Deserialize, Serialize};
+
+use super::document_id;
+use crate::origin::Origin;
+use crate::quoted;
+
+const FILE: &str = "identity/stores.json";
+/// A copy of the file, which the home nodes of a cluster pass on to each other.
+pub(crate) const SHARED_STORES_FILE: &str = "shared-stores.json";
+/// Names of the store with the state of the handlers: on one machine, and with `[store]`.
+pub(super) const QUEUE_FILE: &str = "queue.db";
+pub(super) const CLUSTER: &str = "cluster";
+
+/// Content of the file.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Registry {
+    pub(crate) stores: Vec<Entry>,
+    /// Former databases of the cluster whose loss was accepted. Other home nodes still remember them.
+    accepted: Vec<StoreId>,
+}
+
+/// A remembered store.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    /// Several queue servers can have the same one.
+    pub(crate) name: String,
+    pub(crate) place: Place,
+    pub(crate) id: StoreId,
+    pub(crate) loss: Option<Loss>,
+    /// True for a database that no handler may use at the moment.
+    #[serde(default)]
+    pub(crate) is_unused: bool,
+    /// True for a database that was used until this start. Its successor can answer later.
+    #[serde(skip)]
+    is_newly_unused: bool,
+    /// True if this process has used it. Then only the end of a move takes it away.
+    #[serde(skip)]
+    was_used: bool,
+}
+
+/// Where a store is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(crate) enum Place {
+    /// A SQLite file, relative to the data directory.
+    File {
+        path: String,
+    },
+    /// A folder of the data directory, with the name of the store.
+    Folder,
+    /// A JSON file of the data directory, with the name of the store.
+    Document,
+    DatabaseServer,
+    /// A queue engine, or the database of a cluster. Its name can change with its address.
+    QueueServer {
+        may_have_data: bool,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Loss {
+    /// Its file is gone, and the node has no new one yet.
+    Missing,
+    Replaced,
+    /// The configuration no longer leads to it.
+    Abandoned,
+}
+
+/// A store that the node uses now.
+#[derive(Debug, Clone)]
+pub(super) struct Observation {
+    pub(super) name: String,
+    pub(super) place: Place,
+    pub(super) found: Found,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Found {
+    Id(StoreId),
+    NoId,
+    NoFile,
+    NoAnswer,
+}
+
+impl Place {
+    pub(super) fn queue_file() -> Self {
+        Self::File {
+            path: QUEUE_FILE.to_owned(),
+        }
+    }
+
+    fn is_queue_server(&self) -> bool {
+        matches!(self, Self::QueueServer { .. })
+    }
+
+    fn is_local(&self) -> bool {
+        matches!(self, Self::File { .. } | Self::Folder | Self::Document)
+    }
+
+    /// Returns true if messages or state would wait there unnoticed.
+    fn is_needed(&self) -> bool {
+        matches!(self, Self::QueueServer { may_have_data: true })
+    }
+}
+
+impl Entry {
+    fn new(name: &str, place: Place, id: StoreId) -> Self {
+        Self {
+            name: name.to_owned(),
+            place,
+            id,
+            loss: None,
+            is_newly_unused: false,
+            is_unused: false,
+            was_used: true,
+        }
+    }
+
+    /// Returns the loss if this is found in the place of the store.
+    pub(crate) fn compare(&self, found: &Found) -> Option<Loss> {
+        match found {
+            Found::Id(id) if *id == self.id => None,
+            Found::Id(_) | Found::NoId => Some(Loss::Replaced),
+            Found::NoFile => Some(Loss::Missing),
+            Found::NoAnswer => self.loss,
+        }
+    }
+
+    /// Describes a loss with its remedy.
+    pub(crate) fn explain(&self, loss: Loss) -> String {
+        let text = match loss {
+            _ if self.place == Place::Document => document_id::explain_loss(&self.name),
+            Loss::Missing => {
+                "its file is missing, empty or replaced; put it back and restart the node, restore a backup, or restart and"
+            }
+            Loss::Replaced => {
+                "it was deleted, emptied or exchanged for another one; put it back or restore a backup, or"
+            }
+            Loss::Abandoned => {
+                "it may still have data, but cleave.toml now leads to another store; name it there again, or"
+            }
+        };
+        format!(
+            "{text} go on without its data: `cleave accept-loss {}`",
+            quoted(Path::new(&self.name))
+        )
+    }
+
+    fn is_same(&self, seen: &Observation) -> bool {
+        let may_be_renamed = self.place.is_queue_server() && seen.place.is_queue_server();
+        matches!(&seen.found, Found::Id(id) if *id == self.id) && (may_be_renamed || self.name == seen.name)
+    }
+}
+
+impl Registry {
+    /// Reads the file. Call it before the databases are opened.
+    pub(crate) fn read(data: &Path) -> Result<Self> {
+        if let Some(registry) = Self::read_file(&data.join(FILE))? {
+            return Ok(registry);
+        }
+
+        // Earlier releases remember no ids. But they create both files together, unless Postgres has the state.
+        let is_alone = |origin: Origin| {
+            !origin.is_copy() && !origin.servers.iter().any(|url| url.starts_with("postgres"))
+        };
+        let mut registry = Self::default();
+        if data.join("logs.db").exists()
+            && is_missing(&data.join(QUEUE_FILE))
+            && Origin::read(data)?.is_some_and(is_alone)
+        {
+            registry
+                .stores
+                .push(Entry::new(QUEUE_FILE, Place::queue_file(), StoreId::random()));
+        }
+        Ok(registry)
+    }
+
+    /// Like [`Registry::read`], with what the last home node of the cluster knew about the servers.
+    pub(super) fn read_in_cluster(data: &Path) -> Result<Self> {
+        let mut registry = Self::read(data)?;
+        if let Some(shared) = Self::read_file(&data.join(SHARED_STORES_FILE))? {
+            registry.adopt(shared);
+        }
+        Ok(registry)
+    }
+
+    fn read_file(path: &Path) -> Result<Option<Self>> {
+        let json = match fs::read(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            read => read.with_context(|| format!("cannot read `{}`", path.display()))?,
+        };
+        serde_json::from_slice(&json).with_context(|| {
+            format!(
+                "`{}` is damaged; delete it to accept all stores as they are",
+                path.display()
+            )
+        })
+    }
+
+    pub(crate) fn write(&self, data: &Path) -> io::Result<()> {
+        atomic_file::write_private(&data.join(FILE), &serde_json::to_vec_pretty(self)?)
+    }
+
+    pub(super) fn write_shared(&self, data: &Path) -> io::Result<()> {
+        atomic_file::write_private(&data.join(SHARED_STORES_FILE), &serde_json::to_vec_pretty(self)?)
+    }
+
+    fn adopt(&mut self, shared: Self) {
+        // The copy comes from the database of the cluster. If that was exchanged, it is that of another cluster.
+        let is_known =
+            |id: &StoreId| shared.accepted.contains(id) || shared.stores.iter().any(|entry| entry.id == *id);
+        if self
+            .stores
+            .iter()
+            .any(|own| own.name == CLUSTER && !is_known(&own.id))
+        {
+            return;
+        }
+
+        // The documents have just come from the cluster, in the place of this node's own.
+        self.stores
+            .retain(|entry| entry.place != Place::Document || entry.loss.is_some());
+        self.stores.retain(|entry| entry.place.is_local());
+        self.stores
+            .extend(shared.stores.into_iter().filter(|entry| !entry.place.is_local()));
+        self.accepted = shared.accepted;
+    }
+
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.stores.iter().any(|entry| entry.name == name)
+    }
+
+    pub(super) fn id(&self, name: &str) -> Option<&StoreId> {
+        self.stores
+            .iter()
+            .find(|entry| entry.name == name)
+            .map(|entry| &entry.id)
+    }
+
+    /// Renames the write-ahead logs of missing files. SQLite would delete them, and with them the last commits of a file
+    /// that was only moved.
+    pub(super) fn save_orphaned_logs(&self, data: &Path) -> Result<()> {
+        for entry in &self.stores {
+            let Place::File { path } = &entry.place else {
+                continue;
+            };
+            let log = data.join(format!("{path}-wal"));
+            if is_missing(&data.join(path)) && !is_missing(&log) {
+                let saved = atomic_file::set_aside(&log, &log.with_added_extension("old"));
+                let saved = saved.with_context(|| format!("cannot rename `{}`", log.display()))?;
+                tracing::warn!(
+                    "`{}` has the last changes of the lost `{path}`; if you put that back, rename this to `{path}-wal`",
+                    saved.display()
+                );
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn losses(&self) -> impl Iterator<Item = (&Entry, Loss)> {
+        self.stores.iter().filter_map(|entry| Some((entry, entry.loss?)))
+    }
+
+    /// Forgets a lost store. What is in its place then counts as new.
+    pub(super) fn accept(&mut self, name: &str) {
+        let lost = self
+            .stores
+            .extract_if(.., |entry| entry.name == name && entry.loss.is_some());
+        self.accepted
+            .extend(lost.filter(|entry| entry.name == CLUSTER).map(|entry| entry.id));
+    }
+
+    /// Compares the registry with all stores that the node uses.
+    pub(super) fn update(&mut self, all: &[Observation]) {
+        self.follow_renames(all);
+
+        let mut former = std::mem::take(&mut self.stores);
+        let (same, others): (Vec<_>, Vec<_>) = all
+            .iter()
+            .partition(|seen| former.iter().any(|entry| entry.is_same(seen)));
+        for seen in same {
+            former.retain(|entry| !entry.is_same(seen));
+            self.add(seen);
+        }
+
+        let mut has_unknown_server = false;
+        for seen in others {
+            if let Some(index) = former.iter().position(|entry| entry.name == seen.name) {
+                let mut entry = former.remove(index);
+                entry.loss = entry.compare(&seen.found);
+                entry.is_unused = false;
+                self.stores.push(entry);
+            } else {
+                has_unknown_server |= seen.place.is_queue_server() && seen.found == Found::NoAnswer;
+                self.add(seen);
+            }
+        }
+
+        for mut entry in former {
+            // It can be the server that has not answered, in another spelling.
+            let is_undecided = has_unknown_server && entry.place.is_queue_server();
+            if entry.loss == Some(Loss::Missing)
+                || (entry.place.is_needed() && !entry.was_used && !is_undecided)
+            {
+                entry.loss = Some(Loss::Abandoned);
+            }
+            entry.is_unused = !entry.place.is_queue_server() && entry.name != QUEUE_FILE;
+            if entry.loss.is_some() || is_undecided || entry.is_unused {
+                self.stores.push(entry);
+            }
+        }
+        self.stores.sort_by(|one, other| one.name.cmp(&other.name));
+    }
+
+    fn add(&mut self, seen: &Observation) {
+        let Found::Id(id) = &seen.found else { return };
+        match self.stores.iter_mut().find(|entry| entry.is_same(seen)) {
+            Some(entry) if seen.place.is_needed() => entry.place = seen.place.clone(),
+            Some(_) => {}
+            None => self
+                .stores
+                .push(Entry::new(&seen.name, seen.place.clone(), id.clone())),
+        }
+    }
+}
+
+/// Returns true if a database is certain to have no file, or one without bytes.
+pub(crate) fn is_missing(file: &Path) -> bool {
+    fs::metadata(file).map_or_else(
+        |error| error.kind() == ErrorKind::NotFound,
+        |file| file.len() == 0,
+    )
+}
+
+#[cfg(test)]
+mod tests;

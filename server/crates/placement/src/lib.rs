@@ -1,0 +1,303 @@
+//! Placement: the assignment of handlers to nodes, which can change while calls run.
+//!
+//! [`PlacementController`] validates and numbers each requested placement. The [`Reconciler`] applies it: it starts and
+//! prepares new nodes, replaces the routes everywhere, and then drains old nodes. `plan`, `machines` and `routes` are
+//! pure decisions. `children` runs the child processes, and `child` is their side of the startup. [`cluster`] stores the
+//! machines and tokens of a cluster.
+//!
+//! Invariants:
+//! - A requested placement is applied completely or not at all, and no call fails because of it.
+//! - A child exits when its stdin closes, so no process outlives home.
+//! - A change of the cluster is stored completely, and never overwrites that of another home node.
+//! - An epoch is never used twice, also after a restored backup.
+//! - Only hashes of tokens are stored.
+//!
+//! Not here: communication between nodes, which is behind [`NodeManager`].
+
+pub mod child;
+pub mod children;
+pub mod cluster;
+pub mod ineffective;
+pub mod machines;
+pub mod node_manager;
+pub mod plan;
+pub mod reconciler;
+pub mod routes;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cleave_protocol::api::placement::{Accepted, Placement, PlacementStatus};
+use cleave_protocol::{HandlerName, NodeName, suggest};
+use tokio::sync::watch;
+
+use plan::Member;
+
+pub use children::{Child, ChildEvent, Children, NodeCommand};
+pub use machines::{MachineSet, ReadyMachine};
+pub use node_manager::{NodeEvent, NodeManager};
+pub use plan::{NodeSpec, PlanError};
+pub use reconciler::Reconciler;
+pub use routes::{DeployedHandler, Inventory};
+
+/// Reason for which a placement request was rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The placement is invalid.
+    #[error("{}", refusals.iter().map(PlanError::to_string).collect::<Vec<_>>().join("; "))]
+    Rejected { refusals: Vec<PlanError> },
+    /// The home node cannot be drained.
+    #[error("the home node cannot be drained; stop it with Ctrl-C and start it again")]
+    CannotDrainHome,
+    /// No node has this name.
+    #[error("no node is called `{name}`{}", nearest.as_ref().map(|near| format!("; did you mean `{near}`?")).unwrap_or_default())]
+    UnknownNode { name: NodeName, nearest: Option<String> },
+}
+
+/// The desired state: the latest accepted placement, the deployed handlers and the machines for them.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct DesiredState {
+    generation: u64,
+    placement: Placement,
+    inventory: Arc<Inventory>,
+    machines: Arc<MachineSet>,
+    /// Number of occasions on which nodes could move for a better balance: new placements and new machines.
+    balance_count: u64,
+    /// Nodes to restart, each with the generation that requested it.
+    restarts: BTreeMap<NodeName, u64>,
+}
+
+impl DesiredState {
+    /// Returns the handlers as input for planning.
+    fn members(&self) -> Vec<Member> {
+        self.machines.restrict(self.inventory.members())
+    }
+
+    /// Returns all handlers that a placement can name, also stopped ones.
+    fn known_members(&self) -> Vec<Member> {
+        self.machines.restrict(self.inventory.known_members())
+    }
+}
+
+/// Fields of the current placement that a new one does not replace.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct KeepFields {
+    /// Number of replicas of each handler.
+    pub replicas: bool,
+    /// Transport settings of single edges.
+    pub edges: bool,
+}
+
+/// Accepts placement requests. Clones share the same state.
+#[derive(Debug, Clone)]
+pub struct PlacementController {
+    desired: watch::Sender<DesiredState>,
+    status: watch::Receiver<PlacementStatus>,
+    routed: watch::Receiver<Arc<Inventory>>,
+}
+
+/// The reconciler's end of the channels of a [`PlacementController`].
+#[derive(Debug)]
+pub struct ReconcilerInput {
+    desired: watch::Receiver<DesiredState>,
+    status: watch::Sender<PlacementStatus>,
+    routed: watch::Sender<Arc<Inventory>>,
+}
+
+impl PlacementController {
+    /// Creates a controller that requests `start` as generation 1. `file` is the placement in `cleave.toml`, which the
+    /// status reports.
+    pub fn channel(file: Placement, start: Placement, inventory: Inventory) -> (Self, ReconcilerInput) {
+        let status = PlacementStatus {
+            generation: 1,
+            actual_generation: 0,
+            desired: start.clone(),
+            actual: Placement::default(),
+            settled: false,
+            file,
+            handlers: Default::default(),
+            notes: Vec::new(),
+            error: None,
+        };
+        let (desired, desired_receiver) = watch::channel(DesiredState {
+            generation: 1,
+            placement: start,
+            inventory: Arc::new(inventory),
+            machines: Arc::default(),
+            balance_count: 0,
+            restarts: BTreeMap::new(),
+        });
+        let (status, status_receiver) = watch::channel(status);
+        let (routed, routed_receiver) = watch::channel(Arc::default());
+        let controller = Self {
+            desired,
+            status: status_receiver,
+            routed: routed_receiver,
+        };
+        let input = ReconcilerInput {
+            desired: desired_receiver,
+            status,
+            routed,
+        };
+        (controller, input)
+    }
+
+    /// Requests a placement, which can keep some fields of the current one. It supersedes one that is still being
+    /// applied. If it is invalid, nothing changes.
+    pub fn put(&self, mut placement: Placement, keep: KeepFields) -> Result<Accepted, Error> {
+        self.update(|desired| {
+            if keep.replicas {
+                placement.replicas = desired.placement.replicas.clone();
+            }
+            if keep.edges {
+                placement.edges = desired.placement.edges.clone();
+            }
+            placement.resolve_edges(&desired.inventory.edges);
+            plan::plan(
+                &placement,
+                &desired.known_members(),
+                desired.machines.children_max(),
+            )?;
+            desired.inventory.check_replicas(&placement)?;
+            desired.placement = placement;
+            desired.balance_count += 1;
+            Ok(())
+        })
+    }
+
+    /// Sets the number of replicas of some handlers, and keeps everything else.
+    pub fn scale(&self, replicas: &BTreeMap<HandlerName, u32>) -> Result<Accepted, Error> {
+        self.update(|desired| {
+            let mut placement = desired.placement.clone();
+            placement
+                .replicas
+                .extend(replicas.iter().map(|(name, wanted)| (name.clone(), *wanted)));
+            desired.inventory.check_replicas(&placement)?;
+            let children_max = desired.machines.children_max();
+            plan::plan_scaled(&placement, replicas, &desired.known_members(), children_max)?;
+            desired.placement = placement;
+            Ok(())
+        })
+    }
+
+    /// Drains and restarts a child node, while other nodes serve its handlers.
+    pub fn drain(&self, node: &NodeName) -> Result<Accepted, Error> {
+        if *node == NodeName::home() {
+            return Err(Error::CannotDrainHome);
+        }
+        let status = self.status.borrow().clone();
+        let nodes: Vec<&str> = status
+            .handlers
+            .values()
+            .flat_map(|place| &place.nodes)
+            .map(NodeName::as_str)
+            .collect();
+        if !nodes.contains(&node.as_str()) {
+            return Err(Error::UnknownNode {
+                name: node.clone(),
+                nearest: suggest(node.as_str(), nodes).map(str::to_owned),
+            });
+        }
+        self.update(|desired| {
+            // Nodes that no longer exist need no restart.
+            desired.restarts.retain(|name, _| nodes.contains(&name.as_str()));
+            desired.restarts.insert(node.clone(), desired.generation + 1);
+            Ok(())
+        })
+    }
+
+    /// Changes the desired state and increments its generation, unless `change` fails.
+    fn update(
+        &self,
+        change: impl FnOnce(&mut DesiredState) -> Result<(), Vec<PlanError>>,
+    ) -> Result<Accepted, Error> {
+        let mut outcome = Ok(());
+        let mut generation = 0;
+        self.desired.send_if_modified(|desired| {
+            outcome = change(desired);
+            if outcome.is_ok() {
+                desired.generation += 1;
+                // Removes defaults (one replica, empty edge rules), so that equivalent placements are equal.
+                desired.placement.replicas.retain(|_, wanted| *wanted > 1);
+                desired.placement.edges.retain(|_, options| !options.is_empty());
+                generation = desired.generation;
+            }
+            outcome.is_ok()
+        });
+        match outcome {
+            Ok(()) => Ok(Accepted { generation }),
+            Err(refusals) => Err(Error::Rejected { refusals }),
+        }
+    }
+
+    /// Replaces the list of deployed handlers. Unchanged handlers are not affected. A new version of a handler is
+    /// announced with the next routes.
+    pub fn set_inventory(&self, inventory: Inventory) {
+        self.desired.send_if_modified(|desired| {
+            if *desired.inventory == inventory {
+                return false;
+            }
+            desired.placement.resolve_edges(&inventory.edges);
+            desired.inventory = Arc::new(inventory);
+            true
+        });
+    }
+
+    /// Replaces the machines that can run nodes. Nodes on other machines are replaced at once, and nodes move to a new
+    /// machine. The generation stays, so both happen as far as possible.
+    pub fn set_machines(&self, machines: MachineSet) {
+        self.desired.send_if_modified(|desired| {
+            let is_changed = !desired.machines.is_equivalent(&machines);
+            if desired.machines.arrivals != machines.arrivals {
+                desired.balance_count += 1;
+            }
+            desired.machines = Arc::new(machines);
+            is_changed
+        });
+    }
+
+    /// Returns the desired and the actual placement.
+    pub fn status(&self) -> PlacementStatus {
+        let mut status = self.status.borrow().clone();
+        let desired = self.desired.borrow();
+        if status.generation != desired.generation {
+            // Accepted, but not yet seen by the reconciler.
+            status.generation = desired.generation;
+            status.desired = desired.placement.clone();
+            status.settled = false;
+            status.error = None;
+        }
+        let is_seen = |name| status.handlers.contains_key(name);
+        if !desired
+            .inventory
+            .handlers
+            .iter()
+            .all(|handler| is_seen(&handler.name))
+        {
+            // Handlers that were just deployed are not assigned to a node yet.
+            status.settled = false;
+        }
+        status
+    }
+
+    /// Returns true if every deployed handler is routed, or the reason why it is not is known.
+    pub fn is_placed(&self) -> bool {
+        let status = self.status.borrow();
+        let desired = self.desired.borrow();
+        let is_placed = |handler: &DeployedHandler| {
+            let place = status.handlers.get(&handler.name);
+            place.is_some_and(|place| place.state != "starting")
+        };
+        status.actual_generation > 0 && desired.inventory.handlers.iter().all(is_placed)
+    }
+
+    /// Returns a receiver of the handlers in the published routes. Calls reach a new version once it is among them.
+    pub fn routed(&self) -> watch::Receiver<Arc<Inventory>> {
+        self.routed.clone()
+    }
+
+    /// Returns a receiver that wakes on every status change. Read the status with [`PlacementController::status`].
+    pub fn changes(&self) -> watch::Receiver<PlacementStatus> {
+        self.status.clone()
+    }
+}

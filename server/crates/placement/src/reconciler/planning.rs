@@ -1,0 +1,83 @@
+//! Plans the nodes of a placement on the machines that are ready.
+
+use std::collections::BTreeSet;
+
+use cleave_protocol::api::placement::Placement;
+use cleave_protocol::{MachineName, NodeName};
+
+use super::{PendingNode, Reconciler, StartPhase};
+use crate::ineffective::ineffective_settings;
+use crate::node_manager::NodeManager;
+use crate::plan::{self, NodeSpec, Plan};
+use crate::routes::{self, NodesByHandler};
+use crate::{DesiredState, machines};
+
+/// Nodes for a desired state.
+pub(super) struct PlannedNodes {
+    pub(super) plan: Plan,
+    /// Parts that are impossible.
+    pub(super) refused: Vec<String>,
+    /// Handlers whose machines are not ready. They do not prevent a new placement.
+    pub(super) waiting: Vec<String>,
+}
+
+/// What the status shows of a plan. It is computed once, because the status changes with every node.
+#[derive(Default)]
+pub(super) struct DesiredNodes {
+    pub(super) places: NodesByHandler,
+    /// Settings without an effect.
+    pub(super) notes: Vec<String>,
+}
+
+impl DesiredNodes {
+    pub(super) fn new(desired: &DesiredState, plan: &Plan) -> Self {
+        let placement = &desired.placement;
+        let mut notes = plan::warnings(placement, plan);
+        notes.extend(ineffective_settings(placement, plan, &desired.inventory));
+        notes.extend(machines::notes(placement, plan, &desired.machines));
+        Self {
+            places: routes::nodes_by_handler(&plan.nodes),
+            notes,
+        }
+    }
+}
+
+impl<F: NodeManager> Reconciler<F> {
+    /// Plans the nodes of a placement. Nodes that exist, are being started or restart stay on their machines, unless
+    /// they may move.
+    pub(super) fn plan_nodes(
+        &self,
+        desired: &DesiredState,
+        placement: &Placement,
+        may_move: bool,
+    ) -> PlannedNodes {
+        let children_max = desired.machines.children_max();
+        let (plan, refused) = plan::plan_best_effort(placement, &desired.members(), children_max);
+        let is_startable = |name: &&NodeName| {
+            let machine = name.machine().unwrap_or_else(MachineName::home);
+            desired.machines.contains(&machine)
+        };
+        let pending = self.pending.keys().filter(is_startable);
+        let restarting = self.drained_for_restart.keys().filter(is_startable);
+        let existing: Vec<NodeName> = pending
+            .chain(self.serving.keys())
+            .chain(restarting)
+            .cloned()
+            .collect();
+        let (plan, waiting) = machines::assign(plan, &desired.machines, &existing, may_move);
+        let running: Vec<NodeSpec> = self.serving.values().map(|node| node.spec.clone()).collect();
+        PlannedNodes {
+            plan: plan.avoid_name_clashes(&running),
+            refused: refused.iter().map(ToString::to_string).collect(),
+            waiting: waiting.iter().map(ToString::to_string).collect(),
+        }
+    }
+
+    /// Returns the machines of all failed nodes, or none if a node of home's machine failed as well.
+    pub(super) fn machines_of_failed_nodes(&self) -> BTreeSet<MachineName> {
+        let failed = |(_, node): &(&NodeName, &PendingNode)| matches!(node.phase, StartPhase::Failed { .. });
+        let failed = self.pending.iter().filter(failed);
+        let machines: Option<BTreeSet<MachineName>> = failed.map(|(name, _)| name.machine()).collect();
+        machines.unwrap_or_default()
+    }
+}

@@ -1,0 +1,387 @@
+//! Administration of queues: numbers, lists, retries, deletions, changes and pauses.
+//!
+//! A selection can concern millions of messages. So the scripts treat them in steps, and other operations run in between.
+
+use std::collections::HashMap;
+
+use cleave_protocol::QueueName;
+use cleave_protocol::api::queues::MessageState;
+use futures_util::future::try_join_all;
+use serde::Serialize;
+
+use super::failure::decode;
+use super::keys;
+use super::message::{AttemptAnswer, MessageAnswer, to_attempt, to_stored};
+use super::script::{self, Call};
+use super::settings::{to_json, to_ms};
+use super::shared::Shared;
+use crate::{
+    Edit, ErrorSearch, History, MessageId, NewMessage, PAGE_MAX, QueueStatus, Result, Selection,
+    StoredMessage,
+};
+
+/// Number of given ids that a script treats at once.
+const IDS_MAX: usize = 200;
+/// A number that no message has. Scripts know it exactly.
+const NUMBER_MAX: i64 = (1 << 53) / keys::QUEUES_MAX;
+
+/// Conditions of a selection for `lua/select.lua`.
+#[derive(Serialize)]
+struct Conditions<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<MessageState>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<ErrorSearch>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    since_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    until_ms: Option<i64>,
+}
+
+impl<'a> Conditions<'a> {
+    fn from_selection(selection: &'a Selection) -> Self {
+        Self {
+            state: selection.state,
+            key: selection.key(),
+            error: selection.error(),
+            since_ms: selection.since_ms,
+            until_ms: selection.until_ms,
+        }
+    }
+}
+
+/// Changes of a message for `lua/edit.lua`.
+#[derive(Serialize)]
+struct Changes<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    priority: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tries: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delay_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<MovedHistory<'a>>,
+}
+
+/// History of a moved message for `lua/edit.lua`.
+#[derive(Serialize)]
+struct MovedHistory<'a> {
+    attempt: u32,
+    lease: u32,
+    is_dead: bool,
+    /// In the order of [`AttemptAnswer`].
+    attempts: Vec<(u32, i64, &'a str, &'a str, String)>,
+}
+
+impl<'a> MovedHistory<'a> {
+    fn from_history(history: &'a History) -> Self {
+        let attempts = history.attempts.iter().map(|attempt| {
+            let trace = attempt.trace.map(|trace| trace.to_header());
+            (
+                attempt.lease_number,
+                attempt.ended_ms,
+                attempt.error.code.as_str(),
+                attempt.error.message.as_str(),
+                trace.unwrap_or_default(),
+            )
+        });
+        Self {
+            attempt: history.attempt,
+            lease: history.lease_number(),
+            is_dead: history.is_dead,
+            attempts: attempts.collect(),
+        }
+    }
+}
+
+/// What `lua/scan.lua` does with selected messages.
+#[derive(Clone, Copy)]
+enum Action {
+    List,
+    Count,
+    Delete,
+}
+
+/// Numbers of ready, waiting, leased, dead and done messages, and the time of the oldest ready one.
+type StatusAnswer = (u64, u64, u64, u64, u64, Option<i64>);
+/// Highest number of the next step or -1, number of selected messages, and the messages.
+type ScanAnswer = (i64, u64, Vec<MessageAnswer>);
+
+impl Shared {
+    /// Returns the number of a queue, or `None` if there is no such queue.
+    async fn number_of(&self, queue: &QueueName) -> Result<Option<i64>> {
+        if let Some(number) = self.registry.number_of(queue) {
+            return Ok(Some(number));
+        }
+        self.refresh().await?;
+        Ok(self.registry.number_of(queue))
+    }
+
+    async fn counts(&self, queue: &QueueName) -> Result<StatusAnswer> {
+        decode(self.link.call(self.queue_call(&script::STATUS, queue)).await?)
+    }
+
+    /// Returns the numbers of messages of all queues.
+    pub(super) async fn status(&self) -> Result<HashMap<QueueName, QueueStatus>> {
+        self.refresh().await?;
+        let queues = self.registry.queues();
+        let statuses: Vec<_> = queues.keys().map(|queue| self.status_of(queue)).collect();
+        Ok(try_join_all(statuses).await?.into_iter().collect())
+    }
+
+    async fn status_of(&self, queue: &QueueName) -> Result<(QueueName, QueueStatus)> {
+        let (ready, waiting, leased, dead, _, oldest_ready_ms) = self.counts(queue).await?;
+        let status = QueueStatus {
+            ready,
+            waiting,
+            leased,
+            dead,
+            oldest_ready_ms,
+        };
+        Ok((queue.clone(), status))
+    }
+
+    /// Returns selected messages with ids below `before`, newest first.
+    pub(super) async fn messages(
+        &self,
+        selection: &Selection,
+        before: Option<MessageId>,
+        limit: u32,
+    ) -> Result<Vec<StoredMessage>> {
+        let Some(queue) = self.number_of(&selection.queue).await? else {
+            return Ok(Vec::new());
+        };
+        // The highest number of a message whose id is below `before`.
+        let top = before.map_or(NUMBER_MAX, |before| {
+            before.saturating_sub(queue + 1).div_euclid(keys::QUEUES_MAX)
+        });
+        let limit = limit.clamp(1, PAGE_MAX);
+        let (_, messages) = self
+            .scan(selection, queue, Action::List, top, limit.into())
+            .await?;
+        messages
+            .into_iter()
+            .map(|message| to_stored(message, &selection.queue, queue))
+            .collect()
+    }
+
+    /// Returns the ids above `after` of messages that are not done, oldest first.
+    pub(super) async fn ids_after(
+        &self,
+        queue: &QueueName,
+        after: MessageId,
+        limit: u32,
+    ) -> Result<Vec<MessageId>> {
+        let Some(queue_number) = self.number_of(queue).await? else {
+            return Ok(Vec::new());
+        };
+        // The highest number of a message whose id is not above `after`.
+        let mut top = after
+            .saturating_sub(queue_number)
+            .div_euclid(keys::QUEUES_MAX)
+            .max(0);
+        let limit = limit as usize;
+        let mut ids = Vec::new();
+        while top >= 0 && ids.len() < limit {
+            let call = self
+                .queue_call(&script::IDS, queue)
+                .arg(top)
+                .arg(limit - ids.len());
+            let (next, numbers): (i64, Vec<i64>) = decode(self.link.call(call).await?)?;
+            ids.extend(
+                numbers
+                    .into_iter()
+                    .map(|number| keys::message_id(number, queue_number)),
+            );
+            top = next;
+        }
+        Ok(ids)
+    }
+
+    /// Returns the number of selected messages.
+    pub(super) async fn count(&self, selection: &Selection) -> Result<u64> {
+        let Some(queue) = self.number_of(&selection.queue).await? else {
+            return Ok(0);
+        };
+        let is_state_only = *selection
+            == Selection {
+                state: selection.state,
+                ..Selection::all(selection.queue.clone())
+            };
+        if is_state_only {
+            let (ready, waiting, leased, dead, done, _) = self.counts(&selection.queue).await?;
+            return Ok(match selection.state {
+                None => ready + waiting + leased + dead + done,
+                Some(MessageState::Ready) => ready + waiting,
+                Some(MessageState::Leased) => leased,
+                Some(MessageState::Dead) => dead,
+                Some(MessageState::Done) => done,
+            });
+        }
+        let (count, _) = self
+            .scan(selection, queue, Action::Count, NUMBER_MAX, u64::MAX)
+            .await?;
+        Ok(count)
+    }
+
+    /// Deletes selected messages and returns their number.
+    pub(super) async fn delete(&self, selection: &Selection) -> Result<u64> {
+        let Some(queue) = self.number_of(&selection.queue).await? else {
+            return Ok(0);
+        };
+        let (count, _) = self
+            .scan(selection, queue, Action::Delete, NUMBER_MAX, u64::MAX)
+            .await?;
+        Ok(count)
+    }
+
+    /// Treats up to `limit` selected messages with numbers up to `top`, newest first.
+    async fn scan(
+        &self,
+        selection: &Selection,
+        queue: i64,
+        action: Action,
+        mut top: i64,
+        limit: u64,
+    ) -> Result<(u64, Vec<MessageAnswer>)> {
+        let mut numbers = given_numbers(selection, queue);
+        numbers.reverse();
+        let mut total = 0_u64;
+        let mut all = Vec::new();
+        while top > 0 && total < limit {
+            // A step of a list ends early if its messages are large.
+            let remaining = &numbers[numbers.partition_point(|number| *number > top)..];
+            let ids: &[i64] = match remaining.chunks(IDS_MAX).next() {
+                Some(ids) => ids,
+                None if selection.ids.is_none() => &[],
+                None => break,
+            };
+            let call = self
+                .select_call(&script::SCAN, selection)
+                .arg(match action {
+                    Action::List => "list",
+                    Action::Count => "count",
+                    Action::Delete => "delete",
+                })
+                .arg(top)
+                .arg((limit - total).min(PAGE_MAX.into()));
+            let (next, count, messages): ScanAnswer = decode(match action {
+                Action::Delete => self.link.commit(add_ids(call, ids)).await?,
+                Action::List | Action::Count => self.link.call(add_ids(call, ids)).await?,
+            })?;
+            total += count;
+            all.extend(messages);
+            top = next;
+        }
+        Ok((total, all))
+    }
+
+    /// Makes selected dead messages ready again and returns their number.
+    pub(super) async fn retry(&self, selection: &Selection) -> Result<u64> {
+        let Some(queue) = self.number_of(&selection.queue).await? else {
+            return Ok(0);
+        };
+        let numbers = given_numbers(selection, queue);
+        let mut steps = numbers.chunks(IDS_MAX);
+        let mut bottom = 0_i64;
+        let mut total = 0_u64;
+        while bottom >= 0 {
+            let ids: &[i64] = match steps.next() {
+                Some(ids) => ids,
+                None if selection.ids.is_none() => &[],
+                None => break,
+            };
+            let call = self.select_call(&script::RETRY, selection).arg(bottom);
+            let (next, count): (i64, u64) = decode(self.link.commit(add_ids(call, ids)).await?)?;
+            total += count;
+            if selection.ids.is_none() {
+                bottom = next;
+            }
+        }
+        Ok(total)
+    }
+
+    fn select_call(&self, script: &'static ::redis::Script, selection: &Selection) -> Call {
+        self.queue_call(script, &selection.queue)
+            .arg(to_json(&Conditions::from_selection(selection)))
+    }
+
+    /// Returns a message with its complete body and all its failed attempts.
+    pub(super) async fn message(&self, queue: &QueueName, id: MessageId) -> Result<Option<StoredMessage>> {
+        let (number, queue_number) = keys::split_id(id);
+        if self.number_of(queue).await? != Some(queue_number) {
+            return Ok(None);
+        }
+        let call = self.queue_call(&script::SHOW, queue).arg(keys::to_field(number));
+        let answer: Option<(MessageAnswer, Vec<AttemptAnswer>)> = decode(self.link.call(call).await?)?;
+        let Some((message, attempts)) = answer else {
+            return Ok(None);
+        };
+        let mut stored = to_stored(message, queue, queue_number)?;
+        stored.attempts = attempts.into_iter().map(to_attempt).collect();
+        Ok(Some(stored))
+    }
+
+    /// Changes a message that is neither leased nor done. Returns false if there is no such message.
+    pub(super) async fn edit(&self, queue: &QueueName, id: MessageId, edit: Edit) -> Result<bool> {
+        let (number, queue_number) = keys::split_id(id);
+        if self.number_of(queue).await? != Some(queue_number) {
+            return Ok(false);
+        }
+        let changes = Changes {
+            priority: edit.priority,
+            tries: edit.tries,
+            delay_ms: edit.delay.map(to_ms),
+            history: edit.history.as_ref().map(MovedHistory::from_history),
+        };
+        let call = self
+            .queue_call(&script::EDIT, queue)
+            .arg(keys::to_field(number))
+            .arg(to_json(&changes))
+            .arg(edit.body.as_deref());
+        decode(self.link.commit(call).await?)
+    }
+
+    /// Creates the queue of a message. Returns the answer of the script.
+    pub(super) async fn create(&self, first: &NewMessage) -> Result<::redis::Value> {
+        let call = self.queue_call(&script::CREATE, &first.queue);
+        let answer = self
+            .link
+            .call(call.arg(first.function.is_some()).arg(first.tries))
+            .await?;
+        self.refresh().await?;
+        Ok(answer)
+    }
+
+    /// Pauses or resumes a queue. Returns false if it does not exist.
+    pub(super) async fn pause(&self, queue: &QueueName, paused: bool) -> Result<bool> {
+        let call = self.queue_call(&script::PAUSE, queue).arg(paused);
+        let exists = decode(self.link.commit(call).await?)?;
+        self.refresh().await?;
+        Ok(exists)
+    }
+}
+
+/// Returns the numbers of the messages that a selection names, in their order, without those of other queues.
+fn given_numbers(selection: &Selection, queue: i64) -> Vec<i64> {
+    let ids = selection
+        .ids()
+        .into_iter()
+        .flatten()
+        .map(|id| keys::split_id(*id));
+    let mut numbers: Vec<i64> = ids
+        .filter(|(number, of_queue)| *of_queue == queue && *number > 0)
+        .map(|(number, _)| number)
+        .collect();
+    numbers.sort_unstable();
+    numbers.dedup();
+    numbers
+}
+
+fn add_ids(call: Call, numbers: &[i64]) -> Call {
+    numbers
+        .iter()
+        .fold(call, |call, number| call.arg(keys::to_field(*number)))
+}

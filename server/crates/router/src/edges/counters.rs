@@ -1,0 +1,245 @@
+//! `EdgeCounters`: counters of one edge, which many threads update at the same time.
+//!
+//! Each thread uses one of a few stripes, so that cores do not compete for a cache line. No update is lost. A
+//! concurrent reader may see a call in some counters and not yet in others.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use cleave_call::histogram::{BUCKETS, Histogram, bucket, upper};
+use cleave_call::policy::{EdgeState, RateLimiter};
+use cleave_protocol::Transport;
+use cleave_protocol::control::EdgeMetrics;
+use cleave_protocol::policy::RateLimit;
+use parking_lot::{Mutex, MutexGuard};
+
+use super::{CallStatus, CompletedCall};
+
+/// Number of stripes. Each takes 10 KiB and is allocated when its first thread records a call.
+const STRIPES: usize = 4;
+
+/// Number of calls between two updates of the slow-call threshold, and the minimum for an update. The threshold follows
+/// a change of placement within that many calls.
+const SLOW_THRESHOLD_CALLS: u64 = 1_000;
+
+/// Limit of the spans for refused calls in traces that are not sampled. Storing one costs more than the refusal.
+const REFUSAL_SPANS: RateLimit = RateLimit {
+    calls: 20,
+    period_ms: 1_000,
+    burst: 100,
+};
+
+/// Counters of one edge.
+#[derive(Debug)]
+pub struct EdgeCounters {
+    stripes: [OnceLock<Box<Stripe>>; STRIPES],
+    transport: AtomicU8,
+    /// Threshold for slow calls: the p99 before the last update, `u64::MAX` before the first one.
+    slow_ns: AtomicU64,
+    /// Histogram buckets at the last update of the threshold.
+    previous_buckets: Mutex<Vec<u64>>,
+    /// It is here because it must outlast route tables, as the counters do.
+    policy_state: Mutex<EdgeState>,
+    refusal_spans: Mutex<RateLimiter>,
+}
+
+#[derive(Debug)]
+#[repr(align(128))]
+struct Stripe {
+    calls: AtomicU64,
+    errors: AtomicU64,
+    errs: AtomicU64,
+    bytes_in: AtomicU64,
+    bytes_out: AtomicU64,
+    max_ns: AtomicU64,
+    buckets: [AtomicU64; BUCKETS],
+}
+
+/// Sum of the counters of one edge.
+#[derive(Debug, Clone, Default)]
+pub(super) struct CounterTotals {
+    pub(super) errors: u64,
+    pub(super) errs: u64,
+    pub(super) bytes_in: u64,
+    pub(super) bytes_out: u64,
+    pub(super) latency: Histogram,
+}
+
+impl CounterTotals {
+    /// Returns the number of calls. It comes from the histogram, so that the two always agree.
+    pub(super) fn calls(&self) -> u64 {
+        self.latency.total()
+    }
+
+    /// Adds or subtracts the counters of another node.
+    pub(super) fn combine(&mut self, metrics: &EdgeMetrics, operation: fn(u64, u64) -> u64) {
+        self.errors = operation(self.errors, metrics.errors);
+        self.errs = operation(self.errs, metrics.returned_errors);
+        self.bytes_in = operation(self.bytes_in, metrics.bytes_in);
+        self.bytes_out = operation(self.bytes_out, metrics.bytes_out);
+        for (ns, count) in &metrics.latency_ns {
+            self.latency.combine(*ns, *count, operation);
+        }
+    }
+}
+
+impl EdgeCounters {
+    pub(super) fn new() -> Self {
+        Self {
+            stripes: [const { OnceLock::new() }; STRIPES],
+            transport: AtomicU8::new(Transport::Direct as u8),
+            slow_ns: AtomicU64::new(u64::MAX),
+            previous_buckets: Mutex::new(Vec::new()),
+            policy_state: Mutex::default(),
+            refusal_spans: Mutex::default(),
+        }
+    }
+
+    /// Records a completed call.
+    pub fn record(&self, call: CompletedCall) {
+        // Storing an unchanged value would still invalidate the cache line on other cores.
+        if self.transport.load(Ordering::Relaxed) != call.transport as u8 {
+            self.transport.store(call.transport as u8, Ordering::Relaxed);
+        }
+        let stripe = self.stripe();
+        stripe.buckets[bucket(call.latency_ns)].fetch_add(1, Ordering::Relaxed);
+        stripe.bytes_in.fetch_add(call.bytes_in, Ordering::Relaxed);
+        stripe.bytes_out.fetch_add(call.bytes_out, Ordering::Relaxed);
+        match call.outcome {
+            CallStatus::Ok => {}
+            CallStatus::Err => drop(stripe.errs.fetch_add(1, Ordering::Relaxed)),
+            CallStatus::Failed => drop(stripe.errors.fetch_add(1, Ordering::Relaxed)),
+        }
+        if stripe.max_ns.load(Ordering::Relaxed) < call.latency_ns {
+            stripe.max_ns.fetch_max(call.latency_ns, Ordering::Relaxed);
+        }
+        let calls = stripe.calls.fetch_add(1, Ordering::Relaxed) + 1;
+        if calls.is_multiple_of(SLOW_THRESHOLD_CALLS) {
+            self.update_slow_threshold();
+        }
+    }
+
+    /// Records a call without arguments and result.
+    pub(crate) fn record_empty(&self, transport: Transport, outcome: CallStatus, latency: Duration) {
+        self.record(CompletedCall {
+            transport,
+            outcome,
+            latency_ns: latency.as_nanos() as u64,
+            bytes_in: 0,
+            bytes_out: 0,
+        });
+    }
+
+    /// Adds data of a reply that arrived after its call was recorded.
+    pub fn add_bytes_out(&self, bytes: u64) {
+        self.stripe().bytes_out.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns true if a call took longer than 99 % of recent ones. Always false before the first thousand calls.
+    pub fn is_slow(&self, latency_ns: u64) -> bool {
+        latency_ns > self.slow_ns.load(Ordering::Relaxed)
+    }
+
+    /// Returns the transport of the last call.
+    pub fn transport(&self) -> Transport {
+        let number = self.transport.load(Ordering::Relaxed);
+        Transport::from_number(number.into()).unwrap_or(Transport::Direct)
+    }
+
+    pub(crate) fn policy_state(&self) -> MutexGuard<'_, EdgeState> {
+        self.policy_state.lock()
+    }
+
+    /// Returns true if a call gets a span although its trace is not sampled: one that was shed, refused by a policy, or
+    /// answered with a failure such as 503.
+    pub(crate) fn may_trace_refusal(&self) -> bool {
+        self.refusal_spans
+            .lock()
+            .try_take(REFUSAL_SPANS, Instant::now())
+            .is_ok()
+    }
+
+    /// Returns the number of calls that were answered.
+    pub(crate) fn successes(&self) -> u64 {
+        let (calls, errors) = self.calls_and_errors();
+        calls.saturating_sub(errors)
+    }
+
+    /// Returns the numbers of calls and failed calls, without summing the histogram.
+    pub(super) fn calls_and_errors(&self) -> (u64, u64) {
+        self.initialized_stripes()
+            .fold((0, 0), |(calls, errors), stripe| {
+                (
+                    calls + stripe.calls.load(Ordering::Relaxed),
+                    errors + stripe.errors.load(Ordering::Relaxed),
+                )
+            })
+    }
+
+    /// Sums all counters over the stripes.
+    pub(super) fn totals(&self) -> CounterTotals {
+        let mut totals = CounterTotals::default();
+        self.add_to(&mut totals);
+        totals
+    }
+
+    pub(super) fn add_to(&self, totals: &mut CounterTotals) {
+        for stripe in self.initialized_stripes() {
+            totals.errors += stripe.errors.load(Ordering::Relaxed);
+            totals.errs += stripe.errs.load(Ordering::Relaxed);
+            totals.bytes_in += stripe.bytes_in.load(Ordering::Relaxed);
+            totals.bytes_out += stripe.bytes_out.load(Ordering::Relaxed);
+            for (sum, bucket) in totals.latency.buckets.iter_mut().zip(&stripe.buckets) {
+                *sum += bucket.load(Ordering::Relaxed);
+            }
+            totals.latency.max = totals.latency.max.max(stripe.max_ns.load(Ordering::Relaxed));
+        }
+    }
+
+    fn initialized_stripes(&self) -> impl Iterator<Item = &Stripe> {
+        self.stripes.iter().filter_map(OnceLock::get).map(Box::as_ref)
+    }
+
+    fn stripe(&self) -> &Stripe {
+        static THREADS: AtomicUsize = AtomicUsize::new(0);
+        thread_local! {
+            static INDEX: usize = THREADS.fetch_add(1, Ordering::Relaxed) % STRIPES;
+        }
+        let index = INDEX.with(|index| *index);
+        self.stripes[index].get_or_init(|| Box::new(Stripe::new()))
+    }
+
+    /// Sets the threshold to the p99 of the calls since the last update. Does nothing while another thread updates it.
+    fn update_slow_threshold(&self) {
+        let Some(mut previous) = self.previous_buckets.try_lock() else {
+            return;
+        };
+        let current = self.totals().latency;
+        let mut since = current.clone();
+        for (now, before) in since.buckets.iter_mut().zip(previous.iter()) {
+            *now -= before;
+        }
+        if since.total() < SLOW_THRESHOLD_CALLS {
+            return;
+        }
+        if let Some(bucket) = since.bucket_at(990) {
+            self.slow_ns.store(upper(bucket), Ordering::Relaxed);
+        }
+        *previous = current.buckets;
+    }
+}
+
+impl Stripe {
+    fn new() -> Self {
+        Self {
+            calls: AtomicU64::new(0),
+            errors: AtomicU64::new(0),
+            errs: AtomicU64::new(0),
+            bytes_in: AtomicU64::new(0),
+            bytes_out: AtomicU64::new(0),
+            max_ns: AtomicU64::new(0),
+            buckets: [const { AtomicU64::new(0) }; BUCKETS],
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! `OpenCall`: counts a call on its edge exactly once, also if its caller stops waiting.
+
+use std::mem::ManuallyDrop;
+use std::time::{Duration, Instant};
+
+use cleave_call::dispatch::Reply;
+use cleave_protocol::{CallError, Transport, http_call};
+
+use super::table::Route;
+use crate::edges::{CallStatus, CompletedCall};
+
+impl Route {
+    /// Counts a call that has failed before it was sent. Returns the transport that it would have used.
+    pub(super) fn count_unsent(&self) -> Transport {
+        let transport = self.replicas.transport().unwrap_or(Transport::Direct);
+        self.counters
+            .record_empty(transport, CallStatus::Failed, Duration::ZERO);
+        transport
+    }
+}
+
+/// A call on its way. If it is dropped, the call was cancelled. That is a failure only after its deadline.
+pub(super) struct OpenCall<'r> {
+    pub(super) route: &'r Route,
+    pub(super) transport: Transport,
+    pub(super) entered: Instant,
+    pub(super) deadline: Instant,
+}
+
+impl OpenCall<'_> {
+    /// Counts the call with its outcome.
+    pub(super) fn finish(self, outcome: &Result<Reply, CallError>, latency: Duration, bytes_in: u64) {
+        let call = ManuallyDrop::new(self);
+        let status = match outcome {
+            Ok(reply) if reply.is_err => CallStatus::Err,
+            Ok(reply) if !(call.route.is_http && http_call::failure_status(&reply.value).is_some()) => {
+                CallStatus::Ok
+            }
+            _ => CallStatus::Failed,
+        };
+        call.route.counters.record(CompletedCall {
+            transport: call.transport,
+            outcome: status,
+            latency_ns: latency.as_nanos() as u64,
+            bytes_in,
+            bytes_out: outcome.as_ref().map_or(0, |reply| reply.value.len() as u64),
+        });
+    }
+
+    /// Ends without counting.
+    pub(super) fn discard(self) {
+        _ = ManuallyDrop::new(self);
+    }
+}
+
+impl Drop for OpenCall<'_> {
+    fn drop(&mut self) {
+        let now = Instant::now();
+        let status = if now < self.deadline { CallStatus::Ok } else { CallStatus::Failed };
+        self.route
+            .counters
+            .record_empty(self.transport, status, now - self.entered);
+    }
+}

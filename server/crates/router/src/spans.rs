@@ -1,0 +1,178 @@
+//! The caller's span of a call, with its stages.
+//!
+//! A sampled call has one for each attempt that counts. An unsampled call gets one afterwards if it failed or was slow.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use cleave_call::dispatch::{Call, Reply};
+use cleave_call::telemetry::{OpenSpan, fields};
+use cleave_protocol::span::{CONNECT_NS, CallerStages, Stages, Value};
+use cleave_protocol::{
+    CallError, FunctionPath, HandlerName, SpanKind, SpanStatus, TraceContext, Transport, edge_name,
+};
+
+use super::bound_route::BoundRoute;
+use super::table::Route;
+use super::{Attempt, RECORDED_ARGS_BYTES_MAX, Router};
+
+impl Router {
+    pub(super) fn open_span(
+        &self,
+        attempt: &Attempt<'_>,
+        call: &Call,
+        bound_route: Option<&BoundRoute>,
+        entered: Instant,
+    ) -> Option<OpenSpan> {
+        if !call.trace.sampled {
+            return None;
+        }
+        let name = bound_route.map_or_else(
+            || call.function.to_string().into(),
+            |bound_route| Arc::clone(bound_route.name()),
+        );
+        let began = entered - Duration::from_nanos(call.lift_ns);
+        let mut span = OpenSpan::begin_at(
+            &self.recorder,
+            &call.trace,
+            SpanKind::Client,
+            &call.caller,
+            &name,
+            began,
+        );
+        let record = span.span_mut();
+        record.span_id = attempt.history.span_id.unwrap_or(record.span_id);
+        let route = attempt.route;
+        record.peer = Some(route.callee.clone());
+        record.transport = Some(attempt.target.transport);
+        let text = |text: &Arc<str>| Value::Text(Arc::clone(text));
+        record.attributes.extend([
+            (fields::EDGE.into(), text(&route.edge)),
+            (fields::PLACEMENT.into(), text(&route.placement)),
+        ]);
+        if self.records_args && call.args.len() <= RECORDED_ARGS_BYTES_MAX {
+            let text = STANDARD.encode(&call.args);
+            record
+                .attributes
+                .push((fields::ARGS.into(), Value::Text(text.into())));
+        }
+        Some(span)
+    }
+
+    /// Records the only span of a call that failed or was slow in an unsampled trace, or that no handler serves.
+    pub(super) fn record_standalone_span(
+        &self,
+        span_fields: SpanFields<'_>,
+        route_and_transport: Option<(&Route, Transport)>,
+        entered: Instant,
+        status: SpanStatus,
+    ) {
+        let SpanFields {
+            caller,
+            function,
+            trace,
+            fault,
+            decision,
+        } = span_fields;
+        let name = Arc::from(function.to_string());
+        let mut span = OpenSpan::begin_at(&self.recorder, trace, SpanKind::Client, caller, &name, entered);
+        let record = span.span_mut();
+        if !trace.sampled {
+            record.parent_id = None;
+        }
+        record.peer = route_and_transport.map(|(route, _)| route.callee.clone());
+        record.transport = Some(route_and_transport.map_or(Transport::Direct, |(_, transport)| transport));
+        let edge = match route_and_transport {
+            Some((route, _)) => Arc::clone(&route.edge),
+            None => edge_name(caller, &function.interface).into(),
+        };
+        record.attributes.push((fields::EDGE.into(), Value::Text(edge)));
+        if let Some(fault) = fault {
+            let fault = Value::Text(Arc::clone(fault));
+            record.attributes.push((fields::FAULT.into(), fault));
+        }
+        record.status = status;
+        add_decision(&mut span, decision);
+    }
+}
+
+/// The fields of a call that are copied into its span.
+#[derive(Clone, Copy)]
+pub(super) struct SpanFields<'a> {
+    pub(super) caller: &'a HandlerName,
+    pub(super) function: &'a FunctionPath,
+    pub(super) trace: &'a TraceContext,
+    /// Effect of injected faults on the call.
+    pub(super) fault: Option<&'a Arc<str>>,
+    /// What a policy has decided about the call.
+    pub(super) decision: Option<&'a Arc<str>>,
+}
+
+impl<'a> SpanFields<'a> {
+    pub(super) fn from_call(call: &'a Call) -> Self {
+        Self {
+            caller: &call.caller,
+            function: &call.function,
+            trace: &call.trace,
+            fault: None,
+            decision: None,
+        }
+    }
+}
+
+pub(super) fn add_decision(span: &mut OpenSpan, decision: Option<&Arc<str>>) {
+    let attribute = decision.map(|text| (fields::POLICY.into(), Value::Text(Arc::clone(text))));
+    span.span_mut().attributes.extend(attribute);
+}
+
+/// Sets the caller's stages. They are consecutive, so that they and the callee's total sum to the call's duration.
+pub(super) fn close_span(
+    span: &mut OpenSpan,
+    call: &Call,
+    reply: &Reply,
+    send: Duration,
+    latency: Duration,
+    entered: Instant,
+) {
+    let ns = |duration: Duration| duration.as_nanos() as u64;
+    let callee = reply.stages.unwrap_or_default();
+    // The callee may start to read before the sender sees its write complete. The overlap counts as the callee's.
+    let on_way_ns = ns(latency)
+        .saturating_sub(reply.connect_ns)
+        .saturating_sub(callee.total);
+    let send_ns = (ns(send) + reply.sent_ns).min(on_way_ns);
+    let record = span.span_mut();
+    if reply.connect_ns > 0 {
+        let waited = Value::Int(reply.connect_ns as i64);
+        record.attributes.push((CONNECT_NS.into(), waited));
+    }
+    let bytes = |count: usize| Value::Int(count as i64);
+    record.attributes.extend([
+        (fields::ARGS_BYTES.into(), bytes(call.bytes_sent() as usize)),
+        (fields::VALUE_BYTES.into(), bytes(reply.value.len())),
+    ]);
+    if reply.is_err {
+        record.status = SpanStatus::Err;
+    }
+    // A gRPC service does not report its own time, so nothing tells the way from the work.
+    if record.is_external() {
+        return;
+    }
+    record.stages = Some(Stages::Caller(CallerStages {
+        lift: call.lift_ns,
+        send: send_ns,
+        travel: on_way_ns - send_ns,
+        // Time since the reply arrived belongs to step 9, which starts here.
+        lower: ns(entered.elapsed().saturating_sub(latency)),
+        callee,
+    }));
+}
+
+pub(super) fn failed_status(error: &CallError) -> SpanStatus {
+    SpanStatus::Failed {
+        code: error.code,
+        message: error.message.clone(),
+    }
+}

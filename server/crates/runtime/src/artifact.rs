@@ -1,0 +1,348 @@
+//! `Artifact`: a compiled component with its exports and imports, read from the component's own types.
+//!
+//! Home creates it from a file, a child from the cache of compiled code. Both get the same information. It is not
+//! linked yet.
+
+pub(crate) mod unserved;
+
+use std::sync::Arc;
+
+use cleave_call::rejection::Rejection;
+use cleave_call::wit_type::FunctionType;
+use cleave_protocol::api::handlers::ImportKind;
+use cleave_protocol::builtin;
+use cleave_protocol::builtin::program::{is_async_run, is_run};
+use cleave_protocol::{FunctionPath, InterfaceName, TypeHash};
+use wasmtime::Engine;
+use wasmtime::component::types::{ComponentFunc, ComponentItem};
+use wasmtime::component::{Component, ComponentExportIndex};
+
+use super::cache::InMemory;
+use super::engine::EngineKind;
+use super::files::unpacked::Unpacked;
+use super::message_consumer::is_consumer;
+use super::{host, program};
+
+/// The interface that an HTTP handler exports.
+pub const INCOMING_HANDLER: &str = "wasi:http/incoming-handler@0.2";
+/// The interface that an HTTP handler of WASI 0.3 exports.
+const ASYNC_HANDLER: &str = "wasi:http/handler@0.3";
+
+/// The interface with the plain functions of a handler, which its world exports without an interface.
+pub const PLAIN_FUNCTIONS: &str = "cleave:handler/functions";
+/// The package of [`PLAIN_FUNCTIONS`], and of exported interfaces that belong to no package.
+pub(crate) const OWN_PACKAGE: &str = "cleave:handler/";
+
+/// The remedies for an import and for an export whose values cannot leave their instance.
+pub(crate) const COMPOSE_IMPORT_REMEDY: &str = "compose it with the component that exports this interface, and deploy \
+     the result: `wac plug IMPORTER.wasm --plug EXPORTER.wasm -o both.wasm`";
+pub(crate) const COMPOSE_EXPORT_REMEDY: &str = "compose it with the component that imports this interface, and deploy \
+     the result: `wac plug IMPORTER.wasm --plug EXPORTER.wasm -o both.wasm`";
+
+/// A compiled component.
+pub struct Artifact {
+    /// The BLAKE3 hash of the component, in hexadecimal.
+    pub hash: String,
+    /// The engine that the code was compiled for.
+    pub engine: EngineKind,
+    pub(super) component: Component,
+    /// The compiled code for child processes, if it could not be written to disk.
+    pub(super) in_memory: Option<InMemory>,
+    /// The read-only folders.
+    pub files: Unpacked,
+    /// Interfaces that other handlers can call.
+    pub exports: Vec<ExportedInterface>,
+    /// The reasons why other exports are left out.
+    pub left_out: Vec<Rejection>,
+    pub imports: Vec<ImportedInterface>,
+    /// True if the component serves HTTP.
+    pub http: bool,
+    /// True if it does so through the interface of WASI 0.3.
+    pub(super) http_async: bool,
+}
+
+/// An exported interface.
+#[derive(Debug)]
+pub struct ExportedInterface {
+    /// The name with version.
+    pub name: InterfaceName,
+    pub functions: Vec<ExportedFunction>,
+}
+
+/// A function of an exported interface.
+#[derive(Debug)]
+pub struct ExportedFunction {
+    /// The interface and the function name.
+    pub path: Arc<FunctionPath>,
+    /// The function's type.
+    pub ty: FunctionType,
+    /// The type's hash.
+    pub hash: TypeHash,
+    /// What prevents that a guest gets the encoded arguments as they are, if anything.
+    pub call_obstacle: Option<&'static str>,
+    pub(super) index: ComponentExportIndex,
+}
+
+/// An imported interface.
+#[derive(Debug)]
+pub struct ImportedInterface {
+    /// The name with version.
+    pub name: InterfaceName,
+    /// The kind of provider.
+    pub kind: ImportKind,
+    /// The imported functions, also for host capabilities.
+    pub functions: Vec<ImportedFunction>,
+    /// True if the interface has resources.
+    pub resources: bool,
+    /// What to use instead, if the interface is one of a platform. Toolchains import these without calling them, so
+    /// they need no provider.
+    pub alternative: Option<&'static str>,
+}
+
+/// A function of an imported interface.
+#[derive(Debug)]
+pub struct ImportedFunction {
+    /// The interface and the function name.
+    pub path: Arc<FunctionPath>,
+    /// The function's type as the component expects it.
+    pub ty: FunctionType,
+    /// The type's hash.
+    pub hash: TypeHash,
+}
+
+impl Artifact {
+    /// Returns the name of this version for users: the first 12 characters of the hash.
+    pub fn version(&self) -> &str {
+        self.hash.get(..12).unwrap_or(&self.hash)
+    }
+
+    /// Returns the functions that the component imports from interfaces whose names begin with `prefix`.
+    pub(super) fn imported<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a FunctionPath> {
+        let imports = self.imports.iter();
+        imports
+            .filter(move |import| import.name.as_str().starts_with(prefix))
+            .flat_map(|import| import.functions.iter().map(|function| &*function.path))
+    }
+
+    /// Returns true if [`Self::imported`] has a function.
+    pub(super) fn uses(&self, prefix: &str) -> bool {
+        self.imported(prefix).next().is_some()
+    }
+
+    /// Reads the exports and imports of a compiled component.
+    pub fn from_component(engine: &Engine, kind: EngineKind, component: Component, hash: String) -> Self {
+        let ty = component.component_type();
+        let mut exports = Vec::new();
+        let mut left_out = Vec::new();
+        let mut plain = ExportedInterface {
+            name: InterfaceName::parse(PLAIN_FUNCTIONS).expect("the constant is an interface name"),
+            functions: Vec::new(),
+        };
+        let mut http = false;
+        let mut http_async = false;
+        for (name, item) in ty.exports(engine) {
+            let instance = match item.ty {
+                ComponentItem::ComponentInstance(instance) => instance,
+                ComponentItem::ComponentFunc(ty) => {
+                    plain.add(&component, None, name, &ty);
+                    continue;
+                }
+                _ => continue,
+            };
+            if let Some(reason) = unserved::reason(name) {
+                left_out.push(reason);
+                continue;
+            }
+            if name.starts_with("wasi:http/") {
+                http_async |= name.starts_with(ASYNC_HANDLER);
+                http |= http_async || name.starts_with(INCOMING_HANDLER);
+                continue;
+            }
+            let Ok(interface) = InterfaceName::parse(&served_name(name)) else {
+                continue;
+            };
+            let Some(instance_index) = component.get_export_index(None, name) else {
+                continue;
+            };
+            let mut exported = ExportedInterface {
+                name: interface,
+                functions: Vec::new(),
+            };
+            for (function, item) in instance.exports(engine) {
+                if let ComponentItem::ComponentFunc(ty) = item.ty {
+                    exported.add(&component, Some(&instance_index), function, &ty);
+                }
+            }
+            exports.push(exported);
+        }
+        if !plain.functions.is_empty() {
+            exports.push(plain);
+        }
+        // Rust's programs for WASI 0.3 also export the `run` of 0.2, with a `main` that is not meant to be called.
+        let is_async_run = |export: &ExportedInterface| is_async_run(&export.name);
+        if exports.iter().any(is_async_run) {
+            exports.retain(|export| !is_run(&export.name) || is_async_run(export));
+        }
+
+        let imports = imports(engine, &component);
+        Self {
+            hash,
+            engine: kind,
+            component,
+            in_memory: None,
+            files: Unpacked::default(),
+            exports,
+            left_out,
+            imports,
+            http,
+            http_async,
+        }
+    }
+
+    /// Returns the functions that a caller, a queue or `cleave run` can start.
+    pub(crate) fn callable_functions(&self) -> impl Iterator<Item = &ExportedFunction> {
+        let functions = self.exports.iter().flat_map(|export| &export.functions);
+        functions.filter(|function| {
+            let interface = &function.path.interface;
+            function.call_obstacle.is_none() || is_run(interface) || is_consumer(interface)
+        })
+    }
+
+    /// Returns true if it can only be run as a program.
+    pub(crate) fn is_only_program(&self) -> bool {
+        !self.http && self.exports.iter().all(|export| is_run(&export.name))
+    }
+
+    /// Finds a function by its exact path, or else by its semver range.
+    pub fn find_function(&self, path: &FunctionPath) -> Option<&ExportedFunction> {
+        let (interface, function) = self.function_position(path)?;
+        self.exports.get(interface)?.functions.get(function)
+    }
+
+    /// Returns the type with which the component imports or exports a function, if it has that hash.
+    pub fn function_type(&self, path: &FunctionPath, hash: Option<TypeHash>) -> Option<FunctionType> {
+        let imports = self
+            .imports
+            .iter()
+            .filter(|import| import.name.is_compatible_with(&path.interface));
+        let mut imported = imports.flat_map(|import| &import.functions);
+        let imported = imported.find(|function| function.path.function == path.function);
+        let ty = imported
+            .map(|function| &function.ty)
+            .or_else(|| Some(&self.find_function(path)?.ty))?;
+        hash.is_none_or(|hash| hash == ty.hash()).then(|| ty.clone())
+    }
+
+    /// Returns the index of the function's interface, and the index of the function within it.
+    pub(super) fn function_position(&self, path: &FunctionPath) -> Option<(usize, usize)> {
+        let positions = || {
+            let exports = self.exports.iter().enumerate();
+            exports.flat_map(|(at, interface)| {
+                let functions = interface.functions.iter().enumerate();
+                functions.map(move |(position, function)| ((at, position), &function.path))
+            })
+        };
+        let exact = positions().find(|(_, exported)| exported.as_ref() == path);
+        let found = exact.or_else(|| {
+            positions().find(|(_, exported)| {
+                exported.function == path.function && exported.interface.is_compatible_with(&path.interface)
+            })
+        });
+        found.map(|(position, _)| position)
+    }
+}
+
+impl ExportedInterface {
+    /// Adds a function. `instance` is the export that contains it, or `None` for a plain function.
+    fn add(
+        &mut self,
+        component: &Component,
+        instance: Option<&ComponentExportIndex>,
+        name: &str,
+        ty: &ComponentFunc,
+    ) {
+        let Some(index) = component.get_export_index(instance, name) else {
+            return;
+        };
+        let is_program = is_run(&self.name);
+        let ty = if is_program { program::run_type() } else { crate::reflect::function_type(ty) };
+        let own_obstacle = is_program.then_some("the input of a program");
+        self.functions.push(ExportedFunction {
+            path: Arc::new(FunctionPath::new(self.name.clone(), name)),
+            hash: ty.hash(),
+            call_obstacle: own_obstacle.or_else(|| ty.remote_call_obstacle()),
+            ty,
+            index,
+        });
+    }
+}
+
+/// Returns the name by which an exported interface is called. One without a package gets [`OWN_PACKAGE`].
+pub(crate) fn served_name(export: &str) -> String {
+    if export.contains(':') {
+        export.to_owned()
+    } else {
+        format!("{OWN_PACKAGE}{export}")
+    }
+}
+
+fn imports(engine: &Engine, component: &Component) -> Vec<ImportedInterface> {
+    let ty = component.component_type();
+    let mut imports = Vec::new();
+    for (name, item) in ty.imports(engine) {
+        let ComponentItem::ComponentInstance(instance) = item.ty else {
+            continue;
+        };
+        let Ok(interface) = InterfaceName::parse(name) else {
+            continue;
+        };
+        let mut functions = Vec::new();
+        let mut resources = false;
+        for (function, item) in instance.exports(engine) {
+            match item.ty {
+                ComponentItem::ComponentFunc(ty) => {
+                    let ty = crate::reflect::function_type(&ty);
+                    let path = Arc::new(FunctionPath::new(interface.clone(), function));
+                    functions.push(ImportedFunction {
+                        path,
+                        hash: ty.hash(),
+                        ty,
+                    });
+                }
+                ComponentItem::Resource(_) => resources = true,
+                _ => {}
+            }
+        }
+        let mut types = functions.iter().map(|function| &function.ty);
+        let is_plain = !resources && types.all(|ty| ty.remote_call_obstacle().is_none());
+        let kind = if host::is_capability(name) {
+            ImportKind::Capability
+        } else if builtin::provider(name).is_some() {
+            if functions.is_empty() { ImportKind::Types } else { ImportKind::BuiltIn }
+        } else if functions.is_empty() && !resources {
+            ImportKind::Types
+        } else if !is_plain && host::unsupported::is_of_platform(name) {
+            ImportKind::Unsupported
+        } else {
+            ImportKind::Handler
+        };
+        imports.push(ImportedInterface {
+            name: interface,
+            kind,
+            functions,
+            resources,
+            alternative: host::unsupported::alternative(name),
+        });
+    }
+    imports
+}
+
+impl std::fmt::Debug for Artifact {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Artifact")
+            .field("hash", &self.hash)
+            .field("exports", &self.exports)
+            .field("in_memory", &self.in_memory)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,349 @@
+//! `Deployed`: one version of a handler, linked and callable, with its pool of instances.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
+
+use cleave_call::dispatch::Dispatcher;
+use cleave_call::faults::Faults;
+use cleave_call::policy::Shedding;
+use cleave_call::shutdown::Tasks;
+use cleave_call::telemetry::Recorder;
+use cleave_handler_sql::Pools;
+use cleave_protocol::control::InstanceMetrics;
+use cleave_protocol::{FunctionPath, HandlerName};
+use rustc_hash::FxHashMap;
+use tokio::sync::Notify;
+use wasmtime::component::{InstancePre, Linker};
+use wasmtime_wasi_http::p2::bindings::ProxyIndices;
+
+use super::artifact::{Artifact, ExportedFunction};
+use super::canary::Role;
+use super::engine::{EngineKind, Executor};
+use super::grants::HandlerPolicy;
+use super::host::Denials;
+use super::host::filesystem::FolderSource;
+use super::imports;
+use super::instance_stats::InstanceStats;
+use super::kill_switch::KillSwitch;
+use super::markers::{Marker, Markers};
+use super::pool::InstancePool;
+use super::scheduling::{LoadScore, Turns};
+use super::settings::SettingsSource;
+use super::shared::{self, HttpExport, InstanceSpec, SharedPool};
+use super::store_state::StoreState;
+
+/// A linked version of a handler.
+pub(super) struct Deployed {
+    pub(super) name: HandlerName,
+    pub(super) artifact: Arc<Artifact>,
+    pub(super) role: Role,
+    pub(super) policy: Arc<HandlerPolicy>,
+    /// What the handler was denied.
+    pub(super) denials: Arc<Denials>,
+    pub(super) settings: Arc<SettingsSource>,
+    pub(super) folders: Arc<FolderSource>,
+    pub(super) pre: InstancePre<StoreState>,
+    pub(super) proxy: Option<ProxyIndices>,
+    pub(super) pool: InstancePool,
+    /// The score of recent long or failed calls.
+    pub(super) load_score: Arc<LoadScore>,
+    pub(super) turns: Turns,
+    /// Grows when the first call of an instance begins, and again when it ends.
+    pub(super) first_calls: AtomicU64,
+    /// The pool of shared instances, used instead of `pool` if the component has async functions.
+    pub(super) shared: Option<SharedPool>,
+    pub(super) executor: Arc<Executor>,
+    pub(super) router: Dispatcher,
+    pub(super) recorder: Arc<Recorder>,
+    /// The injected faults of this node.
+    pub(super) faults: Arc<Faults>,
+    pub(super) kill_switch: Arc<KillSwitch>,
+    pub(super) tasks: Tasks,
+    markers: Arc<Markers>,
+    /// True if the application starts with the first call of an instance, which is then a cold start.
+    pub(super) starts_late: bool,
+    /// True if requests get the headers of Spin.
+    pub(super) is_for_spin: bool,
+    /// True if an instance has answered more than one HTTP request.
+    is_reused: AtomicBool,
+    functions: FxHashMap<Arc<FunctionPath>, ExportedEntry>,
+    /// True if another version has replaced this one or the handler was undeployed.
+    is_replaced: AtomicBool,
+}
+
+/// The name, policy and counters of a handler, for its guests and their errors.
+#[derive(Clone, Copy)]
+pub(super) struct HandlerContext<'d> {
+    pub(super) handler: &'d HandlerName,
+    pub(super) policy: &'d Arc<HandlerPolicy>,
+    /// What the handler was denied. Each is logged once.
+    pub(super) denials: &'d Arc<Denials>,
+    /// The counters of the handler's instances.
+    pub(super) stats: &'d Arc<InstanceStats>,
+    pub(super) kill_switch: &'d Arc<KillSwitch>,
+    pub(super) tasks: &'d Tasks,
+}
+
+/// The position of an exported function in its artifact.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct FunctionIndex {
+    interface: usize,
+    function: usize,
+}
+
+/// The shared dependencies for linking a version.
+pub(super) struct LinkContext<'r> {
+    pub(super) base: &'r Linker<StoreState>,
+    pub(super) executor: &'r Arc<Executor>,
+    pub(super) router: &'r Dispatcher,
+    pub(super) recorder: &'r Arc<Recorder>,
+    pub(super) tasks: &'r Tasks,
+    pub(super) prewarm_needed: &'r Arc<Notify>,
+    pub(super) markers: &'r Arc<Markers>,
+    pub(super) faults: &'r Arc<Faults>,
+    pub(super) shedding: &'r Arc<Shedding>,
+    pub(super) pools: &'r Arc<Pools>,
+    /// The directory of compiled code.
+    pub(super) code: &'r Path,
+}
+
+impl LinkContext<'_> {
+    fn instance_spec(
+        &self,
+        handler_context: HandlerContext<'_>,
+        settings: &Arc<SettingsSource>,
+        folders: &Arc<FolderSource>,
+        pre: &InstancePre<StoreState>,
+        artifact: &Artifact,
+    ) -> wasmtime::Result<InstanceSpec> {
+        Ok(InstanceSpec {
+            handler: handler_context.handler.clone(),
+            policy: Arc::clone(handler_context.policy),
+            denials: Arc::clone(handler_context.denials),
+            stats: Arc::clone(handler_context.stats),
+            kill_switch: Arc::clone(handler_context.kill_switch),
+            settings: Arc::clone(settings),
+            folders: Arc::clone(folders),
+            pre: pre.clone(),
+            http: HttpExport::find(artifact, pre)?,
+            is_only_program: artifact.is_only_program(),
+            executor: Arc::clone(self.executor),
+            router: Arc::clone(self.router),
+            recorder: Arc::clone(self.recorder),
+            tasks: self.tasks.clone(),
+            prewarm_needed: Arc::clone(self.prewarm_needed),
+        })
+    }
+}
+
+/// The index and the span name of an exported function.
+struct ExportedEntry {
+    index: FunctionIndex,
+    /// The name of its spans, formatted once for all calls.
+    name: Arc<str>,
+}
+
+impl Deployed {
+    pub(super) fn context(&self) -> HandlerContext<'_> {
+        HandlerContext {
+            handler: &self.name,
+            policy: &self.policy,
+            denials: &self.denials,
+            stats: self.stats(),
+            kill_switch: &self.kill_switch,
+            tasks: &self.tasks,
+        }
+    }
+
+    /// Links an artifact. The engine provides the capabilities; the router serves all other imports.
+    pub(super) fn link(
+        link_context: &LinkContext<'_>,
+        name: HandlerName,
+        artifact: Arc<Artifact>,
+        policy: HandlerPolicy,
+        stats: Arc<InstanceStats>,
+    ) -> wasmtime::Result<Self> {
+        let router = link_context.router;
+        let tasks = link_context.tasks;
+        let shedding = link_context.shedding;
+        let mut linker = crate::host::linker_for(link_context.base, &artifact)?;
+        match artifact.engine {
+            EngineKind::Sync => imports::define(&mut linker, &artifact, &name, router)?,
+            EngineKind::Concurrent => shared::define(&mut linker, &artifact, &name, router, tasks)?,
+        }
+        let pre = linker.instantiate_pre(&artifact.component)?;
+        let is_shared = artifact.engine == EngineKind::Concurrent;
+        let has_proxy = artifact.http && !is_shared;
+        let proxy = has_proxy.then(|| ProxyIndices::new(&pre)).transpose()?;
+        let starts_late = link_context.markers.has(&artifact.hash, Marker::LateStart);
+        let pool = InstancePool::new(
+            name.clone(),
+            policy.limits,
+            starts_late,
+            Arc::clone(&stats),
+            Arc::clone(link_context.prewarm_needed),
+            shedding,
+        );
+        if link_context.markers.has(&artifact.hash, Marker::SingleUse) {
+            pool.set_single_use();
+        }
+        let settings = SettingsSource::new(
+            &name,
+            &policy.grants,
+            link_context.router,
+            link_context.recorder.secrets(),
+            link_context.pools,
+        );
+        let policy = Arc::new(policy);
+        let denials = Arc::default();
+        let folders = FolderSource::new(&name, &artifact, &policy, link_context.code);
+        let kill_switch = Arc::new(KillSwitch::new(link_context.tasks));
+        let handler_context = HandlerContext {
+            handler: &name,
+            policy: &policy,
+            denials: &denials,
+            stats: &stats,
+            kill_switch: &kill_switch,
+            tasks: link_context.tasks,
+        };
+        let shared = if is_shared {
+            let spec = link_context.instance_spec(handler_context, &settings, &folders, &pre, &artifact)?;
+            Some(SharedPool::new(spec, Arc::clone(&stats), shedding))
+        } else {
+            None
+        };
+        Ok(Self {
+            turns: Turns::new(&name, policy.limits, shedding),
+            name,
+            functions: index_functions(&artifact),
+            is_for_spin: link_context.markers.has(&artifact.hash, Marker::SpinHeaders),
+            artifact,
+            role: Role::stable(),
+            policy,
+            denials,
+            settings,
+            folders,
+            pre,
+            proxy,
+            pool,
+            load_score: Arc::default(),
+            first_calls: AtomicU64::new(0),
+            shared,
+            executor: Arc::clone(link_context.executor),
+            router: Arc::clone(link_context.router),
+            recorder: Arc::clone(link_context.recorder),
+            faults: Arc::clone(link_context.faults),
+            kill_switch,
+            tasks: link_context.tasks.clone(),
+            markers: Arc::clone(link_context.markers),
+            starts_late,
+            is_reused: AtomicBool::new(false),
+            is_replaced: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns the counters of the handler's instances, which the next version continues.
+    pub(super) fn stats(&self) -> &Arc<InstanceStats> {
+        self.shared
+            .as_ref()
+            .map_or_else(|| self.pool.stats(), SharedPool::stats)
+    }
+
+    pub(super) fn instance_stats(&self) -> InstanceMetrics {
+        self.shared
+            .as_ref()
+            .map_or_else(|| self.pool.instance_stats(), SharedPool::instance_stats)
+    }
+
+    /// Drops idle instances and updates the number of instances to prewarm.
+    pub(super) fn maintain(&self, now: Instant) {
+        if let Some(shared) = &self.shared {
+            shared.update_demand();
+            shared.drop_idle(now);
+        } else {
+            self.pool.update_demand();
+            self.pool.drop_idle(now);
+        }
+    }
+
+    /// Returns the index of a function, by its exact path or else by its semver range.
+    pub(super) fn function_index(&self, path: &FunctionPath) -> Option<FunctionIndex> {
+        if let Some(entry) = self.functions.get(path) {
+            return Some(entry.index);
+        }
+        let (interface, function) = self.artifact.function_position(path)?;
+        Some(FunctionIndex { interface, function })
+    }
+
+    /// Returns the function with an index of this version.
+    pub(super) fn function(&self, index: FunctionIndex) -> Option<&ExportedFunction> {
+        let interface = self.artifact.exports.get(index.interface)?;
+        interface.functions.get(index.function)
+    }
+
+    /// Returns true if an instance has answered more than one HTTP request.
+    pub(super) fn is_reused(&self) -> bool {
+        self.is_reused.load(Ordering::Relaxed)
+    }
+
+    /// Records that an instance answered a further HTTP request after its first.
+    pub(super) fn record_reuse(&self) {
+        // Storing an unchanged value would still invalidate the cache line on other cores.
+        if !self.is_reused() {
+            self.is_reused.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Records that an instance could not answer its second request. If no instance has ever answered two, each request
+    /// gets its own instance from now on.
+    pub(super) fn record_single_use(&self) {
+        // Python is known to be reusable, and would have to start for each request.
+        if self.is_reused() || self.starts_late || self.pool.is_single_use() {
+            return;
+        }
+        let name = &self.name;
+        tracing::info!(handler = %name, "an instance of `{name}` can answer only one request; using a new one for each");
+        self.markers.set(&self.artifact.hash, Marker::SingleUse);
+        self.pool.set_single_use();
+    }
+
+    /// Marks this version as replaced. Active calls finish.
+    pub(super) fn set_replaced(&self) {
+        self.is_replaced.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Ordering::Acquire)
+    }
+
+    /// Ends all instances and fails their calls, as a crash of the process would.
+    pub(super) fn kill(&self) {
+        self.kill_switch.kill();
+        self.executor.wake_waiting_guests();
+    }
+
+    /// Returns the span name of a function.
+    pub(super) fn span_name_for(&self, path: &FunctionPath) -> Arc<str> {
+        match self.functions.get(path) {
+            Some(entry) => Arc::clone(&entry.name),
+            None => path.to_string().into(),
+        }
+    }
+}
+
+/// Returns the exported functions of an artifact by their paths.
+fn index_functions(artifact: &Artifact) -> FxHashMap<Arc<FunctionPath>, ExportedEntry> {
+    let mut functions = FxHashMap::default();
+    for (interface, exported) in artifact.exports.iter().enumerate() {
+        for (function, export) in exported.functions.iter().enumerate() {
+            let entry = ExportedEntry {
+                index: FunctionIndex { interface, function },
+                name: export.path.to_string().into(),
+            };
+            functions.insert(Arc::clone(&export.path), entry);
+        }
+    }
+    functions
+}

@@ -1,0 +1,182 @@
+//! The wasmtime engines with their settings, and the threads that end guests at their deadlines.
+//!
+//! The *sync* engine runs components without async functions. Their host functions can still wait, on a fiber. The
+//! *concurrent* engine runs components with async functions (WASI 0.3). It is created for the first such component,
+//! because concurrency support is expensive: in a measurement an empty call took 1,109 ns instead of 295 ns.
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+pub use cleave_protocol::api::handlers::Engine as EngineKind;
+use wasmtime::component::Component;
+use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, WasmBacktraceDetails};
+
+use super::deadlines::{DeadlineTimer, Deadlines};
+use super::scheduling::{CpuPermit, CpuPermits, wait_for_first};
+pub use super::ticker::TICK;
+use super::ticker::{RunningGuest, Ticker};
+
+/// The maximum number of component instances in the pooling allocator. Further calls fail with `Overloaded`.
+pub const INSTANCES_MAX: u32 = 1_000;
+/// The same limit for the concurrent engine, whose instances each serve many calls at a time.
+pub const CONCURRENT_INSTANCES_MAX: u32 = 250;
+/// The number of fibers of the concurrent engine. Each call that waits in a sync-lowered import uses one.
+const CONCURRENT_STACKS_MAX: u32 = 4 * CONCURRENT_INSTANCES_MAX;
+/// The maximum memory limit of a handler, in bytes.
+pub const MEMORY_BYTES_MAX: u64 = 512 << 20;
+/// The maximum number of elements in one table. It is also the maximum limit for all tables of an instance.
+pub const TABLE_ELEMENTS_MAX: u32 = 400_000;
+/// The stack size of a guest in bytes. The engine has one size for all guests.
+pub const STACK_BYTES: usize = 512 << 10;
+/// The address space in bytes that the trial reservation requests. Small containers refuse it.
+const RESERVATION_PROBE_BYTES: usize = 1 << 42;
+
+/// An engine with its ticker.
+#[derive(Debug)]
+pub struct Executor {
+    kind: EngineKind,
+    engine: Engine,
+    pub(super) cpu_permits: Arc<CpuPermits>,
+    ticker: Ticker,
+    deadlines: Arc<Deadlines>,
+    deadline_thread: Option<JoinHandle<()>>,
+}
+
+impl Executor {
+    /// Creates an engine, with the pooling allocator if there is enough address space.
+    pub fn new(kind: EngineKind) -> wasmtime::Result<Self> {
+        let engine = if has_enough_address_space() {
+            Engine::new(&engine_config(kind, true)).or_else(|_| Engine::new(&engine_config(kind, false)))?
+        } else {
+            Engine::new(&engine_config(kind, false))?
+        };
+        let ticker = Ticker::start(&engine).map_err(wasmtime::Error::new)?;
+        let deadlines = Arc::<Deadlines>::default();
+        let interrupted = engine.clone();
+        // A guest that runs at its deadline need not wait for the next tick.
+        let thread = deadlines.start_thread(move || interrupted.increment_epoch());
+        Ok(Self {
+            kind,
+            engine,
+            cpu_permits: Arc::default(),
+            ticker,
+            deadline_thread: Some(thread.map_err(wasmtime::Error::new)?),
+            deadlines,
+        })
+    }
+
+    /// Returns the kind of the engine.
+    pub fn kind(&self) -> EngineKind {
+        self.kind
+    }
+
+    /// Returns the wasmtime engine.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    /// Compiles a component for this engine. Blocks.
+    #[expect(unsafe_code, reason = "compiled code is loaded and will be run")]
+    pub(super) fn compile(&self, wasm: &[u8]) -> wasmtime::Result<Component> {
+        // An engine keeps the buffers of its compiler for as long as it exists, so another one compiles.
+        let code = Engine::new(&engine_config(self.kind, false))?.precompile_component(wasm)?;
+        // SAFETY: wasmtime has just created these bytes.
+        unsafe { Component::deserialize(&self.engine, code) }
+    }
+
+    /// Registers a running guest until the returned guard is dropped, which must happen when it waits or ends.
+    pub fn enter_guest(&self) -> RunningGuest<'_> {
+        self.ticker.enter_guest()
+    }
+
+    /// Creates a timer for a guest that waits.
+    pub(super) fn deadline_timer(&self, moment: Instant) -> DeadlineTimer<'_> {
+        self.deadlines.timer_at(moment)
+    }
+
+    /// Wakes all guests that wait, so that they notice a killed handler.
+    pub(super) fn wake_waiting_guests(&self) {
+        self.deadlines.wake_all();
+    }
+
+    /// Waits for a CPU permit before a call starts. Returns false if the deadline passes first.
+    pub(super) async fn acquire_permit(&self, cpu_permit: &CpuPermit, deadline: Instant) -> bool {
+        let mut timer = self.deadline_timer(deadline);
+        tokio::select! {
+            biased;
+            () = wait_for_first(cpu_permit, &self.cpu_permits) => true,
+            () = timer.expired() => false,
+        }
+    }
+}
+
+impl Drop for Executor {
+    fn drop(&mut self) {
+        self.deadlines.stop_thread();
+        if let Some(thread) = self.deadline_thread.take() {
+            let _ = thread.join();
+        }
+    }
+}
+
+fn engine_config(kind: EngineKind, pooling: bool) -> Config {
+    let mut config = Config::new();
+    let concurrent = kind == EngineKind::Concurrent;
+    config
+        .concurrency_support(concurrent)
+        .wasm_component_model_async(concurrent)
+        .epoch_interruption(true)
+        .wasm_backtrace_details(WasmBacktraceDetails::Disable)
+        .wasm_backtrace_max_frames(NonZeroUsize::new(16))
+        .max_wasm_stack(STACK_BYTES)
+        .async_stack_size(2 << 20);
+    if pooling {
+        let mut pool = PoolingAllocationConfig::new();
+        let (instances, stacks) = match kind {
+            EngineKind::Sync => (INSTANCES_MAX, INSTANCES_MAX),
+            EngineKind::Concurrent => (CONCURRENT_INSTANCES_MAX, CONCURRENT_STACKS_MAX),
+        };
+        pool.total_component_instances(instances)
+            .total_core_instances(4 * instances)
+            .total_memories(2 * instances)
+            .total_tables(2 * instances)
+            .total_gc_heaps(instances)
+            .total_stacks(stacks)
+            .max_memory_size(MEMORY_BYTES_MAX as usize)
+            .table_elements(TABLE_ELEMENTS_MAX as usize)
+            .max_core_instances_per_component(200)
+            .max_memories_per_component(32)
+            .max_tables_per_component(64)
+            .max_tables_per_module(4)
+            .max_memories_per_module(4)
+            .max_component_instance_size(10 << 20)
+            .max_core_instance_size(10 << 20)
+            .linear_memory_keep_resident(1 << 20)
+            .table_keep_resident(64 << 10)
+            .async_stack_keep_resident(64 << 10)
+            .max_unused_warm_slots(64)
+            .pagemap_scan(wasmtime::Enabled::Auto);
+        config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool));
+    }
+    config
+}
+
+/// Returns true if the process can reserve the pool's address space (not with `ulimit -v` or in small containers).
+#[expect(unsafe_code, reason = "a trial reservation, released at once")]
+fn has_enough_address_space() -> bool {
+    let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
+    // SAFETY: a fresh anonymous mapping without access rights, which nothing else refers to.
+    unsafe {
+        let at = libc::mmap(
+            std::ptr::null_mut(),
+            RESERVATION_PROBE_BYTES,
+            libc::PROT_NONE,
+            flags,
+            -1,
+            0,
+        );
+        at != libc::MAP_FAILED && libc::munmap(at, RESERVATION_PROBE_BYTES) == 0
+    }
+}

@@ -1,0 +1,251 @@
+//! Error messages for calls that failed in an instance. Each names the handler, the reason and the remedy.
+//!
+//! This is the only place that converts wasmtime's errors to a `CallError`. A trap is explained by the most specific
+//! known cause of this call: an exceeded limit, the exception of the guest's language, its last logged error, or else
+//! the trap's name. The detail contains the guest's stack, but nothing of the host.
+
+use std::time::Instant;
+
+use cleave_call::telemetry::redact_error;
+use cleave_protocol::http_call::HEADERS_MAX;
+use cleave_protocol::{CallError, ErrorCode, HandlerName};
+use wasmtime::{PoolConcurrencyLimitError, Trap};
+use wasmtime_wasi::I32Exit;
+
+use super::codec::TypeMismatch;
+use super::deployed::HandlerContext;
+use super::engine::STACK_BYTES;
+use super::guest_exception::GuestException;
+use super::host::filesystem::FolderTaken;
+use super::imports::FailedCall;
+use super::instance_stats::TerminationReason;
+use super::memory_limiter::DeniedGrowth;
+use super::store_state::StoreState;
+
+/// wasmtime's message if one host call transfers more than its fuel allows. The error's type is not public.
+const FUEL_EXHAUSTED: &str = "fuel allocated for hostcalls has been exhausted";
+
+/// Returns the error for a failed call, and logs it. `what` names the function or the request.
+pub(super) fn call_error(
+    context: HandlerContext<'_>,
+    what: &str,
+    guest: &mut StoreState,
+    error: &wasmtime::Error,
+) -> CallError {
+    let error = explain_call_error(context, what, guest, error);
+    let error = redact_error(guest.settings.secrets(), error);
+    guest.record_log("error", &error.message);
+    error
+}
+
+fn explain_call_error(
+    context: HandlerContext<'_>,
+    what: &str,
+    guest: &mut StoreState,
+    error: &wasmtime::Error,
+) -> CallError {
+    let handler = context.handler;
+    if let Some(mismatch) = error.downcast_ref::<TypeMismatch>() {
+        guest.call.termination_reason = Some(TerminationReason::TypeMismatch);
+        return CallError::new(ErrorCode::Invalid, format!("`{what}`: {mismatch}"));
+    }
+    if let Some(failed) = error.downcast_ref::<FailedCall>() {
+        return callee_error(handler, what, guest, failed);
+    }
+    if error.is::<FolderTaken>() {
+        // A repetition would take the folder back.
+        guest.call.has_called = true;
+        return CallError::new(
+            ErrorCode::Unreachable,
+            format!("`{handler}` did not finish `{what}`: {error}"),
+        );
+    }
+    let trap = error.downcast_ref::<Trap>();
+    if trap == Some(&Trap::Interrupt) {
+        return interrupted(context, what);
+    }
+    let cause = match trap {
+        Some(trap) => trap.to_string(),
+        None => error.root_cause().to_string(),
+    };
+    let (reason, detail) = match exceeded_limit(context, guest, error) {
+        Some(exceeded) => (format!("{exceeded} ({cause})"), describe(error)),
+        None => explain_abort(guest, error).unwrap_or_else(|| (cause, describe(error))),
+    };
+    CallError::new(
+        ErrorCode::Trapped,
+        format!("`{handler}` trapped in `{what}`: {reason}"),
+    )
+    .with_detail(detail)
+}
+
+/// Returns reason and detail if the guest itself gave up. It then has printed or logged the reason.
+fn explain_abort(guest: &mut StoreState, error: &wasmtime::Error) -> Option<(String, String)> {
+    let is_abort = error.downcast_ref::<Trap>() == Some(&Trap::UnreachableCodeReached)
+        || error.downcast_ref::<I32Exit>().is_some();
+    if !is_abort {
+        return None;
+    }
+    let exception = GuestException::find(guest.call.error_lines.make_contiguous());
+    match (exception, &guest.call.last_error) {
+        (Some(exception), _) if !exception.stack.is_empty() => Some((
+            exception.message,
+            format!("{}\n\n{}", exception.stack, describe(error)),
+        )),
+        (_, Some(logged)) => Some((logged.clone(), describe(error))),
+        (exception, None) => Some((exception?.message, describe(error))),
+    }
+}
+
+/// Describes an error with the guest's backtrace.
+fn describe(error: &wasmtime::Error) -> String {
+    // Not `{:?}`, which would include the host's backtrace if RUST_BACKTRACE is set.
+    format!("{error:#}")
+}
+
+/// Returns the error for a guest that trapped because one of its own calls failed and its type could not report that.
+/// The other handler may have repeated a secret that it got as an argument.
+pub(super) fn callee_error(
+    handler: &HandlerName,
+    what: &str,
+    guest: &mut StoreState,
+    failed: &FailedCall,
+) -> CallError {
+    let failed = failed.to_string();
+    let failed = guest.settings.redact(&failed);
+    if Instant::now() >= guest.call.current_deadline() {
+        return CallError::new(
+            ErrorCode::Deadline,
+            format!("`{handler}` did not finish `{what}` by its deadline: {failed}"),
+        );
+    }
+    guest.call.termination_reason = Some(TerminationReason::CalleeFailed);
+    CallError::new(
+        ErrorCode::Trapped,
+        // The first cause of a chain of failed calls is at the end, which is kept if the message is shortened.
+        format!("`{handler}` trapped in `{what}` (no case `call-failed` to report the error): {failed}"),
+    )
+}
+
+/// Returns the error for a guest that called an async function that Cleave does not have, and logs it.
+pub(super) fn unsupported_call(what: &str, guest: &StoreState, reason: &str) -> CallError {
+    let message = format!("`{}` trapped in `{what}`: {reason}", guest.handler);
+    guest.record_log("error", &message);
+    CallError::new(ErrorCode::Trapped, message)
+}
+
+/// Describes the limit that a guest exceeded, with the setting that raises it.
+fn exceeded_limit(
+    context: HandlerContext<'_>,
+    guest: &mut StoreState,
+    error: &wasmtime::Error,
+) -> Option<String> {
+    let handler = context.handler;
+    let limits = &context.policy.limits;
+    match guest.limiter.take_denied_growth() {
+        Some(DeniedGrowth::Memory(bytes)) => {
+            return Some(format!(
+                "it requested {bytes} bytes of memory, the limit is {}; raise `memory` in [handler.{handler}]",
+                limits.memory_bytes_max
+            ));
+        }
+        Some(DeniedGrowth::Tables(elements)) => {
+            return Some(format!(
+                "it requested {elements} elements in tables, the limit is {}; raise `tables` in [handler.{handler}]",
+                limits.table_elements_max
+            ));
+        }
+        None => {}
+    }
+    if error.downcast_ref::<Trap>() == Some(&Trap::StackOverflow) {
+        return Some(format!(
+            "it used up its stack of {} KiB, which is the same for every handler; recurse less deeply",
+            STACK_BYTES >> 10
+        ));
+    }
+    let is_fuel = error
+        .chain()
+        .any(|cause| cause.to_string().contains(FUEL_EXHAUSTED));
+    is_fuel.then(|| {
+        format!(
+            "it passed more than {} bytes to the host at once; raise `host_call_bytes` in [handler.{handler}]",
+            limits.host_call_bytes_max
+        )
+    })
+}
+
+/// Returns the error for an instance that could not be created.
+pub(super) fn start_error(
+    context: HandlerContext<'_>,
+    guest: &mut StoreState,
+    error: &wasmtime::Error,
+) -> CallError {
+    let handler = context.handler;
+    guest.end_call();
+    if error.downcast_ref::<Trap>() == Some(&Trap::Interrupt) {
+        return interrupted(context, "its start");
+    }
+    if let Some(exceeded) = exceeded_limit(context, guest, error) {
+        return CallError::new(
+            ErrorCode::Trapped,
+            format!("`{handler}` could not start: {exceeded}"),
+        );
+    }
+    if error.downcast_ref::<PoolConcurrencyLimitError>().is_some() {
+        return CallError::new(
+            ErrorCode::Overloaded,
+            format!(
+                "this node has no capacity for another instance of `{handler}`: {error}; send less, or place it apart"
+            ),
+        );
+    }
+    let (reason, detail) =
+        explain_abort(guest, error).unwrap_or_else(|| (error.root_cause().to_string(), describe(error)));
+    let error = CallError::new(
+        ErrorCode::Trapped,
+        format!("`{handler}` could not start: {reason}"),
+    );
+    redact_error(guest.settings.secrets(), error.with_detail(detail))
+}
+
+/// Returns the error for a call that was interrupted: its handler was killed, or the call did not end by its deadline.
+pub(super) fn interrupted(context: HandlerContext<'_>, what: &str) -> CallError {
+    let handler = context.handler;
+    if context.kill_switch.is_killed() {
+        return CallError::new(
+            ErrorCode::Unreachable,
+            format!("`{handler}` was killed during `{what}`"),
+        );
+    }
+    CallError::new(
+        ErrorCode::Deadline,
+        format!("`{handler}` did not finish `{what}` by its deadline"),
+    )
+}
+
+/// Returns the error for an HTTP request to a handler that does not serve HTTP.
+pub(super) fn no_http(handler: &HandlerName) -> CallError {
+    CallError::new(
+        ErrorCode::NotFound,
+        format!(
+            "`{handler}` does not answer HTTP: it exports neither `wasi:http/incoming-handler@0.2` nor \
+             `wasi:http/handler@0.3`"
+        ),
+    )
+}
+
+/// Returns the error for a response with too many headers.
+pub(super) fn too_many_headers(handler: &HandlerName, what: &str) -> CallError {
+    CallError::new(
+        ErrorCode::Trapped,
+        format!("`{handler}` answered `{what}` with more than {HEADERS_MAX} headers; set fewer"),
+    )
+}
+
+/// Returns the error for a guest that was stopped because nobody reads its response any more.
+pub(super) fn response_abandoned(handler: &HandlerName, what: &str) -> CallError {
+    CallError::new(
+        ErrorCode::Cancelled,
+        format!("the caller stopped reading the response of `{handler}` to `{what}`"),
+    )
+}

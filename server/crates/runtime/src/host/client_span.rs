@@ -1,0 +1,120 @@
+//! `ClientSpan`: the span of an outgoing HTTP request, and the header that continues its trace.
+//!
+//! The span ends with the head of the response, because a guest may not read the body. Its URL has no query, which can
+//! contain secrets.
+
+use std::sync::Arc;
+
+use cleave_call::telemetry::{OpenSpan, Recorder, fields, http_status};
+use cleave_protocol::span::{Attribute, Value};
+use cleave_protocol::{ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext};
+use http::{HeaderMap, HeaderValue, Request, StatusCode, Uri};
+use wasmtime_wasi_http::Error;
+
+use super::outgoing_http::{RequestError, is_https, port};
+
+const TRACEPARENT: &str = "traceparent";
+
+/// The span of a request, or `None` if its trace is not sampled.
+#[derive(Debug)]
+pub(super) struct ClientSpan(Option<OpenSpan>);
+
+impl ClientSpan {
+    /// Opens the span of a request of `call`, and adds the trace context to the request.
+    pub(super) fn begin<B>(
+        recorder: &Arc<Recorder>,
+        call: &TraceContext,
+        handler: &HandlerName,
+        request: &mut Request<B>,
+    ) -> Self {
+        let name = span_name(request.method().as_str(), request.uri());
+        let mut span = OpenSpan::begin(recorder, call, SpanKind::Client, handler, &name.into());
+        if let Some(span) = &mut span {
+            let record = span.span_mut();
+            record.attributes.extend(attributes(request));
+            // Stays if the guest drops the request before the response arrives.
+            record.status = SpanStatus::Failed {
+                code: ErrorCode::Cancelled,
+                message: "the handler did not wait for the response".to_owned(),
+            };
+        }
+        let context = span.as_ref().map_or(*call, OpenSpan::context);
+        continue_trace(request.headers_mut(), context);
+        Self(span)
+    }
+
+    /// Ends the span with the status of the response, or with the reason why there is none.
+    pub(super) fn end(self, outcome: Result<StatusCode, &RequestError>) {
+        let Some(mut span) = self.0 else { return };
+        let record = span.span_mut();
+        record.status = match outcome {
+            Ok(status) => {
+                let number = Value::Int(status.as_u16().into());
+                record
+                    .attributes
+                    .push((fields::HTTP_RESPONSE_STATUS_CODE.into(), number));
+                http_status::of_server(status.as_u16())
+            }
+            Err(error) => SpanStatus::Failed {
+                code: error_code(&error.error),
+                message: error.to_string(),
+            },
+        };
+    }
+}
+
+/// Sets the `traceparent` header. A guest that has its own trace keeps it; one that only forwards the header of its
+/// caller does not.
+pub(super) fn continue_trace(headers: &mut HeaderMap, context: TraceContext) {
+    let sent = headers
+        .get(TRACEPARENT)
+        .and_then(|header| header.to_str().ok())
+        .and_then(TraceContext::from_header);
+    if sent.is_some_and(|sent| sent.trace_id != context.trace_id) {
+        return;
+    }
+    if let Ok(header) = HeaderValue::from_str(&context.to_header()) {
+        headers.insert(TRACEPARENT, header);
+    }
+}
+
+/// Returns the name of a span: `GET example.com/orders`.
+fn span_name(method: &str, uri: &Uri) -> String {
+    format!("{method} {}{}", host_and_port(uri), uri.path())
+}
+
+/// Returns host and port without user name and password.
+fn host_and_port(uri: &Uri) -> &str {
+    let authority = uri.authority().map_or("", |authority| authority.as_str());
+    authority.rsplit_once('@').map_or(authority, |(_, host)| host)
+}
+
+fn attributes<B>(request: &Request<B>) -> [Attribute; 4] {
+    let uri = request.uri();
+    let text = |text: &str| Value::Text(text.into());
+    let scheme = if is_https(uri) { "https" } else { "http" };
+    let url = format!("{scheme}://{}{}", host_and_port(uri), uri.path());
+    [
+        (
+            fields::HTTP_REQUEST_METHOD.into(),
+            text(request.method().as_str()),
+        ),
+        (fields::URL_FULL.into(), text(&url)),
+        (
+            fields::SERVER_ADDRESS.into(),
+            text(uri.host().unwrap_or_default()),
+        ),
+        (fields::SERVER_PORT.into(), Value::Int(port(uri).into())),
+    ]
+}
+
+fn error_code(error: &Error) -> ErrorCode {
+    match error {
+        Error::ConnectionTimeout | Error::ConnectionReadTimeout | Error::HttpResponseTimeout => {
+            ErrorCode::Deadline
+        }
+        Error::HttpRequestBodySize(_) | Error::HttpRequestUriInvalid => ErrorCode::Invalid,
+        Error::DestinationIpProhibited => ErrorCode::Rejected,
+        _ => ErrorCode::Unreachable,
+    }
+}

@@ -1,0 +1,546 @@
+//! The WASM runtime: a `Dispatch` implementation that runs calls in instances of this node's handlers.
+//!
+//! Invariants:
+//! - Each call gets exactly one reply by its deadline.
+//! - A trap, an endless loop or an exceeded limit ends only that call and affects no other store.
+//! - A store serves one handler. It serves one call at a time, unless it is shared. It is dropped after a trap.
+//! - A deployment replaces a version atomically. Active calls finish on the old version.
+//! - Guests reach queues, state, objects and settings only through calls, so they work the same on every node.
+//! - No other crate uses wasmtime.
+//!
+//! Not here: routing between nodes (`cleave-router`), and the choice of files to deploy (`cleave-node`).
+
+mod arguments;
+pub mod artifact;
+pub mod cache;
+mod canary;
+pub mod catalog;
+mod code_cleanup;
+mod codec;
+pub mod comments;
+pub mod compile_queue;
+mod component_store;
+pub mod componentize;
+mod deadlines;
+mod deployed;
+pub mod describe;
+pub mod engine;
+mod failure;
+mod fault_injection;
+pub mod files;
+pub mod grants;
+mod guest_body;
+mod guest_exception;
+mod guest_response;
+pub mod host;
+mod imports;
+mod incoming_http;
+pub mod inspect;
+mod instance;
+mod instance_stats;
+mod invocation;
+mod kill_switch;
+mod line_recorder;
+pub mod load_component;
+mod maintenance;
+mod markers;
+mod memory_limiter;
+pub mod message_consumer;
+mod outgoing_time;
+mod pool;
+mod prewarm;
+mod program;
+mod reflect;
+mod request_body;
+mod scheduling;
+mod serve;
+mod settings;
+mod shared;
+mod spin_headers;
+mod start_gate;
+mod store_state;
+mod ticker;
+mod trial_start;
+mod wait_queue;
+
+use std::collections::HashSet;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, SystemTime};
+
+use arc_swap::ArcSwap;
+use cleave_call::clock::Clock;
+use cleave_call::dispatch::Dispatcher;
+use cleave_call::faults::Faults;
+use cleave_call::policy::Shedding;
+use cleave_call::shutdown::Tasks;
+use cleave_call::telemetry::Recorder;
+use cleave_call::wit_type::FunctionType;
+use cleave_protocol::control::{InstanceMetrics, InstancePolicy};
+use cleave_protocol::{FunctionPath, HandlerName, TypeHash};
+use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
+use tokio::sync::Notify;
+use wasmtime::component::Linker;
+
+use artifact::Artifact;
+use cache::CodeCache;
+#[cfg(fuzzing)]
+pub use codec::check_input;
+pub use compile_queue::release_memory;
+use component_store::ComponentStore;
+use deployed::{Deployed, LinkContext};
+use engine::{EngineKind, Executor};
+use files::Sections;
+use files::unpacked::{Unpacked, is_unpacked};
+pub use grants::HandlerPolicy;
+use instance_stats::InstanceStats;
+pub use instance_stats::next_cold_start;
+use markers::{Marker, Markers};
+use store_state::StoreState;
+
+/// An error that prevents this node from serving a handler.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The engine cannot be created on this machine.
+    #[error("cannot start the WASM engine: {0}")]
+    Engine(#[source] wasmtime::Error),
+    /// The cache of compiled code cannot be used.
+    #[error(transparent)]
+    Cache(#[from] cache::CacheError),
+    /// The component does not compile.
+    #[error("cannot compile the component: {0:#}")]
+    Compile(wasmtime::Error),
+    /// The read-only folders of the component are invalid, or cannot be written.
+    #[error("cannot unpack the folders in the component: {0}")]
+    Folders(Box<dyn std::error::Error + Send + Sync>),
+    /// The handler's instance policy does not match its component.
+    #[error("`policy = \"shared\"` is set in [handler.{handler}], but the component has no async functions")]
+    Policy { handler: HandlerName },
+    /// The component does not link: an import is unknown or has another type.
+    #[error("cannot link `{handler}`: {source:#}")]
+    Link {
+        handler: HandlerName,
+        source: wasmtime::Error,
+    },
+}
+
+/// The deployed handlers of this node, by name.
+type DeployedHandlers = FxHashMap<HandlerName, Arc<Deployed>>;
+
+/// The runtime of one node.
+pub struct Runtime {
+    executor: Arc<Executor>,
+    cache: CodeCache,
+    /// Set on the home node of a cluster.
+    component_store: Option<ComponentStore>,
+    /// The compiled components in use, by content hash.
+    artifacts: Mutex<FxHashMap<String, Weak<Artifact>>>,
+    base: Linker<StoreState>,
+    /// Created with the first handler that has async functions.
+    concurrent: OnceLock<ConcurrentEngine>,
+    concurrent_init_lock: Mutex<()>,
+    /// The registry for background tasks, set by `start_maintenance` or created on first use.
+    tasks: OnceLock<Tasks>,
+    /// Notified when a pool may need prewarmed instances.
+    prewarm_needed: Arc<Notify>,
+    router: Dispatcher,
+    recorder: Arc<Recorder>,
+    clock: Clock,
+    deployed: ArcSwap<DeployedHandlers>,
+    link_rarely_used: host::Link,
+    markers: Arc<Markers>,
+    faults: Arc<Faults>,
+    shedding: Arc<Shedding>,
+    /// The connections to the databases of handlers.
+    pools: Arc<cleave_handler_sql::Pools>,
+}
+
+impl Runtime {
+    /// Creates a runtime without handlers. Guests send their calls through `router`. Other crates call
+    /// `cleave_host_bindings::runtime`.
+    pub fn new(
+        cache: &std::path::Path,
+        router: Dispatcher,
+        recorder: Arc<Recorder>,
+        link_rarely_used: host::Link,
+    ) -> Result<Self, Error> {
+        let executor = Arc::new(Executor::new(EngineKind::Sync).map_err(Error::Engine)?);
+        let cache = CodeCache::open(cache, executor.engine())?;
+        let base =
+            host::linker(executor.engine(), EngineKind::Sync, link_rarely_used).map_err(Error::Engine)?;
+        // Fails if no instance has ever had a folder.
+        let _ = host::filesystem::remove_abandoned(cache.directory());
+        let clock = recorder.clock().clone();
+        let markers = Arc::new(Markers::new(cache.directory()));
+        Ok(Self {
+            executor,
+            cache,
+            component_store: None,
+            artifacts: Mutex::default(),
+            base,
+            link_rarely_used,
+            concurrent: OnceLock::new(),
+            concurrent_init_lock: Mutex::default(),
+            tasks: OnceLock::new(),
+            prewarm_needed: Arc::default(),
+            router,
+            recorder,
+            clock,
+            deployed: ArcSwap::default(),
+            markers,
+            faults: Arc::default(),
+            shedding: Arc::default(),
+            pools: Arc::default(),
+        })
+    }
+
+    /// Shares the injected faults with the router of this node. Call it before the first deployment.
+    pub fn with_faults(mut self, faults: Arc<Faults>) -> Self {
+        self.faults = faults;
+        self
+    }
+
+    /// Shares the setting for shedding with the router of this node. Call it before the first deployment.
+    pub fn with_shedding(mut self, shedding: Arc<Shedding>) -> Self {
+        self.shedding = shedding;
+        self
+    }
+
+    /// Configures the runtime of a child node to also load code that exists only in the memory of the home process.
+    pub fn with_home_process(mut self, process: u32) -> Self {
+        self.cache = self.cache.with_home(process);
+        self
+    }
+
+    /// Returns true if a component is compiled, so that child processes can load it.
+    pub fn has_compiled(&self, hash: &str) -> bool {
+        let is_in_use = |artifact: &Weak<Artifact>| artifact.strong_count() > 0;
+        self.cache.has(hash)
+            || self.cache.concurrent().has(hash)
+            || self.artifacts.lock().get(hash).is_some_and(is_in_use)
+    }
+
+    /// Returns the reason if compiled code could not be written to disk, so that it is only in memory.
+    pub fn code_write_error(&self) -> Option<String> {
+        self.cache.write_error()
+    }
+
+    /// Returns the directory of compiled code if its files cannot be mapped. Each process then has its own copy in
+    /// memory.
+    pub fn unmapped_code_directory(&self) -> Option<&std::path::Path> {
+        self.cache.is_unmapped().then(|| self.cache.directory())
+    }
+
+    /// Compiles a component or loads it from the cache. The returned flag is true if it was compiled. Blocks until the
+    /// compilation ends, so do not call it on async threads.
+    pub fn compile(&self, wasm: &[u8]) -> Result<(Arc<Artifact>, bool), Error> {
+        let hash = self.register_component(wasm);
+        if let Some(artifact) = self.usable_artifact(&hash, wasm) {
+            return Ok((artifact, false));
+        }
+        if let Some(sections) = Sections::parse(wasm).map_err(Error::Folders)? {
+            let unpacked = sections.unpack(&self.cache, &hash);
+            unpacked.map_err(|error| Error::Folders(error.into()))?;
+            if let Some(artifact) = self.usable_artifact(&hash, wasm) {
+                return Ok((artifact, false));
+            }
+        }
+        let files = Unpacked::open(&self.cache, &hash).map_err(|error| Error::Folders(error.into()))?;
+        let (executor, cache) = match inspect::required_engine(wasm) {
+            EngineKind::Sync => (&self.executor, self.cache.clone()),
+            EngineKind::Concurrent => (&self.concurrent_engine()?.executor, self.cache.concurrent()),
+        };
+        let engine = executor.engine();
+        let component = executor.compile(wasm).map_err(Error::Compile)?;
+        let in_memory = cache.store_or_keep_in_memory(&hash, &component);
+        // Map the code from the cache if possible, so that home and its children share the pages.
+        let component = cache.load(engine, &hash).unwrap_or(component);
+        let mut artifact = Artifact::from_component(engine, executor.kind(), component, hash);
+        artifact.in_memory = in_memory;
+        artifact.files = files;
+        Ok((self.register_artifact(artifact), true))
+    }
+
+    /// Returns a component that is already compiled. Blocks.
+    pub fn cached(&self, wasm: &[u8]) -> Option<Arc<Artifact>> {
+        self.usable_artifact(&self.register_component(wasm), wasm)
+    }
+
+    /// Stores a component and the markers of its toolchain. Returns its hash.
+    fn register_component(&self, wasm: &[u8]) -> String {
+        let hash = blake3::hash(wasm).to_hex().to_string();
+        if let Some(marker) = inspect::toolchain::marker(wasm) {
+            self.markers.set(&hash, marker);
+        }
+        if spin_headers::are_expected_by(wasm) {
+            self.markers.set(&hash, Marker::SpinHeaders);
+        }
+        // Other machines may need the component even if this one has its code.
+        if let Some(store) = &self.component_store {
+            store.insert(&hash, wasm);
+        }
+        hash
+    }
+
+    /// Returns the compiled code of a component, if its folders are unpacked too.
+    fn usable_artifact(&self, hash: &str, wasm: &[u8]) -> Option<Arc<Artifact>> {
+        if Sections::parse(wasm).ok()?.is_some() && !is_unpacked(&self.cache, hash) {
+            return None;
+        }
+        let cached = self.cached_artifact(hash);
+        // An older version of Cleave may have compiled it for the other engine.
+        cached.filter(|artifact| artifact.engine == inspect::required_engine(wasm))
+    }
+
+    /// Returns the artifact with a content hash, if it is already compiled.
+    pub fn cached_artifact(&self, hash: &str) -> Option<Arc<Artifact>> {
+        let in_use = self.artifacts.lock();
+        if let Some(artifact) = in_use.get(hash).and_then(Weak::upgrade) {
+            return Some(artifact);
+        }
+        drop(in_use);
+        let concurrent = self.cache.concurrent();
+        let (executor, cache) = if concurrent.has(hash) {
+            (&self.concurrent_engine().ok()?.executor, &concurrent)
+        } else {
+            (&self.executor, &self.cache)
+        };
+        let component = cache.load(executor.engine(), hash)?;
+        let engine = executor.engine();
+        let kind = executor.kind();
+        let mut artifact = Artifact::from_component(engine, kind, component, hash.to_owned());
+        artifact.files = Unpacked::open(&self.cache, hash).ok()?;
+        Some(self.register_artifact(artifact))
+    }
+
+    /// Returns the type of a function for a callee that has no component. It is that of the caller if that is deployed
+    /// here. Otherwise any component in use has it: the sender of a queued call, or an older version of the caller.
+    pub fn function_type(
+        &self,
+        caller: &HandlerName,
+        path: &FunctionPath,
+        hash: Option<TypeHash>,
+    ) -> Option<FunctionType> {
+        let own = self.deployed().into_iter().find(|(name, ..)| name == caller);
+        let mut others = Vec::from_iter(self.artifacts.lock().values().filter_map(Weak::upgrade));
+        // Without a hash, each search must still find the same type.
+        others.sort_by(|a, b| a.hash.cmp(&b.hash));
+        let mut artifacts = own.map(|(_, artifact, _)| artifact).into_iter().chain(others);
+        artifacts.find_map(|artifact| artifact.function_type(path, hash))
+    }
+
+    /// Makes an artifact available to [`cached_artifact`](Self::cached_artifact) while it is in use.
+    fn register_artifact(&self, mut artifact: Artifact) -> Arc<Artifact> {
+        let concurrent = self
+            .concurrent
+            .get()
+            .filter(|_| artifact.engine == EngineKind::Concurrent);
+        let base = concurrent.map_or(&self.base, |concurrent| &concurrent.base);
+        // Linking reports the same error, with the handler's name.
+        let _ = host::unsupported::mark_mismatches(base, &mut artifact);
+        let artifact = Arc::new(artifact);
+        let mut in_use = self.artifacts.lock();
+        in_use.retain(|_, artifact| artifact.strong_count() > 0);
+        in_use.insert(artifact.hash.clone(), Arc::downgrade(&artifact));
+        artifact
+    }
+
+    /// Returns the engine of handlers with async functions, and creates it on first use.
+    fn concurrent_engine(&self) -> Result<&ConcurrentEngine, Error> {
+        if let Some(concurrent) = self.concurrent.get() {
+            return Ok(concurrent);
+        }
+        let _making = self.concurrent_init_lock.lock();
+        if let Some(concurrent) = self.concurrent.get() {
+            return Ok(concurrent);
+        }
+        let executor = Arc::new(Executor::new(EngineKind::Concurrent).map_err(Error::Engine)?);
+        let base = host::linker(executor.engine(), EngineKind::Concurrent, self.link_rarely_used)
+            .map_err(Error::Engine)?;
+        Ok(self
+            .concurrent
+            .get_or_init(|| ConcurrentEngine { executor, base }))
+    }
+
+    fn tasks(&self) -> &Tasks {
+        self.tasks.get_or_init(Tasks::default)
+    }
+
+    /// Links a version under a policy and replaces the deployed one. Active calls finish on the old version.
+    pub fn deploy(
+        &self,
+        name: &HandlerName,
+        artifact: &Arc<Artifact>,
+        policy: impl Into<HandlerPolicy>,
+    ) -> Result<(), Error> {
+        let before = self.deployed.load().get(name).cloned();
+        let stats = before
+            .as_ref()
+            .map(|before| Arc::clone(before.stats()))
+            .unwrap_or_default();
+        let mut deployed = self.link(name, artifact, policy.into(), stats, &self.router)?;
+        if let Some(before) = before {
+            deployed.role = before.role.clone();
+            self.renew_canary(&deployed)?;
+        }
+        let deployed = Arc::new(deployed);
+        let replaced = self.deployed.rcu(|table| {
+            let mut table = DeployedHandlers::clone(table);
+            table.insert(name.clone(), Arc::clone(&deployed));
+            table
+        });
+        self.prewarm_needed.notify_one();
+        maintenance::hand_over_data_folder(&deployed);
+        if let Some(replaced) = replaced.get(name) {
+            replaced.set_replaced();
+        }
+        Ok(())
+    }
+
+    /// Checks that a version can be linked, without deploying it.
+    pub fn check_linkable(
+        &self,
+        name: &HandlerName,
+        artifact: &Arc<Artifact>,
+        policy: HandlerPolicy,
+    ) -> Result<(), Error> {
+        self.link(name, artifact, policy, Arc::default(), &self.router)
+            .map(|_| ())
+    }
+
+    /// Links a version whose guests send their calls through `router`.
+    fn link(
+        &self,
+        name: &HandlerName,
+        artifact: &Arc<Artifact>,
+        policy: HandlerPolicy,
+        stats: Arc<InstanceStats>,
+        router: &Dispatcher,
+    ) -> Result<Deployed, Error> {
+        let (base, executor) = match artifact.engine {
+            EngineKind::Sync if policy.limits.policy == Some(InstancePolicy::Shared) => {
+                return Err(Error::Policy {
+                    handler: name.clone(),
+                });
+            }
+            EngineKind::Sync => (&self.base, &self.executor),
+            EngineKind::Concurrent => {
+                let concurrent = self.concurrent_engine()?;
+                (&concurrent.base, &concurrent.executor)
+            }
+        };
+        let context = LinkContext {
+            base,
+            executor,
+            router,
+            recorder: &self.recorder,
+            tasks: self.tasks(),
+            prewarm_needed: &self.prewarm_needed,
+            markers: &self.markers,
+            faults: &self.faults,
+            shedding: &self.shedding,
+            pools: &self.pools,
+            code: self.cache.directory(),
+        };
+        Deployed::link(&context, name.clone(), Arc::clone(artifact), policy, stats).map_err(|source| {
+            Error::Link {
+                handler: name.clone(),
+                source,
+            }
+        })
+    }
+
+    /// Stops serving a handler. Active calls finish.
+    pub fn undeploy(&self, name: &HandlerName) {
+        let replaced = self.deployed.rcu(|table| {
+            let mut table = DeployedHandlers::clone(table);
+            table.remove(name);
+            table
+        });
+        if let Some(replaced) = replaced.get(name) {
+            replaced.set_replaced();
+        }
+    }
+
+    /// Ends all instances of a handler and fails their calls, as a crash of the process would. New calls get new
+    /// instances. Does nothing if the handler is not deployed.
+    pub fn kill(&self, name: &HandlerName) -> Result<(), Error> {
+        let Some(killed) = self.deployed.load().get(name).cloned() else {
+            return Ok(());
+        };
+        let canary = killed.role.canary();
+        // First, so that a retry does not reach the killed instances.
+        self.deploy(name, &killed.artifact, HandlerPolicy::clone(&killed.policy))?;
+        killed.kill();
+        if let Some(canary) = canary {
+            canary.deployed.kill();
+        }
+        Ok(())
+    }
+
+    /// Returns the deployed handlers with their artifact and policy.
+    pub fn deployed(&self) -> Vec<(HandlerName, Arc<Artifact>, HandlerPolicy)> {
+        let table = self.deployed.load();
+        table
+            .values()
+            .map(|d| {
+                (
+                    d.name.clone(),
+                    Arc::clone(&d.artifact),
+                    HandlerPolicy::clone(&d.policy),
+                )
+            })
+            .collect()
+    }
+
+    /// Returns true if each instance of a component can answer only one HTTP request.
+    pub fn is_single_use(&self, artifact: &Artifact) -> bool {
+        artifact.http && self.markers.has(&artifact.hash, Marker::SingleUse)
+    }
+
+    /// Removes unused compiled code, except that of the `keep` most recently used versions. Blocks.
+    pub fn remove_unused_code(&self, in_use: &HashSet<String>, keep: usize) {
+        let mut in_use = in_use.clone();
+        // Also keep code that was just compiled and is not deployed yet: children load it from the cache.
+        let artifacts = self.artifacts.lock();
+        let alive = artifacts
+            .iter()
+            .filter(|(_, artifact)| artifact.strong_count() > 0);
+        in_use.extend(alive.map(|(hash, _)| hash.clone()));
+        drop(artifacts);
+        if let Some(store) = &self.component_store {
+            store.retain(&in_use);
+        }
+        let now = SystemTime::UNIX_EPOCH + Duration::from_nanos(self.clock.unix_ns());
+        match code_cleanup::remove_unused(&self.cache, &in_use, keep, now) {
+            Ok(0) => {}
+            Ok(files) => tracing::debug!(files, "removed compiled code of old versions"),
+            Err(error) => tracing::warn!(%error, "cannot remove compiled code of old versions"),
+        }
+    }
+
+    /// Returns the instance metrics of each handler, including the instances of its canary.
+    pub fn instance_stats(&self) -> Vec<(HandlerName, InstanceMetrics)> {
+        let table = self.deployed.load();
+        let metrics = table.values().map(|deployed| {
+            let mut metrics = deployed.instance_stats();
+            // The versions share all other counters.
+            if let Some(canary) = deployed.role.canary() {
+                let of_canary = canary.deployed.instance_stats();
+                metrics.idle += of_canary.idle;
+                metrics.busy += of_canary.busy;
+            }
+            (deployed.name.clone(), metrics)
+        });
+        metrics.collect()
+    }
+}
+
+/// The engine of handlers with async functions, and its linker.
+struct ConcurrentEngine {
+    executor: Arc<Executor>,
+    base: Linker<StoreState>,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,115 @@
+//! Runs programs: handlers that export `wasi:cli/run`.
+//!
+//! Each run gets an instance that no other call uses, with its own arguments and standard input. What the program
+//! prints becomes log lines. Its exit code is the result, also if it ends by `wasi:cli/exit`.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use cleave_call::dispatch::Call;
+use cleave_call::telemetry::OpenSpan;
+use cleave_call::wit_type::{FunctionType, WitType};
+use cleave_protocol::builtin::program::{ProgramInput, encode_exit_code};
+use cleave_protocol::{CallError, HandlerName};
+use wasmtime_wasi::p2::pipe::MemoryInputPipe;
+use wasmtime_wasi::{I32Exit, WasiCtxBuilder};
+
+use super::Runtime;
+use super::deployed::{Deployed, FunctionIndex};
+use super::instance_stats::TerminationReason;
+use super::serve::{Completed, add_logs, admit, begin_call, handler_unloaded, wait_for_cpu};
+use super::store_state::CallContext;
+
+/// The function of a program, and the input for one run.
+pub(super) struct ProgramCall {
+    pub(super) function: FunctionIndex,
+    pub(super) input: Arc<ProgramInput>,
+}
+
+/// Returns the type of `run` with the input as parameters and the exit code as result.
+pub(super) fn run_type() -> FunctionType {
+    let list = |ty| WitType::List(Box::new(ty));
+    FunctionType {
+        params: vec![
+            ("arguments".to_owned(), list(WitType::String)),
+            ("stdin".to_owned(), list(WitType::U8)),
+        ],
+        result: Some(WitType::Result(None, Some(Box::new(WitType::U32)))),
+        is_async: false,
+    }
+}
+
+/// Provides the input of a program to its instance. Like a shell, it passes the name as the first argument.
+pub(super) fn set_input(wasi: &mut WasiCtxBuilder, handler: &HandlerName, input: &ProgramInput) {
+    wasi.arg(handler.as_str())
+        .args(&input.arguments)
+        .stdin(MemoryInputPipe::new(input.stdin.clone()));
+}
+
+/// Returns the result of a program that has ended by `wasi:cli/exit`. wasmtime reports this as an error.
+pub(super) fn exit_result(error: &wasmtime::Error, call: &CallContext) -> Option<Bytes> {
+    let I32Exit(code) = error.downcast_ref::<I32Exit>()?;
+    call.program.as_ref()?;
+    Some(encode_exit_code(code.cast_unsigned()))
+}
+
+/// Completes the value that `run` has returned. In WIT, its error has no code.
+pub(super) fn add_exit_code(value: &mut Bytes) {
+    if **value == [1] {
+        *value = encode_exit_code(1);
+    }
+}
+
+impl Runtime {
+    /// Runs a program without async functions to its end.
+    pub(super) async fn run_program(
+        &self,
+        deployed: &Arc<Deployed>,
+        program: ProgramCall,
+        call: Call,
+        arrived: Option<Instant>,
+        mut span: Option<&mut OpenSpan>,
+    ) -> Result<Completed, CallError> {
+        let parsed = arrived.map(|arrived| arrived.elapsed());
+        let function = deployed.function(program.function).ok_or_else(handler_unloaded)?;
+        let (mut checkout, turn) = admit(deployed, &call, span.as_deref_mut()).await?;
+        if checkout.uses() > 0 {
+            checkout.end(TerminationReason::FreshPolicy);
+        }
+        let context = CallContext {
+            program: Some(program.input),
+            ..CallContext::from_call(&call)
+        };
+        let cold = begin_call(&mut checkout, context).await?;
+        wait_for_cpu(&mut checkout, turn, &call).await?;
+        let (_, Some(instance)) = checkout.parts() else {
+            return Err(handler_unloaded());
+        };
+        let since = arrived.map(|_| Instant::now());
+        let run = instance.call(&self.executor, deployed, function, Bytes::new(), since);
+        let outcome = Box::pin(run).await;
+        match outcome {
+            Ok(mut finished) => {
+                add_exit_code(&mut finished.value);
+                finished.measure(arrived, parsed, since);
+                checkout.end(TerminationReason::FreshPolicy);
+                Ok(Completed {
+                    finished,
+                    returns_result: true,
+                    cold,
+                })
+            }
+            Err(error) => {
+                let own = instance.take_call();
+                let end = own.termination_reason;
+                if let Some(span) = span {
+                    add_logs(span, own.logs);
+                }
+                deployed.load_score.record_failure();
+                checkout.end(end.unwrap_or_else(|| TerminationReason::from_error(&error)));
+                Err(error)
+            }
+        }
+    }
+}
