@@ -66,7 +66,7 @@ mod tests {
                 "server::queue::consumer=debug",
                 "cleave_broker::queue::consumer=debug",
             ),
-            ("server::clock=off", "cleave_call::clock=off"),
+            ("server::clock=off", "cleave_common::clock=off"),
             (
                 "debug,cleave_http=info,servers=off",
                 "debug,cleave_ingress=info,cleave_api=info,servers=off",

@@ -6,7 +6,7 @@ mod log_filter;
 use std::io::{IsTerminal, stderr};
 use std::process::ExitCode;
 
-use cleave_call::{console, open_files};
+use cleave_common::{console, open_files};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::MakeExt as _;
 use tracing_subscriber::fmt::format::debug_fn;

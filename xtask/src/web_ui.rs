@@ -31,7 +31,7 @@ pub fn build(project: &Project, wasm_std: &WasmStd) -> Result<()> {
     let mut bundler = command::program(project.target.join("release").join(BUNDLER));
     bundler
         .arg(module)
-        .arg(project.root.join(PACKAGE))
+        .arg(project.root.join("web-ui"))
         .arg(project.root.join(OUTPUT));
     command::run(&mut bundler)
 }

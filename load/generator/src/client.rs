@@ -12,7 +12,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_load_model::cookies::{Cookies, Visit};
 use http::Request;
 use http::header::{HOST, HeaderValue, SET_COOKIE};

@@ -3,7 +3,7 @@
 //! The nodes are home and its children, except the load tests that it runs. The kernel keeps the CPU time of ended
 //! children, in steps of 10 ms, so no time is lost when nodes come and go. Without `/proc`, all functions return `None`.
 
-use cleave_call::cpu_clock;
+use cleave_common::cpu_clock;
 use cleave_common::procfs::{self, ProcessStat};
 
 /// Memory of running processes.

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cleave_call::cpu_clock;
+use cleave_common::cpu_clock;
 use cleave_load_generator::meter::Meter;
 use cleave_protocol::NodeName;
 use cleave_protocol::api::handlers::Handler;

@@ -1,6 +1,6 @@
 //! Decides from counts and times if the target or the load generator itself was too slow.
 
-use cleave_call::open_files;
+use cleave_common::open_files;
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::recorder::{Recorder, Times};
 use cleave_load_generator::worker_thread::BUSY_SHARE;

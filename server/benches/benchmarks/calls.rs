@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher};
 use cleave_call::telemetry::{OpenSpan, Recorder, new_span_id, new_trace_id};
+use cleave_common::clock::Clock;
 use cleave_protocol::control::{HandlerRoute, InterfaceRoute, Limits, NodeRoute, Routes};
 use cleave_protocol::span::Value;
 use cleave_protocol::value::put_leb;

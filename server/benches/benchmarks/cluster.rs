@@ -7,10 +7,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Call, Dispatch, ReplyFuture};
-use cleave_call::open_files;
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::open_files;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::control::{
     Control, HandlerRoute, InterfaceRoute, Limits, NodeRoute, Permission, Routes,
 };

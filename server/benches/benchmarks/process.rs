@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use cleave_call::cpu_clock;
+use cleave_common::cpu_clock;
 use cleave_common::procfs::{self, ProcessStat};
 
 /// A running server. Dropping it stops the process.

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Dispatcher;
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::builtin::queue::CONSUMER;
 use futures_util::future::join;
 use tokio::runtime::Runtime;

@@ -9,9 +9,9 @@ pub mod spans;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::traces::FindQuery;
 use cleave_protocol::{NodeName, Span, TraceId};
 use cleave_traces::otlp::{self, Encoding, SpanConverter};

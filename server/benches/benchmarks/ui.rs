@@ -12,8 +12,8 @@ mod watching;
 
 use std::path::Path;
 
-use cleave_call::shutdown::Tasks;
 use cleave_chromium::{Chromium, Page};
+use cleave_common::shutdown::Tasks;
 use tokio::runtime::Runtime;
 
 use self::frames::Frames;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use futures_util::future::join_all;
 
 use crate::table::{Bound, Row, measure_paired, quantile};

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use cleave_call::shutdown_signals::ShutdownSignals;
 use cleave_common::error_chain;
+use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_node::backup::{self, Destination, Manifest, Progress, RestoreOptions};
 use cleave_node::quoted;
 use cleave_protocol::NodeName;

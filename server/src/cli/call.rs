@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use clap::Args;
-use cleave_call::text;
+use cleave_common::text;
 use cleave_protocol::api::calls::CallRequest;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::{HandlerName, InterfaceName};

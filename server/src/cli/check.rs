@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use cleave_call::clock::Clock;
 use cleave_call::rejection::Rejection;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
 use cleave_grpc::public::PublicApi;
 use cleave_node::config::{Config, known_edges};
 use cleave_node::demo::DataDirectory;

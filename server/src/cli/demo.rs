@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use cleave_call::console;
+use cleave_common::console;
 use cleave_common::error_chain;
 use cleave_node::demo::{self, Content, DemoArgs, Exported, StartupSummary};
 use cleave_node::quoted;

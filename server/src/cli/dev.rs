@@ -20,8 +20,8 @@ mod watcher;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cleave_call::shutdown_signals::ShutdownSignals;
 use cleave_common::error_chain;
+use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_node::NodeArgs;
 use cleave_node::dev::{self, DevNode};
 use cleave_protocol::HandlerName;

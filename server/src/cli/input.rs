@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use cleave_call::{file_head, text};
+use cleave_common::{file_head, text};
 use cleave_protocol::file_kind::FileKind;
 use cleave_protocol::{InvalidInput, invalid};
 

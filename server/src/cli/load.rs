@@ -30,7 +30,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Arg, Args, Subcommand};
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_load::experiments::run::{Options, USERS};
 use cleave_load::experiments::runs::diff::Baseline;
 use cleave_load::node::placement::Side;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use cleave_call::text::escape;
+use cleave_common::text::escape;
 use cleave_protocol::api::endpoint::Endpoint;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::logs::{LINES_MAX, LogLine, LogPage, LogQuery, Severity};

@@ -3,7 +3,7 @@
 mod foreign_edges;
 
 use clap::{Args, ValueEnum};
-use cleave_call::text::escape;
+use cleave_common::text::escape;
 use cleave_protocol::Grants;
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::endpoints;

@@ -7,8 +7,8 @@ use std::fmt::Display;
 use std::io::Write;
 use std::path::Path;
 
-use cleave_call::text::{escape, escape_json, escape_lines};
 use cleave_common::address::Address;
+use cleave_common::text::{escape, escape_json, escape_lines};
 use cleave_protocol::readable::readable;
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_load::experiments::run::{Options, USERS};
 use cleave_load::node::placement::requested_placement;
 use cleave_load::reports::document::Document;

@@ -8,7 +8,7 @@ pub(super) mod wit_packages;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use cleave_call::text;
+use cleave_common::text;
 use cleave_node::config::{CONFIG_BYTES_MAX, Config, Dev};
 use cleave_protocol::HandlerName;
 

@@ -241,7 +241,7 @@ async fn is_machine_busy() -> bool {
 
 /// Shows the recording on the map of a new node, until Ctrl-C.
 async fn serve(recording: &Path, data: PathBuf) -> Result<(), Error> {
-    cleave_call::open_files::raise_limit();
+    cleave_common::open_files::raise_limit();
     let free_port = Some(SocketAddr::from(([127, 0, 0, 1], 0)));
     let node = DevNode {
         data,

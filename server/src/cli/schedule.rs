@@ -1,7 +1,7 @@
 //! `cleave schedule`: lists schedules with their next messages.
 
 use clap::Subcommand;
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::schedules::Schedule;
 

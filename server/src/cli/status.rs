@@ -1,7 +1,7 @@
 //! `cleave status`: prints what a node runs and what needs attention, on one screen.
 
-use cleave_call::clock::Clock;
-use cleave_call::text::escape;
+use cleave_common::clock::Clock;
+use cleave_common::text::escape;
 use cleave_protocol::api::handlers::HandlerState;
 use cleave_protocol::api::placement::PlacementStatus;
 use cleave_protocol::api::{Status, endpoints};

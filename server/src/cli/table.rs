@@ -7,7 +7,7 @@
 use std::fmt::Display;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use cleave_call::text::escape;
+use cleave_common::text::escape;
 use cleave_load::format::truncated;
 use cleave_load::reports::document::wrap;
 use unicode_width::UnicodeWidthStr as _;

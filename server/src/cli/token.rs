@@ -1,7 +1,7 @@
 //! `cleave token`: creates, lists and revokes the access tokens of users on other machines.
 
 use clap::{Args, Subcommand, ValueEnum};
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::api::access::{AccessToken, NewAccessToken, UserRole};
 use cleave_protocol::api::endpoint::Endpoint;
 use cleave_protocol::api::endpoints;

@@ -1,7 +1,7 @@
 //! `cleave topic`: lists topics, and publishes messages.
 
 use clap::{Args, Subcommand};
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::queues::Topic;
 use cleave_protocol::{QueueName, suggest};

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use cleave_call::text::escape;
+use cleave_common::text::escape;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::events::Event;
 use cleave_protocol::api::logs::LINES_MAX;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use clap::Args;
-use cleave_call::clock::Clock;
-use cleave_call::shutdown_signals::ShutdownSignals;
-use cleave_call::text::escape;
 use cleave_client::ResponseStream;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown_signals::ShutdownSignals;
+use cleave_common::text::escape;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::queues::{WorkEvent, WorkOutcome, WorkRequest};
 use cleave_protocol::{HandlerName, QueueName};

@@ -13,7 +13,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_grpc::prost_reflect::prost::Message as _;
 use cleave_grpc::prost_reflect::{DescriptorPool, DynamicMessage};
 use cleave_grpc::{frame, proto_file, timeout};

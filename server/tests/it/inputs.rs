@@ -181,7 +181,7 @@ fn accepts_tunnelled_requests_and_escapes_output() {
     // A span with texts that contain terminal control sequences.
     let hostile = "\u{1b}[31mred\u{1b}]0;title\u{7}\nline\u{202e}";
     let id = format!("{:032x}", 7);
-    let now = cleave_call::clock::Clock::system().unix_ns();
+    let now = cleave_common::clock::Clock::system().unix_ns();
     let span = json!({
         "traceId": id, "spanId": format!("{:016x}", 1), "name": hostile, "kind": 2,
         "startTimeUnixNano": now.to_string(), "endTimeUnixNano": (now + 5_000).to_string(),

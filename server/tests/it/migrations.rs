@@ -100,7 +100,7 @@ impl Application {
     /// Replaces the file of `price` in the handlers directory.
     fn copy(&self, file: &str) {
         let component = std::fs::read(self.files.path(file)).expect("the file was built");
-        cleave_call::atomic_file::write(&self.home.folder().join("price.wasm"), &component)
+        cleave_common::atomic_file::write(&self.home.folder().join("price.wasm"), &component)
             .expect("the folder is writable");
     }
 }
@@ -350,7 +350,7 @@ fn refusal_at_a_start_holds_files_against_other_handlers() {
     let reader = app.home.folder().join("reader.wasm");
     app.home.kill();
     app.write_migration(2, "");
-    cleave_call::atomic_file::write(&reader, b"damaged").unwrap();
+    cleave_common::atomic_file::write(&reader, b"damaged").unwrap();
     app.copy("three");
     app.home.restart();
     assert_eq!(ask(&app.home, 1), 3);
@@ -366,7 +366,7 @@ fn handler_that_an_earlier_release_rejected_migrates_when_it_is_corrected() {
     let mut app = Application::start(None);
     app.home.kill();
     std::fs::remove_file(app.home.data().join("migrations.json")).unwrap();
-    cleave_call::atomic_file::write(&app.home.folder().join("price.wasm"), b"damaged").unwrap();
+    cleave_common::atomic_file::write(&app.home.folder().join("price.wasm"), b"damaged").unwrap();
     app.home.restart();
     app.write_migration(2, "");
     app.copy("three");

@@ -4,7 +4,7 @@ use std::io::{BufReader, Write as _};
 use std::net::TcpListener;
 use std::sync::mpsc;
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use http::Method;
 use serde_json::{Value, json};
 

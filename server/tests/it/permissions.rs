@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Call, Dispatch, Reply, ReplyFuture};
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_protocol::control::Control;
 use cleave_protocol::{

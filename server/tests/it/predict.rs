@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::api::placement::Mode;
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use axum::extract::{Path, Query};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Redirect;
 use axum::routing::get;
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 

@@ -186,7 +186,7 @@ fn check_confined_code(file: &File, report: &mut Report) {
                 format!("`{status}`: only server/crates/ingress/src/error.rs chooses a failure status"),
             );
         }
-        if file.path != "server/crates/call/src/clock.rs" && code.contains("SystemTime::now") {
+        if file.path != "server/crates/common/src/clock.rs" && code.contains("SystemTime::now") {
             report.add(file, line, "clock", "only clock.rs reads wall time");
         }
     }

@@ -11,7 +11,7 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
-use cleave_call::connector::{HTTP_1_1, Stream};
+use cleave_common::connector::{HTTP_1_1, Stream};
 use http::header::{CONTENT_LENGTH, HOST};
 use http::{Method, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};

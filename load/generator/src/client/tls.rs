@@ -1,7 +1,7 @@
 //! `Tls`: handshakes with a target that has HTTPS. This machine must trust its certificate, or the authority of that.
 
 use anyhow::Context;
-use cleave_call::connector::{HTTP_1_1, HTTP_2, TlsClient, TlsError};
+use cleave_common::connector::{HTTP_1_1, HTTP_2, TlsClient, TlsError};
 use rustls::CertificateError;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;

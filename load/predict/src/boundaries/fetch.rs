@@ -10,8 +10,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
-use cleave_call::clock::Clock;
-use cleave_call::connector::{Connector, TlsClient};
+use cleave_common::clock::Clock;
+use cleave_common::connector::{Connector, TlsClient};
 use cleave_load::format::{plural, truncated};
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_protocol::api::predictions::{Prediction, PredictionRequest};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_load::format::{count, plural};
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_protocol::InvalidInput;

@@ -5,7 +5,7 @@
 use std::time::Instant;
 
 use anyhow::bail;
-use cleave_call::cpu_clock;
+use cleave_common::cpu_clock;
 use cleave_load_generator::stop::Stop;
 use cleave_protocol::api::nodes::Node;
 use tokio::time::sleep_until;

@@ -1,7 +1,7 @@
 //! `HttpProducer`: sends messages to the HTTP API of a Cleave in its own process. The connection stays open.
 
 use bytes::Bytes;
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::queues::SendRequest as Message;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{self, SendRequest};

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_broker::queue::{ConsumerConfig, ConsumerSettings, Consumers, QueueSettings, Queues};
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::{FunctionPath, HandlerName, NodeName, QueueName};
 use cleave_queue_engines::{EngineOptions, NewMessage, QueueOptions};
 use tempfile::TempDir;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cleave_broker::queue::QueueDispatch;
-use cleave_call::clock::Clock;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
 use cleave_protocol::builtin::queue::{Function, INTERFACE, Request, decode_reply};
 use cleave_protocol::{
     FunctionPath, Grants, HandlerName, InterfaceName, NodeName, TransportChoice, TransportOptions,

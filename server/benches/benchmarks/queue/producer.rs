@@ -4,7 +4,7 @@
 use std::future::Future;
 use std::time::{Duration, Instant};
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use futures_util::future::join_all;
 
 /// Content of each message.

@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_queue_engines::conformance::servers::{self, Program, Server};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Client, RedisResult, Value};

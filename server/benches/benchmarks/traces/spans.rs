@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, LazyLock};
 
-use cleave_call::clock::Clock;
 use cleave_call::telemetry::fields;
+use cleave_common::clock::Clock;
 use cleave_protocol::span::{Attribute, CallerStages, Link, Log, Stages, Value};
 use cleave_protocol::{
     CalleeStages, ErrorCode, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId, Transport,

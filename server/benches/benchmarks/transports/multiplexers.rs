@@ -12,7 +12,7 @@ mod yamux;
 
 use std::sync::Arc;
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 
 use self::call_stream::{Multiplexer, StreamCalls};
 use self::sockets::SocketKind;

@@ -7,9 +7,9 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
 use cleave_chromium::Page;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::Span;
 use cleave_traces::otlp::{Encoding, encode, traces_data};
 use http_body_util::{BodyExt, Full};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::{
     FunctionPath, HandlerName, InterfaceName, NodeName, TransportChoice, TransportOptions, TransportSetting,
     TypeHash,

@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut, Bytes};
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 use http::uri::PathAndQuery;

@@ -16,7 +16,7 @@ use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_ingress::connections::Peer;
 use cleave_ingress::error::Failure;
 use cleave_ingress::forwarded;

@@ -4,7 +4,7 @@
 //! Requests have the form in which Grafana's data sources and Jaeger's UI send them. Each test stores the trace a few
 //! seconds in the past. Snapshots have 1700000000 in place of that second.
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::{TraceId, url};
 use serde_json::Value;
 

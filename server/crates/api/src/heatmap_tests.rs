@@ -2,7 +2,7 @@
 //!
 //! The test stores a trace a few seconds in the past. Snapshots have 1700000000 in place of that second.
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use serde_json::Value;
 
 use super::test_harness::Harness;

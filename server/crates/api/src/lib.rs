@@ -5,7 +5,7 @@
 //! - Requests to the UI's port come from this machine or from a user (`access_guard`), and from Cleave's own pages or
 //!   from programs (`request_guard`). Only health checks are open to everyone.
 //! - On shutdown, requests in progress finish within a time limit, and event streams end at once.
-//! - The CPU time of this listener is not the application's (`cleave_call::api_cpu`), except for calls of handlers.
+//! - The CPU time of this listener is not the application's (`cleave_common::api_cpu`), except for calls of handlers.
 //! - [`load_tests`]: one test runs at a time, and its target is always this node's ingress.
 //!
 //! [`Context`] has the stores and the router. For everything else the API asks [`HomeApi`], which the node
@@ -50,10 +50,10 @@ pub use otlp::{OtlpReceiver, serve_otlp};
 
 use bytes::Bytes;
 use cleave_broker::queue::{Consumers, Queues};
-use cleave_call::api_cpu;
 use cleave_call::rejection::Rejection;
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::{Recorder, Sampler};
+use cleave_common::api_cpu;
+use cleave_common::shutdown::Tasks;
 use cleave_ingress::error::Failure;
 use cleave_placement::PlacementController;
 use cleave_placement::cluster;

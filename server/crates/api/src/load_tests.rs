@@ -12,8 +12,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_ingress::error::Failure;
 use cleave_load::experiments::runs::{self, Store};
 use cleave_load::reports::report::Report;

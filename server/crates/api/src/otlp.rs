@@ -22,7 +22,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use bytes::Bytes;
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_ingress::blocking::run_blocking;
 use cleave_ingress::body;
 use cleave_ingress::connections::{self, ClientKind, Protocol};

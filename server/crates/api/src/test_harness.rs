@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cleave_broker::queue::{ConsumerConfig, ConsumerSettings, QueueSettings};
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
 use cleave_call::telemetry::Sampling;
 use cleave_call::wit_type::{FunctionType, WitType};
+use cleave_common::clock::Clock;
 use cleave_grpc::public::PublicApi;
 use cleave_ingress::error::Failure;
 use cleave_ingress::{CallableFunction, IngressRoutes, serve_ingress};

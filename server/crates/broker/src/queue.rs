@@ -45,8 +45,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::{HandlerName, QueueName, TraceContext};
 use cleave_queue_engines::postgres::home::HomeLease;
 use cleave_queue_engines::{

@@ -23,7 +23,7 @@ use cleave_protocol::{NodeName, Span, SpanId, TraceContext, TraceId};
 use rand::Rng;
 use tokio::sync::mpsc;
 
-use crate::clock::Clock;
+use cleave_common::clock::Clock;
 
 pub use cleave_common::secrets::Secrets;
 use log_queue::LogQueue;

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use cleave_call::connector::TlsError;
+use cleave_common::connector::TlsError;
 use cleave_protocol::api::problem::Problem;
 use hyper_util::client::legacy;
 

@@ -14,7 +14,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cleave_call::connector::Connector;
+use cleave_common::connector::Connector;
 use cleave_protocol::api::endpoint::{Endpoint, JsonLines, Route};
 use cleave_protocol::api::endpoints;
 use futures_util::future::BoxFuture;

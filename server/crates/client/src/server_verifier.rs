@@ -7,7 +7,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use cleave_call::connector::{TlsClient, config_builder};
+use cleave_common::connector::{TlsClient, config_builder};
 use cleave_protocol::api::access::HOME_NAME;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};

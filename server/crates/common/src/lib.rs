@@ -1,20 +1,37 @@
-//! General mechanisms that the server and the load generator share. Each exists only here.
+//! Tools that know nothing about calls, handlers or nodes: time, tasks, text, files, connections and statistics.
 //!
-//! The crate knows nothing about handlers or nodes. Types of the API and of the wire are in `protocol`, which also
-//! compiles to WebAssembly.
-
-#![forbid(unsafe_code)]
+//! Invariants:
+//! - [`clock`] alone reads the wall clock. Times of a node go back only if the system clock was set back by more than a
+//!   second, and then once.
+//! - [`shutdown`]: every task of a node starts here. A panic ends only its own task.
+//! - [`api_cpu`]: the CPU time of the web UI and the API never decreases, and nothing counts twice.
+//! - [`console`]: writing to standard error never waits and never fails.
+//! - [`atomic_file`]: a reader sees either the old or the new content.
+//! - [`text`]: an ambiguous encoding is refused, never guessed.
 
 pub mod address;
+pub mod api_cpu;
+pub mod atomic_file;
 pub mod backoff;
 pub mod characters;
+pub mod clock;
+pub mod connector;
+pub mod console;
+pub mod cpu_clock;
 pub mod error_chain;
+pub mod file_head;
+pub mod histogram;
 pub mod lru;
+pub mod open_files;
 pub mod pem;
 #[cfg(feature = "test-util")]
 pub mod polling;
 pub mod procfs;
 pub mod secrets;
+pub mod shutdown;
+pub mod shutdown_signals;
 pub mod splitmix64;
 pub mod statistics;
+pub mod text;
 pub mod toml_document;
+pub mod wake_clock;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use cleave_call::connector::{TlsClient, pem};
 use cleave_call::wit_type::{FunctionType, WitType};
+use cleave_common::connector::{TlsClient, pem};
 use cleave_protocol::builtin::settings::{RootCertificates, Setting};
 use cleave_protocol::encoding_layout::EncodingLayout;
 use cleave_protocol::value::Reader;

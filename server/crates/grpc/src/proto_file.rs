@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use cleave_call::{file_head, text};
+use cleave_common::{file_head, text};
 use cleave_protocol::file_kind::FileKind;
 use cleave_protocol::{InvalidInput, invalid};
 use prost::Message as _;

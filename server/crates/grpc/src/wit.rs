@@ -7,8 +7,8 @@ mod numbers;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use cleave_call::text::escape;
 use cleave_call::wit_type::{FunctionType, WitType};
+use cleave_common::text::escape;
 use cleave_protocol::{InvalidInput, invalid};
 use heck::ToKebabCase as _;
 use prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor, Kind, OneofDescriptor};

@@ -237,8 +237,8 @@ fn explain_sqlite(settings: &DatabaseSettings, error: &sqlx::Error) -> Error {
 
 fn read_file(path: &Path, number: i64, description: &str) -> Result<Migration, InvalidInput> {
     let text = File::open(path)
-        .map_err(cleave_call::text::Error::Read)
-        .and_then(|file| cleave_call::text::read(file, FILE_BYTES_MAX))
+        .map_err(cleave_common::text::Error::Read)
+        .and_then(|file| cleave_common::text::read(file, FILE_BYTES_MAX))
         .map_err(|error| invalid!("`{}` cannot be read: {error}", path.display()))?;
     // Git can change the line ends of a file, which must not change its checksum.
     let unix_text = AssertSqlSafe(text.replace("\r\n", "\n")).into_sql_str();

@@ -5,7 +5,7 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::builtin::settings::DatabaseSettings;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

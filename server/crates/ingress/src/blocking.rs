@@ -1,6 +1,6 @@
 //! Runs slow work on blocking threads, away from the threads that serve calls.
 
-use cleave_call::api_cpu;
+use cleave_common::api_cpu;
 
 use super::error::Failure;
 

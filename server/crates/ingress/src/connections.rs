@@ -19,9 +19,9 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_call::open_files;
-use cleave_call::shutdown::Tasks;
-use cleave_call::wake_clock::WakeClock;
+use cleave_common::open_files;
+use cleave_common::shutdown::Tasks;
+use cleave_common::wake_clock::WakeClock;
 use cleave_protocol::http_call::HEADERS_MAX;
 use futures_util::future::join_all;
 use http::{Request, Response};

@@ -26,8 +26,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cleave_call::dispatch::{Call, Dispatch, Reply, boxed_in_place};
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::{OpenSpan, fields, http_status, propagation, redact_error};
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::START_ID_HEADER;
 use cleave_protocol::http_call::{self, FORWARDED_PREFIX, HEADERS_MAX, KEPT_PREFIX};
 use cleave_protocol::span::Value;

@@ -31,9 +31,9 @@ pub use websocket::{WebsocketLimits, WebsocketService};
 
 use cleave_broker::queue::Queues;
 use cleave_call::dispatch::boxed_in_place;
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::{Recorder, Sampler};
 use cleave_call::wit_type::FunctionType;
+use cleave_common::shutdown::Tasks;
 use cleave_grpc::access::GuardName;
 use cleave_grpc::errors::HIDDEN_EXCEPTION;
 use cleave_grpc::public::PublicApi;

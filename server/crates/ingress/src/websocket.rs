@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, ReplyFuture, ServerSpan};
-use cleave_call::open_files;
 use cleave_call::telemetry::{Recorder, new_span_id};
+use cleave_common::open_files;
 use cleave_protocol::value::{Reader, put_leb, put_str};
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
 use outbox::{Outbox, Payload};
@@ -255,7 +255,7 @@ impl Connections {
 
 #[cfg(test)]
 mod tests {
-    use cleave_call::clock::Clock;
+    use cleave_common::clock::Clock;
     use cleave_protocol::NodeName;
     use cleave_protocol::builtin::websocket::FUNCTIONS;
     use proptest::prelude::*;

@@ -19,13 +19,13 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use cleave_call::clock::Clock;
-use cleave_call::console::{self, print_line};
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
-use cleave_call::shutdown::Tasks;
-use cleave_call::shutdown_signals::ShutdownSignals;
 use cleave_common::backoff::Backoff;
+use cleave_common::clock::Clock;
+use cleave_common::console::{self, print_line};
 use cleave_common::error_chain;
+use cleave_common::shutdown::Tasks;
+use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_placement::children::{LocalStarter, NodeCommand, RestartPolicy};
 use cleave_protocol::control::incarnation;
 use cleave_protocol::machine::{self, Function, MachineReply, MachineRequest, MachineStatus};

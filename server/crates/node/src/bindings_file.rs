@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_grpc::history::Histories;
 use cleave_queue_engines::StoreId;
 use serde_json::{Map, Value};

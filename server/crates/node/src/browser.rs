@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use cleave_call::console::print_line;
+use cleave_common::console::print_line;
 use tokio::process::Command;
 
 /// Command that opens a page in the default browser of a Linux desktop.

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_transport::CERT_ROTATION_INTERVAL;
 
 use super::nodes::NodeRegistry;

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
 use cleave_common::error_chain;
+use cleave_common::shutdown::Tasks;
 use cleave_placement::child as life;
 use cleave_protocol::NodeName;
 use cleave_protocol::control::{Control, NodeBootstrap, NodeMetrics, Routes, WithNames};

@@ -16,9 +16,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_placement::children::{NodeCommand, RestartPolicy};
 use cleave_placement::cluster::{
     ClusterData, ClusterStore, Document, DocumentStorage, FileStorage, HomeRecord,

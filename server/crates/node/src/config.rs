@@ -32,8 +32,8 @@ use std::time::Duration;
 
 use cleave_broker::queue::QueueSettings;
 use cleave_call::telemetry::Sampling;
-use cleave_call::{file_head, text};
 use cleave_common::toml_document::Located;
+use cleave_common::{file_head, text};
 use cleave_ingress::IpNetwork;
 use cleave_protocol::api::edges::Delivery;
 use cleave_protocol::api::placement::{Mode, Placement};

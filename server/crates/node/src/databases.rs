@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cleave_call::rejection::Rejection;
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_handler_sql::{Error, Probe};
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::builtin::settings::DatabaseSettings;

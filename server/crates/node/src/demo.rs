@@ -15,8 +15,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use cleave_call::console::print_line;
-use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_common::console::print_line;
+use cleave_common::shutdown_signals::ShutdownSignals;
 
 use super::browser;
 use super::data_lock::DataLock;

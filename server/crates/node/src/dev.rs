@@ -6,7 +6,7 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_embedded as embedded;
 use cleave_protocol::HandlerName;
 

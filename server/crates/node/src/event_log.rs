@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::event_log::{ENTRIES_MAX, EventKind, EventLogQuery, LifecycleEvent};
 use cleave_protocol::{HandlerName, NodeName};

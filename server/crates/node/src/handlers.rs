@@ -22,8 +22,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
-use cleave_call::clock::Clock;
 use cleave_call::rejection::Rejection;
+use cleave_common::clock::Clock;
 use cleave_grpc::public::PublicApi;
 use cleave_placement::{DeployedHandler, Inventory, plan};
 use cleave_protocol::api::event_log::EventKind;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_call::dispatch::Dispatcher;
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::control::Routes;
 use cleave_protocol::transport::TransportConfig;
 use cleave_protocol::{HandlerName, NodeName, TransportChoice, TypeHash, http_call};

@@ -15,8 +15,8 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use cleave_call::api_cpu;
-use cleave_call::clock::Clock;
+use cleave_common::api_cpu;
+use cleave_common::clock::Clock;
 use cleave_placement::{Child, ChildEvent, Children, NodeEvent, NodeManager, NodeSpec};
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::event_log::EventKind;

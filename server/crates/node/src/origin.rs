@@ -12,7 +12,7 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, ensure};
 use cleave_broker::queue::EngineAddress;
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::RESTORING;

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use cleave_api::{OtlpReceiver, serve_otlp};
-use cleave_call::clock::Clock;
-use cleave_call::connector::TlsClient;
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::connector::TlsClient;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api;
 use cleave_traces::ExportSubscription;
 use cleave_traces::otlp::SpanConverter;

@@ -37,7 +37,7 @@ mod tests {
     use cleave_protocol::api::placement::{Mode, Placement};
 
     use super::*;
-    use cleave_call::clock::Clock;
+    use cleave_common::clock::Clock;
 
     #[test]
     fn logs_each_placement_once() {

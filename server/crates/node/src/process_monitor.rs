@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use cleave_call::cpu_clock;
+use cleave_common::cpu_clock;
 use cleave_common::procfs;
 use cleave_protocol::NodeName;
 use cleave_protocol::machine::ProcessUsage;

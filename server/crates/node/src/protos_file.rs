@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_queue_engines::StoreId;
 
 use crate::stores::document_id;

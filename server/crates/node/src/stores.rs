@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use cleave_broker::queue::Queues;
 use cleave_broker::state::StateStore;
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_handler_sql::Inspector;
 use cleave_protocol::NodeName;
 use cleave_protocol::api::StoreFault;

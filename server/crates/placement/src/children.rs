@@ -16,9 +16,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
 use cleave_common::backoff::Backoff;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::NodeName;
 use cleave_protocol::control::{Credentials, NodeBootstrap, incarnation};
 use futures_util::FutureExt as _;

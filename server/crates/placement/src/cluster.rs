@@ -14,7 +14,7 @@ mod token;
 
 use std::sync::Arc;
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use tokio::sync::watch;
 
 pub use document::{ClusterData, Document, DocumentStorage, HomeRecord, MachineRecord};

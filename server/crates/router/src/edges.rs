@@ -23,8 +23,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::history::{History as PastHour, PlacementSnapshot};

@@ -35,8 +35,8 @@ use cleave_call::dispatch::{
 };
 use cleave_call::faults::Faults;
 use cleave_call::policy::{Shedding, did_not_run};
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::{Recorder, http_status};
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::placement::REPLICAS_MAX;
 use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, SpanStatus, http_call};
 use http_body_util::BodyExt as _;

@@ -6,9 +6,9 @@ use std::future::Future;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::Dispatcher;
 use cleave_call::telemetry::fields;
+use cleave_common::clock::Clock;
 use cleave_protocol::api::faults::{Fault, HandlerFault};
 use cleave_protocol::control::{EdgeTimeout, HandlerRoute, InterfaceRoute, Limits, Routes};
 use cleave_protocol::span::{Stages, Value};

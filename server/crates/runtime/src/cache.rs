@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use parking_lot::Mutex;
 use wasmtime::Engine;
 use wasmtime::component::Component;

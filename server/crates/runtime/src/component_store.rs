@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use cleave_call::histogram::Histogram;
+use cleave_common::histogram::Histogram;
 use cleave_protocol::control::{InstanceEnds, InstanceMetrics};
 use cleave_protocol::{CallError, ErrorCode};
 use parking_lot::Mutex;

@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 /// The kill switch of one version of a handler.

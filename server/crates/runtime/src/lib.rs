@@ -68,13 +68,13 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::Dispatcher;
 use cleave_call::faults::Faults;
 use cleave_call::policy::Shedding;
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
 use cleave_call::wit_type::FunctionType;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::control::{InstanceMetrics, InstancePolicy};
 use cleave_protocol::{FunctionPath, HandlerName, TypeHash};
 use parking_lot::Mutex;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 
 use super::deployed::Deployed;
 use super::instance::Instance;

@@ -278,7 +278,7 @@ mod tests {
 
     fn spawn_future(future: Pin<Box<dyn Future<Output = ()> + Send>>) -> SpawnedFuture {
         let (done, receiver) = tokio::sync::oneshot::channel();
-        cleave_call::shutdown::Tasks::new().spawn("permit", async move {
+        cleave_common::shutdown::Tasks::new().spawn("permit", async move {
             future.await;
             let _ = done.send(());
         });

@@ -9,9 +9,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cleave_call::connector::TlsClient;
 use cleave_call::dispatch::{Dispatcher, load_settings};
 use cleave_call::telemetry::Secrets;
+use cleave_common::connector::TlsClient;
 use cleave_handler_sql::Pools;
 use cleave_protocol::builtin::settings::HandlerSettings;
 use cleave_protocol::{CallError, ErrorCode, Grants, HandlerName};

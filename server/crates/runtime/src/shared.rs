@@ -28,8 +28,8 @@ use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Dispatcher;
 use cleave_call::policy::Shedding;
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::control::{InstanceMetrics, InstancePolicy};
 use cleave_protocol::format::plural;
 use cleave_protocol::{CallError, ErrorCode, HandlerName};

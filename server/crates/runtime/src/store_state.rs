@@ -10,8 +10,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatcher, Progress};
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::{Recorder, Secrets, unsampled_context};
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::builtin::program::ProgramInput;
 use cleave_protocol::http_call::Request;
 use cleave_protocol::log_record::REQUEST_NAME_BYTES_MAX;

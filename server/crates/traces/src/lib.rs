@@ -36,8 +36,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::SpanCounts;
 use cleave_protocol::api::traces::{LinkedTrace, StepsQuery, TraceSummary, TypicalSteps};
 use cleave_protocol::{HandlerName, InterfaceName, NodeName, Span, SpanId, TraceId, edge_name};

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use cleave_call::api_cpu;
-use cleave_call::shutdown::Tasks;
+use cleave_common::api_cpu;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::logs::{LINES_MAX, LogPage, LogQuery, SEARCH_BYTES_MAX};
 use cleave_protocol::log_record::LogRecord;
 use cleave_sqlite::{self as db, Db, Synchronous, group_commit};

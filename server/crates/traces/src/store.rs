@@ -37,7 +37,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use cleave_call::api_cpu;
+use cleave_common::api_cpu;
 use cleave_protocol::api::traces::TraceSummary;
 use cleave_protocol::{Span, TraceId};
 use cleave_sqlite::{self as db, Connection, Db, Migration, SqlError, Synchronous, Writer};

@@ -17,8 +17,8 @@ mod typical_stages;
 
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
 use cleave_call::telemetry::SPAN_QUEUE_SIZE;
+use cleave_common::clock::Clock;
 use cleave_protocol::api::traces::{TraceDetail, TraceQuery};
 use cleave_protocol::{HandlerName, SpanId, TraceId};
 use proptest::prelude::*;

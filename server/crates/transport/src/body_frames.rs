@@ -8,7 +8,7 @@ use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use cleave_call::dispatch::{BodyError, BoxedBody, Progress};
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::error::MESSAGE_BYTES_MAX;
 use cleave_protocol::frame::{self, BODY_FRAME_BYTES_MAX, BodyFrame, FrameError};
 use cleave_protocol::http_call::{HEADERS_MAX, Headers, decode_trailers, encode_trailers};

@@ -62,7 +62,7 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use cleave_call::dispatch::Dispatcher;
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::control::{Control, RejectionCounters};
 use cleave_protocol::frame::{FUNCTION_BYTES_MAX, Hello, Version};
 use cleave_protocol::{

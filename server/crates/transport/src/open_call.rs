@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use cleave_call::dispatch::{BodyStream, Call, Progress, Reply};
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::CallError;
 use cleave_protocol::frame::{self, CONTINUE, FrameError, ReplyHead, Status};
 use tokio_util::task::AbortOnDropHandle;

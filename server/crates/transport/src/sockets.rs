@@ -46,7 +46,7 @@ mod tests {
 
     use super::*;
     use crate::CertificateAuthority;
-    use cleave_call::clock::Clock;
+    use cleave_common::clock::Clock;
 
     #[tokio::test]
     async fn selects_first_port_that_is_free_for_udp_and_tcp() {

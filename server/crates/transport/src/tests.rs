@@ -22,10 +22,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
 use cleave_common::polling::eventually;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::control::Control;
 use cleave_protocol::{
     CallError, CalleeStages, ErrorCode, FunctionPath, HandlerName, InterfaceName, NodeName, SpanId,

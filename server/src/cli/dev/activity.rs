@@ -1,6 +1,6 @@
 //! `Activity`: prints the log lines of a project's handlers and their traces as they arrive.
 
-use cleave_call::text::escape;
+use cleave_common::text::escape;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::traces::TraceSummary;

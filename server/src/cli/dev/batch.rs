@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_node::config::Config;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{Handler, HandlerState};

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::ensure;
-use cleave_call::text;
+use cleave_common::text;
 use cleave_load::node::placement::Side;
 use cleave_load_generator::client::Target;
 use cleave_node::config::CONFIG_BYTES_MAX;

@@ -1,6 +1,6 @@
 //! Stops a run when the user or the system interrupts it.
 
-use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_load_generator::stop::{self, Stop, StopHandle};
 
 use crate::cli::error::INTERRUPTED;

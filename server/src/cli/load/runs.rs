@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_load::reports::diff::RunDiff;
 use cleave_protocol::api::load_runs::{LoadRun, LoadRunPlacement};
 use cleave_protocol::format::{age, count, duration, significant};

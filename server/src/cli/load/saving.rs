@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cleave_call::clock::Clock;
-use cleave_call::file_head;
+use cleave_common::clock::Clock;
+use cleave_common::file_head;
 use cleave_load::experiments::runs::{REPORT_BYTES_MAX, Store, earlier};
 use cleave_load::reports::report::Report;
 use cleave_protocol::file_kind::FileKind;

@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cleave_call::{file_head, text};
+use cleave_common::{file_head, text};
 use cleave_load_model::scenario::convert::{Converted, convert};
 use cleave_protocol::file_kind::FileKind;
 use cleave_protocol::format::shell_word;

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use cleave_call::text;
+use cleave_common::text;
 use cleave_load_model::scenario::{Inputs, Problems, Scenario};
 use cleave_node::config::CONFIG_BYTES_MAX;
 use cleave_protocol::file_kind::FileKind;

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::api::calls::CallRequest;
 use cleave_protocol::api::endpoint::Endpoint;
 use cleave_protocol::api::endpoints;

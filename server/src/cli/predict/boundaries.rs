@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_load_generator::recorder::nanos;
 use cleave_load_predict::advice::{Advice, advise};
 use cleave_load_predict::boundaries::{SpanSet, TOKEN_VARIABLE, predict_files, predict_url};

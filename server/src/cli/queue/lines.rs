@@ -6,7 +6,7 @@ use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cleave_call::text::{self, Lines};
+use cleave_common::text::{self, Lines};
 use cleave_protocol::api::endpoint::Endpoint;
 use cleave_protocol::api::queues::{SEND_MAX, SendRequest, SendResult};
 use cleave_protocol::format::{noun, plural};

@@ -1,8 +1,8 @@
 //! `cleave queue show` and `peek`: lists messages, and shows one with its content, headers and failed attempts.
 
 use clap::Args;
-use cleave_call::clock::Clock;
-use cleave_call::text::escape;
+use cleave_common::clock::Clock;
+use cleave_common::text::escape;
 use cleave_protocol::QueueName;
 use cleave_protocol::api::queues::{Body, Message, MessageDetail, MessageState};
 use cleave_protocol::api::{Page, endpoints};

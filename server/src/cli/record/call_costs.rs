@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_common::shutdown_signals::ShutdownSignals;
 use rustix::process::{Signal, kill_process_group};
 use serde::Deserialize;
 use serde_json::json;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_protocol::TraceId;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::format::plural;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::traces::{TracePage, TraceQuery};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cleave_call::telemetry::fields;
-use cleave_call::text::escape;
+use cleave_common::text::escape;
 use cleave_protocol::api::traces::{SpanRow, TraceDetail};
 use cleave_protocol::external::DB_QUERY_TEXT;
 use cleave_protocol::format::{duration_f64, plural};

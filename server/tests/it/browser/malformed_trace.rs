@@ -1,7 +1,7 @@
 //! A malformed trace on its page: deep, wide, with cycles, missing parents, zero durations and markup in names.
 
-use cleave_call::clock::Clock;
 use cleave_chromium::Page;
+use cleave_common::clock::Clock;
 use http::Method;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Text in any script, the browser's translation, the way back to a list, and many tabs.
 
-use cleave_call::clock::Clock;
 use cleave_chromium::{Chromium, Page};
+use cleave_common::clock::Clock;
 use http::Method;
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Metadata and client certificates of calls to a service.
 
-use cleave_call::connector::pem;
+use cleave_common::connector::pem;
 use rustls::server::WebPkiClientVerifier;
 use rustls::sign::SingleCertAndKey;
 use rustls::{RootCertStore, ServerConfig};

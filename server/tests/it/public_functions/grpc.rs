@@ -211,7 +211,7 @@ fn calls_have_the_trace_and_the_timeout_of_the_client() {
             .await
             .unwrap();
         let (mut sender, connection) = h2::client::handshake(stream).await.unwrap();
-        cleave_call::shutdown::Tasks::new().spawn("connection", connection);
+        cleave_common::shutdown::Tasks::new().spawn("connection", connection);
         let request =
             http::Request::post(format!("http://localhost{path}")).header("content-type", "application/grpc");
         let (response, mut out) = sender

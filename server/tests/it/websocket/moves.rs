@@ -96,7 +96,7 @@ fn connections_survive_placement_changes_and_new_versions() {
 #[ignore = "soak: thousands of connections and 30 changes"]
 fn idle_connections_need_little_memory_and_survive() {
     let count = std::env::var("CLEAVE_WEBSOCKETS").map_or(4_000, |count| count.parse().unwrap());
-    cleave_call::open_files::raise_limit();
+    cleave_common::open_files::raise_limit();
     let home = start();
     let resident = || procfs::resident_bytes(home.pid()).unwrap();
     let before = resident();

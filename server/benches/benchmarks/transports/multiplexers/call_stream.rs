@@ -5,8 +5,8 @@
 use std::future::Future;
 
 use bytes::{Bytes, BytesMut};
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::{new_span_id, new_trace_id};
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::TraceContext;
 use cleave_protocol::frame::{
     Body, CALL_HEAD_BYTES_MAX, CallHead, FrameError, REPLY_HEAD_BYTES_MAX, ReplyHead, Status, decode_call,

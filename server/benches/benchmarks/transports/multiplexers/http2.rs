@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 
 use bytes::{Bytes, BytesMut};
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::frame::MUX_CHUNK_BYTES_MAX;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::server::SendResponse;

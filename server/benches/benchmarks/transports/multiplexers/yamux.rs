@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::frame::MUX_CHUNK_BYTES_MAX;
 use futures_util::task::AtomicWaker;
 use futures_util::{AsyncRead, AsyncWrite, AsyncWriteExt as _, StreamExt as _};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_ingress::error::Failure;
 use cleave_placement::cluster::access::{Access, User};
 use futures_util::stream::poll_fn;

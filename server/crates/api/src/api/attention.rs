@@ -2,7 +2,7 @@
 
 use axum::Json;
 use cleave_broker::queue::{QueueListing, server_name};
-use cleave_call::text::escape;
+use cleave_common::text::escape;
 use cleave_grpc::public::PublicApi;
 use cleave_ingress::error::Failure;
 use cleave_protocol::InterfaceName;

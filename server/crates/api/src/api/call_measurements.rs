@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use axum::Json;
 use bytes::Bytes;
-use cleave_call::api_cpu;
 use cleave_call::dispatch::{Call, Dispatch};
 use cleave_call::json;
 use cleave_call::telemetry::{redact_error, unsampled_context};
+use cleave_common::api_cpu;
 use cleave_ingress::CallableFunction;
 use cleave_ingress::error::Failure;
 use cleave_load_generator::worker_thread::WorkerThread;

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::Request;
-use cleave_call::api_cpu;
 use cleave_call::dispatch::{Call, Dispatch};
 use cleave_call::json;
 use cleave_call::telemetry::{OpenSpan, redact_error, redact_json};
+use cleave_common::api_cpu;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::calls::{CallReply, CallRequest, ProtoFile};
 use cleave_protocol::api::handlers::Export;

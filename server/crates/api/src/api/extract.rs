@@ -7,7 +7,7 @@ use std::str::FromStr;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use bytes::Bytes;
 use cleave_call::rejection::FILE_BYTES_MAX;
-use cleave_call::text;
+use cleave_common::text;
 use cleave_ingress::body;
 use cleave_ingress::error::Failure;
 use cleave_protocol::QueueName;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_broker::queue::QueueListing;
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::events::Event;
 use futures_util::future::{join, join_all};
 use tokio::sync::{OnceCell, Semaphore, watch};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_protocol::api::load_tests::{
     DURATION_MAX_S, LoadTestRequest, MORE_OPTIONS, NAME_BYTES_MAX, PLACEMENTS_MAX, RATE_MAX, SCENARIO_FILE,
 };

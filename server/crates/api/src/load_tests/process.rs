@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use cleave_call::api_cpu;
+use cleave_common::api_cpu;
 use cleave_placement::NodeCommand;
 use cleave_protocol::api::load_tests::{LoadProgress, LoadTest, LoadTestState, SECONDS_MAX};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};

@@ -3,8 +3,8 @@
 use std::io::Write as _;
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
 use cleave_protocol::{NodeName, TraceId};
 use cleave_traces::Retention;
 use cleave_traces::otlp::export::{ExportStats, Exporter, parse_endpoint};

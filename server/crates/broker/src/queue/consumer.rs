@@ -18,9 +18,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use cleave_call::dispatch::Dispatcher;
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
 use cleave_common::backoff::Backoff;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::{FunctionPath, HandlerName, QueueName};
 use cleave_queue_engines::{Error, WatchedQueues};
 use futures_util::future::{BoxFuture, select_all};

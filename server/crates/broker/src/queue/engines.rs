@@ -18,8 +18,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::QueueName;
 use cleave_protocol::format::plural;
 use cleave_queue_engines::{Engine, EngineKind, EngineOptions, Error, Guarantee, StoreId};

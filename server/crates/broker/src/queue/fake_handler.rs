@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, NodeName, Span};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};

@@ -7,8 +7,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::QueueName;
 use cleave_queue_engines::postgres::home::{Attempt, AttemptEntry, HomeDatabase, HomeLease, Outgoing};
 use cleave_queue_engines::{CommitOutcome, Engine, EngineOptions, NewMessage, Result};

@@ -6,9 +6,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use cleave_call::atomic_file;
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
+use cleave_common::atomic_file;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::builtin::state::WriteKind;
 use cleave_queue_engines::postgres::home::{HomeLease, StateWrite};
 use cleave_queue_engines::{Engine, EngineOptions, Result};

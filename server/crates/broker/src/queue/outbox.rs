@@ -9,7 +9,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_queue_engines::{Error, NewMessage, Result};
 use futures_util::StreamExt;
 use futures_util::future::join_all;

@@ -27,10 +27,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cleave_call::api_cpu;
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::boxed_in_place;
-use cleave_call::shutdown::Tasks;
+use cleave_common::api_cpu;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::QueueName;
 use cleave_protocol::format::plural;
 use cleave_queue_engines::{

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::queues::MessageState;
 use cleave_protocol::{FunctionPath, HandlerName, InterfaceName, QueueName, TraceContext};
 use cleave_queue_engines::{MessageId, NewMessage, QueueOptions, Selection, StoredMessage};

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_protocol::QueueName;
 use cleave_queue_engines::StoreId;
 use tokio::sync::Mutex;

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_call::shutdown::Tasks;
 use cleave_common::backoff::Backoff;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::queues::{WorkEvent, WorkOutcome, WorkRequest};
 use cleave_protocol::{CallError, ErrorCode, QueueName};
 use cleave_queue_engines::{Error, Settled};

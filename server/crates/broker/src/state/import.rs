@@ -8,7 +8,7 @@
 use std::io;
 use std::path::Path;
 
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_sqlite::{Db, Error, SqlError, Synchronous, Writer};
 
 use super::store;

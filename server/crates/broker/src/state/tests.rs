@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Call, Dispatch};
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::builtin::state::{CasResult, Function, StateFault, decode_reply};
 use cleave_protocol::{
     ErrorCode, FunctionPath, InterfaceName, NodeName, SpanId, SpanKind, SpanStatus, TraceContext, TraceId,

@@ -56,8 +56,8 @@ mod tests {
     use cleave_protocol::{HandlerName, NodeName, SpanId, TraceId};
 
     use super::*;
-    use crate::clock::Clock;
     use crate::telemetry::Recorder;
+    use cleave_common::clock::Clock;
 
     #[test]
     fn secrets_are_hidden_in_errors() {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_call::connector::pem::{self, PemError};
+use cleave_common::connector::pem::{self, PemError};
 use parking_lot::Mutex;
 use rustls::sign::CertifiedKey;
 

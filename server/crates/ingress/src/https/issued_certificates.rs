@@ -7,8 +7,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
-use cleave_call::connector::pem;
+use cleave_common::clock::Clock;
+use cleave_common::connector::pem;
 use parking_lot::Mutex;
 use rustls::sign::CertifiedKey;
 

@@ -1,8 +1,8 @@
 //! Tests of the command line's connections to home.
 
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
 use cleave_client::{Client, Credentials};
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::endpoints;
 use cleave_transport::CertificateAuthority;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

@@ -13,8 +13,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, Reply};
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::redact_error;
+use cleave_common::shutdown::Tasks;
 use cleave_grpc::access::Gate;
 use cleave_grpc::public::{PublicApi, PublicFunction};
 use cleave_protocol::http_call::Headers;

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{BodyError, BodyStream, BoxedBody, Reply};
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::OpenSpan;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::http_call::{self, Headers};
 use cleave_protocol::{ErrorCode, SpanStatus};
 use futures_util::StreamExt as _;

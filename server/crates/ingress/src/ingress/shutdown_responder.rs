@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::header::{CONNECTION, HeaderValue};

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::{CallError, HandlerName, TraceContext};
 use futures_util::stream::{FusedStream as _, SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};

@@ -9,10 +9,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Call, Dispatch, ReplyFuture};
 use cleave_call::rejection::FILE_BYTES_MAX;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
 use cleave_protocol::machine::{ComponentPart, MachineReply};
 use cleave_protocol::{CallError, ErrorCode, NodeName};
 use cleave_runtime::artifact::Artifact;

@@ -11,8 +11,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
-use cleave_call::atomic_file;
-use cleave_call::clock::Clock;
+use cleave_common::atomic_file;
+use cleave_common::clock::Clock;
 use cleave_placement::cluster::Token;
 use cleave_protocol::control::Credentials;
 use cleave_protocol::machine::{JoinReply, JoinRequest};

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_placement::children::{LocalStarter, NodeProcess, ProcessStarter};
 use cleave_protocol::control::NodeBootstrap;
 use cleave_protocol::machine::{MachineReply, MachineRequest, ProcessKey, ProcessUsage};

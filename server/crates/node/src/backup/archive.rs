@@ -11,7 +11,7 @@ use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use cleave_call::file_head;
+use cleave_common::file_head;
 use cleave_protocol::file_kind::{BACKUP_MANIFEST, FileKind, GZIP};
 use flate2::Compression;
 use flate2::read::GzDecoder;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use cleave_broker::queue::stored_moves;
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_runtime::host::blobstore::service::ObjectSnapshot;
 use cleave_sqlite::Snapshot;
 

@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use walkdir::WalkDir;
 
 use super::{DATA_FOLDERS, Progress, TemporaryFolder, create_private_folder, names_in};

@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_sqlite::Snapshot;
 use serde::Serialize;
 use walkdir::WalkDir;

@@ -127,8 +127,8 @@ fn text_bytes(span: &Span) -> usize {
 mod tests {
     use std::sync::Arc;
 
-    use cleave_call::clock::Clock;
     use cleave_call::telemetry::{OpenSpan, Recorder, unsampled_context};
+    use cleave_common::clock::Clock;
     use cleave_protocol::{HandlerName, NodeName, SpanKind, frame};
 
     use super::*;

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cleave_broker::queue::has_data;
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_common::error_chain;
 use cleave_placement::cluster::{ClusterStore, Role, TokenRecord};
 use cleave_protocol::name::file_name::wasm_stem;

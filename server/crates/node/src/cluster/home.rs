@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use cleave_broker::queue::import_state;
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_common::error_chain;
 use cleave_placement::cluster::{self, ClusterStore, Document, DocumentStorage};
 use cleave_queue_engines::postgres::home::{HomeFiles, HomeLease, HomeStore};

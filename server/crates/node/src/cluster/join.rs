@@ -8,8 +8,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_placement::cluster::{ClusterData, ClusterStore, Error, MachineRecord, NewToken, Role, Token};
 use cleave_protocol::machine::{JoinReply, JoinRequest};
 use cleave_protocol::{MachineName, NodeName};

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_common::procfs;
 use cleave_protocol::machine::MachineStatus;
 use cleave_transport::wire_versions;

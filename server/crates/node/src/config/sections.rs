@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use cleave_call::text::lookalike;
+use cleave_common::text::lookalike;
 use cleave_common::toml_document::values::{boolean, choice, fraction_ppm, integer, path, text};
 use cleave_common::toml_document::{Located, Section, TomlDocument};
 use cleave_protocol::api::edges::Delivery;

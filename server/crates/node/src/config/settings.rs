@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use cleave_broker::queue::EngineAddress;
-use cleave_call::text::{Error as TextError, read as read_text, to_utf_8};
+use cleave_common::text::{Error as TextError, read as read_text, to_utf_8};
 use cleave_common::toml_document::values::{path, secret, text};
 use cleave_common::toml_document::{Located, Section};
 use cleave_grpc::metadata;

@@ -8,7 +8,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_handler_sql::migrations::Checksums;
 use cleave_protocol::HandlerName;
 use cleave_queue_engines::StoreId;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
-use cleave_call::console::print_line;
+use cleave_common::console::print_line;
 
 use crate::data_lock::is_abandoned;
 

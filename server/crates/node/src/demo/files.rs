@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail};
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_protocol::format::noun;
 
 use super::content::{Component, Content};

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use cleave_call::console::print_line;
-use cleave_call::text::escape;
+use cleave_common::console::print_line;
+use cleave_common::text::escape;
 use cleave_ingress::HomeState as _;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::handlers::Handler;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
-use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_placement::PlacementController;
 use cleave_placement::cluster::{ClusterData, ClusterStore};
 use cleave_protocol::api::placement::Placement;

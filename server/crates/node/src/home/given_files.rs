@@ -7,9 +7,9 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use cleave_call::console::print_line;
-use cleave_call::shutdown_signals::ShutdownSignals;
 use cleave_common::address::Address;
+use cleave_common::console::print_line;
+use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_protocol::HandlerName;
 use cleave_runtime::inspect::inspect;
 use cleave_runtime::load_component::read_file;

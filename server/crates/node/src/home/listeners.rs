@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cleave_call::console::print_line;
+use cleave_common::console::print_line;
 use cleave_ingress::Listener;
 use cleave_ingress::https::{self, CertificateSource, HOME_NAME, IssuedCertificates, IssuedPem};
 use cleave_placement::cluster;

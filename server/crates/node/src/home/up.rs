@@ -4,9 +4,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use cleave_call::console::{self, print_line};
-use cleave_call::shutdown_signals::ShutdownSignals;
+use cleave_common::console::{self, print_line};
 use cleave_common::error_chain;
+use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_protocol::api::placement::Placement;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_call::api_cpu;
+use cleave_common::api_cpu;
 use cleave_protocol::NodeName;
 use cleave_protocol::api::nodes::{Node, NodeUsage, UsageHistory as History};
 use parking_lot::Mutex;

@@ -122,7 +122,7 @@ impl Condition {
 
 #[cfg(test)]
 mod tests {
-    use cleave_call::clock::Clock;
+    use cleave_common::clock::Clock;
     use cleave_protocol::api::event_log::EventLogQuery;
 
     use super::*;

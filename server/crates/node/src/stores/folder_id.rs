@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_queue_engines::StoreId;
 
 use super::registry::Found;

@@ -10,7 +10,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_queue_engines::StoreId;
 use serde::{Deserialize, Serialize};
 

@@ -15,8 +15,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::access::{AccessToken, AuditEntry, NewAccessToken, UserRole};
 use parking_lot::Mutex;
 use tokio::sync::watch;

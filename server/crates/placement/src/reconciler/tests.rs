@@ -5,7 +5,7 @@ mod machine_changes;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::placement::Mode;
 use cleave_protocol::control::{Limits, Routes};
 use parking_lot::Mutex;

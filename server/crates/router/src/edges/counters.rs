@@ -7,8 +7,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use cleave_call::histogram::{BUCKETS, Histogram, bucket, upper};
 use cleave_call::policy::{EdgeState, RateLimiter};
+use cleave_common::histogram::{BUCKETS, Histogram, bucket, upper};
 use cleave_protocol::Transport;
 use cleave_protocol::control::EdgeMetrics;
 use cleave_protocol::policy::RateLimit;

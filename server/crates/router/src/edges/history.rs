@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use cleave_call::histogram::{Histogram, middle};
+use cleave_common::histogram::{Histogram, middle};
 use cleave_protocol::api::history::{
     EdgeHistory, History as HistoryResponse, NodeChange, NodeEvent, PlacementSnapshot,
 };

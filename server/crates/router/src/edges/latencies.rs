@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cleave_call::histogram::{Histogram, bucket};
+use cleave_common::histogram::{Histogram, bucket};
 use cleave_protocol::Transport;
 use cleave_protocol::api::edges::{Latency, PlacementLatency};
 use cleave_protocol::api::placement::Mode;

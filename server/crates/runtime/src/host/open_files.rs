@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use cleave_call::open_files;
+use cleave_common::open_files;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use crate::store_state::StoreState;

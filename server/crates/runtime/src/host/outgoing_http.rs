@@ -20,8 +20,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_call::dispatch::Dispatcher;
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::{FunctionPath, Grants, HandlerName, TraceContext, http_call};
 use futures_util::future::BoxFuture;
 use http::uri::Scheme;

@@ -298,8 +298,8 @@ impl AsyncWrite for PrintStream {
 
 #[cfg(test)]
 mod tests {
-    use cleave_call::clock::Clock;
     use cleave_call::telemetry::{Recorder, unsampled_context};
+    use cleave_common::clock::Clock;
     use cleave_protocol::builtin::settings::{HandlerSettings, Setting};
     use cleave_protocol::{HandlerName, NodeName};
 

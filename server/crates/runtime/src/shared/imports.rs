@@ -12,8 +12,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatcher, Reply};
-use cleave_call::shutdown::Tasks;
 use cleave_call::wit_type::FunctionType;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::{Db, Migration};
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 
 async fn open(dir: &tempfile::TempDir) -> (Db, Writer) {
     let migration = Migration {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::logs::{LogQuery, Severity};
 use cleave_protocol::log_record::LogRecord;
 use cleave_protocol::{HandlerName, NodeName, SpanId, TraceId};

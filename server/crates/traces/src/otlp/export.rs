@@ -15,10 +15,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
-use cleave_call::connector::{Connector, TlsClient, TlsError};
 use cleave_common::address::Address;
 use cleave_common::backoff::Backoff;
+use cleave_common::clock::Clock;
+use cleave_common::connector::{Connector, TlsClient, TlsError};
 use cleave_protocol::api::OtlpExport;
 use cleave_protocol::{InvalidInput, Span, invalid};
 use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};

@@ -14,7 +14,7 @@ mod text;
 mod unsupported;
 mod zipkin;
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use serde::de::MapAccess;
 
 use super::json::{self, Fields, Groups, Nested};

@@ -7,9 +7,9 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use cleave_call::clock::Clock;
 use cleave_call::telemetry::fields;
 use cleave_common::characters::is_unsafe;
+use cleave_common::clock::Clock;
 use cleave_protocol::name::traced::TRACED_NAME_BYTES_MAX;
 use cleave_protocol::readable::decode_letters;
 use cleave_protocol::span::{Attribute, Link, Stages, Value};

@@ -1,7 +1,7 @@
 //! Tests of round trips, limits and malformed bodies.
 
-use cleave_call::clock::Clock;
 use cleave_call::telemetry::fields;
+use cleave_common::clock::Clock;
 use cleave_protocol::span::{CallerStages, Link, Log, Stages, Value};
 use cleave_protocol::{
     CalleeStages, ErrorCode, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId, Transport,

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use cleave_call::api_cpu;
+use cleave_common::api_cpu;
 use cleave_protocol::api::rows::{
     CallDetail, Overview, OverviewQuery, PathShare, Rows, RowsQuery, TraceHead,
 };

@@ -1,6 +1,6 @@
 //! Tests of two `Mux` ends over an in-memory connection.
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use tokio::io::duplex;
 
 use super::*;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use cleave_call::wake_clock::WakeClock;
+use cleave_common::wake_clock::WakeClock;
 use cleave_protocol::TransportChoice;
 use cleave_protocol::frame::{JOIN_ALPN, SOCKET_PATH_BYTES_MAX};
 use futures_util::future;

@@ -12,8 +12,8 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
 
-use cleave_call::atomic_file;
-use cleave_call::clock::Clock;
+use cleave_common::atomic_file;
+use cleave_common::clock::Clock;
 use cleave_protocol::NodeName;
 use rcgen::string::Ia5String;
 use rcgen::{

@@ -54,7 +54,7 @@ mod tests {
 
     use super::*;
     use crate::{CertificateAuthority, Identity};
-    use cleave_call::clock::Clock;
+    use cleave_common::clock::Clock;
 
     #[test]
     fn certificate_has_the_requested_key_but_not_the_requested_name() {

@@ -3,11 +3,11 @@
 use std::result::Result;
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Dispatch, Dispatcher, Reply, ReplyFuture};
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
 use cleave_common::polling::eventually;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::queues::{MessageState, WorkEvent, WorkOutcome, WorkRequest};
 use cleave_protocol::builtin::queue::{self as queue_calls, QueueFault};
 use cleave_protocol::builtin::state::{self as state_calls, Change, Operation, Response};

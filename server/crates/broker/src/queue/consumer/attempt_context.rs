@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_call::dispatch::Call;
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::queues::LastError;
 use cleave_protocol::builtin::messaging as wasi_messaging;
 use cleave_protocol::builtin::program::{self, ProgramInput};

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::api::queues::MessageState;
 use cleave_protocol::builtin::queue::{INTERFACE, Options, QueueFault, Request, decode_reply};
 use cleave_protocol::{FunctionPath, Grants, NodeName, SpanId, SpanStatus, TraceContext, TraceId};

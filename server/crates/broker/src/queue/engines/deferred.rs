@@ -6,7 +6,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_queue_engines::{Durability, Engine, Error, Guarantee, WatchedQueues};
 use parking_lot::Mutex;
 use tokio::sync::watch;

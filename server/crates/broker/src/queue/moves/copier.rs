@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::QueueName;
 use cleave_protocol::api::queues::MessageState;
 use cleave_queue_engines::{

@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_protocol::QueueName;
 use cleave_queue_engines::{MessageId, StoreId};
 use serde::{Deserialize, Serialize};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
 use cleave_common::polling::eventually;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::queues::{LastError, MessageState};
 use cleave_queue_engines::{Backoff, EngineOptions, Growth, Lease, NewMessage, Settlement, StoredMessage};
 use rand::rngs::StdRng;

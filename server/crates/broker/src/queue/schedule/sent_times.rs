@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use cleave_call::atomic_file;
+use cleave_common::atomic_file;
 use cleave_protocol::QueueName;
 
 use super::Schedule;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
 use cleave_call::telemetry::{Recorder, Sampler, Sampling};
+use cleave_common::clock::Clock;
 use cleave_protocol::NodeName;
 use cleave_protocol::api::queues::MessageState;
 

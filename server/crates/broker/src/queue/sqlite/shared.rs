@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::QueueName;
 use cleave_queue_engines::{EngineOptions, WatchedQueue, WatchedQueues};
 use parking_lot::Mutex;

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_queue_engines::Error;
 
 use super::SqliteEngine;

@@ -78,8 +78,8 @@ mod tests {
     use cleave_protocol::{HandlerName, NodeName, SpanKind};
 
     use super::*;
-    use cleave_call::clock::Clock;
     use cleave_call::telemetry::{OpenSpan, Recorder, unsampled_context};
+    use cleave_common::clock::Clock;
 
     const MS: u64 = 1_000_000;
 

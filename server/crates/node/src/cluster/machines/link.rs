@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Call, Dispatcher};
 use cleave_call::telemetry::unsampled_context;
+use cleave_common::clock::Clock;
 use cleave_protocol::api::event_log::EventKind;
 use cleave_protocol::api::machines::{Machine, MachineState};
 use cleave_protocol::machine::{

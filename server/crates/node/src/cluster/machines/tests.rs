@@ -5,11 +5,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use cleave_call::clock::Clock;
 use cleave_call::dispatch::{Call, Dispatch, Reply, ReplyFuture};
-use cleave_call::shutdown::Tasks;
 use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
 use cleave_common::procfs::ProcessStat;
+use cleave_common::shutdown::Tasks;
 use cleave_placement::children::{Child, ChildEvent, Children, LocalStarter, NodeCommand, RestartPolicy};
 use cleave_protocol::machine::{Function, MachineStatus};
 use cleave_protocol::{CallError, ErrorCode};

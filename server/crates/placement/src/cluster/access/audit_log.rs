@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::access::AuditEntry;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

@@ -1,6 +1,6 @@
 //! Cost reports of requests with known calls.
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::span::Value;
 use cleave_protocol::{CalleeStages, NodeName, SpanId, TraceId};
 

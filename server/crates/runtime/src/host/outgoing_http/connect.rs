@@ -5,8 +5,8 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use cleave_call::connector::{HTTP_1_1, HTTP_2, Stream, TlsClient, TlsError};
-use cleave_call::shutdown::Tasks;
+use cleave_common::connector::{HTTP_1_1, HTTP_2, Stream, TlsClient, TlsError};
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::HostGrant;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

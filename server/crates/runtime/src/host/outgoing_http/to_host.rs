@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Weak};
 
-use cleave_call::shutdown::Tasks;
+use cleave_common::shutdown::Tasks;
 use cleave_protocol::HostGrant;
 use http::{Method, Request, Response};
 use http_body::Body as _;

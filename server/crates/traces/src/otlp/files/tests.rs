@@ -2,7 +2,7 @@
 
 use std::io::{Cursor, Write as _};
 
-use cleave_call::clock::Clock;
+use cleave_common::clock::Clock;
 use cleave_protocol::{Span, SpanKind, SpanStatus};
 use flate2::Compression;
 use flate2::write::GzEncoder;

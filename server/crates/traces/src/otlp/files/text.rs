@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use cleave_call::text;
+use cleave_common::text;
 
 use super::super::Error;
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_call::clock::Clock;
-use cleave_call::shutdown::Tasks;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
 use cleave_queue_engines::{Engine, conformance};
 use parking_lot::Mutex;
 

@@ -5,7 +5,7 @@
 //! - A previous process may have had a wrong clock, or this one may have started with one. Delays of earlier messages are
 //!   then corrected as far as the stored times allow.
 
-use cleave_call::clock::Adjustment;
+use cleave_common::clock::Adjustment;
 use cleave_queue_engines::{EngineOptions, MessageId};
 use cleave_sqlite::Connection;
 

@@ -3,8 +3,8 @@
 use crate::host::blobstore::messages::{INTERFACE, NamePage, ObjectInfo};
 use crate::host::blobstore::tests::decode_reply;
 use bytes::Bytes;
-use cleave_call::clock::Clock;
 use cleave_call::telemetry::unsampled_context;
+use cleave_common::clock::Clock;
 use cleave_protocol::{FunctionPath, InterfaceName, NodeName};
 use futures_util::stream;
 use http::{HeaderMap, HeaderValue};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cleave_call::connector::{HTTP_1_1, HTTP_2};
+use cleave_common::connector::{HTTP_1_1, HTTP_2};
 use cleave_protocol::builtin::settings::{HandlerSettings, RootCertificates};
 use http_body::Frame;
 use http_body_util::{Full, StreamBody};

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
-use cleave_common::characters::is_unsafe;
+use crate::characters::is_unsafe;
 
 /// Escapes text within a line, such as a name, a table cell or a message.
 pub fn escape(text: &str) -> Cow<'_, str> {
