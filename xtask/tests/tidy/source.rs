@@ -36,7 +36,7 @@ pub struct File {
 impl Tree {
     pub fn read() -> Self {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("../..")
+            .join("..")
             .canonicalize()
             .expect("the repository's root exists");
         let mut files = Vec::new();
