@@ -22,6 +22,7 @@ case $1 in
 redis) has redis-server valkey-server || lacks "no redis-server found" redis-server ;;
 postgres) has postgres /usr/lib/postgresql/*/bin/postgres || lacks "no postgres found" postgresql ;;
 pgbouncer | openssl | curl) has "$1" || lacks "no $1 found" "$1" ;;
+ps) has ps || lacks "no ps found" procps ;;
 nats) has nats-server || lacks "no nats-server found" nats-server ;;
 zookeeper) [ -f /usr/share/java/zookeeper.jar ] && has java || lacks "no ZooKeeper from Debian found" zookeeper ;;
 browser)

@@ -14,12 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use cleave_common::procfs::{self, ProcessStat};
 use cleave_load::experiments::run::{self, Options};
 use cleave_load::reports::report::Report;
 use cleave_load_generator::stop;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
+use cleave_os::procfs::{self, ProcessStat};
 use serde_json::{Value, json};
 
 /// Requests per second, unless given.

@@ -23,7 +23,7 @@ pub const QUIET: &str = "quiet";
 pub const SLOW: &str = "slow";
 
 /// The programs and rights that a full run needs. They are checked before anything is built.
-const SYSTEM_NEEDS: [&str; 17] = [
+const SYSTEM_NEEDS: [&str; 18] = [
     "redis",
     "postgres",
     "pgbouncer",
@@ -36,6 +36,7 @@ const SYSTEM_NEEDS: [&str; 17] = [
     "delay",
     "dpkg",
     "git",
+    "ps",
     "curl",
     "openssl",
     "python3",

@@ -7,7 +7,6 @@ pub mod capacity;
 pub mod client;
 pub mod meter;
 pub mod open_loop;
-pub(crate) mod pacer;
 pub mod progress;
 pub mod recorder;
 pub mod session;

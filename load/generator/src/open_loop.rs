@@ -20,7 +20,6 @@ use tokio::time::MissedTickBehavior;
 
 use crate::client::Failure;
 use crate::meter::Meter;
-use crate::pacer::Pacer;
 use crate::progress::{Event, Sink, Window};
 use crate::recorder::{Recorder, Sample};
 use crate::session::Session;
@@ -307,7 +306,8 @@ impl Sender {
 
     /// Sends all operations and waits for their responses.
     async fn send_all(&mut self, sessions: Vec<Session>) -> anyhow::Result<()> {
-        let mut pacer = Pacer::open().context(TIMER)?;
+        // Tokio's resolution of 1 ms would be the largest error of the measurement.
+        let mut pacer = cleave_os::system().timer().context(TIMER)?;
         let mut users = Users::start(
             sessions,
             user_numbers(&self.plan, self.index).1,

@@ -2,12 +2,10 @@
 //!
 //! A run divides its arrivals among a few threads, which share no mutable state except progress stats.
 
-use std::fs;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
-use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::{Barrier, oneshot};
 
 /// Share of time above which a thread that ran or waited for a CPU was the bottleneck.
@@ -84,17 +82,7 @@ pub struct ThreadUsage {
 impl ThreadUsage {
     /// Reads the use of the thread that calls this.
     pub fn read() -> Self {
-        let stats = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-        // The first field is the time on a CPU, the second the time waiting for one, both in ns.
-        let fields = stats.split(' ').take(2).map(|field| field.parse::<u64>());
-        let nanos: u64 = fields.map(Result::unwrap_or_default).sum();
-        // Kernels without these statistics report zeros or have no such file. They still count the time on a CPU.
-        let busy = if nanos > 0 {
-            Duration::from_nanos(nanos)
-        } else {
-            let time = clock_gettime(ClockId::ThreadCPUTime);
-            Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
-        };
+        let busy = cleave_os::system().thread_busy_time();
         Self {
             at: Instant::now(),
             busy,

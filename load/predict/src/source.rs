@@ -7,12 +7,12 @@ use anyhow::{Context, bail};
 use cleave_load::experiments::driver::Driver;
 use cleave_load::node::api::Api;
 use cleave_load::node::placement::{PlacementSwitch, Side, with_restore_error};
-use cleave_load::node::process::{self, MachineTime};
 use cleave_load::reports::report::{PlacementResult, Report};
 use cleave_load::statistics::bottleneck::Generator;
 use cleave_load::statistics::totals::PlacementTotals;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
+use cleave_os::MachineTime;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::edge_costs::EdgeCosts;
 use cleave_protocol::api::endpoints;
@@ -189,14 +189,14 @@ struct UsageMeter {
 impl UsageMeter {
     fn start(api: &Api) -> Self {
         Self {
-            machine: process::machine_time().filter(|_| !api.is_remote()),
+            machine: cleave_os::system().machine_time().filter(|_| !api.is_remote()),
         }
     }
 
     /// Returns the average use since the start. Returns `None` without `/proc`, and if the server is on another machine.
     fn usage(&self, requests_per_s: f64) -> Option<Usage> {
         let before = self.machine.as_ref()?;
-        let now = process::machine_time()?;
+        let now = cleave_os::system().machine_time()?;
         // The times are those of all cores of the machine, of which a container can have a few.
         let share = (now.busy_seconds - before.busy_seconds) / (now.total_seconds - before.total_seconds);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);

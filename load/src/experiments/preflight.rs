@@ -7,11 +7,11 @@ use cleave_load_generator::meter::Meter;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
 use cleave_load_model::scenario::{Source, Variable};
+use cleave_os::MachineTime;
 
 use crate::experiments::run::{Options, prepare};
 use crate::experiments::trial::{Speed, Trial, usual_rate};
 use crate::node::api::Api;
-use crate::node::process::MachineTime;
 use crate::node::server_stats::StatsReader;
 use crate::reports::report::warnings::OTHERS_MAX;
 

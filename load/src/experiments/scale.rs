@@ -13,6 +13,7 @@ mod report;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use cleave_os::MachineTime;
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::{HandlerName, suggest};
 
@@ -23,7 +24,6 @@ use crate::experiments::driver::Driver;
 use crate::experiments::run::Options;
 use crate::node::api::Api;
 use crate::node::placement::{PlacementSwitch, Side, restore_note, with_restore_error};
-use crate::node::process::MachineTime;
 use crate::statistics::rounds;
 use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop::Stop;
@@ -111,7 +111,7 @@ pub async fn run(scale: &Scale, stop: &Stop, sink: &Sink) -> anyhow::Result<Scal
     let api = Api::new(&scale.options.server);
     if api.is_remote() {
         bail!(
-            "--scale reads the CPU time of the server's processes from /proc; run it on the machine of the server, with \
+            "--scale reads the CPU time of the server's processes; run it on the machine of the server, with \
              an address of the API there that begins with `http:`"
         );
     }

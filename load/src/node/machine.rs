@@ -1,8 +1,6 @@
 //! Describes the machine that ran the measurement, because results depend on it.
 
-use std::fs;
-
-use cleave_common::procfs::{field, field_bytes};
+use cleave_os::system;
 use serde::{Deserialize, Serialize};
 
 use crate::format;
@@ -17,7 +15,7 @@ pub struct Machine {
     pub model: String,
     /// Kernel version.
     pub kernel: String,
-    /// Total memory.
+    /// Total memory, or the limit of a container.
     pub memory_bytes: Option<u64>,
     /// One-minute load average before the run. Shows other activity.
     pub load_average_before: Option<f64>,
@@ -28,19 +26,15 @@ pub struct Machine {
 impl Machine {
     /// Reads the description from the system.
     pub fn detect(same_host: bool) -> Self {
-        let read = |path| fs::read_to_string(path).unwrap_or_default();
-        let release = read("/proc/sys/kernel/osrelease");
+        let name = rustix::system::uname();
         Self {
             cores: std::thread::available_parallelism().map_or(1, usize::from),
-            model: field("/proc/cpuinfo", "model name").unwrap_or_else(|| std::env::consts::ARCH.to_owned()),
-            kernel: format!("{} {}", std::env::consts::OS, release.trim())
-                .trim()
-                .to_owned(),
-            memory_bytes: field_bytes("/proc/meminfo", "MemTotal"),
-            load_average_before: read("/proc/loadavg")
-                .split(' ')
-                .next()
-                .and_then(|text| text.parse().ok()),
+            model: system()
+                .cpu_model()
+                .unwrap_or_else(|| std::env::consts::ARCH.to_owned()),
+            kernel: format!("{} {}", std::env::consts::OS, name.release().to_string_lossy()),
+            memory_bytes: system().machine_memory().map(|memory| memory.total_bytes),
+            load_average_before: system().load_average(),
             same_host,
         }
     }

@@ -1,15 +1,14 @@
-//! CPU time and memory of the nodes on this machine, and the CPU time of the whole machine.
+//! CPU time and memory of the nodes on this machine.
 //!
 //! The nodes are home and its children, except the load tests that it runs. The kernel keeps the CPU time of ended
-//! children, in steps of 10 ms, so no time is lost when nodes come and go. Without `/proc`, all functions return `None`.
+//! children, in steps of 10 ms, so no time is lost when nodes come and go. Only Linux gives these figures.
 
-use cleave_common::cpu_clock;
-use cleave_common::procfs::{self, ProcessStat};
+use cleave_os::system;
 
 /// Memory of running processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Memory {
-    /// Sum of [`procfs::memory_bytes`] over the processes.
+    /// Sum of [`cleave_os::System::memory_bytes`] over the processes.
     pub bytes: u64,
     /// Number of processes.
     pub processes: usize,
@@ -17,75 +16,37 @@ pub struct Memory {
 
 /// Returns the CPU time of home's running child nodes, and of all its ended children.
 pub fn children_cpu_seconds(home: u32) -> Option<f64> {
-    let running: f64 = child_nodes(home).filter_map(cpu_clock::process_seconds).sum();
-    Some(running + procfs::seconds(ProcessStat::read(home)?.ended_children_ticks))
+    let running: f64 = child_nodes(home).filter_map(cleave_os::process_cpu_seconds).sum();
+    Some(running + system().ended_children_cpu_seconds(home)?)
 }
 
 /// Returns the memory of home and its child nodes. Do not call this during a latency measurement: the kernel walks every
 /// page.
 pub fn memory(home: u32) -> Option<Memory> {
-    let mut sizes = vec![procfs::memory_bytes(home)?];
-    sizes.extend(child_nodes(home).filter_map(procfs::memory_bytes));
+    let mut sizes = vec![system().memory_bytes(home)?];
+    sizes.extend(child_nodes(home).filter_map(|pid| system().memory_bytes(pid)));
     Some(Memory {
         bytes: sizes.iter().sum(),
         processes: sizes.len(),
     })
 }
 
-/// CPU time of all cores together since the start of the machine.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct MachineTime {
-    /// Time that other virtual machines took counts as busy.
-    pub busy_seconds: f64,
-    /// Busy and idle time.
-    pub total_seconds: f64,
-}
-
-impl MachineTime {
-    /// Returns the busy share of several periods, from 0 to 1. `None` if they have no length.
-    pub fn busy_share(periods: impl IntoIterator<Item = Self>) -> Option<f64> {
-        let (busy, total) = periods.into_iter().fold((0.0, 0.0), |(busy, total), time| {
-            (busy + time.busy_seconds, total + time.total_seconds)
-        });
-        (total > 0.0).then(|| f64::clamp(busy / total, 0.0, 1.0))
-    }
-}
-
-/// Returns the CPU time of the machine.
-pub fn machine_time() -> Option<MachineTime> {
-    const IDLE: std::ops::RangeInclusive<usize> = 3..=4;
-    let stat = std::fs::read_to_string("/proc/stat").ok()?;
-    let fields = stat
-        .lines()
-        .next()?
-        .strip_prefix("cpu ")?
-        .split_whitespace()
-        .take(8);
-    let ticks = fields.map(|ticks| ticks.parse::<u64>().unwrap_or_default());
-    let busy = ticks
-        .clone()
-        .enumerate()
-        .filter(|(field, _)| !IDLE.contains(field));
-    Some(MachineTime {
-        busy_seconds: procfs::seconds(busy.map(|(_, ticks)| ticks).sum()),
-        total_seconds: procfs::seconds(ticks.sum()),
-    })
-}
-
 /// Returns the process IDs of home's child nodes. The API does not list those that are just starting or ending.
 fn child_nodes(home: u32) -> impl Iterator<Item = u32> {
-    ProcessStat::read_all()
+    system()
+        .processes()
         .into_iter()
-        .filter(move |(pid, stat)| stat.parent == home && is_node(*pid))
-        .map(|(pid, _)| pid)
+        .flatten()
+        .filter(move |process| process.parent == home && is_node(process.pid))
+        .map(|process| process.pid)
 }
 
 /// Returns true for `cleave node`. So it does for a process without arguments: that has ended, and its CPU time is about
 /// to move to its parent.
 fn is_node(pid: u32) -> bool {
-    let arguments = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    let command = arguments.split(|byte| *byte == 0).nth(1);
-    command.is_none_or(|command| command == b"node")
+    system()
+        .first_argument(pid)
+        .is_none_or(|command| command == "node")
 }
 
 #[cfg(test)]

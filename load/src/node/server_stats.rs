@@ -7,15 +7,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cleave_common::cpu_clock;
 use cleave_load_generator::meter::Meter;
+use cleave_os::MachineTime;
 use cleave_protocol::NodeName;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::nodes::Node;
 
 use crate::node::api::Api;
 use crate::node::process;
-use crate::node::process::{MachineTime, Memory};
+use crate::node::process::Memory;
 
 /// Usage of the server at one moment.
 #[derive(Debug, Clone, Default)]
@@ -43,7 +43,7 @@ pub struct ServerStats {
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct RemoteUsage {
     /// CPU time of its process.
-    pub cpu_seconds: f64,
+    pub cpu_seconds: Option<f64>,
     /// Memory of its process.
     pub memory_bytes: Option<u64>,
 }
@@ -90,7 +90,7 @@ impl Meter for StatsReader {
 
     /// Reads everything except memory. A value that cannot be read is missing; the run continues.
     async fn read(&mut self) -> ServerStats {
-        let generator_cpu_seconds = cpu_clock::process_seconds(std::process::id());
+        let generator_cpu_seconds = cleave_os::process_cpu_seconds(std::process::id());
         // The nodes come last, so that all CPU times are of the same moment.
         let (handlers, nodes) = match &self.api {
             Some(api) => (api.handlers().await.ok(), api.nodes().await.ok()),
@@ -114,7 +114,7 @@ impl Meter for StatsReader {
             bytes: nodes.as_deref().map(bytes),
             cold_starts: handlers.as_deref().map(cold_starts),
             generator_cpu_seconds,
-            machine: process::machine_time(),
+            machine: cleave_os::system().machine_time(),
         }
     }
 
@@ -139,9 +139,9 @@ impl Meter for StatsReader {
 /// Returns the CPU time that home and its children have used for the application.
 fn application_cpu_seconds(home: &Node) -> Option<f64> {
     let own = match home.api_cpu_seconds {
-        Some(api_cpu_seconds) => home.cpu_seconds - api_cpu_seconds,
+        Some(api_cpu_seconds) => home.cpu_seconds? - api_cpu_seconds,
         // An older node reports its time in steps of 10 ms.
-        None => cpu_clock::process_seconds(home.pid)?,
+        None => cleave_os::process_cpu_seconds(home.pid)?,
     };
     let children = process::children_cpu_seconds(home.pid)?;
     Some(own + children - home.load_tests_cpu_seconds.unwrap_or_default())
@@ -197,10 +197,10 @@ impl ServerStats {
             return known.next().is_none().then_some(0.0);
         };
         let used = now.iter().map(|(node, usage)| {
-            let earlier = earlier.get(node).copied().unwrap_or_default();
-            (usage.cpu_seconds - earlier.cpu_seconds).max(0.0)
+            let earlier = earlier.get(node).map_or(Some(0.0), |usage| usage.cpu_seconds);
+            Some((usage.cpu_seconds? - earlier?).max(0.0))
         });
-        Some(used.sum())
+        used.sum()
     }
 
     /// Returns the number of other machines on which nodes run.
@@ -283,7 +283,7 @@ mod tests {
         let reading = |cpu_seconds: f64, nodes: &[(&str, f64)]| {
             let node = |(name, cpu_seconds): &(&str, f64)| {
                 let usage = RemoteUsage {
-                    cpu_seconds: *cpu_seconds,
+                    cpu_seconds: Some(*cpu_seconds),
                     memory_bytes: None,
                 };
                 ((NodeName::parse(name).unwrap(), 1), usage)

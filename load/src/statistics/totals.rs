@@ -6,10 +6,10 @@ use cleave_load_generator::capacity::CapacityOutcome;
 use cleave_load_generator::open_loop::{Due, OpenLoopOutcome, PARTS};
 use cleave_load_generator::recorder::Recorder;
 use cleave_load_generator::worker_thread::BUSY_SHARE;
+use cleave_os::MachineTime;
 use serde::{Deserialize, Serialize};
 
 use crate::node::edges::TracedPeriod;
-use crate::node::process::MachineTime;
 use crate::node::query_counter::QueryCounts;
 use crate::node::server_stats::ServerStats;
 use crate::statistics::distribution::Distribution;

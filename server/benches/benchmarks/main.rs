@@ -107,7 +107,7 @@ fn directory() -> PathBuf {
 
 /// Returns processor, cores and kernel, as far as they are known.
 fn machine() -> String {
-    let model = cleave_common::procfs::field("/proc/cpuinfo", "model name");
+    let model = cleave_os::procfs::field("/proc/cpuinfo", "model name");
     let model = model.as_deref().unwrap_or("unknown processor");
     let cores = std::thread::available_parallelism().map_or(0, std::num::NonZeroUsize::get);
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();

@@ -4,8 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use cleave_common::cpu_clock;
-use cleave_common::procfs::{self, ProcessStat};
+use cleave_os::procfs::{self, ProcessStat};
 
 /// A running server. Dropping it stops the process.
 pub struct Process {
@@ -116,7 +115,7 @@ impl Process {
 
     /// Returns its CPU time and that of its running child processes so far.
     pub fn cpu_ns(&self) -> f64 {
-        self.ids().filter_map(cpu_clock::process_seconds).sum::<f64>() * 1e9
+        self.ids().filter_map(cleave_os::process_cpu_seconds).sum::<f64>() * 1e9
     }
 
     /// Returns its process ID and those of its children.
@@ -148,7 +147,9 @@ impl Process {
 
     /// Returns the resident memory in MB.
     pub fn resident_mb(&self) -> f64 {
-        let bytes = procfs::resident_bytes(self.child.id()).expect("it runs");
+        let bytes = cleave_os::system()
+            .resident_bytes(self.child.id())
+            .expect("it runs");
         bytes as f64 / 1e6
     }
 }

@@ -7,7 +7,6 @@ use cleave_common::console;
 use cleave_common::error_chain;
 use cleave_node::demo::{self, Content, DemoArgs, Exported, StartupSummary};
 use cleave_node::quoted;
-use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::output::{list, print};
 use super::{client, run_multi_threaded};
@@ -33,7 +32,7 @@ pub(super) fn run(args: &DemoArgs) -> ExitCode {
 
 fn serve(args: &DemoArgs) -> ExitCode {
     if args.stop_with_parent
-        && let Err(error) = set_parent_process_death_signal(Some(Signal::TERM))
+        && let Err(error) = cleave_os::system().end_with_parent()
     {
         return failed(&anyhow::Error::new(error).context("watch the parent process"));
     }

@@ -166,7 +166,9 @@ pub(super) fn nodes(nodes: &[Node]) -> Table<'_, Node> {
         .left("STATE", |node| enum_name(&node.state))
         .right("PID", |node| or_dash((node.pid != 0).then_some(node.pid)))
         .right("STARTS", |node| node.incarnation)
-        .right("CPU", |node| format!("{:.1} s", node.cpu_seconds))
+        .right("CPU", |node| {
+            or_dash(node.cpu_seconds.map(|seconds| format!("{seconds:.1} s")))
+        })
         .right("MEMORY", |node| or_dash(node.memory_bytes.map(size)))
         .right("SENT", |node| size(node.network_bytes_sent))
         .right("RECEIVED", |node| size(node.network_bytes_received))

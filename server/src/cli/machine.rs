@@ -215,11 +215,11 @@ fn table(machines: &[Machine]) -> Table<'_, Machine> {
         .right("NODES", |machine| machine.nodes.len())
         .right("CPU", |machine| {
             let status = machine.status.as_ref();
-            or_dash(status.map(|status| format!("{:.1}/{}", status.cpu, status.cpus)))
+            or_dash(status.and_then(|status| Some(format!("{:.1}/{}", status.cpu?, status.cpus))))
         })
         .right("FREE", |machine| {
             let status = machine.status.as_ref();
-            or_dash(status.map(|status| size(status.memory_free_bytes)))
+            or_dash(status.and_then(|status| status.memory_free_bytes).map(size))
         })
         .right("CLOCK", clock)
         .left("ADDRESS", |machine| or_dash(machine.address.as_ref()))

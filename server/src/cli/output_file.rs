@@ -139,7 +139,7 @@ fn regular_target(path: &Path) -> io::Result<Option<PathBuf>> {
     for _ in 0..LINKS_MAX {
         let folder = path.parent().unwrap_or(&path).canonicalize()?;
         // The shell has opened the file behind a descriptor, and would not see another one in its place.
-        if folder.starts_with("/proc") || folder == Path::new("/dev/fd") {
+        if cleave_os::system().is_descriptor_folder(&folder) {
             return Ok(None);
         }
         match path.symlink_metadata() {

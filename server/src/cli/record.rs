@@ -19,13 +19,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use cleave_load::node::process::machine_time;
 use cleave_load_predict::boundaries::list;
 use cleave_load_predict::document::describe;
 use cleave_node::config::Config;
 use cleave_node::demo::DataDirectory;
 use cleave_node::dev::{self, DevNode};
 use cleave_node::quoted;
+use cleave_os::system;
 use cleave_protocol::api::predictions::PricedEdgeKind;
 use cleave_protocol::format::shell_word;
 
@@ -230,9 +230,9 @@ async fn answer(
 
 /// Returns true if fewer than the two cores are free that a call needs for its client and its server.
 async fn is_machine_busy() -> bool {
-    let before = machine_time();
+    let before = system().machine_time();
     tokio::time::sleep(Duration::from_millis(300)).await;
-    before.zip(machine_time()).is_some_and(|(before, now)| {
+    before.zip(system().machine_time()).is_some_and(|(before, now)| {
         let share = (now.busy_seconds - before.busy_seconds) / (now.total_seconds - before.total_seconds);
         let cores = std::thread::available_parallelism().map_or(1, usize::from) as f64;
         share > 0.4 && (1.0 - share) * cores < 2.0

@@ -66,7 +66,7 @@ fn shapes(document: &Value, schema: &Value, depth: usize) -> Vec<[String; 3]> {
 }
 
 fn peak_bytes(home: &Home) -> usize {
-    let peak = cleave_common::procfs::field_bytes(&format!("/proc/{}/status", home.pid()), "VmHWM");
+    let peak = cleave_os::procfs::field_bytes(&format!("/proc/{}/status", home.pid()), "VmHWM");
     peak.expect("home runs") as usize
 }
 

@@ -5,10 +5,10 @@
     reason = "what fails here fails the test, and says where"
 )]
 
-use cleave_common::procfs::{self, ProcessStat};
 use cleave_load::node::api::Api;
 use cleave_load::node::server_stats::StatsReader;
 use cleave_load_generator::meter::Meter as _;
+use cleave_os::procfs::{self, ProcessStat};
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::load_tests::LoadTestState;
 use serde_json::{Value, json};
@@ -221,7 +221,7 @@ fn memory_is_the_same_everywhere() {
         (
             "API",
             "Rss",
-            nodes.iter().map(|node| node.resident_bytes as f64).sum(),
+            nodes.iter().map(|node| node.resident_bytes.unwrap() as f64).sum(),
         ),
         ("metrics", "Rss", metric(&home, "cleave_node_resident_bytes")),
     ] {

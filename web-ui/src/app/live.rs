@@ -305,13 +305,16 @@ impl Live {
             let seconds = (now - *then) / 1e3;
             let mut next = BTreeMap::new();
             for node in nodes {
+                let Some(cpu_seconds) = node.cpu_seconds else {
+                    continue;
+                };
                 let key = (node.name.clone(), node.incarnation);
                 if let Some(used) = before.get(&key)
                     && seconds > 0.2
                 {
-                    shares.insert(node.name.clone(), ((node.cpu_seconds - used) / seconds).max(0.0));
+                    shares.insert(node.name.clone(), ((cpu_seconds - used) / seconds).max(0.0));
                 }
-                next.insert(key, node.cpu_seconds);
+                next.insert(key, cpu_seconds);
             }
             (*then, *before) = (now, next);
         });
@@ -319,8 +322,12 @@ impl Live {
             usage.retain(|name, _| nodes.iter().any(|node| node.name == *name));
             for node in nodes {
                 let [cpu, memory] = usage.entry(node.name.clone()).or_default();
-                cpu.push(shares.get(&node.name).copied().unwrap_or_default());
-                memory.push(node.memory_bytes.unwrap_or_default() as f64);
+                if node.cpu_seconds.is_some() {
+                    cpu.push(shares.get(&node.name).copied().unwrap_or_default());
+                }
+                if let Some(bytes) = node.memory_bytes {
+                    memory.push(bytes as f64);
+                }
             }
         });
         self.cpu.set(shares);

@@ -7,7 +7,7 @@ use crate::source::{File, Tree};
 const LINES_MAX: usize = 25_000;
 
 /// Crates that nearly all others use. The page says that once.
-const BASE: [&str; 3] = ["cleave-protocol", "cleave-common", "cleave-call"];
+const BASE: [&str; 4] = ["cleave-os", "cleave-protocol", "cleave-common", "cleave-call"];
 
 /// A crate of the binary.
 struct Crate<'t> {

@@ -39,6 +39,20 @@ const STATUSES_OF_SUCCESS: [&str; 12] = [
     "PERMANENT_REDIRECT",
 ];
 
+/// Paths and calls that only Linux has. The build for macOS finds the others.
+const LINUX_ONLY: [&str; 10] = [
+    "\"/proc",
+    "\"/sys/",
+    "procfs",
+    "clock_nanosleep",
+    "memfd_create",
+    "prctl",
+    "statx",
+    "syncfs",
+    "timerfd",
+    "Interest::PRIORITY",
+];
+
 pub fn check(file: &File, report: &mut Report) {
     // The files of this test contain the searched strings.
     if !file.path.starts_with("xtask/tests/tidy") {
@@ -49,6 +63,7 @@ pub fn check(file: &File, report: &mut Report) {
     }
     check_header(file, report);
     check_size(file, report);
+    check_portability(file, report);
     if is_server_code(&file.path) {
         check_confined_code(file, report);
     }
@@ -158,6 +173,28 @@ fn check_size(file: &File, report: &mut Report) {
     }
 }
 
+fn check_portability(file: &File, report: &mut Report) {
+    let is_product = ["server/", "load/"]
+        .iter()
+        .any(|folder| file.path.starts_with(folder))
+        && file.path.contains("/src/")
+        && !file.path.contains("/conformance/");
+    if !is_product || file.path.starts_with("server/crates/os/") {
+        return;
+    }
+
+    for (line, code) in file.production() {
+        if let Some(name) = LINUX_ONLY.iter().find(|name| code.contains(*name)) {
+            report.add(
+                file,
+                line,
+                "linux",
+                format!("only Linux has `{name}`: use `cleave_os::System`"),
+            );
+        }
+    }
+}
+
 /// Checks code that is allowed in only one place.
 fn check_confined_code(file: &File, report: &mut Report) {
     let is_store = file.path.ends_with("/store.rs")
@@ -256,6 +293,9 @@ fn reports_code_confined_to_another_file() {
         [(3, "status")]
     );
     assert_eq!(violations("server/crates/ingress/src/error.rs", status), []);
+    let linux = "//! Head.\nlet text = read(\"/proc/stat\");\n";
+    assert_eq!(violations("load/src/x.rs", linux), [(2, "linux")]);
+    assert_eq!(violations("server/crates/os/src/linux.rs", linux), []);
     let clock = "//! Head.\nlet now = SystemTime::now();\n";
     assert_eq!(
         violations("server/crates/router/src/lib.rs", clock),

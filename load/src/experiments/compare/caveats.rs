@@ -49,10 +49,7 @@ pub(super) fn caveats(report: &Report) -> Vec<String> {
             ));
         }
         if placement.requests > 0 && placement.cpu_seconds_per_request.is_none() {
-            caveats.push(format!(
-                "CPU time of {} could not be read from /proc",
-                placement.name
-            ));
+            caveats.push(format!("CPU time of {} is not known", placement.name));
         }
     }
     caveats

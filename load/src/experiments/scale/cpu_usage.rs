@@ -5,7 +5,6 @@
 use std::time::Instant;
 
 use anyhow::bail;
-use cleave_common::cpu_clock;
 use cleave_load_generator::stop::Stop;
 use cleave_protocol::api::nodes::Node;
 use tokio::time::sleep_until;
@@ -82,15 +81,15 @@ impl NodeProcesses {
     fn read(&self) -> anyhow::Result<CpuUsage> {
         let mut processes = Vec::with_capacity(self.0.len());
         for (name, pid) in &self.0 {
-            let Some(seconds) = cpu_clock::process_seconds(*pid) else {
+            let Some(seconds) = cleave_os::process_cpu_seconds(*pid) else {
                 bail!(
-                    "the process {pid} of `{name}` is not in /proc; it ended, or it runs on another machine, where \
-                     `cleave load` must run too"
+                    "the CPU time of process {pid} of `{name}` is not known; --scale needs Linux, and running processes \
+                     on the machine of `cleave load`"
                 );
             };
             processes.push((name.clone(), seconds));
         }
-        let generator = cpu_clock::process_seconds(std::process::id()).unwrap_or_default();
+        let generator = cleave_os::process_cpu_seconds(std::process::id()).unwrap_or_default();
         Ok(CpuUsage { processes, generator })
     }
 }

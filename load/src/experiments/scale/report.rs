@@ -3,6 +3,7 @@
 //! The JSON is stable: fields are added, never renamed. A value that was not measured is `null`, never 0.
 
 use cleave_common::statistics::{Difference, OBSERVATIONS_MIN, Test, Verdict};
+use cleave_os::MachineTime;
 use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind};
 use serde::Serialize;
 
@@ -10,7 +11,6 @@ use super::dedicated::{self, DedicatedCores};
 use super::{Block, Run, VARIANTS, Variant};
 use crate::node::machine::Machine;
 use crate::node::placement::Side;
-use crate::node::process::MachineTime;
 use crate::reports::document::Document;
 use crate::reports::report::indented_json;
 use crate::reports::report::warnings::busy_machine;

@@ -1,9 +1,9 @@
 //! CPU cores that a run used. Close to saturation, waiting for a CPU adds more latency than the placement.
 
+use cleave_os::MachineTime;
 use serde::{Deserialize, Serialize};
 
 use super::Report;
-use crate::node::process::MachineTime;
 use crate::statistics::totals::PlacementTotals;
 
 /// Share of the available cores from which on requests often wait for a CPU.

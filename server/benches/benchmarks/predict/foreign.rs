@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use cleave_common::procfs;
 use cleave_common::splitmix64::mix;
+use cleave_os::procfs;
 use serde_json::{Value, json};
 
 use super::{DURATION, RATE};

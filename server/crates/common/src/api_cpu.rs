@@ -8,14 +8,12 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::fs;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
+use cleave_os::{CpuClock, system};
 use parking_lot::Mutex;
-
-use crate::cpu_clock::CpuClock;
 
 /// Name of the threads that work only for the API.
 const THREAD_NAME: &str = "api-reader";
@@ -30,7 +28,7 @@ static ACCOUNT: Mutex<Account> = Mutex::new(Account {
 });
 
 thread_local! {
-    static CLOCK: Option<CpuClock> = CpuClock::of_this_thread();
+    static CLOCK: Option<CpuClock> = system().thread_clock();
     static IS_COUNTING: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -43,11 +41,12 @@ struct Account {
     ended_load_tests: Duration,
 }
 
-/// Returns the CPU time of the web UI and the API since the start of this process.
-pub fn total() -> Duration {
+/// Returns the CPU time of the web UI and the API since the start of this process, if the system can tell.
+pub fn total() -> Option<Duration> {
+    CLOCK.with(|clock| *clock)?;
     let now = Instant::now();
     let is_searching = ACCOUNT.lock().search_until.is_some();
-    let named = if is_searching { named_threads() } else { Vec::new() };
+    let named = if is_searching { system().thread_clocks(THREAD_NAME) } else { Vec::new() };
 
     let account = &mut *ACCOUNT.lock();
     account.search_until.take_if(|until| *until < now);
@@ -61,7 +60,7 @@ pub fn total() -> Duration {
         *counted = time;
         true
     });
-    account.total
+    Some(account.total)
 }
 
 /// Runs a future as work for the API.
@@ -92,12 +91,15 @@ pub fn thread_name() -> String {
 /// Records the CPU time of a load test's process at its end. Call it before waiting for the process: the kernel then adds
 /// its time to that of the ended nodes.
 pub fn add_ended_load_test(pid: u32) {
-    ACCOUNT.lock().ended_load_tests += CpuClock::of_process(pid).read().unwrap_or_default();
+    let time = system().process_clock(pid).and_then(CpuClock::read);
+    ACCOUNT.lock().ended_load_tests += time.unwrap_or_default();
 }
 
-/// Returns the CPU time of the ended load tests that this process has started.
-pub fn ended_load_tests() -> Duration {
-    ACCOUNT.lock().ended_load_tests
+/// Returns the CPU time of the ended load tests that this process has started, if the system can tell.
+pub fn ended_load_tests() -> Option<Duration> {
+    system()
+        .measures_processes()
+        .then(|| ACCOUNT.lock().ended_load_tests)
 }
 
 fn run<T>(is_counting: bool, work: impl FnOnce() -> T) -> T {
@@ -132,18 +134,6 @@ fn set_counting(is_counting: bool) {
     }
 }
 
-fn named_threads() -> Vec<CpuClock> {
-    let has_name = |thread: &fs::DirEntry| {
-        fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name.trim_end() == THREAD_NAME)
-    };
-    let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
-    threads
-        .filter(has_name)
-        .filter_map(|thread| thread.file_name().to_str()?.parse().ok())
-        .map(CpuClock::of_thread)
-        .collect()
-}
-
 #[cfg(test)]
 #[cfg(target_os = "linux")]
 mod tests {
@@ -156,13 +146,13 @@ mod tests {
 
     /// Uses one unit of CPU time.
     fn work() {
-        let clock = CpuClock::of_this_thread().unwrap();
+        let clock = system().thread_clock().unwrap();
         let end = clock.read().unwrap() + UNIT;
         while clock.read().unwrap() < end {}
     }
 
     fn units() -> u128 {
-        total().as_nanos() / UNIT.as_nanos()
+        total().unwrap().as_nanos() / UNIT.as_nanos()
     }
 
     /// One test has all cases, because the process has one account.

@@ -141,24 +141,12 @@ impl Anchor {
     }
 }
 
-/// Returns the time that the machine slept since it was started.
-#[cfg(target_os = "linux")]
+/// Returns the time that the machine slept since it was started. If that is not known, sleep looks like a correction of
+/// the clock.
 fn read_sleep_ns() -> u64 {
-    use rustix::time::{ClockId, clock_gettime};
-    let read_ns = |clock| {
-        let time = clock_gettime(clock);
-        time.tv_sec * 1_000_000_000 + time.tv_nsec
-    };
-    // In this order, a preemption between the two reads cannot look like sleep.
-    let with_sleep_ns = read_ns(ClockId::Boottime);
-    let awake_ns = read_ns(ClockId::Monotonic);
-    with_sleep_ns.saturating_sub(awake_ns).max(0).unsigned_abs()
-}
-
-/// Elsewhere, sleep looks like a correction of the clock.
-#[cfg(not(target_os = "linux"))]
-fn read_sleep_ns() -> u64 {
-    0
+    cleave_os::system()
+        .suspended_time()
+        .map_or(0, |time| time.as_nanos() as u64)
 }
 
 impl SystemClock {

@@ -9,6 +9,8 @@
 //! - [`atomic_file`]: a reader sees either the old or the new content.
 //! - [`text`]: an ambiguous encoding is refused, never guessed.
 
+#![forbid(unsafe_code)]
+
 pub mod address;
 pub mod api_cpu;
 pub mod atomic_file;
@@ -17,7 +19,6 @@ pub mod characters;
 pub mod clock;
 pub mod connector;
 pub mod console;
-pub mod cpu_clock;
 pub mod error_chain;
 pub mod file_head;
 pub mod histogram;
@@ -26,7 +27,6 @@ pub mod open_files;
 pub mod pem;
 #[cfg(feature = "test-util")]
 pub mod polling;
-pub mod procfs;
 pub mod secrets;
 pub mod shutdown;
 pub mod shutdown_signals;

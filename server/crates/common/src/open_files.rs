@@ -5,14 +5,18 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+/// The soft limit without a hard one. macOS refuses more than its `OPEN_MAX`.
+const SOFT_LIMIT_MAX: u64 = 10_240;
+
 /// Raises the soft limit to the hard limit.
 pub fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
-    if limit.current == limit.maximum {
+    let wanted = limit.maximum.unwrap_or(SOFT_LIMIT_MAX);
+    if self::limit() >= wanted {
         return;
     }
     let raised = Rlimit {
-        current: limit.maximum,
+        current: Some(wanted),
         ..limit
     };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {

@@ -33,8 +33,7 @@ impl ShutdownSignals {
 
     /// Listens for SIGHUP too, unless the process ignores it, as under `nohup`.
     pub fn with_hangup(mut self) -> io::Result<Self> {
-        let status = std::fs::read_to_string("/proc/self/status")?;
-        if !ignores_hangup(&status) {
+        if !cleave_os::ignores_hangup() {
             self.hangup = Some(signal(SignalKind::hangup())?);
         }
         Ok(self)
@@ -62,31 +61,5 @@ impl ShutdownSignals {
             }
         })
         .await;
-    }
-}
-
-/// Returns true if SIGHUP is ignored. `status` is the text of `/proc/PID/status`; SIGHUP is the lowest bit of its
-/// masks.
-fn ignores_hangup(status: &str) -> bool {
-    let mask = status
-        .lines()
-        .find_map(|line| line.strip_prefix("SigIgn:"))
-        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & 1 == 1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parses_ignored_signal_mask() {
-        assert!(ignores_hangup(
-            "Name:\tcleave\nSigIgn:\t0000000000001001\nSigCgt:\t0000000000000000\n"
-        ));
-        assert!(!ignores_hangup(
-            "SigBlk:\t0000000000000001\nSigIgn:\t0000000000001000\n"
-        ));
-        assert!(!ignores_hangup(""));
     }
 }

@@ -6,8 +6,9 @@ use std::time::Duration;
 use cleave_common::console::print_line;
 use tokio::process::Command;
 
-/// Command that opens a page in the default browser of a Linux desktop.
-const OPEN_COMMAND: &str = "xdg-open";
+const IS_MACOS: bool = cfg!(target_os = "macos");
+/// Command that opens a page in the default browser.
+const OPEN_COMMAND: &str = if IS_MACOS { "open" } else { "xdg-open" };
 /// Time after which a running command counts as success. It may run as long as the browser, so its exit code is ignored
 /// then.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -15,7 +16,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns true if there is a display for a browser window.
 pub(super) fn has_display() -> bool {
     let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    is_set("WAYLAND_DISPLAY") || is_set("DISPLAY")
+    IS_MACOS || is_set("WAYLAND_DISPLAY") || is_set("DISPLAY")
 }
 
 /// Opens a page, or prints the reason why that is impossible.

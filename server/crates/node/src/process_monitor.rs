@@ -7,8 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use cleave_common::cpu_clock;
-use cleave_common::procfs;
+use cleave_os::system;
 use cleave_protocol::NodeName;
 use cleave_protocol::machine::ProcessUsage;
 use parking_lot::Mutex;
@@ -28,7 +27,7 @@ pub(crate) struct ProcessMonitor {
 
 #[derive(Debug, Clone, Copy)]
 struct Sizes {
-    resident_bytes: u64,
+    resident_bytes: Option<u64>,
     memory: Option<MemoryReading>,
 }
 
@@ -48,9 +47,14 @@ impl MemoryReading {
 }
 
 impl ProcessMonitor {
-    /// Updates the memory of these processes, and forgets all others. Blocks on `/proc`.
+    /// Updates the memory of these processes, and forgets all others. Blocks.
     pub(crate) fn measure(&self, pids: &BTreeSet<u32>) {
-        self.measure_with(pids, Instant::now(), procfs::resident_bytes, procfs::memory_bytes);
+        self.measure_with(
+            pids,
+            Instant::now(),
+            |pid| system().resident_bytes(pid),
+            |pid| system().memory_bytes(pid),
+        );
     }
 
     fn measure_with(
@@ -67,17 +71,17 @@ impl ProcessMonitor {
         }
 
         for &pid in pids {
-            let resident_bytes = read_resident(pid).unwrap_or_default();
+            let resident_bytes = read_resident(pid);
             let read = || {
-                read_memory(pid).map(|bytes| MemoryReading {
-                    bytes,
+                Some(MemoryReading {
+                    bytes: read_memory(pid)?,
                     at: now,
-                    resident_bytes,
+                    resident_bytes: resident_bytes?,
                 })
             };
             let last = known.get(&pid).and_then(|sizes| sizes.memory);
             let memory = last
-                .filter(|last| last.is_current(resident_bytes, now))
+                .filter(|last| resident_bytes.is_some_and(|bytes| last.is_current(bytes, now)))
                 .or_else(read);
             known.insert(
                 pid,
@@ -94,13 +98,16 @@ impl ProcessMonitor {
     pub(crate) fn usage(&self, node: NodeName, pid: u32) -> ProcessUsage {
         let sizes = self.by_pid.lock().get(&pid).copied();
         let resident_bytes = sizes
-            .map(|sizes| sizes.resident_bytes)
-            .or_else(|| procfs::resident_bytes(pid));
+            .and_then(|sizes| sizes.resident_bytes)
+            .or_else(|| system().resident_bytes(pid));
+
+        // On a system that measures all processes, one without figures has ended, and counts like a node that is down.
+        let is_measured = system().measures_processes();
         ProcessUsage {
             node,
-            cpu_seconds: cpu_clock::process_seconds(pid).unwrap_or_default(),
+            cpu_seconds: cleave_os::process_cpu_seconds(pid).or_else(|| is_measured.then_some(0.0)),
             memory_bytes: sizes.and_then(|sizes| Some(sizes.memory?.bytes)),
-            resident_bytes: resident_bytes.unwrap_or_default(),
+            resident_bytes: resident_bytes.or_else(|| is_measured.then_some(0)),
         }
     }
 }
@@ -134,7 +141,10 @@ mod tests {
         assert_eq!(reads(&[1], 0, 5_000), 1);
         assert_eq!(reads(&[1], 1, 5_020), 0);
         let usage = monitor.usage(NodeName::home(), 1);
-        assert_eq!((usage.memory_bytes, usage.resident_bytes), (Some(1_000), 5_020));
+        assert_eq!(
+            (usage.memory_bytes, usage.resident_bytes),
+            (Some(1_000), Some(5_020))
+        );
 
         assert_eq!(reads(&[1], 2, 5_040), 1, "small changes add up");
         assert_eq!(reads(&[1, 2], 3, 5_040), 2, "a node has started");

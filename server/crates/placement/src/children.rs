@@ -31,9 +31,6 @@ pub use self::starter::{NodeProcess, ProcessStarter};
 /// Maximum number of queued events, a few per child. Supervision waits while the queue is full.
 const EVENT_QUEUE_MAX: usize = 256;
 
-/// The executable of the current process, even if the file was replaced or removed.
-const CURRENT_EXE: &str = "/proc/self/exe";
-
 /// The command that starts a child node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeCommand {
@@ -48,10 +45,8 @@ pub struct NodeCommand {
 impl NodeCommand {
     /// Returns the command `cleave node` with the executable of this process, even if its file was replaced.
     pub fn current_binary() -> std::io::Result<Self> {
-        let running = PathBuf::from(CURRENT_EXE);
-        let path = if running.exists() { running } else { std::env::current_exe()? };
         Ok(Self {
-            path,
+            path: cleave_os::system().own_executable()?,
             args: vec!["node".to_owned()],
             hidden_variables: vec!["CLEAVE_TOKEN".to_owned(), "CLEAVE_JOIN_TOKEN".to_owned()],
         })

@@ -49,8 +49,10 @@ impl ReadyMachine {
         }
         let status = machine.status.as_ref();
         let is_short_of_memory = status.is_some_and(|status| {
-            let share = status.memory_bytes / FREE_MEMORY_SHARE_MIN;
-            status.memory_free_bytes < share.max(FREE_MEMORY_BYTES_MIN)
+            let memory = status.memory_bytes.zip(status.memory_free_bytes);
+            memory.is_some_and(|(total, free)| {
+                free < (total / FREE_MEMORY_SHARE_MIN).max(FREE_MEMORY_BYTES_MIN)
+            })
         });
         let has_problem = status.is_some_and(|status| status.problem.is_some());
         Some(Self {

@@ -190,10 +190,9 @@ async fn connect_through(
     server: TlsStream<TcpStream>,
     host: &PgConnectOptions,
 ) -> sqlx::Result<PgConnection> {
-    // An abstract socket, which needs no writable folder.
-    let folder = format!("\0cleave-{:x}", rand::random::<u128>());
-    let listener = UnixListener::bind(format!("{folder}/.s.PGSQL.{}", host.get_port()))?;
-    let options = host.clone().socket(folder).ssl_mode(PgSslMode::Disable);
+    let folder = cleave_os::system().socket_folder()?;
+    let listener = UnixListener::bind(folder.path().join(format!(".s.PGSQL.{}", host.get_port())))?;
+    let options = host.clone().socket(folder.path()).ssl_mode(PgSslMode::Disable);
     let accepting = async {
         loop {
             let (driver, _) = listener.accept().await?;

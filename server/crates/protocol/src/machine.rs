@@ -201,11 +201,17 @@ pub struct MachineStatus {
     /// Number of processor cores.
     pub cpus: u32,
     /// CPU usage of the whole machine, in cores.
-    pub cpu: f64,
+    /// Absent if the operating system does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu: Option<f64>,
     /// Main memory.
-    pub memory_bytes: u64,
+    /// Absent if the operating system does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
     /// Memory that processes can still allocate.
-    pub memory_free_bytes: u64,
+    /// Absent if the operating system does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_free_bytes: Option<u64>,
     /// True if the machine wants to be drained, because its agent is about to end.
     #[serde(default)]
     pub leaving: bool,
@@ -222,12 +228,16 @@ pub struct MachineStatus {
 pub struct ProcessUsage {
     pub node: NodeName,
     /// CPU time since its start.
-    pub cpu_seconds: f64,
+    /// Absent if the operating system does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_seconds: Option<f64>,
     /// Memory as the proportional set size (PSS). Older agents do not send it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     /// Resident set size (RSS).
-    pub resident_bytes: u64,
+    /// Absent if the operating system does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resident_bytes: Option<u64>,
 }
 
 /// A part of a component. The parts of a component arrive in order, and the last one completes it.

@@ -7,17 +7,16 @@
 //! Files are mapped, so that home and its children share the pages. If mapping fails (a file system mounted `noexec`),
 //! the file is read into memory. If writing fails (a full disk), home keeps the code in memory, see [`InMemory`].
 
-use std::ffi::CString;
 use std::fs::{self, File};
 use std::hash::{Hash, Hasher};
 use std::io::{self, Write as _};
-use std::os::fd::FromRawFd as _;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cleave_common::atomic_file;
+use cleave_os::system;
 use parking_lot::Mutex;
 use wasmtime::Engine;
 use wasmtime::component::Component;
@@ -195,18 +194,10 @@ impl CodeCache {
         let _ = fs::hard_link(self.path(from), self.path(to));
     }
 
-    /// Writes a compiled component to an anonymous file, which child processes find through `/proc`.
-    #[expect(unsafe_code, reason = "the standard library makes no anonymous files")]
+    /// Writes a compiled component to an anonymous file, which child processes can find.
     fn store_in_memory(&self, artifact: &str, component: &Component) -> wasmtime::Result<InMemory> {
         let bytes = component.serialize()?;
-        let name = CString::new(self.memory_name(artifact))?;
-        // SAFETY: the name is a string that ends with a zero byte and is only read.
-        let descriptor = unsafe { libc::memfd_create(name.as_ptr(), libc::MFD_CLOEXEC) };
-        if descriptor < 0 {
-            return Err(io::Error::last_os_error().into());
-        }
-        // SAFETY: the descriptor was just opened and has no other owner.
-        let mut file = unsafe { File::from_raw_fd(descriptor) };
+        let mut file = system().create_memory_file(&self.memory_name(artifact))?;
         file.write_all(&bytes)?;
         Ok(InMemory { _file: file })
     }
@@ -217,10 +208,7 @@ impl CodeCache {
         if path.is_file() {
             return Some(path);
         }
-        let name = format!("/memfd:{} (deleted)", self.memory_name(artifact));
-        let descriptors = fs::read_dir(format!("/proc/{}/fd", self.home?)).ok()?;
-        let mut paths = descriptors.flatten().map(|entry| entry.path());
-        paths.find(|path| fs::read_link(path).is_ok_and(|target| target.as_os_str() == name.as_str()))
+        system().find_memory_file(self.home?, &self.memory_name(artifact))
     }
 
     fn memory_name(&self, artifact: &str) -> String {

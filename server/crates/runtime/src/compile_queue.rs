@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use cleave_os::system;
 use cleave_protocol::api::handlers::Compiling;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use wasmparser::{Parser, Payload};
@@ -61,7 +62,7 @@ impl CompileQueue {
             let _permits = permits;
             // Fails if nobody waits for the result any more.
             let _ = sender.send(compile());
-            release_memory();
+            system().release_memory();
         });
         let compiled = compiled.await.ok()?;
         self.record_speed(progress.code_bytes, began.elapsed());
@@ -89,26 +90,11 @@ async fn acquire(semaphore: &Arc<Semaphore>) -> OwnedSemaphorePermit {
 fn compiler_threads() -> Result<rayon::ThreadPool, rayon::ThreadPoolBuildError> {
     rayon::ThreadPoolBuilder::new()
         .thread_name(|index| format!("compiler-{index}"))
-        .start_handler(|_| {
-            // Without the right to do this, compilations have the normal priority.
-            let _ = rustix::process::nice(NICE_INCREMENT);
-        })
+        .start_handler(|_| system().lower_thread_priority(NICE_INCREMENT))
         // The default would end the process. The waiting task notices that the result is missing.
         .panic_handler(|_| {})
         .build()
 }
-
-/// Returns the compiler's memory to the system. glibc would keep it for later allocations.
-#[cfg(target_env = "gnu")]
-#[expect(unsafe_code, reason = "glibc has no safe interface for this")]
-pub fn release_memory() {
-    // SAFETY: it has no requirements, and every thread may call it at any time.
-    unsafe { libc::malloc_trim(0) };
-}
-
-#[cfg(not(target_env = "gnu"))]
-/// Does nothing, because only glibc keeps so much freed memory.
-pub fn release_memory() {}
 
 /// The progress of one compilation.
 #[derive(Debug)]

@@ -86,7 +86,6 @@ use artifact::Artifact;
 use cache::CodeCache;
 #[cfg(fuzzing)]
 pub use codec::check_input;
-pub use compile_queue::release_memory;
 use component_store::ComponentStore;
 use deployed::{Deployed, LinkContext};
 use engine::{EngineKind, Executor};

@@ -10,20 +10,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::thread::{ClockId, NanosleepRelativeResult, clock_nanosleep_relative};
-use rustix::time::Timespec;
 use wasmtime::{Engine, EngineWeak};
 
 /// The interval at which a running guest checks its deadline.
 pub const TICK: Duration = Duration::from_millis(1);
 /// The CPU time of the process after which the thread looks whether a guest runs. The kernel checks this clock only at
 /// its own ticks, so a guest can run for up to 10 ms longer before its first tick (4 ms on most systems).
-const WATCH_CPU_TIME: Timespec = Timespec {
-    tv_sec: 0,
-    tv_nsec: 2_000_000,
-};
-/// The interval at which the thread looks on a system that cannot sleep on that clock.
-const WATCH_INTERVAL: Duration = Duration::from_millis(5);
+const WATCH_CPU_TIME: Duration = Duration::from_millis(2);
 
 /// The ticker of one engine. Its thread ends when it finds that the engine was dropped.
 #[derive(Debug)]
@@ -62,7 +55,7 @@ impl Drop for RunningGuest<'_> {
 
 fn run(engine: &EngineWeak, running: &AtomicUsize) {
     loop {
-        sleep_on_cpu_clock();
+        cleave_os::system().sleep_for_cpu_time(WATCH_CPU_TIME);
         let Some(engine) = engine.upgrade() else { return };
         let mut due = Instant::now();
         // Checked before each tick. Right after one, a long call has yielded and does not count.
@@ -73,13 +66,6 @@ fn run(engine: &EngineWeak, running: &AtomicUsize) {
             due = Some(due + TICK).filter(|due| *due > now).unwrap_or(now + TICK);
             thread::sleep(due - now);
         }
-    }
-}
-
-fn sleep_on_cpu_clock() {
-    let slept = clock_nanosleep_relative(ClockId::ProcessCPUTime, &WATCH_CPU_TIME);
-    if let NanosleepRelativeResult::Err(_) = slept {
-        thread::sleep(WATCH_INTERVAL);
     }
 }
 

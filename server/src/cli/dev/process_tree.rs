@@ -1,13 +1,12 @@
 //! `ProcessTree`: a tool that `cleave dev` runs. If the wait for it is cancelled, it ends with all that it has started.
 //!
 //! Tools stay in the process group of Cleave, so that Ctrl-Z stops them and they can ask for a password. Their
-//! descendants are therefore found in `/proc`. One whose parent has ended, such as the daemon of a compiler, stays.
+//! descendants are therefore found by their parents. One whose parent has ended, such as the daemon of a compiler, stays.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::process::ExitStatus;
 
-use cleave_common::procfs::ProcessStat;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
@@ -47,9 +46,10 @@ impl Drop for ProcessTree {
 }
 
 fn new_children(parents: &BTreeSet<u32>) -> Vec<u32> {
-    let processes = ProcessStat::read_all().into_iter();
-    let children = processes.filter(|(id, stat)| parents.contains(&stat.parent) && !parents.contains(id));
-    children.map(|(id, _)| id).collect()
+    let processes = cleave_os::system().processes().into_iter().flatten();
+    let children =
+        processes.filter(|process| parents.contains(&process.parent) && !parents.contains(&process.pid));
+    children.map(|process| process.pid).collect()
 }
 
 fn send<'i>(ids: impl IntoIterator<Item = &'i u32>, signal: Signal) {

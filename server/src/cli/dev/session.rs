@@ -118,7 +118,7 @@ impl<'p> Session<'p> {
                 let before = deployments.served.clone();
                 let has_failed = self.update(&changes, &mut deployments).await?;
                 // The node can run in this process, where the copies of the components would count as its memory.
-                cleave_runtime::release_memory();
+                cleave_os::system().release_memory();
                 self.print_handlers(&before, &deployments.served).await?;
                 if has_failed {
                     eprint_line("waiting for a change");

@@ -3,7 +3,7 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use cleave_common::procfs::ProcessStat;
+use cleave_os::procfs::ProcessStat;
 use cleave_queue_engines::conformance::servers::wait_until_stopped;
 
 /// Returns a command whose process gets SIGHUP. Under `nohup`, it would inherit that the tests ignore this signal.

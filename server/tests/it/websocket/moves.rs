@@ -4,7 +4,6 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cleave_common::procfs;
 use serde_json::{Value, json};
 
 use super::{Client, wait_for_connections};
@@ -98,7 +97,7 @@ fn idle_connections_need_little_memory_and_survive() {
     let count = std::env::var("CLEAVE_WEBSOCKETS").map_or(4_000, |count| count.parse().unwrap());
     cleave_common::open_files::raise_limit();
     let home = start();
-    let resident = || procfs::resident_bytes(home.pid()).unwrap();
+    let resident = || cleave_os::system().resident_bytes(home.pid()).unwrap();
     let before = resident();
     let mut idle = open_idle(&home, count);
     wait_for_connections(&home, "chat", count);

@@ -19,6 +19,8 @@ use crate::{format, headlines};
 
 /// Width and height of a chart, in px.
 const CHART_SIZE: (f64, f64) = (160.0, 34.0);
+/// Stands for a figure that the operating system does not give.
+const NOT_KNOWN: &str = "not known";
 
 pub fn page() -> AnyView {
     shell::set_title("Nodes");
@@ -44,10 +46,16 @@ fn fill_charts(live: Live) {
         };
         live.usage.update(|usage| {
             for node in history.nodes {
-                let memory: Vec<f64> = node.memory_bytes.iter().map(|bytes| *bytes as f64).collect();
+                let cpu: Vec<f64> = node.cpu.into_iter().flatten().collect();
+                let memory: Vec<f64> = node
+                    .memory_bytes
+                    .iter()
+                    .flatten()
+                    .map(|bytes| *bytes as f64)
+                    .collect();
                 let known = usage.entry(node.name).or_default();
-                if known[0].len() < node.cpu.len() {
-                    *known = [Series::new(&node.cpu), Series::new(&memory)];
+                if known[0].len() < cpu.len() {
+                    *known = [Series::new(&cpu), Series::new(&memory)];
                 }
             }
         });
@@ -57,6 +65,12 @@ fn fill_charts(live: Live) {
 /// Returns the CPU usage and memory of all nodes together, which is the price of a placement.
 fn totals(live: Live) -> AnyView {
     let cpu = move || {
+        if live
+            .nodes
+            .with(|nodes| nodes.items().iter().any(|node| node.cpu_seconds.is_none()))
+        {
+            return NOT_KNOWN.to_owned();
+        }
         let total = live.cpu.with(|cpu| cpu.values().sum::<f64>());
         format::percent(total, 1.0)
     };
@@ -76,13 +90,16 @@ fn totals(live: Live) -> AnyView {
 }
 
 fn memory_text(bytes: Option<u64>) -> String {
-    bytes.map_or_else(|| "–".to_owned(), format::size)
+    bytes.map_or_else(|| NOT_KNOWN.to_owned(), format::size)
 }
 
 fn cpu_time_text(node: &Node) -> String {
+    let Some(seconds) = node.cpu_seconds else {
+        return NOT_KNOWN.to_owned();
+    };
     match node.api_cpu_seconds {
-        Some(api) => format!("{:.1} s (UI and API: {api:.1} s)", node.cpu_seconds),
-        None => format!("{:.1} s", node.cpu_seconds),
+        Some(api) => format!("{seconds:.1} s (UI and API: {api:.1} s)"),
+        None => format!("{seconds:.1} s"),
     }
 }
 

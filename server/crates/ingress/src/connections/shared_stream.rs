@@ -4,14 +4,16 @@
 //! not. Both look the same on the stream. For a client on this machine, the kernel's socket table shows if its socket is
 //! still open. Other clients count as gone, because hardly any of them closes only one half.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use cleave_os::{Connection, system};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::Mutex;
@@ -106,10 +108,15 @@ impl ClientSocket {
         let (Ok(client), Ok(own)) = (stream.peer_addr(), stream.local_addr()) else {
             return;
         };
-        // No urgent data is expected, so this waits for the end of the client's data, even if some is still unread.
-        if stream.ready(Interest::PRIORITY).await.is_err() {
-            return;
+        // Waits for the end of the client's data, even if some is still unread.
+        loop {
+            match stream.ready(system().end_of_data_interest()).await {
+                Ok(ready) if ready.is_read_closed() => break,
+                Ok(_) => tokio::time::sleep(POLL_INTERVAL).await,
+                Err(_) => return,
+            }
         }
+
         if !client.ip().to_canonical().is_loopback() {
             return;
         }
@@ -123,79 +130,29 @@ impl ClientSocket {
     }
 }
 
-/// The kernel's socket table with the time at which it was read. It is shared, because many clients may leave at once.
-static PROC_NET_TCP: Mutex<Option<(Instant, String)>> = Mutex::const_new(None);
+/// The kernel's socket table.
+struct SocketTable {
+    read_at: Instant,
+    open: Option<BTreeSet<Connection>>,
+}
+
+/// The table is shared, because many clients may leave at once.
+static SOCKET_TABLE: Mutex<Option<SocketTable>> = Mutex::const_new(None);
 
 /// Returns true if a process still has the client's socket open. The table must be newer than `since`. Without a table,
 /// the socket counts as open.
 async fn is_peer_socket_open(client: SocketAddr, own: SocketAddr, since: Instant) -> bool {
-    let mut table = PROC_NET_TCP.lock().await;
-    let is_old = |read: Instant| read < since || read.elapsed() >= POLL_INTERVAL;
-    if table.as_ref().is_none_or(|(read, _)| is_old(*read)) {
-        let now = Instant::now();
-        let mut text = tokio::fs::read_to_string("/proc/net/tcp")
-            .await
-            .unwrap_or_default();
-        text.push_str(
-            &tokio::fs::read_to_string("/proc/net/tcp6")
-                .await
-                .unwrap_or_default(),
-        );
-        *table = Some((now, text));
+    let mut table = SOCKET_TABLE.lock().await;
+    let is_old = |table: &SocketTable| table.read_at < since || table.read_at.elapsed() >= POLL_INTERVAL;
+    if table.as_ref().is_none_or(is_old) {
+        let read_at = Instant::now();
+        let open = tokio::task::spawn_blocking(|| system().open_connections()).await;
+        *table = Some(SocketTable {
+            read_at,
+            open: open.ok().flatten(),
+        });
     }
-    let text = table.as_ref().map_or("", |(_, text)| text.as_str());
-    // Java and .NET use IPv6 sockets for IPv4 addresses.
-    text.is_empty()
-        || has_inode(text, client, own)
-        || has_inode(text, to_ipv6_mapped(client), to_ipv6_mapped(own))
-}
 
-/// Returns an address as an IPv6 socket shows it.
-fn to_ipv6_mapped(address: SocketAddr) -> SocketAddr {
-    match address.ip() {
-        IpAddr::V4(ip) => SocketAddr::from((ip.to_ipv6_mapped(), address.port())),
-        IpAddr::V6(_) => address,
-    }
-}
-
-/// Returns true if the connection's line has an inode, which is field 10 in `proc(5)`. Fields 2 and 3 are the
-/// addresses.
-fn has_inode(table: &str, from: SocketAddr, to: SocketAddr) -> bool {
-    let ends = format!(" {} {} ", proc_net_address(from), proc_net_address(to));
-    let line = table.lines().find(|line| line.contains(&ends));
-    let inode = line.and_then(|line| line.split_ascii_whitespace().nth(9));
-    inode.is_some_and(|inode| inode != "0")
-}
-
-/// Formats an address as in `/proc/net/tcp`: 32-bit words in native byte order, then the port.
-fn proc_net_address(address: SocketAddr) -> String {
-    let word = |bytes: &[u8; 4]| format!("{:08X}", u32::from_ne_bytes(*bytes));
-    let ip = match address {
-        SocketAddr::V4(address) => word(&address.ip().octets()),
-        SocketAddr::V6(address) => address.ip().octets().as_chunks().0.iter().map(word).collect(),
-    };
-    format!("{ip}:{:04X}", address.port())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[cfg(target_endian = "little")]
-    #[test]
-    fn parses_proc_net_tcp() {
-        let table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n   \
-                     3: 0100007F:94D8 0100007F:ACE9 05 00000000:00000000 00:00000000 00000000     0        0 38960 1 0 20 0\n   \
-                     4: 0100007F:94E0 0100007F:ACE9 05 00000000:00000000 03:0000176A 00000000     0        0 0 3 0\n";
-        let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
-        assert!(has_inode(table, at(0x94d8), at(0xace9)));
-        assert!(!has_inode(table, at(0x94e0), at(0xace9)));
-        assert!(!has_inode(table, at(0x94e1), at(0xace9)));
-        let six = SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, 0x1f90));
-        assert_eq!(proc_net_address(six), "00000000000000000000000001000000:1F90");
-        assert_eq!(
-            proc_net_address(to_ipv6_mapped(at(0x1f90))),
-            "0000000000000000FFFF00000100007F:1F90"
-        );
-    }
+    let open = table.as_ref().and_then(|table| table.open.as_ref());
+    open.is_none_or(|open| open.contains(&Connection::new(client, own)))
 }

@@ -143,7 +143,7 @@ async fn machine_joins_follows_home_and_renews_its_certificate() {
     let MachineReply::Status(status) = ask(&client, hello(home.epoch)).await.unwrap() else {
         panic!("the reply is the status");
     };
-    assert!(status.problem.is_none() && status.cpus > 0 && status.memory_free_bytes > 0);
+    assert!(status.problem.is_none() && status.cpus > 0 && status.memory_free_bytes > Some(0));
     assert!(*agent.has_home.borrow());
 
     let MachineReply::Csr { csr_pem } = ask(&client, MachineRequest::Renew).await.unwrap() else {

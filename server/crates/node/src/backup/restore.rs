@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use cleave_common::atomic_file;
+use cleave_os::system;
 use cleave_sqlite::Snapshot;
 use serde::Serialize;
 use walkdir::WalkDir;
@@ -96,7 +97,7 @@ fn restore_locked(
     for name in former.iter().chain(&names_in(&unpacked.0)?) {
         let path = data.join(name);
         ensure!(
-            !path.is_symlink() && !is_mount_point(&path),
+            !path.is_symlink() && !system().is_mount_point(&path),
             "`{}` is a link or a mount point, which cannot be replaced; restore into an empty directory with --data, and \
              copy its files from there",
             path.display()
@@ -132,19 +133,6 @@ fn former_data(data: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-#[cfg(target_os = "linux")]
-fn is_mount_point(path: &Path) -> bool {
-    use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
-    let found = statx(CWD, path, AtFlags::empty(), StatxFlags::empty());
-    found.is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn is_mount_point(path: &Path) -> bool {
-    let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
-    path.is_dir() && device(path) != device(&path.join(".."))
-}
-
 /// Marks unpacked files as restored. A copy loses everything with which it could reach the original's machines and
 /// engines. Returns true if the node is a copy.
 fn set_identity(folder: &Path, as_copy: bool) -> Result<bool> {
@@ -178,10 +166,7 @@ fn give_to_owner(data: &Path, unpacked: &Path) -> Result<()> {
 /// Writes all files to the disk of a folder. That is much faster than one by one.
 fn sync_disk(folder: &Path) -> Result<()> {
     let folder = File::open(folder)?;
-    #[cfg(target_os = "linux")]
-    rustix::fs::syncfs(&folder)?;
-    #[cfg(not(target_os = "linux"))]
-    rustix::fs::sync();
+    system().sync_disk(&folder)?;
     Ok(folder.sync_all()?)
 }
 

@@ -21,7 +21,7 @@ const SAMPLES_MAX: usize = 120;
 #[derive(Debug, Default)]
 struct Samples {
     incarnation: u64,
-    cpu_seconds: f64,
+    cpu_seconds: Option<f64>,
     /// Oldest first.
     values: VecDeque<Sample>,
 }
@@ -29,9 +29,9 @@ struct Samples {
 #[derive(Debug)]
 struct Sample {
     /// CPU usage as a share of one core.
-    cpu: f64,
-    memory_bytes: u64,
-    resident_bytes: u64,
+    cpu: Option<f64>,
+    memory_bytes: Option<u64>,
+    resident_bytes: Option<u64>,
 }
 
 /// Samples of all nodes.
@@ -49,17 +49,18 @@ impl UsageHistory {
             let samples = history.entry(node.name.clone()).or_default();
             // A new process starts at zero.
             let is_same = !is_new && samples.incarnation == node.incarnation;
-            let used = node.cpu_seconds - if is_same { samples.cpu_seconds } else { 0.0 };
+            let before = if is_same { samples.cpu_seconds } else { Some(0.0) };
+            let used = node.cpu_seconds.zip(before).map(|(now, before)| now - before);
             samples.incarnation = node.incarnation;
             samples.cpu_seconds = node.cpu_seconds;
             // The CPU time before the first sample belongs to an unknown period.
-            let share = if is_new { 0.0 } else { (used / elapsed.as_secs_f64()).max(0.0) };
+            let share = used.map(|used| if is_new { 0.0 } else { (used / elapsed.as_secs_f64()).max(0.0) });
             if samples.values.len() == SAMPLES_MAX {
                 samples.values.pop_front();
             }
             samples.values.push_back(Sample {
                 cpu: share,
-                memory_bytes: node.memory_bytes.unwrap_or_default(),
+                memory_bytes: node.memory_bytes,
                 resident_bytes: node.resident_bytes,
             });
         }
@@ -135,11 +136,11 @@ mod tests {
             incarnation,
             handlers: Vec::new(),
             started_unix_ms: 0,
-            cpu_seconds,
+            cpu_seconds: Some(cpu_seconds),
             api_cpu_seconds: None,
             load_tests_cpu_seconds: None,
             memory_bytes: Some(16),
-            resident_bytes: 64,
+            resident_bytes: Some(64),
             network_bytes_sent: 0,
             network_bytes_received: 0,
             certificate: None,
@@ -156,12 +157,12 @@ mod tests {
         history.add(&[node("cart", 2, 0.25)], second);
         let found = history.snapshot();
         assert_eq!(found.nodes.len(), 1, "`ad` is gone");
-        assert_eq!(found.nodes[0].cpu, [0.0, 0.5, 0.25]);
-        assert_eq!(found.nodes[0].memory_bytes, [16; 3]);
-        assert_eq!(found.nodes[0].resident_bytes, [64; 3]);
+        assert_eq!(found.nodes[0].cpu, [0.0, 0.5, 0.25].map(Some));
+        assert_eq!(found.nodes[0].memory_bytes, [Some(16); 3]);
+        assert_eq!(found.nodes[0].resident_bytes, [Some(64); 3]);
         for _ in 0..SAMPLES_MAX {
             history.add(&[node("cart", 2, 0.25)], second);
         }
-        assert_eq!(history.snapshot().nodes[0].cpu, [0.0; SAMPLES_MAX]);
+        assert_eq!(history.snapshot().nodes[0].cpu, [Some(0.0); SAMPLES_MAX]);
     }
 }

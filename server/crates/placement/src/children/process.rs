@@ -148,7 +148,7 @@ impl NodeProcess for Process {
 
 fn spawn(program: &NodeCommand) -> Result<tokio::process::Child, Error> {
     let mut command = Command::new(&program.path);
-    if program.path.starts_with("/proc") {
+    if program.path.ends_with("exe") {
         // Otherwise the process would be listed as `exe`.
         command.arg0("cleave");
     }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cleave_common::procfs::ProcessStat;
+use cleave_os::procfs::ProcessStat;
 
 use super::*;
 

@@ -188,9 +188,9 @@ fn only_ready_machines_get_nodes() {
         architecture: "x86_64".to_owned(),
         unix_ns: 0,
         cpus: 4,
-        cpu: 0.0,
-        memory_bytes: 8 << 30,
-        memory_free_bytes: 1 << 30,
+        cpu: Some(0.0),
+        memory_bytes: Some(8 << 30),
+        memory_free_bytes: Some(1 << 30),
         leaving: false,
         problem: None,
         processes: Vec::new(),
@@ -210,7 +210,7 @@ fn only_ready_machines_get_nodes() {
     let ready = ReadyMachine::from_machine(&b).unwrap();
     assert_eq!((ready.cpus, ready.is_last_resort), (4, false));
     if let Some(status) = &mut b.status {
-        status.memory_free_bytes = 700 << 20;
+        status.memory_free_bytes = Some(700 << 20);
     }
     assert!(ReadyMachine::from_machine(&b).unwrap().is_last_resort);
     b.state = MachineState::Draining;

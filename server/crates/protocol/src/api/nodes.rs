@@ -46,16 +46,17 @@ pub struct UsageHistory {
 }
 
 /// Samples of one node, oldest first. The newest samples of all nodes were taken at the same time.
+/// A sample that is not known is null.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NodeUsage {
     pub name: NodeName,
     /// CPU usage as a share of one core.
-    pub cpu: Vec<f64>,
-    /// Memory of the process (PSS), or 0 while it was not known.
+    pub cpu: Vec<Option<f64>>,
+    /// Memory of the process (PSS).
     #[serde(default)]
-    pub memory_bytes: Vec<u64>,
+    pub memory_bytes: Vec<Option<u64>>,
     /// Resident set size (RSS) of the process.
-    pub resident_bytes: Vec<u64>,
+    pub resident_bytes: Vec<Option<u64>>,
 }
 
 /// A `cleave` process.
@@ -76,7 +77,9 @@ pub struct Node {
     /// Start time of the process.
     pub started_unix_ms: u64,
     /// CPU time of the process.
-    pub cpu_seconds: f64,
+    /// Absent if the operating system does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_seconds: Option<f64>,
     /// Part of `cpu_seconds` that was used for the web UI and the API, without calls of handlers. Only home has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api_cpu_seconds: Option<f64>,
@@ -88,7 +91,9 @@ pub struct Node {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     /// Resident set size (RSS) of the process. Shared pages count fully, so do not add it up over nodes.
-    pub resident_bytes: u64,
+    /// Absent if the operating system does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resident_bytes: Option<u64>,
     /// Bytes sent to other nodes: UDP payload for QUIC, stream data for other transports.
     #[serde(rename = "quic_bytes_sent")]
     pub network_bytes_sent: u64,

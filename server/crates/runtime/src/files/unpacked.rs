@@ -105,7 +105,7 @@ impl Sections<'_> {
             writeln!(index, "{} {} {path}", sizes.clone().count(), sizes.sum::<usize>())?;
         }
         // Otherwise files could be empty after a power cut. One call is much faster than one for each file.
-        Ok(rustix::fs::syncfs(&index)?)
+        cleave_os::system().sync_disk(&index)
     }
 }
 

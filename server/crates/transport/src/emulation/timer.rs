@@ -92,7 +92,7 @@ impl TimerThread {
     }
 
     fn run(&self) {
-        set_precise_wakeups();
+        cleave_os::system().wake_thread_precisely();
         let mut timers = self.timers();
         loop {
             let now = Instant::now();
@@ -115,21 +115,6 @@ impl TimerThread {
         }
     }
 }
-
-/// Disables the timer slack of this thread, which would delay each wake-up by 50 µs.
-#[cfg(target_os = "linux")]
-#[expect(unsafe_code, reason = "there is no safe call for it")]
-fn set_precise_wakeups() {
-    let slack_ns: libc::c_ulong = 1;
-    // SAFETY: this sets a number of the calling thread and takes no pointer.
-    let set = unsafe { libc::prctl(libc::PR_SET_TIMERSLACK, slack_ns) };
-    if set != 0 {
-        tracing::debug!("cannot set the timer slack; emulated network delays are about 50 µs too long");
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn set_precise_wakeups() {}
 
 impl PartialEq for TimerEntry {
     fn eq(&self, other: &Self) -> bool {

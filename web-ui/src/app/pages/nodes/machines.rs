@@ -96,8 +96,8 @@ fn row(machines: Machines, name: MachineName) -> AnyView {
             <td><span class="strong" data-row="" tabindex="0">{name.to_string()}</span>{trouble}</td>
             <td>{state}</td>
             <td class="num">{text(|machine| format::count(machine.nodes.len() as u64))}</td>
-            <td class="num">{reported(|status| format!("{:.1} of {}", status.cpu, status.cpus))}</td>
-            <td class="num wide">{reported(|status| format::size(status.memory_free_bytes))}</td>
+            <td class="num">{reported(|status| status.cpu.map_or_else(|| super::NOT_KNOWN.to_owned(), |cpu| format!("{cpu:.1} of {}", status.cpus)))}</td>
+            <td class="num wide">{reported(|status| super::memory_text(status.memory_free_bytes))}</td>
             <td class="num wide">{text(clock)}</td>
             <td class="wide">{text(|machine| machine.address.clone().unwrap_or_else(|| "–".to_owned()))}</td>
         </tr>

@@ -4,7 +4,6 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -231,7 +230,7 @@ impl Mounts {
         let is_short = |entry: walkdir::DirEntry| {
             !entry.file_type().is_dir() || entry.path().as_os_str().len() <= bytes_max
         };
-        let real = fs::read_link(format!("/proc/self/fd/{}", file(&folder).as_raw_fd()));
+        let real = cleave_os::system().folder_path(file(&folder), &quota.root);
         if real.is_ok_and(|real| {
             WalkDir::new(real)
                 .into_iter()

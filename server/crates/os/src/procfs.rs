@@ -1,10 +1,13 @@
-//! Reads `/proc`: state, parent, CPU time and memory of processes, and fields of other files.
+//! Reads `/proc`: state, parent and CPU time of processes, and fields of other files.
 //!
 //! A process is named by its ID, or by `self` for the current one. On systems without `/proc`, nothing is found.
+//! Only tests and benchmarks use this module from outside. The product asks [`crate::System`].
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs;
+
+use crate::MachineTime;
 
 /// Unit in which the kernel reports CPU time to programs, on every architecture.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -56,42 +59,31 @@ impl ProcessStat {
     }
 }
 
-/// Returns the CPU time in seconds that all processors of the machine have worked since it was started.
-pub fn machine_cpu_seconds() -> Option<f64> {
-    busy_ticks(&fs::read_to_string("/proc/stat").ok()?).map(seconds)
-}
-
-/// Adds the columns of the first line of `/proc/stat`, except idle time and waiting for disks (`proc_stat(5)`). The
-/// last two columns are part of the first two.
-fn busy_ticks(stat: &str) -> Option<u64> {
+/// Adds the columns in the first line of `/proc/stat` (`proc_stat(5)`). The last two are part of the first two.
+pub fn parse_machine_time(stat: &str) -> Option<MachineTime> {
     let columns = stat
         .lines()
         .next()?
         .strip_prefix("cpu ")?
         .split_ascii_whitespace();
-    let busy = columns
+    let ticks: Vec<u64> = columns
         .take(8)
-        .enumerate()
-        .filter(|(column, _)| !matches!(column, 3 | 4));
-    busy.map(|(_, ticks)| ticks.parse::<u64>().ok()).sum()
+        .map(|ticks| ticks.parse().ok())
+        .collect::<Option<_>>()?;
+    let [_, _, _, idle, waiting_for_disks, ..] = ticks[..] else {
+        return None;
+    };
+
+    let total: u64 = ticks.iter().sum();
+    Some(MachineTime {
+        busy_seconds: seconds(total - idle - waiting_for_disks),
+        total_seconds: seconds(total),
+    })
 }
 
 /// Converts CPU time to seconds.
 pub fn seconds(ticks: u64) -> f64 {
     ticks as f64 / TICKS_PER_SECOND
-}
-
-/// Returns the memory of a process in bytes, as all pages, commands and reports show it: its proportional set size (PSS).
-/// A page that several processes share is divided among them, so the memory of processes can be added.
-///
-/// The kernel visits every page for it, which takes milliseconds.
-pub fn memory_bytes(process: impl Display) -> Option<u64> {
-    field_bytes(&format!("/proc/{process}/smaps_rollup"), "Pss")
-}
-
-/// Returns the resident set size (RSS) of a process in bytes, in which shared pages count fully. A zombie has none.
-pub fn resident_bytes(process: impl Display) -> Option<u64> {
-    field_bytes(&format!("/proc/{process}/status"), "VmRSS")
 }
 
 /// Returns a size from a file with lines such as `MemTotal:  16384 kB`, in bytes.
@@ -145,8 +137,9 @@ mod tests {
     #[test]
     fn machine_works_outside_of_idle_time() {
         let stat = "cpu  10 20 30 1000 2000 4 5 6 7 8\ncpu0 1 2 3 4 5 6 7 8 9 10\n";
-        assert_eq!(busy_ticks(stat), Some(75));
-        assert_eq!(busy_ticks("cpu  10 x"), None);
+        let time = parse_machine_time(stat).unwrap();
+        assert_eq!((time.busy_seconds, time.total_seconds), (0.75, 30.75));
+        assert_eq!(parse_machine_time("cpu  10 x"), None);
     }
 
     #[cfg(target_os = "linux")]
@@ -158,6 +151,5 @@ mod tests {
             ProcessStat::read(own).map(|stat| stat.parent)
         );
         assert!(ProcessStat::read_all()[&own].is_alive());
-        assert!(resident_bytes("self").unwrap() > 0 && resident_bytes(own).unwrap() > 0);
     }
 }
