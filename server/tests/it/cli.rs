@@ -108,7 +108,6 @@ fn commands_inspect_call_and_place() {
     run_against(&home, &["trace", &"f".repeat(32)]).failed(1);
     check_queue_commands(&home);
     check_unknown_names(&home);
-    check_lists_in_a_terminal(&home);
 }
 
 fn check_unknown_names(home: &Home) {
@@ -155,7 +154,17 @@ fn check_unknown_names(home: &Home) {
     run_against(home, &["trace", "ls", "--handler", "ad", "--status", "error"]).ok();
 }
 
-fn check_lists_in_a_terminal(home: &Home) {
+#[test]
+#[ignore = "needs script"]
+fn lists_fit_the_width_of_a_terminal() {
+    let home = &Home::shop().start();
+    crate::traces::checkout_trace(home);
+    for noun in ["edge", "trace"] {
+        wait_for("the checkout in the list", || {
+            let list = run_against(home, &[noun, "ls"]).ok().stdout;
+            list.contains("checkout").then_some(()).ok_or(list)
+        });
+    }
     let in_terminal = |arguments: &str| {
         let program = env!("CARGO_BIN_EXE_cleave");
         let line = format!("stty cols 80 && '{program}' {arguments} --server {}", home.url());

@@ -69,31 +69,31 @@ fn client_sends_its_body_when_the_handler_reads() {
     }
 }
 
-/// Returns all that the ingress sends for a path. Repeats the request if a busy machine misses the timeout for the head.
+/// Returns all that the ingress sends for a path.
 fn receive_all(home: &Home, path: &str) -> String {
-    wait_for("the head of a response", || {
-        let mut stream = TcpStream::connect(home.ingress.address()).expect("the ingress listens");
-        stream
-            .set_read_timeout(Some(WATCHDOG))
-            .expect("the timeout is valid");
-        let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
-        stream.write_all(head.as_bytes()).expect("the ingress reads");
-        let mut received = String::new();
-        stream
-            .read_to_string(&mut received)
-            .expect("the response is text");
-        if received.contains("before\n") { Ok(received) } else { Err(received) }
-    })
+    let mut stream = TcpStream::connect(home.ingress.address()).expect("the ingress listens");
+    stream
+        .set_read_timeout(Some(WATCHDOG))
+        .expect("the timeout is valid");
+    let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
+    stream.write_all(head.as_bytes()).expect("the ingress reads");
+    let mut received = String::new();
+    stream
+        .read_to_string(&mut received)
+        .expect("the response is text");
+    received
 }
 
 #[test]
 fn only_an_event_stream_outlasts_a_pause_beyond_the_timeout() {
     let check = |placement| {
+        // The timeout also limits the wait for the head, which includes the start of an instance.
         let home = Home::with(&["guests/http-echo"])
-            .rules("[ingress]\nroot = \"http-echo\"\ntimeout = \"1s\"\n")
+            .rules("[ingress]\nroot = \"http-echo\"\ntimeout = \"5s\"\n")
             .placement(placement)
             .start();
-        let events = receive_all(&home, "/pause/1500/text/event-stream");
+        home.wait_serving("http-echo");
+        let events = receive_all(&home, "/pause/6000/text/event-stream");
         assert!(events.ends_with("after\n\r\n0\r\n\r\n"), "{placement}: {events}");
         let cut = receive_all(&home, "/pause/50000/text/plain");
         assert!(cut.ends_with("before\n\r\n"), "{placement}: {cut}");

@@ -12,7 +12,7 @@ use cleave_protocol::{Span, SpanStatus};
 use cleave_queue_engines::conformance::servers::redis;
 use serde_json::{Value, json};
 
-use crate::support::{Home, Req, wait_for};
+use crate::support::{Home, Req, WATCHDOG, wait_for};
 
 /// A guest and one of its interfaces.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -216,18 +216,13 @@ fn waiting_for_a_silent_server_ends_at_the_deadline() {
         let (mut accepted, _) = listener.accept().unwrap();
         let reply = client
             .home
-            .call_within(variant.1, "ask", &json!([["?"], 1]), Some(300));
+            .call_within(variant.1, "ask", &json!([["?"], 1]), Some(3_000));
         assert_eq!(reply.problem(504).code, "deadline");
-        // A busy machine may have ended the call before it began.
-        accepted.set_nonblocking(true).unwrap();
-        if accepted.read(&mut [0]).is_ok() {
-            wait_for("the instance to close its connection", || {
-                match accepted.read(&mut [0]) {
-                    Ok(0) => Ok(()),
-                    other => Err(format!("{variant:?}: {other:?}")),
-                }
-            });
-        }
+        // The instance has sent its request, and the deadline closes its connection.
+        accepted.set_read_timeout(Some(WATCHDOG)).unwrap();
+        let mut received = String::new();
+        accepted.read_to_string(&mut received).unwrap();
+        assert_eq!(received, "?", "{variant:?}");
         assert_eq!(client.connect("127.0.0.1", port), "ok");
     }
 }

@@ -7,6 +7,9 @@ use serde_json::json;
 
 use crate::support::{Home, Req, cleave_in, wait_for};
 
+/// A delay of 50 ms in each direction.
+const ROUND_TRIP_NS: u64 = 100_000_000;
+
 /// Scenario: a user moves `payment`, which only a checkout calls, and `email`, which gets its messages from a queue. They
 /// ask what that costs over a slow network.
 #[test]
@@ -26,21 +29,8 @@ fn known_delay_is_put_on_the_call_that_a_request_waits_for() {
 
     let load = format!("load --split payment,email --target {target} --no-save");
     // New processes open their connections during the warm-up, which takes several round trips.
-    let measure = || {
-        let report = run(&format!("{load} --rate 30 --duration 1s --warmup 1s --json -")).json();
-        let summary: LoadSummary =
-            serde_json::from_value(report["summary"].clone()).expect("it has a summary");
-        (report, summary)
-    };
-    // Other programs can take the CPU during a run. A wide interval shows that, whatever its middle is.
-    let is_undisturbed = |(_, summary): &(_, LoadSummary)| {
-        let added_ns = summary.answers.first().and_then(|answer| answer.added_ns);
-        added_ns.is_some_and(|(low, high)| high - low < 40_000_000)
-    };
-    let (report, summary) = (0..2)
-        .map(|_| measure())
-        .find(is_undisturbed)
-        .unwrap_or_else(measure);
+    let report = run(&format!("{load} --rate 30 --duration 1s --warmup 1s --json -")).json();
+    let summary: LoadSummary = serde_json::from_value(report["summary"].clone()).expect("it has a summary");
     let [answer] = summary.answers.as_slice() else {
         panic!("one operation uses payment: {summary:#?}");
     };
@@ -54,10 +44,14 @@ fn known_delay_is_put_on_the_call_that_a_request_waits_for() {
             .starts_with("With email and payment in processes of their own"),
         "{summary:#?}"
     );
-    // One call has the delay in both directions.
-    let added_ns = answer.other_ns.expect("it ran") - answer.base_ns.expect("it ran");
-    assert_eq!(answer.change, OperationChange::Longer, "{summary:#?}");
-    assert!((75_000_000..150_000_000).contains(&added_ns), "{summary:#?}");
+    // The width of the interval depends on the machine. The tests of `cleave-load` check it with given times.
+    assert!(answer.other_ns >= Some(ROUND_TRIP_NS), "{summary:#?}");
+    assert!(answer.other_ns > answer.base_ns, "{summary:#?}");
+    assert_eq!(
+        answer.change == OperationChange::Longer,
+        answer.added_ns.is_some_and(|(low, _)| low > 0),
+        "{summary:#?}"
+    );
     let apart = &report["placements"][&answer.placement];
     let path = apart["operations"][5]["critical_path"]
         .as_array()
@@ -67,8 +61,13 @@ fn known_delay_is_put_on_the_call_that_a_request_waits_for() {
         remote.map(|calls| (&calls["callee"], calls["remote_calls"].as_f64().map(f64::round))),
     );
     assert_eq!(remote, [(&json!("payment"), Some(1.0))]);
+    // Other work only adds time. A delay in one direction gives half a round trip, and a doubled one gives two.
+    let payment = path.iter().find(|calls| calls["callee"] == "payment");
+    let of_payment = |key: &str| payment.and_then(|calls| calls[key].as_f64()).expect("a number");
+    let round_trips = of_payment("overhead_ns") / of_payment("remote_calls") / ROUND_TRIP_NS as f64;
+    assert!((1.0..2.0).contains(&round_trips), "{path:?}");
     assert!(
-        apart["calls"]["delivery_ns"]["email"].as_u64() > Some(100_000_000),
+        apart["calls"]["delivery_ns"]["email"].as_u64() > Some(ROUND_TRIP_NS),
         "{apart}"
     );
     // The arguments and results of a payment and of an email have some hundred bytes, and their spans thousands.

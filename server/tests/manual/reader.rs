@@ -11,7 +11,9 @@ use crate::terminal::Terminal;
 /// The addresses in the commands of the pages.
 const INGRESS: &str = "http://127.0.0.1:8080";
 const SERVER: &str = "http://127.0.0.1:7070";
-/// Maximum time until a response has the documented content, which can depend on a queue.
+/// End of the command of the tutorial that reads what a queue delivers.
+const READS_DELIVERY: &str = r#"/me -H "Authorization: Bearer $TOKEN""#;
+/// Maximum time until that delivery.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Reader {
@@ -82,15 +84,19 @@ impl Reader {
         }
     }
 
-    /// Runs commands. If JSON is expected, repeats them until they print it.
+    /// Runs commands. They must print the expected JSON at once, unless they only read what a queue delivers.
     pub fn run(&mut self, commands: &str, expected: Option<&str>) {
         let commands = commands
             .replace(INGRESS, &self.ingress)
             .replace(SERVER, &self.server);
+        let may_wait = commands.trim_end().ends_with(READS_DELIVERY);
         let deadline = Instant::now() + QUEUE_TIMEOUT;
         let mut output = self.terminal.run(&commands);
         while expected.is_some_and(|json| without_id(json) != without_id(&output)) {
-            assert!(Instant::now() < deadline, "{output}\nis not\n{expected:?}");
+            assert!(
+                may_wait && Instant::now() < deadline,
+                "{output}\nis not\n{expected:?}"
+            );
             output = self.terminal.run(&format!("sleep 1\n{commands}"));
         }
         self.output.push(output);

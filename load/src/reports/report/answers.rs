@@ -189,3 +189,45 @@ fn percentile_bars(placement: &PlacementResult) -> Vec<BarGroup> {
     groups.sort_by(|a, b| b.bars[0].ns.total_cmp(&a.bars[0].ns));
     groups
 }
+
+#[cfg(test)]
+mod tests {
+    use cleave_common::statistics::Test;
+
+    use super::*;
+    use crate::statistics::distribution::Distribution;
+    use crate::statistics::totals::{BlockTotals, PlacementTotals};
+
+    /// Returns a placement whose only operation takes these times in its rounds.
+    fn totals(name: &str, rounds_ms: [u64; 6]) -> PlacementTotals {
+        let mut totals = PlacementTotals::new(name, 0);
+        for (round, ms) in rounds_ms.into_iter().enumerate() {
+            totals.blocks.push(BlockTotals {
+                round,
+                requests: 20,
+                served: 20,
+                errors: 0,
+                latencies: Distribution::from_values(Vec::new()),
+                operations: vec![Distribution::from_values(vec![ms * 1_000_000; 20])],
+                schedule_errors: Distribution::from_values(Vec::new()),
+                cpu_seconds: None,
+            });
+        }
+        totals
+    }
+
+    #[test]
+    fn interval_of_an_answer_contains_the_known_delay() {
+        let together = totals("together", [20, 23, 19, 22, 21, 21]);
+        let apart = totals("apart", [118, 124, 119, 124, 120, 121]);
+        let mut comparison = Comparison::default();
+        comparison.compare_operations(&together, &apart, &["check out".to_owned()], Test::new(1));
+
+        let found = answer(&comparison, "check out");
+        assert_eq!(found.change, OperationChange::Longer, "{found:?}");
+        assert_eq!(found.other_ns.unwrap() - found.base_ns.unwrap(), 100_000_000);
+        let (low, high) = found.added_ns.unwrap();
+        assert!((95_000_000..100_000_000).contains(&low), "{found:?}");
+        assert!((100_000_001..105_000_000).contains(&high), "{found:?}");
+    }
+}

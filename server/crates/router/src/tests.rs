@@ -457,22 +457,18 @@ async fn edge_timeout_only_shortens_deadline() {
     let callee = fake_dispatch(async |call: Call| Ok(Reply::new(call.args)));
     harness
         .router
-        .swap(table(1, Arc::clone(&callee) as Dispatcher, Some(1_000)));
-    let long = call(false);
-    let short = Call {
-        deadline: Instant::now() + Duration::from_millis(900),
+        .swap(table(1, Arc::clone(&callee) as Dispatcher, Some(600_000)));
+    let long = Call {
+        deadline: Instant::now() + Duration::from_secs(3_600),
         ..call(false)
     };
-    harness.call(long.clone()).await.unwrap();
-    // On a busy machine the deadline can pass before this call starts. That is a valid result too.
-    let outcome = harness.call(short.clone()).await;
+    let short = call(false);
+    harness.call(long).await.unwrap();
+    harness.call(short.clone()).await.unwrap();
     let seen = callee.seen.lock();
-    assert!(seen[0].deadline < long.deadline);
-    assert!(seen[0].deadline <= Instant::now() + Duration::from_millis(1_000));
-    match outcome {
-        Ok(_) => assert!(seen[1].deadline <= short.deadline),
-        Err(error) => assert_eq!(error.code, ErrorCode::Deadline),
-    }
+    assert!(seen[0].deadline > short.deadline);
+    assert!(seen[0].deadline <= Instant::now() + Duration::from_secs(600));
+    assert!(seen[1].deadline <= short.deadline);
 }
 
 #[tokio::test]

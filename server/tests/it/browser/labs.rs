@@ -1,4 +1,4 @@
-//! The labs: every step is completed by pressing its buttons in order, and its lesson must have the right values.
+//! The labs: every step runs once by pressing its buttons in order, and its lesson must have the right values.
 
 mod from_demo;
 mod lessons;
@@ -22,7 +22,19 @@ pub(super) fn start() -> Home {
 /// Columns of the table that compares orders: the way, calls, messages and writes, and two durations.
 const COST_COLUMNS: usize = 6;
 
-/// Completes every step of every lab.
+/// True if all participants of Raft have the same log, and know that it is committed.
+const LOGS_AGREE: &str = "(() => {
+    const log = row => [...row.querySelectorAll('.board-cell')].map(cell => cell.title).join();
+    const logs = [...document.querySelectorAll('.board [data-of]')].map(log);
+    return new Set(logs).size === 1 && !document.querySelector('.board [data-status=uncommitted]');
+})()";
+
+/// How the open step has ended. A page that reports a long wait still watches, so that is no end.
+const PROOF: &str =
+    "(proof => proof && !proof.textContent.includes('Nothing showed it within') && proof.dataset.proof)
+    (document.querySelector('[data-proof]'))";
+
+/// Runs every step of every lab.
 pub(super) async fn complete_all(page: &mut Page) {
     page.wait_for("main[data-page='map']").await;
     page.type_char('g').await;
@@ -32,16 +44,22 @@ pub(super) async fn complete_all(page: &mut Page) {
         page.click(&format!("[data-lab='{lab}']")).await;
         deploy(page).await;
         let steps = page.texts(".lesson-list a").await.len();
+        let mut completed = 0;
         for step in 1..=steps {
             page.wait_for(&format!("[data-step='{step}']")).await;
-            complete_step(page, &lab, step).await;
+            if (lab.as_str(), step) == ("gossip", 2) {
+                completed += usize::from(race_rumours(page).await);
+            } else {
+                complete_step(page, &lab, step).await;
+                completed += 1;
+            }
             check_costs(page).await;
             if step < steps {
                 page.type_char(']').await;
             }
         }
         page.wait_for(&format!("[data-summary='{lab}']")).await;
-        assert_eq!(page.texts(".lesson-list a.done").await.len(), steps, "{lab}");
+        assert_eq!(page.texts(".lesson-list a.done").await.len(), completed, "{lab}");
         assert!(!page.texts("[data-list='lab-events'] tbody tr").await.is_empty());
         if lab == "two-phase-commit" {
             miss_effect(page).await;
@@ -60,34 +78,57 @@ async fn deploy(page: &mut Page) {
 }
 
 /// Presses the buttons of the open step, and returns how it ends.
-async fn press_all(page: &mut Page, name: &str) -> String {
+async fn press_all(page: &mut Page, lab: &str, step: usize) -> String {
     page.wait_for("[data-action='do-1']").await;
     let buttons = page.attributes("[data-action^='do-']", "data-action").await;
     for button in buttons {
+        if (lab, step, button.as_str()) == ("raft", 8, "do-2") {
+            // Returning participants can elect another leader, which would drop the value.
+            page.wait_until("equal logs", LOGS_AGREE).await;
+        }
         page.click(&format!("[data-action='{button}']")).await;
     }
-    let ended = "document.querySelector('[data-proof]')?.dataset.proof";
-    let proof = page.wait_until(&format!("the goal of {name}"), ended).await;
+    let proof = page
+        .wait_until(&format!("the goal of step {step} of {lab}"), PROOF)
+        .await;
     proof.as_str().unwrap_or_default().to_owned()
 }
 
-/// Completes the open step. Chance or a busy machine can prevent its effect, so it is repeated if the page offers that.
-async fn complete_step(page: &mut Page, lab: &str, step: usize) {
-    const REPEATS_MAX: usize = 3;
-    let name = format!("step {step} of {lab}");
-    let mut proof = press_all(page, &name).await;
-    for _ in 0..REPEATS_MAX {
-        if proof == "missed" {
-            assert_eq!(
-                page.text("[data-action='repeat']").await,
-                "Repeat this step",
-                "{name}"
-            );
-            page.click("[data-action='repeat']").await;
-            proof = press_all(page, &name).await;
-        }
+/// Starts two rumours, which take random paths. The page must report the effect exactly if the second one was faster.
+/// Returns true if it was.
+async fn race_rumours(page: &mut Page) -> bool {
+    let is_done = press_all(page, "gossip", 2).await == "done";
+    let text = page
+        .text(if is_done { ".proof-finding" } else { "[data-proof='missed'] .lesson-words" })
+        .await;
+    let rounds: Vec<f64> = text
+        .split(' ')
+        .filter_map(|word| word.trim_end_matches('.').parse().ok())
+        .collect();
+    let [two, four] = rounds[..] else {
+        panic!("both rumours reach everybody: {text}");
+    };
+    // The numbers are rounded, so equal ones fit both results.
+    if is_done {
+        assert!(four <= two, "{text}");
+        lessons::check(page, "gossip", 2).await;
+    } else {
+        assert!(four >= two, "{text}");
+        assert_eq!(page.text("[data-action='repeat']").await, "Repeat this step");
     }
-    assert_eq!(proof, "done", "{name}: {}", page.text(".proof").await);
+    picture::check(page, "gossip", 2).await;
+    is_done
+}
+
+/// Completes the open step.
+async fn complete_step(page: &mut Page, lab: &str, step: usize) {
+    let proof = press_all(page, lab, step).await;
+    assert_eq!(
+        proof,
+        "done",
+        "step {step} of {lab}: {}",
+        page.text(".proof").await
+    );
     lessons::check(page, lab, step).await;
     picture::check(page, lab, step).await;
 }
@@ -96,7 +137,7 @@ async fn complete_step(page: &mut Page, lab: &str, step: usize) {
 async fn miss_effect(page: &mut Page) {
     page.click(".lesson-list li:nth-child(4) a").await;
     page.wait_for("[data-step='4']").await;
-    assert_eq!(press_all(page, "a step without its cause").await, "missed");
+    assert_eq!(press_all(page, "two-phase-commit", 4).await, "missed");
     assert_eq!(page.text(".proof-finding").await, "The effect did not occur.");
     page.click("[data-action='repeat']").await;
     page.wait_for("[data-step='2']").await;
