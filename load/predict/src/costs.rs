@@ -7,13 +7,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use cleave_common::statistics::median;
 use cleave_load_model::schedule::splitmix64;
 use cleave_protocol::Transport;
 use cleave_protocol::api::edge_costs::EdgeCosts;
 use serde::Serialize;
 
 use super::idle::{IdleClass, classify};
-use super::outcome::median;
 use super::places::Places;
 use super::request::Request;
 

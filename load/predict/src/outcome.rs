@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use cleave_call::telemetry::percentiles::percentile;
+use cleave_common::statistics::{median, percentile, student};
 use cleave_protocol::TraceId;
 use cleave_protocol::api::predictions::{ChangeRange, LatencyQuantiles, PredictedOperation, RankedBoundary};
 
@@ -16,8 +16,6 @@ use crate::REQUESTS_MIN;
 /// Minimum number of values for a 99th percentile. Of fewer, it would be the largest one.
 pub(crate) const P99_VALUES_MIN: usize = 100;
 const BATCHES: usize = 8;
-/// Student's t for 95 %, from one degree of freedom on.
-const T_95: [f64; BATCHES - 1] = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365];
 
 /// One replay. Times are in ns.
 #[derive(Debug, Clone, Copy)]
@@ -125,7 +123,7 @@ impl Durations {
             let count = batches.len().max(2);
             let mean = batches.iter().map(|batch| batch[end]).sum::<f64>() / count as f64;
             let squares: f64 = batches.iter().map(|batch| (batch[end] - mean).powi(2)).sum();
-            T_95[count - 2] * (squares / (count * (count - 1)) as f64).sqrt()
+            student::quantile(0.975, count - 1) * (squares / (count * (count - 1)) as f64).sqrt()
         };
         let ends = changes(&|_| true);
         // With its error, a saving could be larger than the request.
@@ -267,17 +265,6 @@ pub(crate) fn quantiles(values: &mut [u64], samples: usize) -> Option<LatencyQua
         p50: median(values),
         p99: (samples >= P99_VALUES_MIN).then(|| p99(values)),
     })
-}
-
-/// Returns the value that would be at an index after sorting, or 0 if there is none.
-fn nth(values: &mut [u64], index: usize) -> u64 {
-    if index < values.len() { *values.select_nth_unstable(index).1 } else { 0 }
-}
-
-/// Returns the median, or 0 without values. That of an even number is the mean of the two in the middle.
-pub(crate) fn median(values: &mut [u64]) -> u64 {
-    let count = values.len();
-    nth(values, count.saturating_sub(1) / 2).midpoint(nth(values, count / 2))
 }
 
 pub(crate) fn p99(values: &mut [u64]) -> u64 {

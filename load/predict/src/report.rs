@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cleave_common::statistics::median;
 use cleave_load::format::{duration, sentences, significant};
 use cleave_load::reports::document::{Cell, Document, Section};
 use cleave_load::reports::report::{indented_json, warnings};
@@ -344,7 +345,7 @@ impl Row {
         };
         let error = |predicted: u64, measured: u64| predicted as f64 / measured.max(1) as f64 - 1.0;
         let quantiles = Quantiles {
-            p50: outcome::median(&mut durations),
+            p50: median(&mut durations),
             p99: outcome::p99(&mut durations),
         };
         self.measured = Some(Measured {

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cleave_common::statistics::median;
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::recorder::Sample;
 use cleave_load_generator::session::Session;
@@ -148,16 +149,14 @@ impl Trial {
                 let failures = Vec::from_iter(samples.into_iter().filter_map(|sample| sample.outcome.err()));
                 // A target may fail some of its requests at any load, but a timeout means that they wait.
                 let is_complete = 2 * failures.len() <= users && !failures.contains(&Failure::Timeout);
-                times.extend(is_complete.then(|| began.elapsed()));
+                times.extend(is_complete.then(|| began.elapsed().as_nanos() as u64));
                 self.failure = failures.into_iter().next().or_else(|| self.failure.take());
             }
         }
 
-        let median = |mut times: Vec<Duration>| {
-            times.sort_unstable();
-            times.get(times.len().checked_sub(1)? / 2).copied()
-        };
-        times.into_iter().map(median).collect()
+        let typical =
+            |mut times: Vec<u64>| (!times.is_empty()).then(|| Duration::from_nanos(median(&mut times)));
+        times.into_iter().map(typical).collect()
     }
 }
 

@@ -8,6 +8,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use cleave_common::statistics::median;
 use cleave_load_generator::recorder::nanos;
 use rustix::time::{ClockId, clock_gettime};
 
@@ -50,9 +51,8 @@ impl Floor {
             }
             let callees_ns: u64 = threads.into_iter().filter_map(|thread| thread.join().ok()).sum();
             let mut times = times?;
-            times.sort_unstable();
             Ok(Self {
-                round_trip_ns: times[times.len() / 2],
+                round_trip_ns: median(&mut times),
                 cpu_ns: (caller_ns + callees_ns) / times.len() as u64,
             })
         })

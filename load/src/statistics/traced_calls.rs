@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use cleave_call::telemetry::fields::{ARGS_BYTES, VALUE_BYTES};
-use cleave_call::telemetry::percentiles::median;
+use cleave_common::statistics::median;
 use cleave_load_generator::recorder::StepIndex;
 use cleave_protocol::api::traces::TraceDetail;
 use cleave_protocol::span::Stages;

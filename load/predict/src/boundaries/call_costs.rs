@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use cleave_common::statistics::median;
 use cleave_load_model::schedule::splitmix64;
 use cleave_protocol::api::predictions::{NewCallCost, PricedEdgeKind};
 
@@ -14,7 +15,7 @@ use super::recording::{Boundary, Crossing, Ends, Recording, Request};
 use super::span_set::SpanSet;
 use crate::document::precise;
 use crate::estimate::REPLAYS_MIN;
-use crate::outcome::{median, quantiles};
+use crate::outcome::quantiles;
 
 /// Number of replayed steps up to which requests are repeated with other costs.
 const REPEATED_STEPS_MAX: usize = 500_000;

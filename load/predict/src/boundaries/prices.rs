@@ -11,12 +11,12 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
+use cleave_common::statistics::median;
 use cleave_protocol::TraceId;
 use cleave_protocol::api::predictions::PricedEdgeKind;
 use cleave_traces::service_calls::Name;
 
 use super::recording::{Ends, Recording};
-use crate::outcome::median;
 use crate::steps::Step;
 
 /// Minimum number of calls for a usual overhead.

@@ -7,10 +7,12 @@
 
 mod estimate;
 mod evidence;
-mod student;
+mod percentiles;
+pub mod student;
 
 pub use cleave_protocol::api::diff::Verdict;
 pub use estimate::{Estimate, OBSERVATIONS_MIN, mean, standard_deviation};
+pub use percentiles::{median, percentile};
 
 use evidence::{Evidence, Scale};
 

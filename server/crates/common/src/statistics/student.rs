@@ -4,7 +4,7 @@
 pub(super) const FREEDOM_MAX: usize = 200;
 
 /// Returns the value below which a share `p` of the distribution lies. `p` is at least 0.5.
-pub(super) fn quantile(p: f64, freedom: usize) -> f64 {
+pub fn quantile(p: f64, freedom: usize) -> f64 {
     let freedom = freedom.min(FREEDOM_MAX);
     let mut low = 0.0;
     let mut high = 1e4;

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use cleave_call::telemetry::fields;
-use cleave_call::telemetry::percentiles::{median, percentile, stage_percentiles};
+use cleave_call::telemetry::percentiles::stage_percentiles;
+use cleave_common::statistics::{median, percentile};
 use cleave_protocol::api::edge_costs::{
     CostSample, EdgeCost, EdgeCosts, EstimateSource, HandlerRequests, TransportCost,
 };

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use cleave_call::telemetry::percentiles::{median, stage_percentiles};
+use cleave_call::telemetry::percentiles::stage_percentiles;
+use cleave_common::statistics::percentile;
 use cleave_protocol::Transport;
 use cleave_protocol::api::traces::TypicalSteps;
 use cleave_protocol::span::CallerStages;
@@ -39,7 +40,8 @@ pub(crate) fn median_by_transport(samples: Vec<Sample>) -> Vec<TypicalSteps> {
                 transport,
                 samples: u32::try_from(samples.len()).unwrap_or(u32::MAX),
                 newest_unix_ns,
-                duration_ns: median(&mut durations),
+                // The same rank as the stages, which are drawn as parts of this duration.
+                duration_ns: percentile(&mut durations, 500),
                 stages: stage_percentiles(stages, 500),
             })
         })

@@ -13,8 +13,8 @@ mod sides;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use cleave_call::telemetry::percentiles::median;
 use cleave_common::statistics::Test;
+use cleave_common::statistics::median;
 use cleave_protocol::api::diff::{Diff, DiffPath, DiffSide, PATHS_MAX, PathSide};
 use cleave_protocol::{SpanId, TraceId, Transport};
 

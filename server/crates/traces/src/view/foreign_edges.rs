@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use cleave_call::telemetry::percentiles::percentile;
+use cleave_common::statistics::{median, percentile};
 use cleave_protocol::api::foreign_edges::{
     EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges, ForeignEdgesQuery, ForeignOverhead,
 };
@@ -257,10 +257,4 @@ fn sequential_share(mut calls: Vec<(u64, u64)>) -> f64 {
         last_end_ns = last_end_ns.max(end_ns);
     }
     if total_ns > 0.0 { covered_ns / total_ns } else { 1.0 }
-}
-
-/// Returns the middle value, or the mean of the middle two, as predictions do. There is at least one value.
-fn median(values: &mut [u64]) -> u64 {
-    values.sort_unstable();
-    values[(values.len() - 1) / 2].midpoint(values[values.len() / 2])
 }

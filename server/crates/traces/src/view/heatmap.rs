@@ -11,7 +11,7 @@ mod outliers;
 
 use std::collections::BTreeMap;
 
-use cleave_call::telemetry::percentiles::percentile;
+use cleave_common::statistics::percentile;
 use cleave_protocol::TraceId;
 use cleave_protocol::api::heatmap::{
     COLUMNS_DEFAULT, COLUMNS_MAX, Heatmap, HeatmapCell, HeatmapQuery, ROWS_DEFAULT, ROWS_MAX, TIME_STEPS_MS,

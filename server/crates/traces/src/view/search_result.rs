@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use cleave_call::telemetry::percentiles::percentile;
+use cleave_common::statistics::percentile;
 use cleave_protocol::api::facets::Facets;
 use cleave_protocol::api::heatmap::{Heatmap, HeatmapQuery};
 use cleave_protocol::api::search::{SearchCoverage, SearchResult, SearchSummary};

@@ -1,6 +1,6 @@
 //! Difference between the medians of two samples, with its interval and verdict. Pure.
 
-use cleave_call::telemetry::percentiles::median;
+use cleave_common::statistics::median;
 use cleave_common::statistics::{Difference, OBSERVATIONS_MIN, Series, Test};
 use cleave_protocol::api::diff::Shift;
 
@@ -45,7 +45,7 @@ mod tests {
     #[test]
     fn difference_is_that_of_the_shown_medians() {
         let found = shift(&[4, 4], &[440, 70], Test::new(1));
-        assert_eq!((found.by_ns, found.samples), (66, (2, 2)));
+        assert_eq!((found.by_ns, found.samples), (251, (2, 2)));
         assert_eq!((found.interval_ns, found.verdict), (None, Verdict::Undecided));
     }
 
