@@ -23,7 +23,7 @@ const SQL: [&str; 9] = [
     "WITH RECURSIVE ",
 ];
 
-/// HTTP statuses that are not failures. Only `error.rs` of `cleave-ingress` chooses the others.
+/// HTTP statuses that are not failures. Only `error.rs` of the ingress or the API chooses the others.
 const STATUSES_OF_SUCCESS: [&str; 12] = [
     "OK",
     "CREATED",
@@ -211,7 +211,7 @@ fn check_confined_code(file: &File, report: &mut Report) {
         }
         if ![
             "server/crates/ingress/src/error.rs",
-            "server/crates/ingress/src/error/conversions.rs",
+            "server/crates/api/src/error.rs",
         ]
         .contains(&file.path.as_str())
             && let Some(status) = failure_status(code)
@@ -220,7 +220,7 @@ fn check_confined_code(file: &File, report: &mut Report) {
                 file,
                 line,
                 "status",
-                format!("`{status}`: only server/crates/ingress/src/error.rs chooses a failure status"),
+                format!("`{status}`: only `error.rs` of the ingress or the API chooses a failure status"),
             );
         }
         if file.path != "server/crates/common/src/clock.rs" && code.contains("SystemTime::now") {

@@ -18,7 +18,6 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use cleave_common::shutdown::Tasks;
 use cleave_ingress::connections::Peer;
-use cleave_ingress::error::Failure;
 use cleave_ingress::forwarded;
 use cleave_ingress::{IpNetwork, any_contains};
 use cleave_placement::cluster::Role;
@@ -30,6 +29,8 @@ use super::login;
 use super::request_guard::{self, LocalUrl};
 use super::route_roles::needed_role;
 use open_request::OpenRequest;
+
+use crate::ApiError;
 
 /// Status in the audit log if the client did not wait for the response. Other servers write the same number.
 const CLIENT_GONE: u16 = 499;
@@ -63,17 +64,17 @@ pub(super) enum Visitor {
 
 /// Reason why a request is not admitted.
 enum Refusal {
-    Failed(Failure),
+    Failed(ApiError),
     /// The role of this user is too low.
-    Role(User, Failure),
+    Role(User, ApiError),
     /// The client has no valid token or session.
     Denied(Denied),
     /// The client sent neither token nor session.
     NotLoggedIn,
 }
 
-impl From<Failure> for Refusal {
-    fn from(failure: Failure) -> Self {
+impl From<ApiError> for Refusal {
+    fn from(failure: ApiError) -> Self {
         Self::Failed(failure)
     }
 }
@@ -144,7 +145,7 @@ impl AccessGuard {
         if peer.is_local {
             if self.access.is_some() && forwarded::is_forwarded(headers) {
                 let detail = "this port is for programs on this machine; let the reverse proxy use that of `proxy_listen` in [ui]";
-                return Err(Failure::proxy_port_required(detail).into());
+                return Err(ApiError::proxy_port_required(detail).into());
             }
             let own = LocalUrl {
                 scheme: if peer.is_tls { "https" } else { "http" },
@@ -173,7 +174,7 @@ impl AccessGuard {
         };
         match (user, needed) {
             (Ok(user), Some(needed)) if !user.role.includes(needed) => {
-                let failure = Failure::role_required(role_problem(&user, needed));
+                let failure = ApiError::role_required(role_problem(&user, needed));
                 Err(Refusal::Role(user, failure))
             }
             (Err(refusal), Some(_)) => Err(refusal),
@@ -256,11 +257,11 @@ impl Refusal {
             Self::Failed(failure) | Self::Role(_, failure) => return failure.into_response(),
             Self::Denied(Denied::Wait(wait)) => {
                 let retry_after = [(RETRY_AFTER, wait.as_secs() + 1)];
-                return (retry_after, Failure::from(Denied::Wait(wait))).into_response();
+                return (retry_after, ApiError::from(Denied::Wait(wait))).into_response();
             }
             _ if is_page_request(request) => return login_redirect(request),
             Self::Denied(denied) => denied.into(),
-            Self::NotLoggedIn => Failure::login_required(
+            Self::NotLoggedIn => ApiError::login_required(
                 "requests from other machines need an access token: set CLEAVE_TOKEN, or send it as `Authorization: \
                  Bearer TOKEN`",
             ),
@@ -320,8 +321,8 @@ fn login_redirect(request: &Request) -> Response {
     login::redirect(&format!("/login?next={}", cleave_protocol::url::encode(path)))
 }
 
-fn https_required() -> Failure {
-    Failure::https_required(
+fn https_required() -> ApiError {
+    ApiError::https_required(
         "requests from other machines need HTTPS, or a proxy that is named in `proxies` of [ui]",
     )
 }

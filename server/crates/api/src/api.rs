@@ -43,7 +43,6 @@ use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::handlers::HandlerAction;
 use cleave_protocol::api::queues::{MessageSelection, MessageSelector};
 use cleave_protocol::api::{Page, Status, endpoints};
@@ -57,8 +56,10 @@ use super::state::AppState;
 use super::{Context, assets, jaeger, login, metrics, tempo};
 use typed_router::TypedRouter;
 
+use crate::ApiError;
+
 /// What most functions of the API return.
-type JsonResult<T> = Result<Json<T>, Failure>;
+type JsonResult<T> = Result<Json<T>, ApiError>;
 
 /// Returns the router for all paths on the UI's port.
 pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>, guard: AccessGuard) -> Router {
@@ -263,21 +264,21 @@ async fn fallback(method: Method, OriginalUri(uri): OriginalUri, headers: http::
         .iter()
         .any(|prefix| path.starts_with(prefix))
     {
-        return Failure::not_found(format!(
+        return ApiError::not_found(format!(
             "`{path}` is not supported; docs/operate/integrations.md lists the supported paths"
         ))
         .into_response();
     }
     if path == "/api" || path.starts_with("/api/") {
         let detail = format!("`{path}` is not a path of this API; try `/api/v1/status`");
-        return Failure::not_found(detail).into_response();
+        return ApiError::not_found(detail).into_response();
     }
     if !matches!(method, Method::GET | Method::HEAD) {
-        return Failure::method_not_allowed(&method, path).into_response();
+        return ApiError::method_not_allowed(&method, path).into_response();
     }
     assets::embedded().respond(path, &headers)
 }
 
-async fn method_not_allowed(method: Method, OriginalUri(uri): OriginalUri) -> Failure {
-    Failure::method_not_allowed(&method, uri.path())
+async fn method_not_allowed(method: Method, OriginalUri(uri): OriginalUri) -> ApiError {
+    ApiError::method_not_allowed(&method, uri.path())
 }

@@ -132,7 +132,7 @@ fn ui_not_built() -> Response {
 
 fn asset_not_found() -> Response {
     let detail = "this file belongs to another version of the UI; reload the page";
-    cleave_ingress::error::Failure::not_found(detail).into_response()
+    crate::ApiError::not_found(detail).into_response()
 }
 
 #[cfg(test)]

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use cleave_common::lru::Lru;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::foreign_edges::{EdgeEndKind, ForeignEdge, ForeignEdges, ForeignEdgesQuery};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::Context;
+use crate::ApiError;
 
 /// Maximum number of periods.
 const REPORTS_MAX: usize = 8;
@@ -35,13 +35,13 @@ impl ForeignEdgeCache {
         &self,
         context: &Context,
         query: ForeignEdgesQuery,
-    ) -> Result<ForeignEdges, Failure> {
+    ) -> Result<ForeignEdges, ApiError> {
         if query
             .since
             .zip(query.until)
             .is_some_and(|(since, until)| since > until)
         {
-            return Err(Failure::invalid("`since` is later than `until`"));
+            return Err(ApiError::invalid("`since` is later than `until`"));
         }
         let mut reports = self.0.lock().await;
         let started = Instant::now();

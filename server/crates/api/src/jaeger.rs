@@ -14,7 +14,6 @@ use axum::extract::{Path, Query};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::traces::TraceSummary;
 use cleave_traces::SpanColumns;
 use cleave_traces::otlp::{self, Encoding, TracesData};
@@ -25,6 +24,8 @@ use super::request_guard;
 use super::state::AppState;
 use super::trace_search::{self, MatchedTrace, TraceSearch};
 use params::{QueryPairs, parse_v3_search};
+
+use crate::ApiError;
 
 /// Returns the router for all paths below `/jaeger`.
 pub(super) fn router() -> Router<AppState> {
@@ -44,9 +45,9 @@ pub(super) fn router() -> Router<AppState> {
 }
 
 /// Error in the form of Jaeger's v3 gateway.
-struct JaegerError(Failure);
+struct JaegerError(ApiError);
 
-impl<E: Into<Failure>> From<E> for JaegerError {
+impl<E: Into<ApiError>> From<E> for JaegerError {
     fn from(error: E) -> Self {
         Self(error.into())
     }
@@ -70,7 +71,7 @@ async fn services(app: AppState) -> JaegerResult {
 async fn operations(app: AppState, Query(parameters): Query<QueryPairs>) -> JaegerResult {
     let service = parameters.get("service");
     let handler = otlp::handler_name_for_service(
-        service.ok_or_else(|| Failure::invalid("parameter `service` is required"))?,
+        service.ok_or_else(|| ApiError::invalid("parameter `service` is required"))?,
     );
     let kind = params::param_alias(&parameters, "spanKind", "span_kind");
     let operations = trace_search::operations(&app.traces, Some(handler)).await?;
@@ -82,7 +83,7 @@ async fn operations(app: AppState, Query(parameters): Query<QueryPairs>) -> Jaeg
     Ok(Json(json!({ "operations": operations })))
 }
 
-async fn search(app: &AppState, wanted: &TraceSearch) -> Result<Vec<MatchedTrace>, Failure> {
+async fn search(app: &AppState, wanted: &TraceSearch) -> Result<Vec<MatchedTrace>, ApiError> {
     let traces = &app.traces;
     trace_search::load_all(traces, &trace_search::find(traces, wanted).await?).await
 }
@@ -90,7 +91,7 @@ async fn search(app: &AppState, wanted: &TraceSearch) -> Result<Vec<MatchedTrace
 async fn traces(app: AppState, Query(parameters): Query<QueryPairs>) -> Result<Response, JaegerError> {
     let hits = search(&app, &parse_v3_search(&parameters)?).await?;
     if hits.is_empty() {
-        return Err(Failure::not_found("No traces found").into());
+        return Err(ApiError::not_found("No traces found").into());
     }
     let resource_spans = hits.into_iter().flat_map(|hit| hit.otlp.resource_spans).collect();
     Ok(wrap_result(&TracesData { resource_spans }))

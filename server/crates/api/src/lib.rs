@@ -1,7 +1,8 @@
 //! The listener of the web UI: its files, the API (`api`, `events`), and the interfaces for other tools.
 //!
 //! Invariants:
-//! - Every request has a limit in size and time. Connections and error responses are those of `cleave-ingress`.
+//! - Every request has a limit in size and time. Connections are those of `cleave-ingress`.
+//! - Only [`ApiError`] chooses the status of a failure.
 //! - Requests to the UI's port come from this machine or from a user (`access_guard`), and from Cleave's own pages or
 //!   from programs (`request_guard`). Only health checks are open to everyone.
 //! - On shutdown, requests in progress finish within a time limit, and event streams end at once.
@@ -17,6 +18,7 @@ mod assets;
 #[cfg(test)]
 mod compat_tests;
 mod edge_list;
+mod error;
 mod events;
 mod foreign_edge_cache;
 #[cfg(test)]
@@ -46,6 +48,7 @@ mod work_streams;
 
 use std::sync::Arc;
 
+pub use error::ApiError;
 pub use otlp::{OtlpReceiver, serve_otlp};
 
 use bytes::Bytes;
@@ -54,7 +57,6 @@ use cleave_call::rejection::Rejection;
 use cleave_call::telemetry::{Recorder, Sampler};
 use cleave_common::api_cpu;
 use cleave_common::shutdown::Tasks;
-use cleave_ingress::error::Failure;
 use cleave_placement::PlacementController;
 use cleave_placement::cluster;
 use cleave_placement::cluster::access::Access;
@@ -199,7 +201,7 @@ pub trait HomeApi: HomeState {
     fn concerns(&self) -> BoxFuture<'_, Vec<Concern>>;
 
     /// Accepts that a store is lost.
-    fn accept_loss(&self, store: String) -> BoxFuture<'_, Result<(), Failure>>;
+    fn accept_loss(&self, store: String) -> BoxFuture<'_, Result<(), ApiError>>;
 }
 
 /// Interface of the policies for the API. A change lasts until the node restarts, and an invalid one returns its

@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
-use cleave_ingress::error::Failure;
 use cleave_load::experiments::runs::{self, Store};
 use cleave_load::reports::report::Report;
 use cleave_protocol::api::load_runs::{LoadDiff, LoadRun};
@@ -22,6 +21,8 @@ use cleave_protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestState,
 use cleave_protocol::format::shell_word;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+
+use crate::ApiError;
 
 /// Folder below the data directory for stored runs, if the environment names no home directory.
 const RUNS_FOLDER: &str = "load-runs";
@@ -47,7 +48,7 @@ pub enum Error {
     Io(String),
 }
 
-impl From<Error> for Failure {
+impl From<Error> for ApiError {
     fn from(error: Error) -> Self {
         match error {
             Error::Invalid(message) => Self::invalid(message),

@@ -10,7 +10,6 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use cleave_ingress::body;
-use cleave_ingress::error::Failure;
 use cleave_ingress::session_cookie::{SESSION_COOKIE, session};
 use cleave_placement::cluster::access::{SESSION_LIFETIME, User};
 use cleave_protocol::url;
@@ -21,6 +20,7 @@ use tokio::time::Instant;
 
 use super::access_guard::Visitor;
 use super::state::AppState;
+use crate::ApiError;
 
 /// Maximum size of the form in bytes, several times that of a token.
 const FORM_BYTES_MAX: usize = 8 << 10;
@@ -50,7 +50,7 @@ async fn log_in(
     app: AppState,
     Extension(visitor): Extension<Visitor>,
     request: Request,
-) -> Result<Response, Failure> {
+) -> Result<Response, ApiError> {
     let form = body::read(request.into_body(), FORM_BYTES_MAX, Instant::now() + FORM_TIMEOUT).await?;
     let form = String::from_utf8_lossy(&form);
     let next = next_page(&form);
@@ -61,7 +61,7 @@ async fn log_in(
     Ok(match access.log_in(token.trim(), ip) {
         Ok(session) => with_cookie(redirect(&next), &session, SESSION_LIFETIME),
         Err(denied) => {
-            let failure = Failure::from(denied);
+            let failure = ApiError::from(denied);
             let form = login_form(&next, &failure.problem().detail);
             (failure.status(), page(&form)).into_response()
         }

@@ -26,7 +26,6 @@ use cleave_common::shutdown::Tasks;
 use cleave_ingress::blocking::run_blocking;
 use cleave_ingress::body;
 use cleave_ingress::connections::{self, ClientKind, Protocol};
-use cleave_ingress::error::Failure;
 use cleave_protocol::format::plural;
 use cleave_traces::Traces;
 use cleave_traces::otlp::{self, BODY_BYTES_MAX, Encoding, SpanConverter};
@@ -41,6 +40,8 @@ use tokio::time::Instant;
 use super::request_guard;
 use super::state::AppState;
 use decompress::decompress;
+
+use crate::ApiError;
 
 /// Paths of OTLP over HTTP.
 const PATHS: [&str; 3] = ["/v1/traces", "/v1/logs", "/v1/metrics"];
@@ -82,11 +83,11 @@ impl OtlpReceiver {
     }
 
     /// Waits for a permit to read a body.
-    async fn acquire_decode_permit(&self) -> Result<SemaphorePermit<'_>, Failure> {
+    async fn acquire_decode_permit(&self) -> Result<SemaphorePermit<'_>, ApiError> {
         let permit = tokio::time::timeout(PERMIT_TIMEOUT, self.decode_permits.acquire())
             .await
             .map_err(|_| {
-                Failure::too_many_requests(format!(
+                ApiError::too_many_requests(format!(
                     "{BODIES_MAX} bodies are being processed, which is the maximum; retry later"
                 ))
             })?;
@@ -95,16 +96,16 @@ impl OtlpReceiver {
 
     /// Stores the spans of a message. A large one takes tens of milliseconds, so this must not run on a thread that
     /// serves calls.
-    fn ingest(&self, message: Bytes, encoding: Encoding) -> Result<ExportTraceServiceResponse, Failure> {
+    fn ingest(&self, message: Bytes, encoding: Encoding) -> Result<ExportTraceServiceResponse, ApiError> {
         let otlp::Decoded { data, dropped_values } =
             otlp::decode(message, encoding).map_err(|error| match error {
-                otlp::Error::TooMany => Failure::body_too_large(error),
-                error => Failure::invalid(error),
+                otlp::Error::TooMany => ApiError::body_too_large(error),
+                error => ApiError::invalid(error),
             })?;
         let converted = self.intake.convert(&data);
         let count = converted.spans.len() as u64;
         if !converted.spans.is_empty() && self.traces.try_ingest(converted.spans).is_err() {
-            return Err(Failure::trace_store_overloaded());
+            return Err(ApiError::trace_store_overloaded());
         }
         self.received.fetch_add(count, Ordering::Relaxed);
         self.refused.fetch_add(converted.rejected, Ordering::Relaxed);
@@ -144,27 +145,27 @@ impl OtlpReceiver {
         request: Request<Body>,
         port: Option<u16>,
         encoding: Option<Encoding>,
-    ) -> Result<ExportTraceServiceResponse, Failure> {
+    ) -> Result<ExportTraceServiceResponse, ApiError> {
         if let Some(port) = port {
             request_guard::check_otlp(request.uri(), request.headers(), port)?;
         }
         let (parts, body) = request.into_parts();
         let path = parts.uri.path();
         if !PATHS.contains(&path) {
-            return Err(Failure::not_found(format!(
+            return Err(ApiError::not_found(format!(
                 "unknown path `{path}`; send spans to `/v1/traces`"
             )));
         }
         if parts.method != Method::POST {
-            return Err(Failure::method_not_allowed(&parts.method, path));
+            return Err(ApiError::method_not_allowed(&parts.method, path));
         }
         let encoding = encoding.ok_or_else(|| {
-            Failure::unsupported_media_type(
+            ApiError::unsupported_media_type(
                 "send `Content-Type: application/x-protobuf` or `application/json`",
             )
         })?;
         if path != "/v1/traces" {
-            return Err(Failure::not_found(format!(
+            return Err(ApiError::not_found(format!(
                 "`{path}` is not supported, because Cleave stores only traces; send spans to `/v1/traces`, and logs as span events"
             )));
         }
@@ -244,7 +245,7 @@ fn encoded_response(status: StatusCode, body: Vec<u8>, encoding: Encoding) -> Re
 }
 
 /// Encodes a failure as `google.rpc.Status` in the encoding of the request.
-fn error_response(failure: &Failure, encoding: Encoding) -> Response {
+fn error_response(failure: &ApiError, encoding: Encoding) -> Response {
     let body = otlp::encode_status(failure.grpc_code(), &failure.problem().detail, encoding);
     let mut response = encoded_response(failure.status(), body, encoding);
     failure.add_headers(response.headers_mut());

@@ -10,11 +10,12 @@
 
 use std::fmt;
 
-use cleave_ingress::error::Failure;
 use cleave_ingress::headers::{has_media_type, loopback_port};
 use http::header::{CONTENT_LENGTH, HOST, ORIGIN, TRANSFER_ENCODING};
 use http::uri::Authority;
 use http::{HeaderMap, Method, Uri};
+
+use crate::ApiError;
 
 /// Media type of JSON.
 pub(super) const APPLICATION_JSON: &str = "application/json";
@@ -48,7 +49,7 @@ pub(super) fn is_read(method: &Method) -> bool {
 }
 
 /// Checks a request of a program on this machine.
-pub(super) fn check(method: &Method, uri: &Uri, headers: &HeaderMap, own: LocalUrl) -> Result<(), Failure> {
+pub(super) fn check(method: &Method, uri: &Uri, headers: &HeaderMap, own: LocalUrl) -> Result<(), ApiError> {
     let host_port = check_host(uri, headers, own)?;
     check_origin(method, headers, |origin| {
         let authority = origin.strip_prefix(own.scheme)?.strip_prefix("://")?;
@@ -62,14 +63,14 @@ pub(super) fn check_origin(
     method: &Method,
     headers: &HeaderMap,
     is_own: impl Fn(&str) -> Option<bool>,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     if is_read(method) {
         return Ok(());
     }
     let mut origins = headers.get_all(ORIGIN).iter();
     match origins.find(|origin| origin.to_str().ok().and_then(&is_own) != Some(true)) {
         None => Ok(()),
-        Some(origin) => Err(Failure::origin_not_allowed(format!(
+        Some(origin) => Err(ApiError::origin_not_allowed(format!(
             "changes from pages of {origin:?} are not allowed; use Cleave's own UI or the API"
         ))),
     }
@@ -77,15 +78,15 @@ pub(super) fn check_origin(
 
 /// Checks a request to an OTLP receiver. It needs a loopback `Host`, or a loopback authority in HTTP/2, and must not
 /// come from a web page.
-pub(super) fn check_otlp(uri: &Uri, headers: &HeaderMap, port: u16) -> Result<(), Failure> {
+pub(super) fn check_otlp(uri: &Uri, headers: &HeaderMap, port: u16) -> Result<(), ApiError> {
     if let Some(origin) = headers.get(ORIGIN) {
         let detail = format!("spans from pages of {origin:?} are not allowed; send them from a program");
-        return Err(Failure::origin_not_allowed(detail));
+        return Err(ApiError::origin_not_allowed(detail));
     }
     match uri.authority() {
         Some(authority) if !headers.contains_key(HOST) => match loopback_port(authority.as_str()) {
             Some(_) => Ok(()),
-            None => Err(Failure::host_not_allowed(format!(
+            None => Err(ApiError::host_not_allowed(format!(
                 "the host `{authority}` is not allowed; send to 127.0.0.1:{port}"
             ))),
         },
@@ -94,12 +95,12 @@ pub(super) fn check_otlp(uri: &Uri, headers: &HeaderMap, port: u16) -> Result<()
 }
 
 /// Returns the port in the `Host` header. `own` is for the error message.
-fn check_host(uri: &Uri, headers: &HeaderMap, own: LocalUrl) -> Result<u16, Failure> {
+fn check_host(uri: &Uri, headers: &HeaderMap, own: LocalUrl) -> Result<u16, ApiError> {
     let mut hosts = headers.get_all(HOST).iter();
     let host = match (hosts.next(), hosts.next()) {
         (Some(host), None) => host,
         _ => {
-            return Err(Failure::host_not_allowed(
+            return Err(ApiError::host_not_allowed(
                 "send one `Host` header, e.g. `Host: 127.0.0.1:PORT`",
             ));
         }
@@ -107,14 +108,14 @@ fn check_host(uri: &Uri, headers: &HeaderMap, own: LocalUrl) -> Result<u16, Fail
     let is_foreign = |authority: &Authority| loopback_port(authority.as_str()).is_none();
     match host.to_str().ok().and_then(loopback_port) {
         Some(host_port) if !uri.authority().is_some_and(is_foreign) => Ok(host_port),
-        _ => Err(Failure::host_not_allowed(format!(
+        _ => Err(ApiError::host_not_allowed(format!(
             "the host {host:?} is not allowed; open {own}"
         ))),
     }
 }
 
 /// Fails if a request that can change something has a body that an HTML form could send.
-pub(super) fn check_content_type(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), Failure> {
+pub(super) fn check_content_type(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
     let is_otlp = |media_type: &&str| super::otlp::is_path(uri.path()) && has_media_type(headers, media_type);
     if is_read(method) || OTLP_TYPES.iter().any(is_otlp) {
         return Ok(());
@@ -130,7 +131,7 @@ pub(super) fn check_content_type(method: &Method, uri: &Uri, headers: &HeaderMap
         return Ok(());
     }
     let detail = format!("send `Content-Type: {APPLICATION_JSON}`, or `{APPLICATION_WASM}` for a handler");
-    Err(Failure::unsupported_media_type(detail))
+    Err(ApiError::unsupported_media_type(detail))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The role that users on other machines need for each route of the UI's port.
 //!
-//! The table of endpoints in `protocol` has those of `/api/v1`. A route that is not known needs the role `admin`.
+//! The table of endpoints in `cleave-protocol` has those of `/api/v1`. A route that is not known needs the role `admin`.
 
 use cleave_placement::cluster::Role;
 use cleave_protocol::api::endpoints::ROUTES;

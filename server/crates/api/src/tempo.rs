@@ -11,7 +11,6 @@ use axum::extract::{Path, Query};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use cleave_ingress::error::Failure;
 use cleave_protocol::Span;
 use cleave_protocol::api::traces::TraceSummary;
 use cleave_traces::otlp::json::{JsonFormat, JsonMessage};
@@ -26,6 +25,7 @@ use serde_json::{Value, json};
 use super::state::AppState;
 use super::trace_search;
 use super::trace_search::{TraceSearch, Values, attribute_equals, equals, name_compares, parse_go_duration};
+use crate::ApiError;
 
 const LIMIT_DEFAULT: usize = 20;
 const LIMIT_MAX: usize = 500;
@@ -65,9 +65,9 @@ pub(super) fn router() -> Router<AppState> {
 }
 
 /// Error in Tempo's form: a line of text.
-struct TempoError(Failure);
+struct TempoError(ApiError);
 
-impl<E: Into<Failure>> From<E> for TempoError {
+impl<E: Into<ApiError>> From<E> for TempoError {
     fn from(error: E) -> Self {
         Self(error.into())
     }
@@ -93,7 +93,7 @@ async fn buildinfo() -> Json<Value> {
 }
 
 async fn metrics() -> TempoError {
-    TempoError(Failure::not_found(
+    TempoError(ApiError::not_found(
         "TraceQL metrics are not supported; Cleave's own metrics are at /metrics",
     ))
 }
@@ -140,23 +140,23 @@ struct TraceV2<'a> {
 }
 
 /// Parses a numeric query parameter.
-fn parse_number(parameters: &Parameters, name: &str, default: usize) -> Result<usize, Failure> {
+fn parse_number(parameters: &Parameters, name: &str, default: usize) -> Result<usize, ApiError> {
     match parameters.get(name) {
         None => Ok(default),
         Some(text) => text
             .parse()
-            .map_err(|_| Failure::invalid(format!("invalid {name}: `{text}` is not a number"))),
+            .map_err(|_| ApiError::invalid(format!("invalid {name}: `{text}` is not a number"))),
     }
 }
 
 async fn search(app: AppState, Query(parameters): Query<Parameters>) -> TempoResult {
-    let seconds = |name| -> Result<u64, Failure> {
+    let seconds = |name| -> Result<u64, ApiError> {
         let ns = (parse_number(&parameters, name, 0)? as u64).saturating_mul(1_000_000_000);
         Ok(ns)
     };
     let given = parameters.get("q").map_or("", String::as_str);
     let mut query = traceql::parse(given)
-        .map_err(|reason| Failure::invalid(format!("invalid TraceQL query: {reason}")))?;
+        .map_err(|reason| ApiError::invalid(format!("invalid TraceQL query: {reason}")))?;
     let mut filters = parameters
         .get("tags")
         .map_or(Condition::All, |tags| parse_logfmt_tags(tags));
@@ -164,7 +164,7 @@ async fn search(app: AppState, Query(parameters): Query<Parameters>) -> TempoRes
         if let Some(text) = parameters.get(name).filter(|text| !text.is_empty()) {
             let duration = parse_go_duration(text);
             let ns = duration
-                .ok_or_else(|| Failure::invalid(format!("invalid {name}: `{text}` is not a duration")))?;
+                .ok_or_else(|| ApiError::invalid(format!("invalid {name}: `{text}` is not a duration")))?;
             let field = Field::Builtin(Column::TraceDuration);
             filters = filters.and(Condition::Compare(field, op, Literal::Duration(ns as u64)));
         }
@@ -263,7 +263,7 @@ async fn tags_v2(app: AppState, Query(parameters): Query<Parameters>) -> TempoRe
 async fn scopes(
     app: &AppState,
     parameters: &Parameters,
-) -> Result<Vec<(&'static str, Vec<String>)>, Failure> {
+) -> Result<Vec<(&'static str, Vec<String>)>, ApiError> {
     let [resource, span] = trace_search::attributes(&app.traces).await?;
     let all = [
         ("resource", resource.into_keys().collect()),
@@ -299,7 +299,7 @@ async fn values_v2(app: AppState, Path(tag): Path<String>) -> TempoResult {
 }
 
 /// Returns the values of a tag with their types. Grafana quotes a value depending on its type.
-async fn tag_values(app: &AppState, tag: &str) -> Result<Values, Failure> {
+async fn tag_values(app: &AppState, tag: &str) -> Result<Values, ApiError> {
     let all = |kind, values: &mut dyn Iterator<Item = String>| values.map(|value| (kind, value)).collect();
     let words = |words: &[&str]| all("keyword", &mut words.iter().map(|word| (*word).to_owned()));
     let traces = &app.traces;

@@ -11,7 +11,6 @@ use cleave_call::telemetry::Sampling;
 use cleave_call::wit_type::{FunctionType, WitType};
 use cleave_common::clock::Clock;
 use cleave_grpc::public::PublicApi;
-use cleave_ingress::error::Failure;
 use cleave_ingress::{CallableFunction, IngressRoutes, serve_ingress};
 use cleave_placement::cluster::{ClusterStore, FileStorage};
 use cleave_placement::{Inventory, ReconcilerInput};
@@ -40,6 +39,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::*;
+use crate::ApiError;
 use crate::load_tests::LoadTests;
 
 pub(super) const WATCHDOG: Duration = Duration::from_secs(60);
@@ -373,8 +373,8 @@ impl HomeApi for FakeHome {
         Box::pin(async move { Ok(wanted == name("till")) })
     }
 
-    fn accept_loss(&self, store: String) -> BoxFuture<'_, Result<(), Failure>> {
-        Box::pin(std::future::ready(Err(Failure::not_found(store))))
+    fn accept_loss(&self, store: String) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(std::future::ready(Err(ApiError::not_found(store))))
     }
 
     fn concerns(&self) -> BoxFuture<'_, Vec<Concern>> {

@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::traces::{TraceQuery, TraceSummary};
 use cleave_protocol::{HandlerName, Span, TraceId};
 use cleave_traces::otlp::model::{self, KeyValue, Value};
 use cleave_traces::otlp::{self, TracesData, span_name, traces_data};
 use cleave_traces::service_calls::service_name;
 use cleave_traces::{Column, Condition, Field, FullTrace, KINDS, Literal, Op, Query, SpanColumns, Traces};
+
+use crate::ApiError;
 
 mod derived_attributes;
 
@@ -55,7 +56,7 @@ pub(super) struct MatchedTrace {
 }
 
 /// Returns the newest traces that match, up to the limits of one response.
-pub(super) async fn find(traces: &Traces, wanted: &TraceSearch) -> Result<Vec<TraceSummary>, Failure> {
+pub(super) async fn find(traces: &Traces, wanted: &TraceSearch) -> Result<Vec<TraceSummary>, ApiError> {
     const MS: u64 = 1_000_000;
     let mut query = TraceQuery {
         q: (wanted.query != Query::Spans(Condition::All)).then(|| wanted.query.to_string()),
@@ -88,7 +89,7 @@ pub(super) async fn find(traces: &Traces, wanted: &TraceSearch) -> Result<Vec<Tr
 }
 
 /// Loads all spans of the given traces.
-pub(super) async fn load_all(traces: &Traces, found: &[TraceSummary]) -> Result<Vec<MatchedTrace>, Failure> {
+pub(super) async fn load_all(traces: &Traces, found: &[TraceSummary]) -> Result<Vec<MatchedTrace>, ApiError> {
     let mut hits = Vec::with_capacity(found.len());
     for summary in found {
         // The trace may have been deleted since the search.
@@ -98,7 +99,7 @@ pub(super) async fn load_all(traces: &Traces, found: &[TraceSummary]) -> Result<
 }
 
 /// Loads a trace.
-pub(super) async fn load(traces: &Traces, id: TraceId) -> Result<Option<MatchedTrace>, Failure> {
+pub(super) async fn load(traces: &Traces, id: TraceId) -> Result<Option<MatchedTrace>, ApiError> {
     let trace = traces.full_trace(id).await?;
     Ok(trace.map(|trace| MatchedTrace {
         otlp: traces_data(&trace.spans),
@@ -107,19 +108,19 @@ pub(super) async fn load(traces: &Traces, id: TraceId) -> Result<Option<MatchedT
 }
 
 /// Loads a trace by an id in the form of other tools.
-pub(super) async fn load_by_id(traces: &Traces, id: &str) -> Result<MatchedTrace, Failure> {
+pub(super) async fn load_by_id(traces: &Traces, id: &str) -> Result<MatchedTrace, ApiError> {
     let hit = load(traces, parse_trace_id(id)?).await?;
-    hit.ok_or_else(|| Failure::not_found("trace not found"))
+    hit.ok_or_else(|| ApiError::not_found("trace not found"))
 }
 
 /// Parses a trace id: hexadecimal in any case and without leading zeros, or base64 as in Tempo's JSON.
-pub(super) fn parse_trace_id(id: &str) -> Result<TraceId, Failure> {
+pub(super) fn parse_trace_id(id: &str) -> Result<TraceId, ApiError> {
     let padded = format!("{:0>32}", id.to_ascii_lowercase());
     let read = padded.parse::<TraceId>().or_else(|error| {
         let bytes = otlp::json::decode_base64(id).filter(|_| id.len() <= 24);
         bytes.and_then(|bytes| model::trace_id(&bytes)).ok_or(error)
     });
-    read.map_err(|error| Failure::invalid(format!("`{id}`: {error}")))
+    read.map_err(|error| ApiError::invalid(format!("`{id}`: {error}")))
 }
 
 /// Returns the name of a trace's root span in exported traces.
@@ -148,7 +149,7 @@ pub(super) fn equals(column: Column, text: &str) -> Condition {
 }
 
 /// Returns the handlers in the newest traces.
-pub(super) async fn services(traces: &Traces) -> Result<BTreeSet<String>, Failure> {
+pub(super) async fn services(traces: &Traces) -> Result<BTreeSet<String>, ApiError> {
     collect_from_traces(traces, |summary| {
         summary.handlers.iter().map(ToString::to_string).collect()
     })
@@ -156,12 +157,12 @@ pub(super) async fn services(traces: &Traces) -> Result<BTreeSet<String>, Failur
 }
 
 /// Returns the root names of the newest traces.
-pub(super) async fn root_names(traces: &Traces) -> Result<BTreeSet<String>, Failure> {
+pub(super) async fn root_names(traces: &Traces) -> Result<BTreeSet<String>, ApiError> {
     collect_from_traces(traces, |summary| vec![root_name(summary).to_owned()]).await
 }
 
 /// Returns the root handlers of the newest traces.
-pub(super) async fn root_services(traces: &Traces) -> Result<BTreeSet<String>, Failure> {
+pub(super) async fn root_services(traces: &Traces) -> Result<BTreeSet<String>, ApiError> {
     collect_from_traces(traces, |summary| vec![summary.handler.to_string()]).await
 }
 
@@ -169,7 +170,7 @@ pub(super) async fn root_services(traces: &Traces) -> Result<BTreeSet<String>, F
 async fn collect_from_traces(
     traces: &Traces,
     of: impl Fn(&TraceSummary) -> Vec<String> + Send,
-) -> Result<BTreeSet<String>, Failure> {
+) -> Result<BTreeSet<String>, ApiError> {
     let mut found = BTreeSet::new();
     let mut scanned = 0;
     let mut query = TraceQuery {
@@ -191,7 +192,7 @@ async fn collect_from_traces(
 pub(super) async fn operations(
     traces: &Traces,
     handler: Option<HandlerName>,
-) -> Result<BTreeSet<(String, &'static str)>, Failure> {
+) -> Result<BTreeSet<(String, &'static str)>, ApiError> {
     let hits = sample_traces(traces, handler.clone()).await?;
     let spans = hits.iter().flat_map(|hit| &hit.trace.spans);
     // As in queries, the name can be a slug, and spans of earlier versions have the real one as an attribute.
@@ -214,7 +215,7 @@ pub(super) async fn operations(
 pub(super) type Values = BTreeSet<(&'static str, String)>;
 
 /// Returns names and values of resource attributes and of span attributes in the newest traces.
-pub(super) async fn attributes(traces: &Traces) -> Result<[BTreeMap<String, Values>; 2], Failure> {
+pub(super) async fn attributes(traces: &Traces) -> Result<[BTreeMap<String, Values>; 2], ApiError> {
     let mut found = [BTreeMap::new(), BTreeMap::new()];
     for hit in sample_traces(traces, None).await? {
         for (resource, _, span) in model::spans(&hit.otlp) {
@@ -244,7 +245,7 @@ fn traceql_type(pair: &KeyValue) -> &'static str {
     }
 }
 
-async fn sample_traces(traces: &Traces, handler: Option<HandlerName>) -> Result<Vec<MatchedTrace>, Failure> {
+async fn sample_traces(traces: &Traces, handler: Option<HandlerName>) -> Result<Vec<MatchedTrace>, ApiError> {
     let handler = handler.map(|handler| equals(Column::Handler, handler.as_str()));
     let wanted = TraceSearch {
         query: Query::Spans(handler.unwrap_or(Condition::All)),

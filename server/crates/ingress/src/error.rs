@@ -1,7 +1,5 @@
-//! Error responses in the form of `application/problem+json`, with a stable code. Only this module chooses
-//! statuses.
-
-mod conversions;
+//! Error responses in the form of `application/problem+json`, with a stable code. Only this module chooses the
+//! statuses of the ingress. The API adds its own errors in the same form.
 
 use std::fmt::Display;
 
@@ -13,7 +11,7 @@ use cleave_call::telemetry::new_span_id;
 use cleave_grpc::Code;
 use cleave_grpc::errors::{HIDDEN_EXCEPTION, HandlerError};
 use cleave_protocol::api::problem::Problem;
-use cleave_protocol::{CallError, ErrorCode, TraceId};
+use cleave_protocol::{CallError, ErrorCode, InvalidInput, TraceId};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 
@@ -55,57 +53,32 @@ pub struct Failure {
 }
 
 /// Defines a constructor for each row. Its argument is the detail: the object, the reason and the remedy.
+#[macro_export]
 macro_rules! failures {
-    ($($(#[$doc:meta])* $name:ident: $status:ident, $code:literal, $title:literal;)*) => {
-        impl Failure {$(
+    (for $error:ty; $($(#[$doc:meta])* $name:ident: $status:ident, $code:literal, $title:literal;)*) => {
+        impl $error {$(
             $(#[$doc])*
             pub fn $name(detail: impl Display) -> Self {
-                Self::new(StatusCode::$status, $code, $title, detail.to_string())
+                Failure::new(StatusCode::$status, $code, $title, detail.to_string()).into()
             }
         )*}
     };
 }
 
 failures! {
+    for Failure;
     invalid: BAD_REQUEST, "invalid", "Invalid request";
     invalid_arguments: BAD_REQUEST, "invalid", "The JSON does not match the function's type";
-    /// The request has no valid token or session.
-    login_required: UNAUTHORIZED, "login-required", "Login required";
-    role_required: FORBIDDEN, "role-required", "Not permitted";
     guard_refused: UNAUTHORIZED, "unauthenticated", "Login required";
     guard_forbade: FORBIDDEN, "permission-denied", "Not permitted";
     /// The request is from a page of another origin.
     origin_not_allowed: FORBIDDEN, "origin-not-allowed", "Origin not allowed";
-    /// The request is from another machine, and has no TLS.
-    https_required: FORBIDDEN, "https-required", "HTTPS required";
-    /// A proxy sent the request to the port of programs on this machine.
-    proxy_port_required: FORBIDDEN, "proxy-port-required", "Another port required";
     not_found: NOT_FOUND, "not-found", "Not found";
     wrong_method: METHOD_NOT_ALLOWED, "method-not-allowed", "Method not allowed";
     too_slow: REQUEST_TIMEOUT, "too-slow", "Request timeout";
-    no_access_control: CONFLICT, "no-access-control", "No access control";
-    no_cluster: CONFLICT, "no-cluster", "No cluster";
-    load_test_running: CONFLICT, "load-test-running", "A load test is running";
-    message_not_editable: CONFLICT, "not-editable", "The message cannot be changed";
-    restart_required: CONFLICT, "restart-required", "The node must restart first";
-    move_refused: CONFLICT, "move-refused", "The queue cannot move";
     body_too_large: PAYLOAD_TOO_LARGE, "too-large", "The body is too large";
-    message_too_large: PAYLOAD_TOO_LARGE, "too-large", "The message is too large";
     unsupported_media_type: UNSUPPORTED_MEDIA_TYPE, "unsupported-media-type", "Unsupported content type";
-    /// The `Host` header is not loopback.
-    host_not_allowed: MISDIRECTED_REQUEST, "host-not-allowed", "Host not allowed";
-    /// The types of the function cannot be encoded.
-    not_remotable: UNPROCESSABLE_ENTITY, "local-only", "The function cannot be called from outside";
-    handler_rejected: UNPROCESSABLE_ENTITY, "handler-rejected", "Handler rejected";
-    cluster_refused: UNPROCESSABLE_ENTITY, "cluster-refused", "The cluster was not changed";
-    placement_refused: UNPROCESSABLE_ENTITY, "placement-refused", "Placement rejected";
-    message_refused: UNPROCESSABLE_ENTITY, "message-refused", "Message rejected";
-    trace_too_large: UNPROCESSABLE_ENTITY, "trace-too-large", "Trace too large";
-    /// A message of a list must not overtake an earlier one that failed.
-    not_sent: FAILED_DEPENDENCY, "not-sent", "Not sent";
-    too_many_requests: TOO_MANY_REQUESTS, "too-many-requests", "Too many concurrent requests";
     rate_limit_reached: TOO_MANY_REQUESTS, "too-many-requests", "Rate limit reached";
-    queue_full: TOO_MANY_REQUESTS, "queue-full", "Queue full";
     too_many_headers: REQUEST_HEADER_FIELDS_TOO_LARGE, "too-many-headers", "Too many headers";
     /// Use [`Failure::internal`], which keeps the reason out of the response.
     internal_error: INTERNAL_SERVER_ERROR, "internal", "Internal error";
@@ -113,16 +86,10 @@ failures! {
     bad_gateway: BAD_GATEWAY, "bad-answer", "Invalid response from the handler";
     unavailable: SERVICE_UNAVAILABLE, "not-ready", "Not ready";
     guard_unavailable: SERVICE_UNAVAILABLE, "guard-unavailable", "The request cannot be checked";
-    store_unavailable: SERVICE_UNAVAILABLE, "store-unavailable", "Database not writable";
-    cluster_unavailable: SERVICE_UNAVAILABLE, "cluster-unavailable", "The cluster was not changed";
-    engine_unavailable: SERVICE_UNAVAILABLE, "engine-unavailable", "Queue engine unavailable";
-    traces_overloaded: SERVICE_UNAVAILABLE, "overloaded", "Trace store overloaded";
-    too_many_streams: SERVICE_UNAVAILABLE, "overloaded", "Too many event streams";
-    too_many_consumers: SERVICE_UNAVAILABLE, "overloaded", "Too many foreground consumers";
 }
 
 impl Failure {
-    fn new(status: StatusCode, code: &str, title: &str, detail: String) -> Self {
+    pub fn new(status: StatusCode, code: &str, title: &str, detail: String) -> Self {
         let problem = Problem {
             title: title.to_owned(),
             status: status.as_u16(),
@@ -209,11 +176,6 @@ impl Failure {
         }
     }
 
-    /// Returns 503 if spans arrive faster than they can be stored.
-    pub fn trace_store_overloaded() -> Self {
-        Self::traces_overloaded("spans arrive faster than they can be stored; retry later")
-    }
-
     /// Returns 503 while the node is starting.
     pub fn not_ready() -> Self {
         Self::unavailable("the node is starting; handlers are being loaded")
@@ -288,17 +250,6 @@ impl Failure {
         }
     }
 
-    /// Adapts the status for OTLP senders. They retry only after 429, 502, 503 and 504, and drop their spans after any
-    /// other error.
-    #[must_use]
-    pub fn for_otlp(mut self) -> Self {
-        if self.status == StatusCode::REQUEST_TIMEOUT {
-            self.status = StatusCode::SERVICE_UNAVAILABLE;
-            self.problem.status = self.status.as_u16();
-        }
-        self
-    }
-
     /// Adds the headers that every response with this status has.
     pub fn add_headers(&self, headers: &mut HeaderMap) {
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -309,6 +260,12 @@ impl Failure {
             StatusCode::UNAUTHORIZED => Some((WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))),
             _ => None,
         });
+    }
+}
+
+impl From<InvalidInput> for Failure {
+    fn from(error: InvalidInput) -> Self {
+        Self::invalid(error)
     }
 }
 

@@ -1,11 +1,12 @@
-//! The ingress, which turns requests into calls. The listener of the web UI shares its connections and its errors.
+//! The ingress, which turns requests into calls. The listener of the web UI shares its connections and the form of
+//! its errors.
 //!
 //! Invariants:
 //! - Every request has a limit in size and time. Only [`error`] chooses the status of a failure.
 //! - On shutdown, requests in progress finish within a time limit.
 //! - [`https`]: unusable files never replace a certificate that works.
 //!
-//! Each request of a user runs this code, so the crate is optimized for speed. Not here: the API (`cleave-api`).
+//! Not here: the API (`cleave-api`).
 
 pub mod blocking;
 pub mod body;
@@ -129,7 +130,6 @@ pub trait HomeState: Send + Sync + 'static {
 /// Serves the ingress until the tasks are cancelled, then finishes requests in progress. New connections get a 503
 /// response during that time.
 pub fn serve_ingress(listener: Listener, context: Arc<Context>, tasks: Tasks) -> BoxFuture<'static, ()> {
-    // A future is compiled in the crate that polls or boxes it, and only this crate is optimized for speed.
     Box::pin(serve_until_cancelled(listener, context, tasks))
 }
 

@@ -10,13 +10,14 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use cleave_common::shutdown::Tasks;
-use cleave_ingress::error::Failure;
 use cleave_placement::cluster::access::{Access, User};
 use futures_util::stream::poll_fn;
 use http::header::CONTENT_TYPE;
 use http_body::Body as _;
 use http_body_util::{BodyExt as _, StreamBody};
 use tokio::sync::mpsc;
+
+use crate::ApiError;
 
 /// Time that a request has left after the end of its access. One that revokes its own token still gets its response.
 const GRACE: Duration = Duration::from_millis(250);
@@ -42,7 +43,7 @@ impl OpenRequest {
         match response {
             Some(response) if response.body().size_hint().exact().is_some() => response,
             Some(response) => self.stream(response, tasks),
-            None => Failure::login_required(ENDED).into_response(),
+            None => ApiError::login_required(ENDED).into_response(),
         }
     }
 

@@ -4,7 +4,6 @@ use axum::Json;
 use cleave_broker::queue::{QueueListing, server_name};
 use cleave_common::text::escape;
 use cleave_grpc::public::PublicApi;
-use cleave_ingress::error::Failure;
 use cleave_protocol::InterfaceName;
 use cleave_protocol::api::attention::{AcceptedLoss, Concern};
 use cleave_protocol::api::canaries::{Canary, CanaryState, percent};
@@ -21,6 +20,7 @@ use http::StatusCode;
 
 use super::extract::JsonBody;
 use super::{AppState, single_page};
+use crate::ApiError;
 use crate::Context;
 
 /// Age of a ready message from which its queue is stuck, unless it finishes others.
@@ -34,7 +34,7 @@ pub(super) async fn list(app: AppState) -> Json<Page<Concern>> {
 pub(super) async fn accept_loss(
     app: AppState,
     JsonBody(loss): JsonBody<AcceptedLoss>,
-) -> Result<StatusCode, Failure> {
+) -> Result<StatusCode, ApiError> {
     app.home.accept_loss(loss.store).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -192,10 +192,10 @@ fn about_queue(queue: &Queue) -> impl Iterator<Item = Concern> {
 }
 
 /// Reports whether requests should be sent to this node. It asks no other server, because anybody may call it.
-pub(super) async fn ready(app: AppState) -> Result<String, Failure> {
+pub(super) async fn ready(app: AppState) -> Result<String, ApiError> {
     let home = &app.home;
     if !home.is_ready() {
-        return Err(Failure::not_ready());
+        return Err(ApiError::not_ready());
     }
     let faults = home.status().store_faults;
     // All nodes that share a server lose it together. If they became unready, nothing would serve the requests that do
@@ -210,7 +210,7 @@ pub(super) async fn ready(app: AppState) -> Result<String, Failure> {
             .iter()
             .all(|one| matches!(one.state, HandlerState::Rejected { .. }))
     {
-        return Err(Failure::unavailable(
+        return Err(ApiError::unavailable(
             "all handlers were rejected; see `cleave status`",
         ));
     }
@@ -223,7 +223,7 @@ pub(super) async fn ready(app: AppState) -> Result<String, Failure> {
     Ok(text)
 }
 
-fn store_unavailable(faults: &[StoreFault]) -> Failure {
+fn store_unavailable(faults: &[StoreFault]) -> ApiError {
     let mut detail = String::new();
     for StoreFault {
         store,
@@ -237,5 +237,5 @@ fn store_unavailable(faults: &[StoreFault]) -> Failure {
             None => format!("`{store}.db` cannot be written: {reason}; "),
         };
     }
-    Failure::store_unavailable(detail + "Cleave retries every second")
+    ApiError::store_unavailable(detail + "Cleave retries every second")
 }

@@ -15,9 +15,8 @@ use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch};
 use cleave_call::json;
 use cleave_call::telemetry::{redact_error, unsampled_context};
-use cleave_common::api_cpu;
+use cleave_common::{api_cpu, statistics};
 use cleave_ingress::CallableFunction;
-use cleave_ingress::error::Failure;
 use cleave_load_generator::worker_thread::WorkerThread;
 use cleave_protocol::api::calls::{CallProtocol, Measurement, MeasurementRequest, MessageSize};
 use cleave_protocol::{FunctionPath, HandlerName};
@@ -26,6 +25,7 @@ use self::ingress_client::IngressCall;
 use super::calls::find_remotable;
 use super::extract::JsonBody;
 use super::{AppState, JsonResult};
+use crate::ApiError;
 use crate::Context;
 
 const WARMUP_CALLS: usize = 20;
@@ -48,8 +48,8 @@ pub(super) async fn measure(
     let function = find_remotable(&app, &request.interface, &request.function)?;
     let named = if request.args.is_null() { serde_json::json!({}) } else { request.args };
     let args = json::encode_named_arguments(&function.ty, &named)
-        .map_err(|error| Failure::from_json_error(&error, "/args"))?;
-    let is_busy = |_| Failure::too_many_requests("another measurement is running; wait for its end");
+        .map_err(|error| ApiError::from_json_error(&error, "/args"))?;
+    let is_busy = |_| ApiError::too_many_requests("another measurement is running; wait for its end");
     let running = Arc::clone(&app.measuring).try_lock_owned().map_err(is_busy)?;
     let deadline = Instant::now() + TIMEOUT;
     let (path, payload) = match request.protocol {
@@ -71,7 +71,7 @@ pub(super) async fn measure(
         let _running = running;
         tokio::time::timeout_at(deadline.into(), api_cpu::count(call.measure(&ingress))).await?
     });
-    let failed = |error| Failure::bad_gateway(format!("a call of `{}` failed: {error}", function.path));
+    let failed = |error| ApiError::bad_gateway(format!("a call of `{}` failed: {error}", function.path));
     thread.map_err(failed)?.join().await.map(Json).map_err(failed)
 }
 
@@ -81,17 +81,17 @@ fn encode(
     path: &FunctionPath,
     protocol: CallProtocol,
     (named, args): (&serde_json::Value, &[u8]),
-) -> Result<(String, Vec<u8>), Failure> {
+) -> Result<(String, Vec<u8>), ApiError> {
     let api = context.home.public_api();
     let name = path.interface.unversioned();
     let mut functions = api.interfaces.iter().flat_map(|interface| &interface.functions);
     let Some(function) = functions.find(|function| *function.path == *path) else {
-        return Err(Failure::not_found(format!(
+        return Err(ApiError::not_found(format!(
             "`{name}` is not public; add the line `[public.\"{name}\"]` to cleave.toml, and start Cleave again"
         )));
     };
     if !matches!(function.gate, Ok(None)) {
-        return Err(Failure::invalid(format!(
+        return Err(ApiError::invalid(format!(
             "`{path}` needs headers; measure it with a scenario of `cleave load`"
         )));
     }
@@ -99,7 +99,7 @@ fn encode(
         let path = format!("/~ingress/{name}/{}", path.function);
         return Ok((path, named.to_string().into()));
     }
-    let unfit = |reason: &dyn Display| Failure::invalid(format!("`{path}` does not fit gRPC: {reason}"));
+    let unfit = |reason: &dyn Display| ApiError::invalid(format!("`{path}` does not fit gRPC: {reason}"));
     let binding = function.binding.as_ref().map_err(|reason| unfit(reason))?;
     let mut message = Vec::new();
     let encoded = binding.encode_request(args, &mut message);
@@ -112,7 +112,7 @@ async fn repeat_rpc(
     function: &CallableFunction,
     args: Bytes,
     deadline: Instant,
-) -> Result<Measurement, Failure> {
+) -> Result<Measurement, ApiError> {
     let CallableFunction { handler, path, .. } = function;
     let mut samples = Vec::new();
     for _ in 0..WARMUP_CALLS + CALLS {
@@ -132,10 +132,10 @@ async fn repeat_rpc(
         let reply = context.router.dispatch(call).await;
         let duration = began.elapsed();
         let secrets = context.recorder.secrets();
-        let reply = reply.map_err(|error| Failure::from_call_error(&redact_error(secrets, error)))?;
+        let reply = reply.map_err(|error| ApiError::from_call_error(&redact_error(secrets, error)))?;
         if reply.call_head_bytes == 0 || reply.is_err {
             let reason = format!("`{path}` must succeed, and `{handler}` must have a process of its own");
-            return Err(Failure::invalid(format!(
+            return Err(ApiError::invalid(format!(
                 "{reason}; change the arguments or the placement"
             )));
         }
@@ -159,7 +159,7 @@ async fn repeat_rpc(
 fn summarize(samples: &[Sample]) -> Measurement {
     let median = |value: &dyn Fn(&Sample) -> u64| {
         let mut values: Vec<u64> = samples.iter().skip(WARMUP_CALLS).map(value).collect();
-        *values.select_nth_unstable(CALLS / 2).1
+        statistics::median(&mut values)
     };
     let [request, response] = [0, 1].map(|side| MessageSize {
         payload_bytes: median(&|sample| sample.payload_bytes[side] as u64),

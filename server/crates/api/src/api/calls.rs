@@ -28,7 +28,8 @@ use super::handlers::handler_not_found;
 use super::{AppState, JsonResult, single_page};
 use crate::Context;
 use cleave_ingress::CallableFunction;
-use cleave_ingress::error::Failure;
+
+use crate::ApiError;
 
 /// Default and maximum timeout of a call.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
@@ -44,7 +45,7 @@ pub(super) async fn call(
     let function = find_remotable(&app, &interface, &function)?;
     let timeout = timeout(&request)?;
     let args = json::encode_arguments(&function.ty, &request.args)
-        .map_err(|error| Failure::from_json_error(&error, "/args"))?;
+        .map_err(|error| ApiError::from_json_error(&error, "/args"))?;
     let mut head = app.sampler.sample_manual();
     head.sampled &= request.sampled.unwrap_or(true);
     // A call with the trace of a queue's attempt would write in the transaction of that attempt.
@@ -91,7 +92,7 @@ async fn dispatch_call(
     context: &Context,
     mut call: Call,
     function: &CallableFunction,
-) -> Result<Value, Failure> {
+) -> Result<Value, ApiError> {
     let mut span = open_span(context, &call.trace, function);
     if let Some(span) = &span {
         call.trace = span.context();
@@ -105,12 +106,12 @@ async fn dispatch_call(
         };
     }
     let secrets = context.recorder.secrets();
-    let mut reply = reply.map_err(|error| Failure::from_call_error(&redact_error(secrets, error)))?;
+    let mut reply = reply.map_err(|error| ApiError::from_call_error(&redact_error(secrets, error)))?;
     // The span of the call must end before the root span.
     drop(reply.span.take());
     drop(span);
     let mut result = json::decode_result(&function.ty, &reply.value).map_err(|error| {
-        Failure::bad_gateway(format!(
+        ApiError::bad_gateway(format!(
             "`{}` returned a value of another type: {error}",
             function.path
         ))
@@ -140,7 +141,7 @@ fn open_span(context: &Context, head: &TraceContext, function: &CallableFunction
     )
 }
 
-fn timeout<Args>(request: &CallRequest<Args>) -> Result<Duration, Failure> {
+fn timeout<Args>(request: &CallRequest<Args>) -> Result<Duration, ApiError> {
     let timeout = request.timeout_ms.map_or(TIMEOUT_DEFAULT, Duration::from_millis);
     if timeout.is_zero() || timeout > TIMEOUT_MAX {
         let detail = format!(
@@ -148,7 +149,7 @@ fn timeout<Args>(request: &CallRequest<Args>) -> Result<Duration, Failure> {
             timeout.as_millis(),
             TIMEOUT_MAX.as_millis()
         );
-        return Err(Failure::invalid(detail).with_pointer("/timeout_ms"));
+        return Err(ApiError::invalid(detail).with_pointer("/timeout_ms"));
     }
     Ok(timeout)
 }
@@ -158,14 +159,14 @@ pub(super) fn find_remotable(
     context: &Context,
     text: &str,
     function: &str,
-) -> Result<CallableFunction, Failure> {
+) -> Result<CallableFunction, ApiError> {
     let function = find_function(context, text, function)?;
     if let Some(obstacle) = function.ty.remote_call_obstacle() {
         let detail = format!(
             "`{}` uses a {obstacle}, which cannot be sent to another process",
             function.path
         );
-        return Err(Failure::not_remotable(detail));
+        return Err(ApiError::not_remotable(detail));
     }
     Ok(function)
 }
@@ -176,9 +177,9 @@ pub(super) fn find_function(
     context: &Context,
     text: &str,
     function: &str,
-) -> Result<CallableFunction, Failure> {
+) -> Result<CallableFunction, ApiError> {
     if !text.contains([':', '/']) {
-        let handler = HandlerName::parse(text).map_err(Failure::invalid)?;
+        let handler = HandlerName::parse(text).map_err(ApiError::invalid)?;
         return find_in_handler(context, &handler, function);
     }
     let slash = text.find('/').unwrap_or(text.len());
@@ -189,11 +190,11 @@ pub(super) fn find_function(
     let handler = handler
         .map(HandlerName::parse)
         .transpose()
-        .map_err(Failure::invalid)?;
-    let interface = InterfaceName::parse(interface).map_err(Failure::invalid)?;
+        .map_err(ApiError::invalid)?;
+    let interface = InterfaceName::parse(interface).map_err(ApiError::invalid)?;
     let found = context.home.function(handler.as_ref(), &interface, function);
     found.ok_or_else(|| {
-        Failure::not_found(suggest_alternatives(
+        ApiError::not_found(suggest_alternatives(
             context,
             handler.as_ref(),
             &interface,
@@ -207,7 +208,7 @@ fn find_in_handler(
     context: &Context,
     name: &HandlerName,
     function: &str,
-) -> Result<CallableFunction, Failure> {
+) -> Result<CallableFunction, ApiError> {
     let handlers = context.home.handlers();
     let handler = handlers.iter().find(|known| known.name == *name);
     let exports = &handler.ok_or_else(|| handler_not_found(context, name))?.exports;
@@ -220,7 +221,7 @@ fn find_in_handler(
                 .map(|known| known.name.as_str())
                 .collect();
             let hint = did_you_mean(function, functions.iter().copied());
-            Err(Failure::not_found(format!(
+            Err(ApiError::not_found(format!(
                 "`{name}` has no function `{function}`; see `cleave handler ls`{hint}"
             )))
         }
@@ -228,7 +229,7 @@ fn find_in_handler(
             let found = context.home.function(Some(name), &export.interface, function);
             found.ok_or_else(|| handler_not_found(context, name))
         }
-        [export, other, ..] => Err(Failure::invalid(format!(
+        [export, other, ..] => Err(ApiError::invalid(format!(
             "`{name}` has `{function}` in `{}` and `{}`; write `{name}@{}`",
             export.interface, other.interface, export.interface
         ))),

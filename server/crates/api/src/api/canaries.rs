@@ -1,7 +1,6 @@
 //! `canaries` and `canaries/{name}`: starting, changing, promoting and rolling back the canary of a handler.
 
 use axum::Json;
-use cleave_ingress::error::Failure;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::canaries::{Canary, CanarySettings, CanaryShare};
@@ -9,6 +8,7 @@ use cleave_protocol::api::canaries::{Canary, CanarySettings, CanaryShare};
 use super::extract::{EmptyBody, JsonBody, PathParam, QueryParams, WasmBody};
 use super::handlers::{find_handler, handler_not_found};
 use super::{AppState, JsonResult, single_page};
+use crate::ApiError;
 use crate::CanaryCommand;
 
 pub(super) async fn list(app: AppState) -> Json<Page<Canary>> {
@@ -26,7 +26,7 @@ pub(super) async fn start(
     WasmBody(file): WasmBody,
 ) -> JsonResult<Canary> {
     check_share(settings.share)?;
-    settings.rule().map_err(Failure::invalid)?;
+    settings.rule().map_err(ApiError::invalid)?;
     run(app, name, CanaryCommand::Start(file, settings)).await
 }
 
@@ -65,22 +65,22 @@ async fn run(app: AppState, name: HandlerName, command: CanaryCommand) -> JsonRe
     find(&app, &name).map(Json)
 }
 
-fn find(app: &AppState, name: &HandlerName) -> Result<Canary, Failure> {
+fn find(app: &AppState, name: &HandlerName) -> Result<Canary, ApiError> {
     let mut canaries = app.home.canaries().into_iter();
     match canaries.find(|canary| canary.handler == *name) {
         Some(canary) => Ok(canary),
         None if app.home.handler(name).is_none() => Err(handler_not_found(app, name)),
-        None => Err(Failure::not_found(format!(
+        None => Err(ApiError::not_found(format!(
             "`{name}` has no canary; start one with `cleave canary start`"
         ))),
     }
 }
 
-fn check_share(share: f64) -> Result<(), Failure> {
+fn check_share(share: f64) -> Result<(), ApiError> {
     if (0.0..=1.0).contains(&share) {
         return Ok(());
     }
-    Err(Failure::invalid(format!(
+    Err(ApiError::invalid(format!(
         "the share is {share}; write a number from 0 to 1"
     )))
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use axum::Json;
 use cleave_ingress::blocking::run_blocking;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery};
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::foreign_edges::ForeignEdgesQuery;
@@ -17,6 +16,7 @@ use tokio::time::Instant;
 
 use super::extract::QueryParams;
 use super::{AppState, JsonResult};
+use crate::ApiError;
 use crate::Context;
 use crate::edge_list::edge_list;
 
@@ -41,7 +41,7 @@ pub(super) async fn show(
     }))
 }
 
-async fn of_handlers(app: &AppState, query: EdgeCostsQuery) -> Result<Arc<EdgeCosts>, Failure> {
+async fn of_handlers(app: &AppState, query: EdgeCostsQuery) -> Result<Arc<EdgeCosts>, ApiError> {
     // One report is computed at a time.
     let mut newest = app.cost_report.lock().await;
     if query != EdgeCostsQuery::default() {
@@ -59,7 +59,7 @@ async fn of_handlers(app: &AppState, query: EdgeCostsQuery) -> Result<Arc<EdgeCo
     Ok(report)
 }
 
-async fn compute(context: &Context) -> Result<EdgeCosts, Failure> {
+async fn compute(context: &Context) -> Result<EdgeCosts, ApiError> {
     // Read first, so that the report is older than a change of the placement that it may have missed.
     let now_unix_ms = context.recorder.clock().now_ms();
     let since_unix_ns = context.edges.placed_since_unix_ns();
@@ -88,7 +88,7 @@ fn search_keys(edges: &[Edge]) -> Vec<(String, Option<HandlerName>)> {
     keys.collect()
 }
 
-async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<EdgeCosts, Failure> {
+async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<EdgeCosts, ApiError> {
     let listed = edge_list(context).await;
     let requests = context
         .traces

@@ -2,7 +2,6 @@
 //! `edges/foreign`: the edges of other programs, from stored traces.
 
 use axum::Json;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::edges::{DeliveryChange, Edge};
 use cleave_protocol::api::foreign_edges::{ForeignEdges, ForeignEdgesQuery};
@@ -10,6 +9,7 @@ use http::StatusCode;
 
 use super::extract::{JsonBody, QueryParams};
 use super::{AppState, JsonResult, single_page};
+use crate::ApiError;
 use crate::edge_list::edge_list;
 
 pub(super) async fn list(app: AppState) -> Json<Page<Edge>> {
@@ -26,7 +26,7 @@ pub(super) async fn foreign(
 pub(super) async fn set_delivery(
     app: AppState,
     JsonBody(DeliveryChange { edge, via }): JsonBody<DeliveryChange>,
-) -> Result<StatusCode, Failure> {
+) -> Result<StatusCode, ApiError> {
     app.home.set_delivery(&edge, via)?;
     Ok(StatusCode::NO_CONTENT)
 }

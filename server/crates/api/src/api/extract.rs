@@ -9,7 +9,6 @@ use bytes::Bytes;
 use cleave_call::rejection::FILE_BYTES_MAX;
 use cleave_common::text;
 use cleave_ingress::body;
-use cleave_ingress::error::Failure;
 use cleave_protocol::QueueName;
 use cleave_protocol::api::endpoint::Route;
 use http::Uri;
@@ -21,6 +20,7 @@ use serde_path_to_error::Segment;
 use tokio::time::{Duration, Instant};
 
 use super::AppState;
+use crate::ApiError;
 use crate::request_guard::{APPLICATION_JSON, APPLICATION_WASM};
 
 /// Maximum size of a JSON body in bytes. Arguments have at most 16 MiB in the wire encoding, which is shorter than
@@ -36,10 +36,10 @@ const UNUSED_BYTES_MAX: usize = 64 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the decoded parameters of the path.
-async fn path<T: DeserializeOwned + Send>(parts: &mut Parts) -> Result<T, Failure> {
+async fn path<T: DeserializeOwned + Send>(parts: &mut Parts) -> Result<T, ApiError> {
     match Path::from_request_parts(parts, &()).await {
         Ok(Path(parameters)) => Ok(parameters),
-        Err(rejection) => Err(Failure::invalid(rejection.body_text())),
+        Err(rejection) => Err(ApiError::invalid(rejection.body_text())),
     }
 }
 
@@ -47,11 +47,11 @@ async fn path<T: DeserializeOwned + Send>(parts: &mut Parts) -> Result<T, Failur
 pub(super) struct PathParam<T>(pub(super) T);
 
 impl<T: FromStr<Err: Display> + Send> FromRequestParts<AppState> for PathParam<T> {
-    type Rejection = Failure;
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Failure> {
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, ApiError> {
         let text: String = path(parts).await?;
-        text.parse().map(Self).map_err(Failure::invalid)
+        text.parse().map(Self).map_err(ApiError::invalid)
     }
 }
 
@@ -63,9 +63,9 @@ pub(super) struct FunctionParam {
 }
 
 impl FromRequestParts<AppState> for FunctionParam {
-    type Rejection = Failure;
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Failure> {
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, ApiError> {
         let mut segments: Vec<String> = path(parts).await?;
         let function = segments.pop().unwrap_or_default();
         let interface = segments.join("/");
@@ -80,14 +80,14 @@ pub(super) struct QueueItemParam {
 }
 
 impl FromRequestParts<AppState> for QueueItemParam {
-    type Rejection = Failure;
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Failure> {
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, ApiError> {
         let (queue, id): (String, String) = path(parts).await?;
-        let queue = QueueName::parse(&queue).map_err(Failure::invalid)?;
+        let queue = QueueName::parse(&queue).map_err(ApiError::invalid)?;
         let id = id
             .parse()
-            .map_err(|_| Failure::invalid(format!("`{id}` is not an id; write a number")))?;
+            .map_err(|_| ApiError::invalid(format!("`{id}` is not an id; write a number")))?;
         Ok(Self { queue, id })
     }
 }
@@ -96,23 +96,23 @@ impl FromRequestParts<AppState> for QueueItemParam {
 pub(super) struct QueryParams<T>(pub(super) T);
 
 impl<T: DeserializeOwned> FromRequestParts<AppState> for QueryParams<T> {
-    type Rejection = Failure;
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Failure> {
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, ApiError> {
         parse_query(&parts.uri).map(Self)
     }
 }
 
-fn parse_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Failure> {
+fn parse_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, ApiError> {
     match Query::try_from_uri(uri) {
         Ok(Query(query)) => Ok(query),
-        Err(rejection) => Err(Failure::invalid(rejection.body_text())),
+        Err(rejection) => Err(ApiError::invalid(rejection.body_text())),
     }
 }
 
 /// Parses a query string that is a part of a request, such as `handler=cart&min_ms=5`.
-pub(super) fn parse_query_text<T: DeserializeOwned>(text: &str) -> Result<T, Failure> {
-    parse_query(&format!("/?{text}").parse().map_err(Failure::invalid)?)
+pub(super) fn parse_query_text<T: DeserializeOwned>(text: &str) -> Result<T, ApiError> {
+    parse_query(&format!("/?{text}").parse().map_err(ApiError::invalid)?)
 }
 
 /// Refuses a parameter that is outside of its range.
@@ -120,12 +120,12 @@ pub(super) fn check_range<T: PartialOrd + Display>(
     name: &str,
     value: T,
     range: RangeInclusive<T>,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     if range.contains(&value) {
         return Ok(());
     }
     let (min, max) = range.into_inner();
-    Err(Failure::invalid(format!(
+    Err(ApiError::invalid(format!(
         "`{name}` is {value}; write a number from {min} to {max}"
     )))
 }
@@ -134,9 +134,9 @@ pub(super) fn check_range<T: PartialOrd + Display>(
 pub(super) struct JsonBody<T>(pub(super) T);
 
 impl<T: DeserializeOwned> FromRequest<AppState> for JsonBody<T> {
-    type Rejection = Failure;
+    type Rejection = ApiError;
 
-    async fn from_request(request: Request, _: &AppState) -> Result<Self, Failure> {
+    async fn from_request(request: Request, _: &AppState) -> Result<Self, ApiError> {
         let json = read_json(request).await?;
         check_value_count(&json)?;
         parse_json(json.as_bytes()).map(Self)
@@ -148,9 +148,9 @@ impl<T: DeserializeOwned> FromRequest<AppState> for JsonBody<T> {
 pub(super) struct SelectionBody<T>(pub(super) T);
 
 impl<T: DeserializeOwned> FromRequest<AppState> for SelectionBody<T> {
-    type Rejection = Failure;
+    type Rejection = ApiError;
 
-    async fn from_request(request: Request, _: &AppState) -> Result<Self, Failure> {
+    async fn from_request(request: Request, _: &AppState) -> Result<Self, ApiError> {
         let json = read_json(request).await?;
         check_value_count(&json)?;
         let fields: Map<String, Value> = parse_json(json.as_bytes())?;
@@ -158,7 +158,7 @@ impl<T: DeserializeOwned> FromRequest<AppState> for SelectionBody<T> {
 
         if let Some((name, _)) = fields.iter().find(|(_, value)| value.is_null()) {
             let detail = format!("the condition `{name}` is null; give it a value, or leave it out");
-            return Err(Failure::invalid(detail).with_pointer(format!("/{name}")));
+            return Err(ApiError::invalid(detail).with_pointer(format!("/{name}")));
         }
         Ok(Self(selection))
     }
@@ -166,12 +166,12 @@ impl<T: DeserializeOwned> FromRequest<AppState> for SelectionBody<T> {
 
 /// Refuses a change with a query or a body that its endpoint would ignore. The sender may rely on it to limit the change.
 /// If an endpoint has a query, its type refuses unknown parameters.
-pub(super) async fn refuse_unused(route: Route, mut request: Request) -> Result<Request, Failure> {
+pub(super) async fn refuse_unused(route: Route, mut request: Request) -> Result<Request, ApiError> {
     let Route { method, path, .. } = route;
     if method != "GET" && !route.has_query {
         let parameters: Vec<(String, String)> = parse_query(request.uri())?;
         if let Some((name, _)) = parameters.first() {
-            return Err(Failure::invalid(format!(
+            return Err(ApiError::invalid(format!(
                 "unknown query parameter `{}`: `{method} {path}` has none; see `/api/v1/openapi.json` for its input",
                 name.escape_debug()
             )));
@@ -182,7 +182,7 @@ pub(super) async fn refuse_unused(route: Route, mut request: Request) -> Result<
         let unused = std::mem::take(request.body_mut());
         let bytes = body::read(unused, UNUSED_BYTES_MAX, Instant::now() + BODY_TIMEOUT).await?;
         if !matches!(bytes.trim_ascii(), b"" | b"{}") {
-            return Err(Failure::invalid(format!(
+            return Err(ApiError::invalid(format!(
                 "`{method} {path}` has no body; its URL names what it deletes"
             )));
         }
@@ -190,9 +190,9 @@ pub(super) async fn refuse_unused(route: Route, mut request: Request) -> Result<
     Ok(request)
 }
 
-pub(super) async fn read_json(request: Request) -> Result<String, Failure> {
+pub(super) async fn read_json(request: Request) -> Result<String, ApiError> {
     let bytes = read_typed_body(request, APPLICATION_JSON, JSON_BYTES_MAX).await?;
-    let json = text::decode(&bytes).map_err(Failure::invalid)?;
+    let json = text::decode(&bytes).map_err(ApiError::invalid)?;
     Ok(if json.is_empty() { "{}".to_owned() } else { json.into() })
 }
 
@@ -202,7 +202,7 @@ pub(super) async fn read_json(request: Request) -> Result<String, Failure> {
 pub(super) struct EmptyBody {}
 
 /// Refuses a text with too many values, without parsing it. Each value follows one of three characters.
-fn check_value_count(json: &str) -> Result<(), Failure> {
+fn check_value_count(json: &str) -> Result<(), ApiError> {
     let mut values = 0;
     let mut is_text = false;
     let mut is_escaped = false;
@@ -216,28 +216,28 @@ fn check_value_count(json: &str) -> Result<(), Failure> {
             let detail = format!(
                 "the body has more than {JSON_VALUES_MAX} values or {JSON_OBJECTS_MAX} objects; send less at a time"
             );
-            return Err(Failure::invalid(detail));
+            return Err(ApiError::invalid(detail));
         }
     }
     Ok(())
 }
 
 /// Parses JSON. The error has a pointer to an invalid value.
-pub(super) fn parse_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, Failure> {
+pub(super) fn parse_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, ApiError> {
     let mut reader = serde_json::Deserializer::from_slice(json);
     let value = serde_path_to_error::deserialize(&mut reader).map_err(|error| {
         let path = error.path().clone();
         let error = error.into_inner();
         if !error.is_data() {
             // The input is not JSON or incomplete, so the message keeps line and column.
-            return Failure::invalid(error);
+            return ApiError::invalid(error);
         }
         let text = error.to_string();
         let at = format!(" at line {} column {}", error.line(), error.column());
         let pointer: String = path.iter().map(pointer_segment).collect();
-        Failure::invalid(text.strip_suffix(&at).unwrap_or(&text)).with_pointer(pointer)
+        ApiError::invalid(text.strip_suffix(&at).unwrap_or(&text)).with_pointer(pointer)
     })?;
-    reader.end().map_err(Failure::invalid)?;
+    reader.end().map_err(ApiError::invalid)?;
     Ok(value)
 }
 
@@ -256,9 +256,9 @@ fn pointer_segment(segment: &Segment) -> String {
 pub(super) struct WasmBody(pub(super) Bytes);
 
 impl FromRequest<AppState> for WasmBody {
-    type Rejection = Failure;
+    type Rejection = ApiError;
 
-    async fn from_request(request: Request, _: &AppState) -> Result<Self, Failure> {
+    async fn from_request(request: Request, _: &AppState) -> Result<Self, ApiError> {
         read_typed_body(request, APPLICATION_WASM, FILE_BYTES_MAX as usize)
             .await
             .map(Self)
@@ -269,11 +269,11 @@ pub(super) async fn read_typed_body(
     request: Request,
     media_type: &str,
     bytes_max: usize,
-) -> Result<Bytes, Failure> {
+) -> Result<Bytes, ApiError> {
     if !cleave_ingress::headers::has_media_type(request.headers(), media_type) {
-        return Err(Failure::unsupported_media_type(format!(
+        return Err(ApiError::unsupported_media_type(format!(
             "send `Content-Type: {media_type}`"
         )));
     }
-    body::read(request.into_body(), bytes_max, Instant::now() + BODY_TIMEOUT).await
+    Ok(body::read(request.into_body(), bytes_max, Instant::now() + BODY_TIMEOUT).await?)
 }

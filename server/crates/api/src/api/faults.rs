@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use axum::Json;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::faults::{Fault, FaultQuery, FaultSelection, HandlerFault};
 use cleave_protocol::{HandlerName, NodeName};
@@ -15,6 +14,7 @@ use http::StatusCode;
 use super::extract::{EmptyBody, JsonBody, PathParam, QueryParams};
 use super::handlers::{find_handler, handler_not_found};
 use super::{AppState, JsonResult, single_page};
+use crate::ApiError;
 
 pub(super) async fn list(app: AppState) -> Json<Page<HandlerFault>> {
     single_page(app.home.faults())
@@ -46,14 +46,14 @@ pub(super) async fn post(
     Ok(single_page(faults.items))
 }
 
-async fn inject(app: &AppState, faults: Vec<HandlerFault>) -> Result<(), Failure> {
+async fn inject(app: &AppState, faults: Vec<HandlerFault>) -> Result<(), ApiError> {
     let home = &app.home;
     let listed = home.handlers();
     let handlers: BTreeSet<&HandlerName> = listed.iter().map(|handler| &handler.name).collect();
     for fault in &faults {
         fault
             .check()
-            .map_err(|reason| Failure::invalid(format!("{}: {reason}", fault.target())))?;
+            .map_err(|reason| ApiError::invalid(format!("{}: {reason}", fault.target())))?;
         // The platform also calls handlers, in the names `ingress`, `cli` and `queue`.
         let caller = fault
             .caller
@@ -62,7 +62,7 @@ async fn inject(app: &AppState, faults: Vec<HandlerFault>) -> Result<(), Failure
         let mut providers = listed.iter().flat_map(|handler| handler.providers());
         let is_service = fault.handler.is_external() && providers.any(|name| *name == fault.handler);
         if is_service && fault.caller.is_none() {
-            return Err(Failure::invalid(format!(
+            return Err(ApiError::invalid(format!(
                 "no node runs `{}`, so only the calls to it can have a fault; name their caller with `--from`",
                 fault.handler
             )));
@@ -83,7 +83,7 @@ async fn inject(app: &AppState, faults: Vec<HandlerFault>) -> Result<(), Failure
 }
 
 /// Returns the node of a replica, given its name or its number from 1.
-fn find_replica(app: &AppState, handler: &HandlerName, text: &str) -> Result<NodeName, Failure> {
+fn find_replica(app: &AppState, handler: &HandlerName, text: &str) -> Result<NodeName, ApiError> {
     find_handler(app, handler)?;
     let nodes = app.home.nodes().into_iter();
     let own = nodes.filter(|node| node.name != NodeName::home() && node.handlers == [handler.clone()]);
@@ -97,7 +97,7 @@ fn find_replica(app: &AppState, handler: &HandlerName, text: &str) -> Result<Nod
         return Ok(node.clone());
     }
     let names: Vec<&str> = replicas.iter().map(NodeName::as_str).collect();
-    Err(Failure::not_found(match names.len() {
+    Err(ApiError::not_found(match names.len() {
         0 => format!("`{handler}` has no replicas, because it has no node of its own; leave out the replica"),
         count => format!(
             "`{handler}` has no replica `{}`; write a number from 1 to {count}, or a node: {}",
@@ -111,7 +111,7 @@ pub(super) async fn delete(
     app: AppState,
     PathParam(handler): PathParam<HandlerName>,
     QueryParams(FaultSelection { from, replica, own }): QueryParams<FaultSelection>,
-) -> Result<StatusCode, Failure> {
+) -> Result<StatusCode, ApiError> {
     // A fault outlasts the node of its replica, so a name is not looked up.
     let replica = replica
         .map(|text| NodeName::parse(&text).or_else(|_| find_replica(&app, &handler, &text)))
@@ -126,7 +126,7 @@ pub(super) async fn delete(
         fault.handler == handler && (selects_all || (fault.caller == from && fault.replica == replica))
     };
     match app.home.clear_faults(Box::new(selected)).await {
-        0 => Err(Failure::not_found(format!(
+        0 => Err(ApiError::not_found(format!(
             "{of} no injected fault; see `cleave fault ls`"
         ))),
         _ => Ok(StatusCode::NO_CONTENT),
@@ -143,12 +143,12 @@ pub(super) async fn kill(
     app: AppState,
     PathParam(handler): PathParam<HandlerName>,
     _: JsonBody<EmptyBody>,
-) -> Result<StatusCode, Failure> {
+) -> Result<StatusCode, ApiError> {
     if app.home.kill_handler(handler.clone()).await {
         Ok(StatusCode::NO_CONTENT)
     } else {
         find_handler(&app, &handler)?;
-        Err(Failure::not_found(format!(
+        Err(ApiError::not_found(format!(
             "`{handler}` is not running; see `cleave handler ls`"
         )))
     }

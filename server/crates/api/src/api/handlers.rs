@@ -1,7 +1,6 @@
 //! `handlers`, `handlers/{name}`, and restarting, stopping and starting a handler.
 
 use axum::Json;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::handlers::{Handler, HandlerAction, HandlerDetail};
 use cleave_protocol::{HandlerName, did_you_mean};
@@ -9,6 +8,7 @@ use http::StatusCode;
 
 use super::extract::{EmptyBody, JsonBody, PathParam, WasmBody};
 use super::{AppState, JsonResult, single_page};
+use crate::ApiError;
 use crate::Context;
 
 pub(super) async fn list(app: AppState) -> Json<Page<Handler>> {
@@ -33,7 +33,7 @@ pub(super) async fn put(
 pub(super) async fn delete(
     app: AppState,
     PathParam(name): PathParam<HandlerName>,
-) -> Result<StatusCode, Failure> {
+) -> Result<StatusCode, ApiError> {
     if app.home.delete_handler(name.clone()).await? {
         Ok(StatusCode::NO_CONTENT)
     } else {
@@ -46,11 +46,11 @@ pub(super) fn control(
     app: AppState,
     PathParam(name): PathParam<HandlerName>,
     _: JsonBody<EmptyBody>,
-) -> Result<StatusCode, Failure> {
+) -> Result<StatusCode, ApiError> {
     match app.home.control_handler(&name, action)? {
         true => Ok(StatusCode::NO_CONTENT),
         false if app.home.handler(&name).is_none() => Err(handler_not_found(&app, &name)),
-        false => Err(Failure::invalid(format!(
+        false => Err(ApiError::invalid(format!(
             "`{name}` is not in service, so it cannot {}; see `cleave handler ls`",
             action.as_str()
         ))),
@@ -58,19 +58,19 @@ pub(super) fn control(
 }
 
 /// Returns a handler, or 404 if it does not exist.
-pub(super) fn find_handler(app: &AppState, name: &HandlerName) -> Result<HandlerDetail, Failure> {
+pub(super) fn find_handler(app: &AppState, name: &HandlerName) -> Result<HandlerDetail, ApiError> {
     app.home.handler(name).ok_or_else(|| handler_not_found(app, name))
 }
 
-pub(super) fn handler_not_found(context: &Context, name: &HandlerName) -> Failure {
+pub(super) fn handler_not_found(context: &Context, name: &HandlerName) -> ApiError {
     if name.is_external() {
-        return Failure::not_found(format!(
+        return ApiError::not_found(format!(
             "`{name}` is a database or a server, not a handler; name a handler that calls it, see `cleave edge ls`"
         ));
     }
     let handlers = context.home.handlers();
     let hint = did_you_mean(name.as_str(), handlers.iter().map(|known| known.name.as_str()));
-    Failure::not_found(format!(
+    ApiError::not_found(format!(
         "there is no handler `{name}`; see `cleave handler ls`{hint}"
     ))
 }

@@ -2,13 +2,13 @@
 
 use axum::Json;
 use axum::extract::RawQuery;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::heatmap::{Heatmap, HeatmapQuery};
 use cleave_protocol::api::traces::TraceQuery;
 use cleave_traces::Error;
 
 use super::extract::parse_query_text;
 use super::{AppState, JsonResult};
+use crate::ApiError;
 
 pub(super) async fn show(app: AppState, RawQuery(text): RawQuery) -> JsonResult<Heatmap> {
     let (size, filters) = parse_grid_size(&text.unwrap_or_default())?;
@@ -16,7 +16,7 @@ pub(super) async fn show(app: AppState, RawQuery(text): RawQuery) -> JsonResult<
 }
 
 /// Separates `columns` and `rows` from the other parameters, which are filters as in `traces`.
-pub(super) fn parse_grid_size(text: &str) -> Result<(HeatmapQuery, TraceQuery), Failure> {
+pub(super) fn parse_grid_size(text: &str) -> Result<(HeatmapQuery, TraceQuery), ApiError> {
     let mut size = HeatmapQuery::default();
     let mut others = Vec::new();
     for pair in text.split('&').filter(|pair| !pair.is_empty()) {

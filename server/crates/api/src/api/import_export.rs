@@ -7,7 +7,6 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use cleave_ingress::blocking::run_blocking;
 
-use cleave_ingress::error::Failure;
 use cleave_protocol::TraceId;
 use cleave_protocol::api::foreign_edges::TimeRange;
 use cleave_protocol::api::traces::Imported;
@@ -17,18 +16,19 @@ use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 
 use super::extract::{PathParam, read_typed_body};
 use super::{AppState, JsonResult};
+use crate::ApiError;
 use crate::request_guard::APPLICATION_JSON;
 
 /// Maximum size of an imported file in bytes, also after decompression: twice that of the largest exported trace.
 const FILE_BYTES_MAX: usize = 128 << 20;
 
 /// Exports a complete trace.
-pub(super) async fn export(app: AppState, PathParam(id): PathParam<TraceId>) -> Result<Response, Failure> {
+pub(super) async fn export(app: AppState, PathParam(id): PathParam<TraceId>) -> Result<Response, ApiError> {
     let trace = app
         .traces
         .full_trace(id)
         .await?
-        .ok_or_else(|| Failure::not_found(format!("there is no trace {id}")))?;
+        .ok_or_else(|| ApiError::not_found(format!("there is no trace {id}")))?;
     let encoded = run_blocking(move || {
         let mut file = otlp::encode(&otlp::traces_data(&trace.spans), Encoding::Json);
         file.push(b'\n');
@@ -49,13 +49,13 @@ pub(super) async fn import(app: AppState, request: Request) -> JsonResult<Import
 
     let opened =
         run_blocking(|| Documents::open(Box::new(std::io::Cursor::new(file)), FILE_BYTES_MAX as u64));
-    let documents = opened.await?.map_err(Failure::invalid)?;
+    let documents = opened.await?.map_err(ApiError::invalid)?;
     let imported = store(&app, documents).await;
     app.foreign_edges.clear().await;
     imported.map(Json)
 }
 
-async fn store(app: &AppState, mut documents: Documents) -> Result<Imported, Failure> {
+async fn store(app: &AppState, mut documents: Documents) -> Result<Imported, ApiError> {
     let traces = &app.traces;
     let mut sum = Imported::default();
     loop {
@@ -75,7 +75,7 @@ async fn store(app: &AppState, mut documents: Documents) -> Result<Imported, Fai
         sum.range = starts.chain(sum.range).reduce(TimeRange::union);
         traces
             .try_ingest(part.spans)
-            .map_err(|_| Failure::trace_store_overloaded())?;
+            .map_err(|_| ApiError::trace_store_overloaded())?;
         traces.flush().await?;
     }
     sum.traces.sort_unstable();
@@ -85,15 +85,15 @@ async fn store(app: &AppState, mut documents: Documents) -> Result<Imported, Fai
     Ok(sum)
 }
 
-fn convert_part(documents: &mut Documents, converter: &SpanConverter) -> Option<Result<Ingested, Failure>> {
+fn convert_part(documents: &mut Documents, converter: &SpanConverter) -> Option<Result<Ingested, ApiError>> {
     let part = files::read_part(documents)?;
     Some(match part.damage {
         None => Ok(converter.convert(&part.data)),
         Some(Damage {
             error: error @ otlp::Error::TooMany,
             ..
-        }) => Err(Failure::body_too_large(error)),
-        Some(Damage { error, line: 1 }) => Err(Failure::invalid(error)),
-        Some(Damage { error, line }) => Err(Failure::invalid(format!("line {line}: {error}"))),
+        }) => Err(ApiError::body_too_large(error)),
+        Some(Damage { error, line: 1 }) => Err(ApiError::invalid(error)),
+        Some(Damage { error, line }) => Err(ApiError::invalid(format!("line {line}: {error}"))),
     })
 }

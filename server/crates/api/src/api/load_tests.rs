@@ -3,7 +3,6 @@
 use axum::Json;
 use axum::response::{Html, IntoResponse, Response};
 use cleave_ingress::blocking::run_blocking;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::load_runs::{LoadDiff, LoadDiffQuery, LoadRun};
 use cleave_protocol::api::load_tests::{LoadSummary, LoadTest, LoadTestRequest, LoadTestStatus};
@@ -12,6 +11,7 @@ use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 
 use super::extract::{JsonBody, PathParam, QueryParams};
 use super::{AppState, JsonResult, single_page};
+use crate::ApiError;
 use crate::load_tests::{Error, LoadTests};
 use crate::request_guard::APPLICATION_JSON;
 
@@ -32,16 +32,16 @@ pub(super) async fn current(app: AppState) -> Json<LoadTestStatus> {
 pub(super) async fn start(
     app: AppState,
     JsonBody(request): JsonBody<LoadTestRequest>,
-) -> Result<(StatusCode, Json<LoadTest>), Failure> {
+) -> Result<(StatusCode, Json<LoadTest>), ApiError> {
     let started = app.load_tests.start(&request)?;
     Ok((StatusCode::ACCEPTED, Json(started)))
 }
 
-pub(super) async fn stop(app: AppState) -> Result<StatusCode, Failure> {
+pub(super) async fn stop(app: AppState) -> Result<StatusCode, ApiError> {
     if app.load_tests.stop() {
         Ok(StatusCode::ACCEPTED)
     } else {
-        Err(Failure::not_found("no load test is running"))
+        Err(ApiError::not_found("no load test is running"))
     }
 }
 
@@ -49,12 +49,12 @@ pub(super) async fn runs(app: AppState) -> JsonResult<Page<LoadRun>> {
     read(app, LoadTests::runs).await.map(single_page)
 }
 
-pub(super) async fn run(app: AppState, PathParam(id): PathParam<u32>) -> Result<Response, Failure> {
+pub(super) async fn run(app: AppState, PathParam(id): PathParam<u32>) -> Result<Response, ApiError> {
     let json = read(app, move |tests| Ok(tests.report(id)?.to_json())).await?;
     Ok(([(CONTENT_TYPE, APPLICATION_JSON)], json).into_response())
 }
 
-pub(super) async fn remove(app: AppState, PathParam(id): PathParam<u32>) -> Result<StatusCode, Failure> {
+pub(super) async fn remove(app: AppState, PathParam(id): PathParam<u32>) -> Result<StatusCode, ApiError> {
     read(app, move |tests| tests.remove(id)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -73,16 +73,16 @@ pub(super) async fn diff(
     read(app, move |tests| tests.diff(id, baseline)).await.map(Json)
 }
 
-pub(super) async fn report(app: AppState, PathParam(id): PathParam<u32>) -> Result<Response, Failure> {
+pub(super) async fn report(app: AppState, PathParam(id): PathParam<u32>) -> Result<Response, ApiError> {
     read(app, move |tests| Ok(tests.report(id)?.to_document().to_html()))
         .await
         .map(report_page)
 }
 
-pub(super) async fn last_report(app: AppState) -> Result<Response, Failure> {
+pub(super) async fn last_report(app: AppState) -> Result<Response, ApiError> {
     let page = read(app, LoadTests::last_page).await?;
     page.map(report_page).ok_or_else(|| {
-        Failure::not_found("the last load test has no report of its own; `cleave load ls` lists stored runs")
+        ApiError::not_found("the last load test has no report of its own; `cleave load ls` lists stored runs")
     })
 }
 
@@ -94,6 +94,6 @@ fn report_page(page: String) -> Response {
 async fn read<T: Send + 'static>(
     app: AppState,
     read: impl FnOnce(&LoadTests) -> Result<T, Error> + Send + 'static,
-) -> Result<T, Failure> {
+) -> Result<T, ApiError> {
     Ok(run_blocking(move || read(&app.load_tests)).await??)
 }

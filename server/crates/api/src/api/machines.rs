@@ -2,7 +2,6 @@
 //! of the cluster, and the tokens with which others can join.
 
 use axum::Json;
-use cleave_ingress::error::Failure;
 use cleave_placement::cluster::{ClusterData, Role, TokenRecord};
 use cleave_protocol::MachineName;
 use cleave_protocol::api::Page;
@@ -11,6 +10,7 @@ use http::StatusCode;
 
 use super::extract::{JsonBody, PathParam};
 use super::{AppState, JsonResult, single_page};
+use crate::ApiError;
 use crate::MachineApi;
 
 /// Maximum length of the note for a token, in bytes.
@@ -45,7 +45,7 @@ pub(super) async fn set_draining(
 pub(super) async fn remove(
     app: AppState,
     PathParam(name): PathParam<MachineName>,
-) -> Result<StatusCode, Failure> {
+) -> Result<StatusCode, ApiError> {
     let machines = cluster(&app)?;
     require_remote(&name, "cannot be removed from its own cluster")?;
     let change = |data: &mut ClusterData| Ok(data.machines.remove(&name).is_some());
@@ -75,10 +75,10 @@ pub(super) async fn tokens(app: AppState) -> Json<Page<MachineToken>> {
 pub(super) async fn create_token(
     app: AppState,
     JsonBody(request): JsonBody<NewMachineToken>,
-) -> Result<(StatusCode, Json<CreatedMachineToken>), Failure> {
+) -> Result<(StatusCode, Json<CreatedMachineToken>), ApiError> {
     if request.name.len() > NAME_BYTES_MAX {
         let detail = format!("the name of a token has at most {NAME_BYTES_MAX} bytes");
-        return Err(Failure::invalid(detail).with_pointer("/name"));
+        return Err(ApiError::invalid(detail).with_pointer("/name"));
     }
     let created = cluster(&app)?.create_token(request).await?;
     Ok((StatusCode::CREATED, Json(created)))
@@ -87,33 +87,37 @@ pub(super) async fn create_token(
 pub(super) async fn revoke_token(
     app: AppState,
     PathParam(id): PathParam<String>,
-) -> Result<StatusCode, Failure> {
+) -> Result<StatusCode, ApiError> {
     let store = cluster(&app)?.store();
     if store.revoke_token(&id, |role| role == Role::Machine).await? {
         Ok(StatusCode::NO_CONTENT)
     } else {
-        Err(Failure::not_found(format!(
+        Err(ApiError::not_found(format!(
             "there is no token `{id}`; see `cleave machine token ls`"
         )))
     }
 }
 
-fn cluster(app: &AppState) -> Result<&dyn MachineApi, Failure> {
+fn cluster(app: &AppState) -> Result<&dyn MachineApi, ApiError> {
     let detail = "this node has no cluster; start it with `cleave up --listen IP:7443`";
-    app.machines.as_deref().ok_or_else(|| Failure::no_cluster(detail))
+    app.machines
+        .as_deref()
+        .ok_or_else(|| ApiError::no_cluster(detail))
 }
 
-fn require_remote(name: &MachineName, reason: &str) -> Result<(), Failure> {
+fn require_remote(name: &MachineName, reason: &str) -> Result<(), ApiError> {
     if *name == MachineName::home() {
-        return Err(Failure::invalid(format!("the machine of the home node {reason}")));
+        return Err(ApiError::invalid(format!(
+            "the machine of the home node {reason}"
+        )));
     }
     Ok(())
 }
 
-fn machine_not_found(name: &MachineName, known: &[Machine]) -> Failure {
+fn machine_not_found(name: &MachineName, known: &[Machine]) -> ApiError {
     let hint =
         cleave_protocol::did_you_mean(name.as_str(), known.iter().map(|machine| machine.name.as_str()));
-    Failure::not_found(format!(
+    ApiError::not_found(format!(
         "there is no machine `{name}`; see `cleave machine ls`{hint}"
     ))
 }

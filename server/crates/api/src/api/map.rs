@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use axum::Json;
 use cleave_ingress::blocking::run_blocking;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::history::{History, HistoryQuery};
 use cleave_protocol::api::map::{
@@ -17,6 +16,7 @@ use cleave_protocol::{HandlerName, NodeName};
 
 use super::extract::{JsonBody, QueryParams, check_range};
 use super::{AppState, JsonResult};
+use crate::ApiError;
 use crate::Context;
 use crate::map::{LayoutInput, PlacedHandler};
 
@@ -37,9 +37,9 @@ pub(super) async fn show(
         .partition(|place| hidden.contains(&place.handler));
     let input = layout_input(&app, &handlers, shown, query.width);
     let layouts = Arc::clone(&app.layouts);
-    run_blocking(move || add_hidden(layouts.get_or_compute(input), hidden))
-        .await
-        .map(Json)
+    Ok(Json(
+        run_blocking(move || add_hidden(layouts.get_or_compute(input), hidden)).await?,
+    ))
 }
 
 pub(super) async fn lay_out(
@@ -48,16 +48,14 @@ pub(super) async fn lay_out(
 ) -> JsonResult<Arc<MapLayout>> {
     let input = graph_input(graph)?;
     let layouts = Arc::clone(&app.layouts);
-    run_blocking(move || layouts.get_or_compute(input))
-        .await
-        .map(Json)
+    Ok(Json(run_blocking(move || layouts.get_or_compute(input)).await?))
 }
 
-fn graph_input(graph: MapGraph) -> Result<LayoutInput, Failure> {
+fn graph_input(graph: MapGraph) -> Result<LayoutInput, ApiError> {
     check_pixels("width", graph.width, WIDTHS)?;
     check_pixels("box_width", graph.box_width, BOX_WIDTHS)?;
     if graph.boxes.len() > GRAPH_BOXES_MAX || graph.lines.len() > GRAPH_LINES_MAX {
-        return Err(Failure::invalid(format!(
+        return Err(ApiError::invalid(format!(
             "the graph is too large; send at most {GRAPH_BOXES_MAX} boxes and {GRAPH_LINES_MAX} lines"
         )));
     }
@@ -70,7 +68,7 @@ fn graph_input(graph: MapGraph) -> Result<LayoutInput, Failure> {
     places.sort_by(|a, b| a.handler.cmp(&b.handler));
     if let Some(pair) = places.windows(2).find(|pair| pair[0].handler == pair[1].handler) {
         let name = &pair[0].handler;
-        return Err(Failure::invalid(format!(
+        return Err(ApiError::invalid(format!(
             "two boxes are called `{name}`; give each its own name"
         )));
     }
@@ -81,7 +79,7 @@ fn graph_input(graph: MapGraph) -> Result<LayoutInput, Failure> {
             .zip(at(&line.callee))
             .filter(|(from, to)| from != to)
         else {
-            return Err(Failure::invalid(format!(
+            return Err(ApiError::invalid(format!(
                 "the line from `{}` to `{}` is not valid; name two different boxes",
                 line.caller, line.callee
             )));
@@ -91,20 +89,20 @@ fn graph_input(graph: MapGraph) -> Result<LayoutInput, Failure> {
     Ok(LayoutInput::new(places, &calls, graph.width).for_graph(graph.box_width))
 }
 
-fn check_pixels(name: &str, pixels: u32, allowed: RangeInclusive<u32>) -> Result<(), Failure> {
+fn check_pixels(name: &str, pixels: u32, allowed: RangeInclusive<u32>) -> Result<(), ApiError> {
     if allowed.contains(&pixels) {
         return Ok(());
     }
     let (min, max) = allowed.into_inner();
-    Err(Failure::invalid(format!(
+    Err(ApiError::invalid(format!(
         "`{name}` is {pixels}; write a number of pixels from {min} to {max}"
     )))
 }
 
-fn parse_names(list: &str) -> Result<BTreeSet<HandlerName>, Failure> {
+fn parse_names(list: &str) -> Result<BTreeSet<HandlerName>, ApiError> {
     let names = list.split(',').filter(|name| !name.is_empty());
     names
-        .map(|name| HandlerName::parse(name).map_err(Failure::invalid))
+        .map(|name| HandlerName::parse(name).map_err(ApiError::invalid))
         .collect()
 }
 

@@ -3,7 +3,6 @@
 //! `placement` has draining, which loses no calls.
 
 use axum::Json;
-use cleave_ingress::error::Failure;
 use cleave_protocol::NodeName;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::nodes::{Node, UsageHistory};
@@ -11,6 +10,7 @@ use http::StatusCode;
 
 use super::extract::{EmptyBody, JsonBody, PathParam};
 use super::{AppState, single_page};
+use crate::ApiError;
 
 pub(super) async fn list(app: AppState) -> Json<Page<Node>> {
     app.home.measure_memory().await;
@@ -25,15 +25,15 @@ pub(super) async fn kill(
     app: AppState,
     PathParam(node): PathParam<NodeName>,
     _: JsonBody<EmptyBody>,
-) -> Result<StatusCode, Failure> {
+) -> Result<StatusCode, ApiError> {
     if node == NodeName::home() {
         let detail = "the home node cannot be killed, because it serves this request; stop it with Ctrl-C in its terminal";
-        return Err(Failure::invalid(detail));
+        return Err(ApiError::invalid(detail));
     }
     if app.home.kill_node(&node) {
         Ok(StatusCode::NO_CONTENT)
     } else {
-        Err(Failure::not_found(format!(
+        Err(ApiError::not_found(format!(
             "node `{node}` is not running; see `cleave node ls`"
         )))
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
-use cleave_ingress::error::Failure;
 use cleave_placement::KeepFields;
 use cleave_protocol::api::placement::{Accepted, Mode, Placement, PlacementStatus, Scale};
 use cleave_protocol::transport::{Bandwidth, Delay, Loss};
@@ -13,6 +12,7 @@ use serde::Deserialize;
 
 use super::AppState;
 use super::extract::{JsonBody, PathParam};
+use crate::ApiError;
 
 /// Requested placement. If `replicas` or `edges` are missing, their current values are kept.
 #[derive(Debug, Deserialize)]
@@ -37,7 +37,7 @@ pub(super) async fn show(app: AppState) -> Json<PlacementStatus> {
 pub(super) async fn put(
     app: AppState,
     JsonBody(request): JsonBody<PlacementRequest>,
-) -> Result<(StatusCode, Json<Accepted>), Failure> {
+) -> Result<(StatusCode, Json<Accepted>), ApiError> {
     let keep = KeepFields {
         replicas: request.replicas.is_none(),
         edges: request.edges.is_none(),
@@ -60,7 +60,7 @@ pub(super) async fn put(
 pub(super) async fn scale(
     app: AppState,
     JsonBody(Scale { replicas }): JsonBody<Scale>,
-) -> Result<(StatusCode, Json<Accepted>), Failure> {
+) -> Result<(StatusCode, Json<Accepted>), ApiError> {
     let accepted = app.placement.scale(&replicas)?;
     Ok((StatusCode::ACCEPTED, Json(accepted)))
 }
@@ -68,7 +68,7 @@ pub(super) async fn scale(
 pub(super) async fn drain(
     app: AppState,
     PathParam(node): PathParam<NodeName>,
-) -> Result<(StatusCode, Json<Accepted>), Failure> {
+) -> Result<(StatusCode, Json<Accepted>), ApiError> {
     let accepted = app.placement.drain(&node)?;
     Ok((StatusCode::ACCEPTED, Json(accepted)))
 }

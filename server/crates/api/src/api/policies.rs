@@ -1,11 +1,11 @@
 //! `policies`, `policies/edge`, `policies/route`: the policies against overload and failures.
 
 use axum::Json;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
 
 use super::extract::JsonBody;
 use super::{AppState, JsonResult};
+use crate::ApiError;
 
 pub(super) async fn show(app: AppState) -> Json<PolicySettings> {
     Json(app.policies.settings())
@@ -41,7 +41,7 @@ async fn applied(app: &AppState) -> JsonResult<PolicySettings> {
     if policies.wait_until_applied().await {
         Ok(Json(policies.settings()))
     } else {
-        Err(Failure::unavailable(
+        Err(ApiError::unavailable(
             "the change is accepted, but not all nodes have confirmed it yet; see `cleave node ls`",
         ))
     }

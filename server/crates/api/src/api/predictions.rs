@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use axum::Json;
 use cleave_ingress::blocking::run_blocking;
-use cleave_ingress::error::Failure;
 use cleave_load_predict::boundaries::SpanSet;
 use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
 use cleave_protocol::format::count;
 
 use super::extract::JsonBody;
 use super::{AppState, JsonResult};
+use crate::ApiError;
 
 /// Maximum number of traces and of spans in one prediction. They limit its time and its memory.
 const TRACES_MAX: u32 = 5_000;
@@ -21,7 +21,7 @@ pub(super) async fn predict(
     JsonBody(request): JsonBody<PredictionRequest>,
 ) -> JsonResult<Prediction> {
     let PredictionRequest { since, until, .. } = request;
-    let mut spans = SpanSet::new(&request).map_err(Failure::invalid)?;
+    let mut spans = SpanSet::new(&request).map_err(ApiError::invalid)?;
     let turn = Arc::clone(&app.predicting).lock_owned().await;
     let found = app
         .traces
@@ -37,7 +37,7 @@ pub(super) async fn predict(
         }
         spans.predict()
     });
-    let mut prediction = predicted.await?.map_err(Failure::invalid)?;
+    let mut prediction = predicted.await?.map_err(ApiError::invalid)?;
     if read < stored {
         prediction.notes.push(format!(
             "This is an even sample of {} of the {} stored traces. `cleave predict --traces` reads all traces of files.",

@@ -10,7 +10,6 @@ pub(super) mod send;
 pub(super) mod work;
 
 use axum::Json;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::queues::{MessageCount, Paused, Queue, QueueDetail, ReplayRequest};
 use cleave_protocol::{QueueName, did_you_mean};
@@ -18,6 +17,7 @@ use cleave_queue_engines::ReplayFrom;
 
 use super::extract::{JsonBody, PathParam};
 use super::{AppState, JsonResult, single_page};
+use crate::ApiError;
 use crate::Context;
 
 pub(super) async fn list(app: AppState) -> JsonResult<Page<Queue>> {
@@ -39,7 +39,7 @@ pub(super) async fn pause(
     if app.queues.pause(&queue, request.paused).await? {
         Ok(Json(request))
     } else if app.queues.contains(&queue) {
-        Err(Failure::invalid(format!(
+        Err(ApiError::invalid(format!(
             "`{queue}` has no message, no handler and no queued edge yet; set its `handler`, or wait for one of them"
         )))
     } else {
@@ -57,30 +57,30 @@ pub(super) async fn replay(
         ReplayRequest::Earliest => ReplayFrom::Earliest,
         ReplayRequest::Latest => ReplayFrom::Latest,
         ReplayRequest::Offset(offset) if offset < 1 => {
-            return Err(Failure::invalid("offsets count from 1").with_pointer("/offset"));
+            return Err(ApiError::invalid("offsets count from 1").with_pointer("/offset"));
         }
         ReplayRequest::Offset(offset) => ReplayFrom::Offset(offset),
         ReplayRequest::TimeUnixMs(time) => ReplayFrom::Time(time),
     };
     let messages = app.queues.replay(&queue, from).await?.ok_or_else(|| {
-        Failure::invalid(format!(
+        ApiError::invalid(format!(
             "`{queue}` does not receive the messages of a topic; set `topic` in its section of cleave.toml"
         ))
     })?;
     Ok(Json(MessageCount { messages }))
 }
 
-async fn require_queue(context: &Context, name: &QueueName) -> Result<(), Failure> {
+async fn require_queue(context: &Context, name: &QueueName) -> Result<(), ApiError> {
     if context.queues.contains(name) {
         return Ok(());
     }
     Err(queue_not_found(context, name).await)
 }
 
-async fn queue_not_found(context: &Context, name: &QueueName) -> Failure {
+async fn queue_not_found(context: &Context, name: &QueueName) -> ApiError {
     let queues = context.queues.list().await.unwrap_or_default();
     let hint = did_you_mean(name.as_str(), queues.iter().map(|known| known.name.as_str()));
-    Failure::not_found(format!(
+    ApiError::not_found(format!(
         "there is no queue `{name}`; a queue is created with its first message, see `cleave queue ls`{hint}"
     ))
 }

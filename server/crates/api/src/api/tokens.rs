@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::Json;
 use cleave_ingress::blocking::run_blocking;
-use cleave_ingress::error::Failure;
 use cleave_placement::cluster::access::Access;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::access::{AccessToken, AuditEntry, AuditQuery, CreatedAccessToken, NewAccessToken};
@@ -12,6 +11,7 @@ use http::StatusCode;
 
 use super::extract::{JsonBody, PathParam, QueryParams};
 use super::{AppState, JsonResult, single_page};
+use crate::ApiError;
 
 /// Maximum length of a token's name in bytes.
 const NAME_BYTES_MAX: usize = 100;
@@ -27,11 +27,11 @@ pub(super) async fn list(app: AppState) -> Json<Page<AccessToken>> {
 pub(super) async fn create(
     app: AppState,
     JsonBody(new): JsonBody<NewAccessToken>,
-) -> Result<(StatusCode, Json<CreatedAccessToken>), Failure> {
+) -> Result<(StatusCode, Json<CreatedAccessToken>), ApiError> {
     let access = access(&app)?;
     if new.name.trim().is_empty() || new.name.len() > NAME_BYTES_MAX {
         let detail = format!("name the user or program that gets the token, in 1 to {NAME_BYTES_MAX} bytes");
-        return Err(Failure::invalid(detail).with_pointer("/name"));
+        return Err(ApiError::invalid(detail).with_pointer("/name"));
     }
     let token = access.create_token(new).await?;
     let created = CreatedAccessToken {
@@ -42,11 +42,11 @@ pub(super) async fn create(
     Ok((StatusCode::CREATED, Json(created)))
 }
 
-pub(super) async fn revoke(app: AppState, PathParam(id): PathParam<String>) -> Result<StatusCode, Failure> {
+pub(super) async fn revoke(app: AppState, PathParam(id): PathParam<String>) -> Result<StatusCode, ApiError> {
     if access(&app)?.revoke_token(&id).await? {
         Ok(StatusCode::NO_CONTENT)
     } else {
-        Err(Failure::not_found(format!(
+        Err(ApiError::not_found(format!(
             "there is no valid token `{id}`; see `cleave token ls`"
         )))
     }
@@ -60,14 +60,14 @@ pub(super) async fn audit(
     let limit = query.limit.unwrap_or(ENTRIES_DEFAULT).min(ENTRIES_MAX);
     let entries = run_blocking(move || access.audit_entries(limit))
         .await?
-        .map_err(|error| Failure::internal(&error))?;
+        .map_err(|error| ApiError::internal(&error))?;
     Ok(single_page(entries))
 }
 
-fn access(app: &AppState) -> Result<&Arc<Access>, Failure> {
+fn access(app: &AppState) -> Result<&Arc<Access>, ApiError> {
     let detail = "only programs on this machine can reach this node, and they need no token; to let other machines in, \
                   set `listen` or `proxy_listen` in [ui]";
     app.access
         .as_ref()
-        .ok_or_else(|| Failure::no_access_control(detail))
+        .ok_or_else(|| ApiError::no_access_control(detail))
 }

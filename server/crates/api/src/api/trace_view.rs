@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::extract::Path;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::path::TracePath;
 use cleave_protocol::api::rows::{CallDetail, Overview, OverviewQuery, Rows, RowsQuery};
 use cleave_protocol::{SpanId, TraceId};
@@ -11,6 +10,7 @@ use super::extract::{PathParam, QueryParams};
 use super::recorded_calls;
 use super::traces::trace_not_found;
 use super::{AppState, JsonResult};
+use crate::ApiError;
 
 pub(super) async fn rows(
     app: AppState,
@@ -36,12 +36,12 @@ pub(super) async fn path(app: AppState, PathParam(id): PathParam<TraceId>) -> Js
 }
 
 pub(super) async fn call(app: AppState, Path((id, span)): Path<(String, String)>) -> JsonResult<CallDetail> {
-    let id: TraceId = id.parse().map_err(Failure::invalid)?;
-    let span: SpanId = span.parse().map_err(Failure::invalid)?;
+    let id: TraceId = id.parse().map_err(ApiError::invalid)?;
+    let span: SpanId = span.parse().map_err(ApiError::invalid)?;
     let call = app.traces.call(id, span).await?;
     let detail = call.map(|mut call| {
         call.arguments = recorded_calls::recorded_arguments(&app, &call.own.span);
         Json(call)
     });
-    detail.ok_or_else(|| Failure::not_found(format!("there is no span {span} in trace {id}")))
+    detail.ok_or_else(|| ApiError::not_found(format!("there is no span {span} in trace {id}")))
 }

@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::extract::RawQuery;
-use cleave_ingress::error::Failure;
 use cleave_protocol::TraceId;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::search::SearchResult;
@@ -14,6 +13,7 @@ use cleave_protocol::api::traces::{
 use super::extract::{PathParam, QueryParams};
 use super::heatmap::parse_grid_size;
 use super::{AppState, JsonResult, single_page};
+use crate::ApiError;
 
 pub(super) async fn list(
     app: AppState,
@@ -51,8 +51,8 @@ pub(super) async fn links(
 }
 
 /// Returns 404 for an unknown trace, with the possible reasons.
-pub(super) fn trace_not_found(id: TraceId) -> Failure {
-    Failure::not_found(format!(
+pub(super) fn trace_not_found(id: TraceId) -> ApiError {
+    ApiError::not_found(format!(
         "there is no trace {id}; it was not sampled, is not stored yet, or was deleted"
     ))
 }

@@ -1,4 +1,4 @@
-//! `TypedRouter`: attaches functions to the endpoints of the table in `protocol`.
+//! `TypedRouter`: attaches functions to the endpoints of the table in `cleave-protocol`.
 //!
 //! The traits have no code. With them, the compiler rejects a function that reads another query or body than its
 //! endpoint has, or returns another response. A function that builds a plain `Response` fits every endpoint.
@@ -10,7 +10,6 @@ use axum::handler::Handler;
 use axum::response::Response;
 use axum::routing::{MethodFilter, on};
 use axum::{Json, Router};
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::calls::CallRequest;
 use cleave_protocol::api::endpoint::{Endpoint, Route, Wasm};
 use cleave_protocol::api::heatmap::HeatmapQuery;
@@ -26,6 +25,7 @@ use super::extract::{
 };
 use super::placement::PlacementRequest;
 use super::queues::send::Messages;
+use crate::ApiError;
 use crate::state::AppState;
 
 /// The function of an endpoint. All have one type, because axum generates kilobytes of code for each.
@@ -53,7 +53,7 @@ impl TypedRouter {
             method_filter(route),
             move |state: AppState, request: Request| async move {
                 let request = refuse_unused(route, request).await?;
-                Ok::<_, Failure>(function(state, request).await)
+                Ok::<_, ApiError>(function(state, request).await)
             },
         );
         if let Some(old_path) = route.old_path {
@@ -110,4 +110,4 @@ impl<R> Responds<R> for Json<Arc<R>> {}
 impl<R> Responds<R> for (StatusCode, Json<R>) {}
 impl Responds<()> for StatusCode {}
 impl<R> Responds<R> for Response {}
-impl<R, T: Responds<R>> Responds<R> for Result<T, Failure> {}
+impl<R, T: Responds<R>> Responds<R> for Result<T, ApiError> {}

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::sse::{Event as Sent, KeepAlive, Sse};
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::events::Event;
 use cleave_protocol::api::traces::TraceSummary;
 use futures_util::stream::{Stream, unfold};
@@ -17,6 +16,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::hub::{Hub, STREAMS_MAX, SnapshotKind, Snapshots, to_json};
+use crate::ApiError;
 
 /// Interval between keep-alive comments on an idle stream.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(15);
@@ -31,9 +31,9 @@ const TRACES_USUAL: u32 = 25;
 /// Handles `GET events`.
 pub(crate) async fn stream(
     State(hub): State<Arc<Hub>>,
-) -> Result<Sse<impl Stream<Item = Result<Sent, Infallible>>>, Failure> {
+) -> Result<Sse<impl Stream<Item = Result<Sent, Infallible>>>, ApiError> {
     let permit = Arc::clone(&hub.streams).try_acquire_owned().map_err(|_| {
-        Failure::too_many_streams(format!(
+        ApiError::too_many_streams(format!(
             "{STREAMS_MAX} event streams are open, which is the maximum; close one"
         ))
     })?;

@@ -8,7 +8,7 @@ use cleave_traces::otlp::parse_rfc3339;
 use serde_json::{Value, json};
 
 use super::params::{QueryPairs, invalid_param, param_alias};
-use super::{AppState, Failure};
+use super::{ApiError, AppState};
 
 /// A period that ended less long ago is one that lasts until now.
 const NOW_MS: u64 = 60_000;
@@ -18,7 +18,7 @@ pub(super) async fn list(
     app: &AppState,
     parameters: &QueryPairs,
     count: fn(u64) -> Value,
-) -> Result<Vec<Value>, Failure> {
+) -> Result<Vec<Value>, ApiError> {
     let period = period(parameters, app.recorder.clock().now_ms())?;
     let foreign = app.foreign_edges.get(app, period).await?;
     let mut counted: BTreeMap<(String, String), u64> = BTreeMap::new();
@@ -44,7 +44,7 @@ pub(super) async fn list(
 
 /// Returns the period of the foreign edges. One that lasts until now has all stored traces: Jaeger's UI cannot ask for
 /// another, and would never show an import of old ones.
-fn period(parameters: &QueryPairs, now_ms: u64) -> Result<ForeignEdgesQuery, Failure> {
+fn period(parameters: &QueryPairs, now_ms: u64) -> Result<ForeignEdgesQuery, ApiError> {
     let ms = |name| {
         let text = param_alias(parameters, name, name);
         let parse = |text: &str| {

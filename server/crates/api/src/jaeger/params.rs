@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use cleave_call::telemetry::fields;
-use cleave_ingress::error::Failure;
 use cleave_traces::otlp::conventions::SCOPE;
 use cleave_traces::otlp::{handler_name_for_service, parse_rfc3339};
 use cleave_traces::{Column, Condition, Field, KINDS, Literal, Op, Query};
 use serde::Deserialize;
 
 use super::super::trace_search::{TraceSearch, attribute_equals, equals, name_compares, parse_go_duration};
+use crate::ApiError;
 
 /// Query parameters in their original order.
 #[derive(Debug, Deserialize)]
@@ -40,10 +40,10 @@ pub(super) fn param_alias<'a>(parameters: &'a QueryPairs, now: &str, before: &st
 }
 
 /// Parses a search of `/api/v3`.
-pub(super) fn parse_v3_search(parameters: &QueryPairs) -> Result<TraceSearch, Failure> {
+pub(super) fn parse_v3_search(parameters: &QueryPairs) -> Result<TraceSearch, ApiError> {
     let get = |now, before| param_alias(parameters, now, before);
     if parameters.get("query.filter").is_some() {
-        return Err(Failure::invalid(
+        return Err(ApiError::invalid(
             "`query.filter` is not supported; use `query.attributes`",
         ));
     }
@@ -72,9 +72,9 @@ pub(super) fn parse_v3_search(parameters: &QueryPairs) -> Result<TraceSearch, Fa
 }
 
 /// Parses a search of v1, which has times in microseconds.
-pub(super) fn parse_v1_search(parameters: &QueryPairs) -> Result<TraceSearch, Failure> {
+pub(super) fn parse_v1_search(parameters: &QueryPairs) -> Result<TraceSearch, ApiError> {
     let get = |name: &'static str| param_alias(parameters, name, name);
-    let time = |name: &'static str| -> Result<u64, Failure> {
+    let time = |name: &'static str| -> Result<u64, ApiError> {
         let Some(text) = get(name) else {
             return Ok(0);
         };
@@ -84,7 +84,7 @@ pub(super) fn parse_v1_search(parameters: &QueryPairs) -> Result<TraceSearch, Fa
         Ok(us.saturating_mul(1_000))
     };
     if get("service").is_none() {
-        return Err(Failure::invalid("parameter 'service' is required"));
+        return Err(ApiError::invalid("parameter 'service' is required"));
     }
     // Tags come as `tag=error:false` or together as JSON in `tags`. A key alone means an empty value.
     let single = parameters
@@ -112,7 +112,7 @@ pub(super) fn parse_v1_search(parameters: &QueryPairs) -> Result<TraceSearch, Fa
 type Tag = (String, String);
 
 /// Parses tags from a JSON object of strings.
-fn parse_tags(name: &str, text: Option<&str>) -> Result<Vec<Tag>, Failure> {
+fn parse_tags(name: &str, text: Option<&str>) -> Result<Vec<Tag>, ApiError> {
     let Some(text) = text else {
         return Ok(Vec::new());
     };
@@ -135,7 +135,7 @@ struct SearchParams<'a> {
 }
 
 /// Builds a search for traces with a span that matches all parameters.
-fn build_search(params: SearchParams<'_>) -> Result<TraceSearch, Failure> {
+fn build_search(params: SearchParams<'_>) -> Result<TraceSearch, ApiError> {
     let mut all = Condition::All;
     if let Some(service) = params.service {
         all = all.and(equals(
@@ -175,7 +175,7 @@ fn build_search(params: SearchParams<'_>) -> Result<TraceSearch, Failure> {
 }
 
 /// Returns the condition for a tag. Jaeger also has kind, status and scope as tags.
-fn tag_condition(key: &str, value: &str) -> Result<Condition, Failure> {
+fn tag_condition(key: &str, value: &str) -> Result<Condition, ApiError> {
     let failed = |op| Condition::Compare(Field::Builtin(Column::Status), op, Literal::Keyword("error"));
     Ok(match (key, value) {
         ("error", "true") | (fields::STATUS_CODE, "ERROR") => failed(Op::Equal),
@@ -198,8 +198,8 @@ fn tag_condition(key: &str, value: &str) -> Result<Condition, Failure> {
     })
 }
 
-pub(super) fn invalid_param(name: &str, value: &str, expected: &str) -> Failure {
-    Failure::invalid(format!("malformed parameter {name}: `{value}` is not {expected}"))
+pub(super) fn invalid_param(name: &str, value: &str, expected: &str) -> ApiError {
+    ApiError::invalid(format!("malformed parameter {name}: `{value}` is not {expected}"))
 }
 
 #[cfg(test)]

@@ -13,16 +13,16 @@ use cleave_traces::otlp::model::{
 use serde_json::{Value, json};
 
 use super::params::{QueryPairs, parse_v1_search};
-use super::{AppState, Failure, MatchedTrace, search, trace_search};
+use super::{ApiError, AppState, MatchedTrace, search, trace_search};
 
 /// Largest integer that JavaScript represents exactly.
 const SAFE_INTEGER_MAX: i64 = (1 << 53) - 1;
 
 /// Error in the form of the v1 API.
-pub(super) struct JaegerV1Error(Failure);
+pub(super) struct JaegerV1Error(ApiError);
 
-impl From<Failure> for JaegerV1Error {
-    fn from(failure: Failure) -> Self {
+impl From<ApiError> for JaegerV1Error {
+    fn from(failure: ApiError) -> Self {
         Self(failure)
     }
 }
@@ -63,7 +63,7 @@ pub(super) async fn operations_for_service(
 ) -> JaegerV1Result {
     let service = parameters
         .get("service")
-        .ok_or_else(|| Failure::invalid("parameter 'service' is required"))?;
+        .ok_or_else(|| ApiError::invalid("parameter 'service' is required"))?;
     let operations = trace_search::operations(&app.traces, Some(handler_name_for_service(service))).await?;
     let rows = operations
         .into_iter()
@@ -81,7 +81,7 @@ pub(super) async fn traces(app: AppState, Query(parameters): Query<QueryPairs>) 
     if parameters.get("traceID").is_none() {
         hits = search(&app, &parse_v1_search(&parameters)?).await?;
     } else if hits.is_empty() {
-        return Err(Failure::not_found("trace not found").into());
+        return Err(ApiError::not_found("trace not found").into());
     }
     Ok(wrap_data(hits.iter().map(trace_json).collect()))
 }

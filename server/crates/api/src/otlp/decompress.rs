@@ -4,23 +4,24 @@ use std::io::Read;
 
 use bytes::Bytes;
 use cleave_ingress::blocking::run_blocking;
-use cleave_ingress::error::Failure;
 use cleave_traces::otlp::BODY_BYTES_MAX;
 use flate2::read::MultiGzDecoder;
 use http::HeaderValue;
 
+use crate::ApiError;
+
 /// Returns the body without its content encoding.
-pub(super) async fn decompress(compressed: Bytes, encoding: Option<&HeaderValue>) -> Result<Bytes, Failure> {
+pub(super) async fn decompress(compressed: Bytes, encoding: Option<&HeaderValue>) -> Result<Bytes, ApiError> {
     match encoding.map(HeaderValue::as_bytes) {
         None | Some(b"" | b"identity") => Ok(compressed),
         Some(b"gzip") => gunzip(compressed).await,
-        Some(_) => Err(Failure::unsupported_media_type(
+        Some(_) => Err(ApiError::unsupported_media_type(
             "send `Content-Encoding: gzip`, or none",
         )),
     }
 }
 
-async fn gunzip(compressed: Bytes) -> Result<Bytes, Failure> {
+async fn gunzip(compressed: Bytes) -> Result<Bytes, ApiError> {
     let decompressed = run_blocking(move || {
         let mut body = Vec::new();
         let mut reader = MultiGzDecoder::new(compressed.as_ref()).take(BODY_BYTES_MAX as u64 + 1);
@@ -28,9 +29,9 @@ async fn gunzip(compressed: Bytes) -> Result<Bytes, Failure> {
     });
     let body = decompressed
         .await?
-        .map_err(|error| Failure::invalid(format!("the body is not valid gzip: {error}")))?;
+        .map_err(|error| ApiError::invalid(format!("the body is not valid gzip: {error}")))?;
     if body.len() > BODY_BYTES_MAX {
-        return Err(Failure::too_large(BODY_BYTES_MAX as u64));
+        return Err(ApiError::too_large(BODY_BYTES_MAX as u64));
     }
     Ok(body.into())
 }

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use cleave_grpc::{Code, Status, frame};
 use cleave_ingress::blocking::run_blocking;
 use cleave_ingress::body;
-use cleave_ingress::error::Failure;
 use cleave_traces::otlp::{self, BODY_BYTES_MAX, Encoding};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method, Request};
@@ -16,6 +15,7 @@ use http_body_util::{BodyExt as _, Full};
 use tokio::time::Instant;
 
 use super::{BODY_TIMEOUT, OtlpReceiver};
+use crate::ApiError;
 use crate::request_guard;
 
 pub(super) const EXPORT_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
@@ -75,7 +75,8 @@ async fn handle(
 }
 
 /// Converts a failure to a gRPC status.
-fn to_grpc_status(failure: Failure) -> Status {
+fn to_grpc_status(failure: impl Into<ApiError>) -> Status {
+    let failure = failure.into();
     let failure = failure.for_otlp();
     Status::new(Code::from_i32(failure.grpc_code()), &failure.problem().detail)
 }

@@ -261,7 +261,7 @@ async fn limits_decompressed_body_size() {
 #[test]
 fn slow_body_gets_retryable_error() {
     // After 408, senders would drop their spans. They retry only after 429, 502, 503 and 504.
-    let response = error_response(&Failure::request_timeout().for_otlp(), Encoding::Protobuf);
+    let response = error_response(&ApiError::request_timeout().for_otlp(), Encoding::Protobuf);
     assert_eq!(response.status().as_u16(), 503);
     assert_eq!(response.headers()[RETRY_AFTER], "1");
 }

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
+use cleave_api::ApiError;
 use cleave_api::{CanaryCommand, FaultFilter, HomeApi};
 use cleave_call::rejection::Rejection;
 use cleave_common::error_chain;
 use cleave_grpc::public::PublicApi;
-use cleave_ingress::error::Failure;
 use cleave_ingress::{CallableFunction, HomeState};
 use cleave_placement::Inventory;
 use cleave_protocol::api::attention::Concern;
@@ -421,7 +421,7 @@ impl HomeApi for Home {
         self.handlers.set_delivery(edge, delivery)
     }
 
-    fn accept_loss(&self, store: String) -> BoxFuture<'_, Result<(), Failure>> {
+    fn accept_loss(&self, store: String) -> BoxFuture<'_, Result<(), ApiError>> {
         self.stores.monitor.accept(store).boxed()
     }
 

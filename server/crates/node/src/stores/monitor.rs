@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cleave_api::ApiError;
 use cleave_broker::queue::{QueueStore, Queues};
 use cleave_handler_sql::{Identity, Inspector, System};
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::attention::Concern;
 use cleave_queue_engines::StoreId;
 use futures_util::future::join_all;
@@ -117,11 +117,11 @@ impl StoreMonitor {
     }
 
     /// Accepts the loss of a store, and remembers the one in its place.
-    pub(crate) async fn accept(self: &Arc<Self>, name: String) -> Result<(), Failure> {
+    pub(crate) async fn accept(self: &Arc<Self>, name: String) -> Result<(), ApiError> {
         self.check(Occasion::Request).await;
         let monitor = Arc::clone(self);
         let accepted = spawn_blocking(move || monitor.forget(&name)).await;
-        accepted.map_err(|error| Failure::internal(&error))??;
+        accepted.map_err(|error| ApiError::internal(&error))??;
         self.check(Occasion::Request).await;
         Ok(())
     }
@@ -271,16 +271,16 @@ impl StoreMonitor {
     }
 
     /// Removes a lost store from the registry and its file. Blocks.
-    fn forget(&self, name: &str) -> Result<(), Failure> {
+    fn forget(&self, name: &str) -> Result<(), ApiError> {
         let mut state = self.state.blocking_lock();
         let loss = state.registry.losses().find(|(entry, _)| entry.name == name);
         let Some((_, loss)) = loss else {
-            return Err(Failure::not_found(format!(
+            return Err(ApiError::not_found(format!(
                 "no store `{name}` is lost; `cleave status` names those that are"
             )));
         };
         if loss == Loss::Missing {
-            return Err(Failure::restart_required(format!(
+            return Err(ApiError::restart_required(format!(
                 "the node has no file in the place of `{name}`; restart it, then accept the loss"
             )));
         }
@@ -288,7 +288,7 @@ impl StoreMonitor {
         let mut registry = state.registry.clone();
         registry.accept(name);
         self.write(&registry)
-            .map_err(|error| Failure::store_unavailable(not_written(&error)))?;
+            .map_err(|error| ApiError::store_unavailable(not_written(&error)))?;
         state.written = Some(registry.clone());
         state.registry = registry;
         state.known_at.insert(name.to_owned(), Instant::now());

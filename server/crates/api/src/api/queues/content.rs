@@ -3,19 +3,20 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::queues::Body;
 
+use crate::ApiError;
+
 /// Returns the bytes of `text` or `base64`, or `None` if both are missing.
-pub(super) fn decode(text: Option<String>, base64: Option<String>) -> Result<Option<Bytes>, Failure> {
+pub(super) fn decode(text: Option<String>, base64: Option<String>) -> Result<Option<Bytes>, ApiError> {
     match (text, base64) {
-        (Some(_), Some(_)) => Err(Failure::invalid(
+        (Some(_), Some(_)) => Err(ApiError::invalid(
             "the message has both `text` and `base64`; write one of them",
         )),
         (Some(text), None) => Ok(Some(text.into())),
         (None, Some(base64)) => match STANDARD.decode(base64) {
             Ok(bytes) => Ok(Some(bytes.into())),
-            Err(error) => Err(Failure::invalid(format!("not Base64: {error}")).with_pointer("/base64")),
+            Err(error) => Err(ApiError::invalid(format!("not Base64: {error}")).with_pointer("/base64")),
         },
         (None, None) => Ok(None),
     }

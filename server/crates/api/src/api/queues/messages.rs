@@ -4,7 +4,6 @@ use axum::Json;
 use cleave_broker::queue::PAGE_MAX;
 use cleave_call::json;
 use cleave_ingress::CallableFunction;
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::queues::{Attempt, Body, Message, MessageDetail, MessageQuery, MessageSelector};
 use cleave_protocol::span::Link;
@@ -14,6 +13,7 @@ use serde_json::Value;
 
 use super::content;
 use super::selection::selection;
+use crate::ApiError;
 use crate::Context;
 use crate::api::extract::{PathParam, QueryParams, QueueItemParam, check_range};
 use crate::api::{AppState, JsonResult};
@@ -65,11 +65,11 @@ pub(super) async fn find(
     context: &Context,
     queue: &QueueName,
     id: MessageId,
-) -> Result<StoredMessage, Failure> {
+) -> Result<StoredMessage, ApiError> {
     super::require_queue(context, queue).await?;
     let stored = context.queues.message(queue, id).await?;
     stored.ok_or_else(|| {
-        Failure::not_found(format!(
+        ApiError::not_found(format!(
             "`{queue}` has no message {id}; it was deleted, or it was processed and is no longer kept"
         ))
     })

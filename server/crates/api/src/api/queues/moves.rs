@@ -1,10 +1,10 @@
 //! `queues/{name}/move`: moves a queue to another engine, and shows its last move.
 
 use axum::Json;
-use cleave_ingress::error::Failure;
 use cleave_protocol::QueueName;
 use cleave_protocol::api::queues::{MoveRequest, QueueMove};
 
+use crate::ApiError;
 use crate::Context;
 use crate::api::extract::{JsonBody, PathParam};
 use crate::api::{AppState, JsonResult};
@@ -30,5 +30,5 @@ pub(in crate::api) async fn show(
 async fn last_move(context: &Context, queue: &QueueName) -> JsonResult<QueueMove> {
     let last = context.queues.last_move(queue).await;
     last.map(Json)
-        .ok_or_else(|| Failure::not_found(format!("`{queue}` was not moved to another engine")))
+        .ok_or_else(|| ApiError::not_found(format!("`{queue}` was not moved to another engine")))
 }

@@ -3,11 +3,11 @@
 //! The deprecated paths differ only in the type `B` of their body.
 
 use axum::Json;
-use cleave_ingress::error::Failure;
 use cleave_protocol::QueueName;
 use cleave_protocol::api::queues::{MessageCount, MessageSelector, RetryResult};
 use cleave_queue_engines::{KEY_BYTES_MAX, Selection};
 
+use crate::ApiError;
 use crate::Context;
 use crate::api::extract::{PathParam, SelectionBody};
 use crate::api::{AppState, JsonResult};
@@ -50,7 +50,7 @@ pub(super) async fn selection(
     context: &Context,
     queue: QueueName,
     request: MessageSelector,
-) -> Result<Selection, Failure> {
+) -> Result<Selection, ApiError> {
     super::require_queue(context, &queue).await?;
     check(&request)?;
 
@@ -72,19 +72,19 @@ pub(super) async fn selection(
     Ok(selection)
 }
 
-fn empty(name: &str) -> Failure {
-    Failure::invalid(format!("the condition `{name}` is empty; give it a value"))
+fn empty(name: &str) -> ApiError {
+    ApiError::invalid(format!("the condition `{name}` is empty; give it a value"))
         .with_pointer(format!("/{name}"))
 }
 
-fn check(request: &MessageSelector) -> Result<(), Failure> {
+fn check(request: &MessageSelector) -> Result<(), ApiError> {
     if request.all && request.has_conditions() {
         let detail =
             "`all` cannot be combined with conditions; leave it out to select the messages that match them";
-        return Err(Failure::invalid(detail).with_pointer("/all"));
+        return Err(ApiError::invalid(detail).with_pointer("/all"));
     }
     if !request.all && !request.has_conditions() {
-        return Err(Failure::invalid(
+        return Err(ApiError::invalid(
             r#"the body selects no messages; send conditions such as `{"state": "dead"}`, or `{"all": true}`"#,
         ));
     }
@@ -94,12 +94,12 @@ fn check(request: &MessageSelector) -> Result<(), Failure> {
         let detail = format!(
             "{ids} ids are too many, at most {IDS_MAX} are accepted; send several requests, or select by other conditions"
         );
-        return Err(Failure::invalid(detail).with_pointer("/ids"));
+        return Err(ApiError::invalid(detail).with_pointer("/ids"));
     }
     for (name, text) in [("key", &request.key), ("error", &request.error)] {
         if text.as_ref().is_some_and(|text| text.len() > KEY_BYTES_MAX) {
             let detail = format!("`{name}` has more than {KEY_BYTES_MAX} bytes, the maximum");
-            return Err(Failure::invalid(detail).with_pointer(format!("/{name}")));
+            return Err(ApiError::invalid(detail).with_pointer(format!("/{name}")));
         }
     }
     Ok(())

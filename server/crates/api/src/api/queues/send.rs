@@ -9,7 +9,6 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use cleave_broker::queue::Destination;
 use cleave_call::telemetry::{OpenSpan, fields};
-use cleave_ingress::error::Failure;
 use cleave_protocol::api::queues::{SEND_MAX, SendRequest, SendResult, Sent};
 use cleave_protocol::builtin::queue::RESERVED_HEADER_PREFIX;
 use cleave_protocol::span::Value;
@@ -21,6 +20,7 @@ use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use super::content;
+use crate::ApiError;
 use crate::Context;
 use crate::api::AppState;
 use crate::api::extract::{JsonBody, PathParam};
@@ -29,7 +29,7 @@ pub(in crate::api) async fn enqueue(
     app: AppState,
     PathParam(queue): PathParam<QueueName>,
     JsonBody(messages): JsonBody<Messages>,
-) -> Result<Response, Failure> {
+) -> Result<Response, ApiError> {
     respond(&app, &Destination::Queue(queue), messages).await
 }
 
@@ -37,7 +37,7 @@ pub(in crate::api) async fn publish(
     app: AppState,
     PathParam(topic): PathParam<QueueName>,
     JsonBody(messages): JsonBody<Messages>,
-) -> Result<Response, Failure> {
+) -> Result<Response, ApiError> {
     respond(&app, &Destination::Topic(topic), messages).await
 }
 
@@ -45,13 +45,13 @@ async fn respond(
     context: &Context,
     destination: &Destination,
     messages: Messages,
-) -> Result<Response, Failure> {
+) -> Result<Response, ApiError> {
     match messages {
         Messages::One(request) => {
             let sent = send(context, destination, request).await?;
             Ok(Json(sent).into_response())
         }
-        Messages::Many(requests) if requests.len() > SEND_MAX => Err(Failure::invalid(format!(
+        Messages::Many(requests) if requests.len() > SEND_MAX => Err(ApiError::invalid(format!(
             "the list has {} messages; send at most {SEND_MAX} together",
             requests.len()
         ))),
@@ -88,7 +88,7 @@ async fn send_sequence(
     let mut has_failed = false;
     for (index, request) in sequence {
         let sent = if has_failed {
-            Err(Failure::not_sent(
+            Err(ApiError::not_sent(
                 "an earlier message with the same order key was not sent; send both again",
             ))
         } else {
@@ -127,7 +127,7 @@ fn in_sequences(requests: Vec<SendRequest>) -> Vec<Vec<(usize, SendRequest)>> {
 }
 
 /// Sends a message to a queue or a topic.
-async fn send(context: &Context, destination: &Destination, request: SendRequest) -> Result<Sent, Failure> {
+async fn send(context: &Context, destination: &Destination, request: SendRequest) -> Result<Sent, ApiError> {
     let has_dedupe_key = request.dedupe_key.is_some();
     let (message, span) = prepare(context, destination.name().clone(), request)?;
     let trace = message.trace;
@@ -150,9 +150,10 @@ fn prepare(
     context: &Context,
     destination: QueueName,
     request: SendRequest,
-) -> Result<(NewMessage, Option<OpenSpan>), Failure> {
-    let body = content::decode(request.text, request.base64)?
-        .ok_or_else(|| Failure::invalid("the message has no content; write `text`, or `base64` for bytes"))?;
+) -> Result<(NewMessage, Option<OpenSpan>), ApiError> {
+    let body = content::decode(request.text, request.base64)?.ok_or_else(|| {
+        ApiError::invalid("the message has no content; write `text`, or `base64` for bytes")
+    })?;
     let head = context.sampler.sample(None);
     let name: Arc<str> = format!("send {destination}").into();
     let mut span = OpenSpan::begin_root(
@@ -214,7 +215,7 @@ impl<'de> Deserialize<'de> for Messages {
 }
 
 /// Ends the span. A message that was not sent leaves no trace, because its sender gets the error.
-fn finish(span: Option<OpenSpan>, sent: cleave_queue_engines::Result<i64>) -> Result<i64, Failure> {
+fn finish(span: Option<OpenSpan>, sent: cleave_queue_engines::Result<i64>) -> Result<i64, ApiError> {
     match sent {
         Ok(id) => {
             if let Some(mut span) = span {

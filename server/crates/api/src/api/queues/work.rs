@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
-use cleave_ingress::error::Failure;
 use cleave_protocol::QueueName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::queues::WorkRequest;
@@ -11,6 +10,7 @@ use cleave_queue_engines::{DELAY_MAX, TIMEOUT_MAX, TRIES_MAX};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, LOCATION};
 
+use crate::ApiError;
 use crate::api::AppState;
 use crate::api::extract::{JsonBody, PathParam, QueueItemParam, check_range};
 use crate::work_streams::STREAMS_MAX;
@@ -24,10 +24,10 @@ pub(in crate::api) async fn start(
     app: AppState,
     PathParam(queue): PathParam<QueueName>,
     JsonBody(request): JsonBody<WorkRequest>,
-) -> Result<Response, Failure> {
+) -> Result<Response, ApiError> {
     check(&request)?;
     let registration = app.work_streams.register(queue.clone()).ok_or_else(|| {
-        Failure::too_many_consumers(format!(
+        ApiError::too_many_consumers(format!(
             "{STREAMS_MAX} foreground consumers are running, which is the maximum; stop one"
         ))
     })?;
@@ -35,7 +35,7 @@ pub(in crate::api) async fn start(
     let events = app
         .consumers
         .work(queue, request)
-        .map_err(|error| Failure::from_call_error(&error))?;
+        .map_err(|error| ApiError::from_call_error(&error))?;
     let headers = [(CONTENT_TYPE, JSON_LINES), (LOCATION, location.url())];
     Ok((headers, registration.into_body(events)).into_response())
 }
@@ -44,17 +44,17 @@ pub(in crate::api) async fn start(
 pub(in crate::api) async fn stop(
     app: AppState,
     QueueItemParam { queue, id }: QueueItemParam,
-) -> Result<StatusCode, Failure> {
+) -> Result<StatusCode, ApiError> {
     if app.work_streams.stop(queue.clone(), id) {
         Ok(StatusCode::NO_CONTENT)
     } else {
-        Err(Failure::not_found(format!(
+        Err(ApiError::not_found(format!(
             "`{queue}` has no foreground consumer {id}; it has ended"
         )))
     }
 }
 
-fn check(request: &WorkRequest) -> Result<(), Failure> {
+fn check(request: &WorkRequest) -> Result<(), ApiError> {
     let ms = |duration: Duration| duration.as_millis() as u64;
     for (name, value, range) in [
         ("tries", request.tries.map(u64::from), 1..=u64::from(TRIES_MAX)),

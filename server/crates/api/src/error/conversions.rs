@@ -1,4 +1,4 @@
-//! The failures that the errors of other modules become.
+//! The responses that the errors of other crates become.
 
 use cleave_broker::queue;
 use cleave_call::rejection::Rejection;
@@ -8,21 +8,21 @@ use cleave_protocol::InvalidInput;
 use cleave_traces as traces;
 use cleave_traces::logs;
 
-use super::Failure;
+use super::ApiError;
 
-impl From<InvalidInput> for Failure {
+impl From<InvalidInput> for ApiError {
     fn from(error: InvalidInput) -> Self {
         Self::invalid(error)
     }
 }
 
-impl From<Rejection> for Failure {
+impl From<Rejection> for ApiError {
     fn from(rejection: Rejection) -> Self {
         Self::handler_rejected(rejection)
     }
 }
 
-impl From<cluster::Error> for Failure {
+impl From<cluster::Error> for ApiError {
     fn from(error: cluster::Error) -> Self {
         use cluster::Error;
         match error {
@@ -32,7 +32,7 @@ impl From<cluster::Error> for Failure {
     }
 }
 
-impl From<access::Denied> for Failure {
+impl From<access::Denied> for ApiError {
     fn from(denied: access::Denied) -> Self {
         match denied {
             access::Denied::Wait(_) => Self::too_many_requests(denied),
@@ -41,7 +41,7 @@ impl From<access::Denied> for Failure {
     }
 }
 
-impl From<placement::Error> for Failure {
+impl From<placement::Error> for ApiError {
     fn from(error: placement::Error) -> Self {
         match error {
             placement::Error::UnknownNode { .. } => Self::not_found(error),
@@ -50,7 +50,7 @@ impl From<placement::Error> for Failure {
     }
 }
 
-impl From<cleave_queue_engines::Error> for Failure {
+impl From<cleave_queue_engines::Error> for ApiError {
     fn from(error: cleave_queue_engines::Error) -> Self {
         use cleave_queue_engines::{EngineKind, Error, RejectReason};
         match &error {
@@ -73,7 +73,7 @@ impl From<cleave_queue_engines::Error> for Failure {
     }
 }
 
-impl From<queue::MoveError> for Failure {
+impl From<queue::MoveError> for ApiError {
     fn from(error: queue::MoveError) -> Self {
         match error {
             queue::MoveError::Refused(detail) => Self::move_refused(detail),
@@ -82,7 +82,7 @@ impl From<queue::MoveError> for Failure {
     }
 }
 
-impl From<logs::Error> for Failure {
+impl From<logs::Error> for ApiError {
     fn from(error: logs::Error) -> Self {
         match error {
             logs::Error::Invalid(message) => Self::invalid(message),
@@ -91,7 +91,7 @@ impl From<logs::Error> for Failure {
     }
 }
 
-impl From<traces::Error> for Failure {
+impl From<traces::Error> for ApiError {
     fn from(error: traces::Error) -> Self {
         match error {
             traces::Error::Query { .. } | traces::Error::QuerySyntax(_) => Self::invalid(error),
