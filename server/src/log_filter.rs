@@ -1,4 +1,4 @@
-//! Translates the target `server` of a log filter, which stands for all crates of the server.
+//! Translates the aliases in a log filter, such as `server`, which stands for all crates of the server.
 
 /// The crate of each module below `server::`. A module with the name of its crate is the root of it.
 const CRATES: [(&str, &[&str]); 10] = [
@@ -14,18 +14,30 @@ const CRATES: [(&str, &[&str]); 10] = [
     ("cleave_node", &["node", "config"]),
 ];
 
+/// Other names of crates. A name can stand for several.
+const ALIASES: [(&str, &[&str]); 7] = [
+    ("cleave_core", &["cleave_call", "cleave_common"]),
+    ("cleave_db", &["cleave_sqlite"]),
+    ("cleave_http", &["cleave_ingress", "cleave_api"]),
+    ("cleave_sql", &["cleave_handler_sql"]),
+    ("cleave_storage", &["cleave_broker"]),
+    ("messaging", &["cleave_queue_engines"]),
+    ("server::http", &["cleave_ingress", "cleave_api"]),
+];
+
 /// Returns the filter with the real targets: `server=info` becomes `cleave=info`, which is a prefix of all crates.
 pub fn translate(filter: &str) -> String {
     let directives = filter.split(',').map(|directive| {
         let (target, rest) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
-        // One name stands for both listeners.
-        if let Some(below) = ["cleave_http", "server::http"]
-            .iter()
-            .find_map(|name| target.strip_prefix(name))
-            && (below.is_empty() || below.starts_with("::"))
-        {
-            return format!("cleave_ingress{below}{rest},cleave_api{below}{rest}");
+        for (alias, names) in ALIASES {
+            if let Some(below) = target.strip_prefix(alias)
+                && (below.is_empty() || below.starts_with("::"))
+            {
+                let directives: Vec<_> = names.iter().map(|name| format!("{name}{below}{rest}")).collect();
+                return directives.join(",");
+            }
         }
+
         match target.strip_prefix("server::") {
             Some(path) => real_target(path) + rest,
             None if target == "server" => format!("cleave{rest}"),
@@ -43,7 +55,7 @@ fn real_target(path: &str) -> String {
         None => match module {
             "cli" => format!("cleave::{path}"),
             "blobs" => "cleave_runtime::host::blobstore".to_owned(),
-            _ => format!("cleave_call::{path}"),
+            _ => format!("cleave_common::{path}"),
         },
     }
 }
@@ -57,9 +69,14 @@ mod tests {
         for (given, real) in [
             (
                 "warn,server=info,messaging=info",
-                "warn,cleave=info,messaging=info",
+                "warn,cleave=info,cleave_queue_engines=info",
             ),
             ("server", "cleave"),
+            (
+                "cleave_sql=off,cleave_sqlite",
+                "cleave_handler_sql=off,cleave_sqlite",
+            ),
+            ("cleave_storage::queue=debug", "cleave_broker::queue=debug"),
             ("server::transport::peer=debug", "cleave_transport::peer=debug"),
             ("server::node[span]=trace", "cleave_node[span]=trace"),
             (

@@ -14,7 +14,7 @@ use tracing_subscriber::fmt::format::debug_fn;
 /// Environment variable with the log filter, in the syntax of `tracing-subscriber`: `CLEAVE_LOG=debug cleave up`.
 const LOG_VARIABLE: &str = "CLEAVE_LOG";
 /// The client of ZooKeeper warns of each try to connect. The engine logs each reason once.
-const LOG_DEFAULT: &str = "warn,cleave=info,messaging=info,zookeeper_client=error";
+const LOG_DEFAULT: &str = "warn,cleave=info,zookeeper_client=error";
 /// Default filter of `cleave demo`, `dev` and `record`. It hides progress messages, so that their own output is easy to
 /// read.
 const LOG_DEFAULT_QUIET: &str = "warn,zookeeper_client=error";

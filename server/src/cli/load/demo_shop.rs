@@ -39,9 +39,7 @@ pub(super) struct DemoShop {
 impl DemoShop {
     /// Starts the shop and waits until it serves. Its messages go to standard error.
     pub(super) async fn start() -> anyhow::Result<Self> {
-        let program = cleave_os::system()
-            .own_executable()
-            .context("find the program file of `cleave`")?;
+        let program = std::env::current_exe().context("find the program file of `cleave`")?;
         let mut process = Command::new(program)
             .args(["demo", "--no-open", "--stop-with-parent"])
             .args(["--ui", "127.0.0.1:0", "--ingress", "127.0.0.1:0"])
