@@ -147,7 +147,8 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         bail!("the handler of this benchmark is not built: run `cargo xtask build --guests` first");
     }
     if matches!(name, CALIBRATION | HTTP | "predict" | QUEUE | "shop" | SQL | "ui") {
-        server::build(project, &["--bin", "shop-native"])?;
+        // With the benchmarks, so that both builds give dependencies the same features.
+        server::build(project, &["--bin", "shop-native", "--bench", "benchmarks"])?;
     }
     if name == "ui" {
         needs::find(project, needs::BROWSER)?;
@@ -155,9 +156,6 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     let mut cargo = project.cargo();
     cargo
         .args(["bench", "--profile", "release", "--workspace"])
-        // The benchmarks belong to the package of the command line, which is otherwise not optimized. That would slow
-        // down the baselines, whose generic code is compiled there.
-        .args(["--config", "profile.release.package.cleave.opt-level=2"])
         .args(["--bench", "benchmarks", "--", name])
         .args(arguments(options))
         .env("CLEAVE_BENCH_DIR", project.target.join("bench"))

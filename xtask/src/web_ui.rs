@@ -8,9 +8,9 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::project::{Profile, Project};
+use crate::command;
+use crate::project::Project;
 use crate::wasm_std::{TARGET, WasmStd};
-use crate::{command, server};
 
 pub const PACKAGE: &str = "cleave-web-ui";
 
@@ -26,8 +26,7 @@ const OUTPUT: &str = "server/crates/embedded/ui";
 /// Builds the web UI into `server/crates/embedded/ui`.
 pub fn build(project: &Project, wasm_std: &WasmStd) -> Result<()> {
     let module = compile(project, wasm_std)?;
-    // `cargo run` would compile the bundler's dependencies a second time, with other features.
-    command::run(server::cargo_build(project, Profile::Release).args(["--bin", BUNDLER]))?;
+    command::run(project.cargo().args(["build", "--release", "--bin", BUNDLER]))?;
     let mut bundler = command::program(project.target.join("release").join(BUNDLER));
     bundler
         .arg(module)

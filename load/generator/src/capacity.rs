@@ -110,7 +110,7 @@ pub async fn run<M: Meter>(
     })
 }
 
-/// Not `async`, so that the work of the thread is compiled in this crate, which is optimized.
+/// Not `async`, so that the work of the thread is compiled only in this crate.
 fn spawn_thread(
     plan: &CapacityPlan,
     index: usize,

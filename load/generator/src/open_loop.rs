@@ -203,7 +203,7 @@ pub async fn run<M: Meter>(
 
 /// Starts a thread that connects its users, waits for the other threads, and sends its arrivals.
 ///
-/// Not `async`, so that the work of the thread is compiled in this crate, which is optimized.
+/// Not `async`, so that the work of the thread is compiled only in this crate.
 fn spawn_thread(
     plan: &OpenLoopPlan,
     index: usize,

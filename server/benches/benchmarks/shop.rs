@@ -89,7 +89,7 @@ pub fn rows() -> Vec<Row> {
         )
     };
     let mut rows = vec![
-        compare("shop_cpu_vs_native", LOW, 3.0, 2.0),
+        compare("shop_cpu_vs_native", LOW, 4.0, 3.0),
         compare("shop_full_cpu_vs_native", FULL, 2.5, 1.6),
     ];
     rows.extend(apart_rows(&together));
@@ -153,8 +153,8 @@ fn apart_rows(together: &[Process]) -> Vec<Row> {
         ),
         compare(services, cpu).row(
             "shop_apart_cpu_vs_tonic",
-            Bound::AtMost(1.25),
-            0.8,
+            Bound::AtMost(0.9),
+            0.7,
             ("apart", "tonic", CPU_PER_REQUEST),
         ),
         compare(services, |cost| cost.p50_us).row(

@@ -105,7 +105,7 @@ pub(super) fn hash(root: &Path, part: Part) -> Result<String> {
 fn settings(profile: &Value, packages: &BTreeSet<Id>) -> Value {
     let mut settings = profile.clone();
     if let Some(single) = settings.get_mut("package").and_then(Value::as_table_mut) {
-        single.retain(|name, _| packages.iter().any(|(package, _)| package == name));
+        single.retain(|name, _| name == "*" || packages.iter().any(|(package, _)| package == name));
     }
     settings
 }

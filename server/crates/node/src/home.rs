@@ -99,7 +99,7 @@ pub(super) struct HomeConfig {
 
 impl HomeConfig {
     /// Builds the node, loads its handlers and starts its listeners. Boxed, so that the tasks of the node are compiled
-    /// in this crate and not in the command line, which is not optimized.
+    /// in this crate and not in the command line.
     pub(super) fn run(self) -> LocalBoxFuture<'static, anyhow::Result<Arc<Home>>> {
         Box::pin(self.build_and_listen())
     }
