@@ -30,15 +30,18 @@ jobs:
           - { architecture: amd64, runner: ubuntu-24.04 }
           - { architecture: arm64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 180
+    timeout-minutes: 240
     permissions:
       contents: read
-    # This release of Debian decides the oldest glibc of the packages, and provides the libraries of the image.
+    # This release of Debian provides the libraries of the image.
     container: rust:1-bookworm
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
       - name: Prepare the container
         run: |
           # The checkout belongs to the user of the runner, and the packages get their time from git.
@@ -59,7 +62,9 @@ jobs:
       - name: Collect the files
         run: |
           mkdir release
-          cp target/dist/*.tar.gz target/dist/*.deb target/image/*.tar release/
+          cp target/dist/cleave* target/image/*.tar release/
+          # npm's launcher is the same for all machines, and two artifacts must not have the same file.
+          [ "$(uname -m)" = x86_64 ] || rm "release/cleave-cli-${GITHUB_REF_NAME#v}.tgz"
           # Two trainings never count the same, so only this profile gives the same binary again.
           gzip --no-name <target/pgo/cleave.profdata >release/cleave-${{ matrix.architecture }}.profdata.gz
       - uses: actions/upload-artifact@v6
@@ -94,8 +99,47 @@ jobs:
           done
           docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
 
+  pypi:
+    needs: [test, nightly, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    environment: release
+    permissions:
+      # PyPI trusts this workflow, so there is no stored token.
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: release-*
+          merge-multiple: true
+      - run: mkdir dist && mv ./*.whl dist/
+      - uses: pypa/gh-action-pypi-publish@release/v1
+
+  npm:
+    needs: [test, nightly, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    environment: release
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: release-*
+          merge-multiple: true
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - name: Publish the binaries, and then the launcher that depends on them
+        env:
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+        run: |
+          registry=$(npm config get registry)
+          npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
+          for package in cleave-cli-linux-*.tgz "cleave-cli-${GITHUB_REF_NAME#v}.tgz"; do
+            npm publish "./$package"
+          done
+
   release:
-    needs: image
+    needs: [image, pypi, npm]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

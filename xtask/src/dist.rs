@@ -1,8 +1,7 @@
-//! `cargo xtask dist`: makes an archive for any Linux and a Debian package, in `target/dist`.
+//! `cargo xtask dist`: makes an archive for any Linux, and packages for Debian, PyPI and npm, in `target/dist`.
 //!
-//! Both contain the same stripped binary, the manual pages and completions that it generates, and the licences of all
-//! included software. The same sources and binary give identical packages: every file has the time SOURCE_DATE_EPOCH,
-//! or that of the commit. Embedded files that are older than their sources are an error. [`Layout`] defines the install
+//! All contain the same stripped binary, and the licences of all included software. The same sources and binary give
+//! identical packages. Embedded files that are older than their sources are an error. [`Layout`] defines the install
 //! locations; static files are in `packaging/`. `cargo xtask test` packs the binary under test, which is larger.
 
 mod binary;
@@ -10,7 +9,9 @@ mod debian_package;
 mod dependencies;
 pub mod image;
 mod licenses;
+mod npm;
 mod tree;
+mod wheel;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,41 +24,41 @@ use self::binary::{Binary, Requirements};
 use self::licenses::{Licenses, StandardTexts};
 pub use self::tree::GZIP_LEVEL;
 use self::tree::{Tree, gz};
-use crate::command;
 use crate::embedded::{self, Part};
 use crate::progress::{Progress, print_detail};
 use crate::project::Project;
 use crate::server::{self, CompactOptions};
+use crate::{command, needs};
 
 /// Details for `cargo xtask dist --help`.
 pub const HELP: &str = "\
 Builds the server and writes to target/dist:
-  cleave-VERSION-MACHINE-linux.tar.gz  for any Linux with the glibc version that is printed at the end
+  cleave_cli-VERSION-….whl             for pip and uv
+  cleave-cli-VERSION.tgz               for npm: the command
+  cleave-cli-linux-CPU-VERSION.tgz     for npm: the binary
   cleave_VERSION_ARCHITECTURE.deb      for Debian and its derivatives
-  SHA256SUMS                           checksums of both
+  cleave-VERSION-MACHINE-linux.tar.gz  for any Linux
+  SHA256SUMS                           checksums of all
 
-Each contains the stripped binary, manual pages, completions for bash, zsh and fish, systemd units
-and the licences of all included software. Builds with the same --pgo are reproducible: files have
+The binary runs with glibc 2.28 or newer. The last two packages also have manual pages, completions
+for bash, zsh and fish, and systemd units. Builds with the same --pgo are reproducible: files have
 the time of the commit, or SOURCE_DATE_EPOCH.
 
-The binary is optimized as a whole to make it small. This takes much longer than `cargo xtask build`
-and needs several GB of memory. With CARGO_PROFILE_COMPACT_LTO=thin it needs less.
+The binary is optimized as a whole. This takes much longer than `cargo xtask build` and needs
+several GB of memory. With CARGO_PROFILE_COMPACT_LTO=thin it needs less.
 
-Needs `strip`, `objdump` and coreutils, but no Debian tools. See docs/install.md for the installation.";
-
-/// Size above which the binary causes a warning.
-const BINARY_BYTES_MAX: u64 = 45_000_000;
+Needs `strip`, `objdump`, coreutils, npm and python3. Zig, cargo-zigbuild and wheel are installed
+from PyPI below target. See docs/install.md for the installation.";
 
 const CHECKSUMS: &str = "SHA256SUMS";
 
-/// The finished packages.
-pub struct Packages {
-    pub folder: PathBuf,
-    /// Size of the stripped binary in them.
-    binary_bytes: u64,
-}
+/// Name in PyPI and npm, where `cleave` belongs to others.
+const REGISTRY_NAME: &str = "cleave-cli";
+const SUMMARY: &str = "Run modules together or apart, trace every call, and measure what a split costs";
+const DESCRIPTION: &str = include_str!("../../packaging/description.md");
+const LICENSE: &str = env!("CARGO_PKG_LICENSE");
 
-/// Content of both packages.
+/// Content of all packages.
 struct Content {
     version: String,
     binary: Binary,
@@ -106,12 +107,11 @@ impl Layout {
 
 pub fn run(project: &Project, options: &CompactOptions) -> Result<()> {
     check_requirements(project)?;
+    needs::find(project, "npm")?;
+
     let mut steps = Progress::new(2);
     let binary = steps.run("Build the server", || server::build_compact(project, options))?;
-    steps.run("Create the packages", || {
-        warn_if_large(pack(project, &binary)?.binary_bytes);
-        Ok(())
-    })
+    steps.run("Create the packages", || pack(project, &binary).map(drop))
 }
 
 /// Fails early if the binary cannot be built, or would contain old files.
@@ -126,57 +126,43 @@ fn check_requirements(project: &Project) -> Result<()> {
     Ok(())
 }
 
-/// Packs a binary.
-pub fn pack(project: &Project, binary: &Path) -> Result<Packages> {
+/// Packs a binary, and returns the folder of the packages.
+pub fn pack(project: &Project, binary: &Path) -> Result<PathBuf> {
     let folder = Tree::new(project.target.join("dist"))?.root;
     let stage = Tree::new(project.target.join("dist-stage"))?;
     let content = content(project, &stage, binary)?;
     let names = [
         archive(project, &stage, &content, &folder)?,
         debian(project, &stage, &content, &folder)?,
+        wheel::pack(project, &stage, &content, &folder)?,
+        npm::pack_launcher(project, &stage, &content, &folder)?,
+        npm::pack_binary(project, &stage, &content, &folder)?,
     ];
     let sums = command::capture_stdout(command::program("sha256sum").current_dir(&folder).args(&names));
     fs::write(
         folder.join(CHECKSUMS),
         sums.context("checksums are made by coreutils")?,
     )?;
-    let binary_bytes = file_bytes(&content.binary.path)?;
-    let packages = Packages { folder, binary_bytes };
-    report(project, &packages, &names, &content.binary.requirements)?;
+    report(project, &folder, &names, &content.binary)?;
     fs::remove_dir_all(&stage.root).context("remove the stage of the packages")?;
-    Ok(packages)
+    Ok(folder)
 }
 
-fn report(
-    project: &Project,
-    packages: &Packages,
-    names: &[String],
-    requirements: &Requirements,
-) -> Result<()> {
+fn report(project: &Project, folder: &Path, names: &[String], binary: &Binary) -> Result<()> {
     for name in names {
-        let file = packages.folder.join(name);
+        let file = folder.join(name);
         print_detail(&format!(
             "{}  {}",
             project.relative(&file),
             size(file_bytes(&file)?)
         ));
     }
-    let Requirements { machine, glibc, .. } = requirements;
+    let Requirements { machine, glibc, .. } = &binary.requirements;
     print_detail(&format!(
         "for Linux on {machine} with glibc {glibc} or newer; the binary size is {}",
-        size(packages.binary_bytes)
+        size(file_bytes(&binary.path)?)
     ));
     Ok(())
-}
-
-/// Warns if the small binary is too large. Binaries for tests may be larger.
-fn warn_if_large(binary_bytes: u64) {
-    if binary_bytes > BINARY_BYTES_MAX {
-        print_detail(&format!(
-            "warning: the binary should be at most {}; check for new dependencies or features",
-            size(BINARY_BYTES_MAX)
-        ));
-    }
 }
 
 fn file_bytes(file: &Path) -> Result<u64> {
@@ -249,7 +235,7 @@ fn standard_library(project: &Project) -> Result<Vec<u8>> {
     })
 }
 
-/// Adds the files that both packages have.
+/// Adds the files that the archive and the Debian package have.
 fn add_common_files(tree: &Tree, layout: &Layout, project: &Project, content: &Content) -> Result<()> {
     let prefix = layout.prefix;
     let program = fs::read(&content.binary.path)?;
@@ -278,7 +264,20 @@ fn add_common_files(tree: &Tree, layout: &Layout, project: &Project, content: &C
     add_third_party_licenses(tree, layout, project, content)
 }
 
-/// Adds the licences of all third-party software in the binary.
+/// Adds all licences of the binary to a folder.
+fn add_licenses(tree: &Tree, folder: &str, project: &Project, content: &Content) -> Result<()> {
+    tree.add(
+        &format!("{folder}/third-party-licenses.txt"),
+        &content.third_party,
+    )?;
+    tree.add(
+        &format!("{folder}/rust-standard-library.html"),
+        standard_library(project)?,
+    )?;
+    add_own_licenses(tree, folder, project)
+}
+
+/// Adds the licences of all third-party software in the binary, where a system has its documentation.
 fn add_third_party_licenses(
     tree: &Tree,
     layout: &Layout,

@@ -21,7 +21,7 @@ mod comments;
 mod debian;
 mod dist;
 mod embedded;
-// The rest of `protocol` is not needed, and would have to be optimized before any command can start.
+// The rest of `cleave-protocol` is not needed, and would have to be compiled before any command can start.
 #[path = "../../server/crates/protocol/src/format.rs"]
 #[expect(dead_code, reason = "only durations and sizes are needed")]
 mod format;
@@ -75,13 +75,13 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Build everything and start the shop (first about 15 minutes on 2 cores, then seconds)
+    /// Build everything and start the shop with its data in ./data
     Up(up::Options),
     /// Run the checks and tests, or some of them
     Test(test::Options),
     /// Build the handlers, the web UI and the server if their sources have changed
     Build(build::Options),
-    /// Create an archive and a Debian package
+    /// Create a wheel, packages for npm and Debian, and an archive
     #[command(after_help = dist::HELP)]
     Dist(server::CompactOptions),
     /// Create a container image

@@ -3,6 +3,8 @@
 //!
 //! `cargo xtask test` builds them from the binary under test and sets their folder in CLEAVE_PACKAGES.
 
+mod registries;
+
 use std::fs::{self, Permissions};
 use std::io::Read as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -225,7 +227,7 @@ fn the_checksums_are_those_of_the_packages() {
     let sums = package("SHA256SUMS");
     let folder = sums.parent().expect("it is in a folder");
     let checked = run("sha256sum", folder, &["--check", "--strict", "SHA256SUMS"]).ok();
-    assert_eq!(checked.stdout.lines().count(), 2, "{}", checked.stdout);
+    assert_eq!(checked.stdout.lines().count(), 5, "{}", checked.stdout);
 }
 
 #[test]
