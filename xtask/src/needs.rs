@@ -14,16 +14,16 @@ use crate::progress::Progress;
 use crate::project::Project;
 use crate::{build, command, debian, dist, standalone};
 
-/// The handlers, examples and guests. All tests in `server/tests/it` have this need without declaring it.
+/// The handlers, examples and guests. A test in `server/tests/it` with another need has this one without declaring it.
 pub const COMPONENTS: &str = "components";
 pub const BROWSER: &str = "browser";
 /// A machine on which nothing else of the test run is at work. The schedule provides it.
 pub const QUIET: &str = "quiet";
-/// The need of tests that run only with `--slow` or a filter.
+/// The need of tests that run only with `--slow`, with a filter, or in the share of a commit.
 pub const SLOW: &str = "slow";
 
 /// The programs and rights that a full run needs. They are checked before anything is built.
-const SYSTEM_NEEDS: [&str; 18] = [
+const SYSTEM_NEEDS: [&str; 19] = [
     "redis",
     "postgres",
     "pgbouncer",
@@ -37,6 +37,7 @@ const SYSTEM_NEEDS: [&str; 18] = [
     "dpkg",
     "git",
     "ps",
+    "script",
     "curl",
     "openssl",
     "python3",
@@ -129,8 +130,11 @@ impl Needs {
                 ("CLEAVE_AXE", axe.unwrap_or_default())
             }
             "packages" => {
+                if let Err(reason) = find(project, "npm").and_then(|()| find(project, "python3")) {
+                    return Ok(Err(reason));
+                }
                 let pack = || dist::pack(project, &project.binary_path());
-                ("CLEAVE_PACKAGES", steps.run("Create the packages", pack)?.folder)
+                ("CLEAVE_PACKAGES", steps.run("Create the packages", pack)?)
             }
             "image" => match steps.run("Create the container image", || dist::image::for_test(project))? {
                 Ok(image) => ("CLEAVE_IMAGE", image),

@@ -5,6 +5,7 @@
 
 pub mod binary;
 mod schedule;
+mod slow_share;
 pub mod summary;
 
 use std::path::Path;
@@ -15,6 +16,7 @@ use anyhow::{Result, anyhow, ensure};
 use clap::Args;
 
 use self::binary::{Binary, SOAK, Test};
+use self::slow_share::SlowShare;
 use self::summary::Summary;
 use crate::lint::{self, BackgroundLints};
 use crate::needs::{BROWSER, EARLY, Needs, SLOW};
@@ -25,10 +27,10 @@ use crate::{command, dist, embedded, server};
 /// Options of `cargo xtask test`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Runs the lints and the tests. Slow tests run only with --slow or a filter. With --package or a
-filter, it runs no lints, and builds handlers, web UI, packages and image only if a selected test
-needs them. The summary names each test and check that did not run, with the reason. With CI=true,
-a missing need is a failure.
+Runs the lints, the tests, and a share of the slow tests that depends on the commit. With --package
+or a filter, it runs no lints, and builds handlers, web UI, packages and image only if a selected test
+needs them. A filter also selects slow tests. The summary names each test and check that did not run,
+with the reason. With CI=true, a missing need is a failure.
 
 Examples:
   cargo xtask test --fast
@@ -41,7 +43,7 @@ pub struct Options {
     #[arg(long)]
     pub fast: bool,
 
-    /// Also run the slow tests
+    /// Run all slow tests, not only the share that the commit chooses
     #[arg(long, conflicts_with = "fast")]
     pub slow: bool,
 
@@ -57,7 +59,7 @@ pub struct Options {
     #[arg(long)]
     pub no_browser: bool,
 
-    /// Optimize the server as for a release: compiling it takes about twice as long
+    /// Optimize the server as for a release: compiling it takes several times as long
     #[arg(long)]
     pub optimized: bool,
 
@@ -138,14 +140,32 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         let is_its = |package: &Package| project.root.join(&package.folder) == binary.folder;
         packages.is_empty() || packages.iter().any(is_its) || (options.fast && binary.name == TIDY)
     });
-    let mut summary = Summary::default();
+
     let mut selection = Vec::new();
     for binary in binaries {
-        let tests = select(project, &binary, options, &mut needs, &mut steps, &mut summary)?;
+        let tests = binary.list(&options.passed_on)?;
         selection.push((binary, tests));
     }
     if options.passed_on.iter().any(|word| word == "--list") {
+        for test in selection.iter().flat_map(|(_, tests)| tests) {
+            println!("{}  {}", test.name, test.needs.join(", "));
+        }
         return Ok(());
+    }
+
+    let mut summary = Summary::default();
+    if !options.runs_slow_tests() {
+        summary.slow = remove_slow(&mut selection, is_full.then(|| SlowShare::of_checkout(project)));
+    }
+    for (_, tests) in &mut selection {
+        *tests = select(
+            project,
+            std::mem::take(tests),
+            options,
+            &mut needs,
+            &mut steps,
+            &mut summary,
+        )?;
     }
     if is_stale && !is_full {
         // A need may have replaced embedded files.
@@ -177,22 +197,34 @@ fn check_system(project: &Project, needs: &mut Needs) -> Result<()> {
     Ok(())
 }
 
+/// Removes the slow tests, except those of a share. Returns their names.
+fn remove_slow(selection: &mut [(Binary, Vec<Test>)], share: Option<SlowShare>) -> Vec<String> {
+    let tests = selection.iter().flat_map(|(_, tests)| tests);
+    let mut slow: Vec<_> = tests
+        .filter(|test| test.has_need(SLOW))
+        .map(|test| test.name.clone())
+        .collect();
+    let chosen = share.map(|share| share.choose(slow.clone())).unwrap_or_default();
+    slow.retain(|name| !chosen.contains(name));
+
+    for (_, tests) in selection {
+        tests.retain(|test| !slow.contains(&test.name));
+    }
+    slow
+}
+
 /// Provides the needs of the selected tests of a binary. Returns those that can run, and adds the others to the summary.
 fn select(
     project: &Project,
-    binary: &Binary,
+    tests: Vec<Test>,
     options: &Options,
     needs: &mut Needs,
     steps: &mut Progress,
     summary: &mut Summary,
 ) -> Result<Vec<Test>> {
     let mut selected = Vec::new();
-    for test in binary.list(&options.passed_on)? {
-        if options.passed_on.iter().any(|word| word == "--list") {
-            println!("{}  {}", test.name, test.needs.join(", "));
-        } else if test.has_need(SLOW) && !options.runs_slow_tests() {
-            summary.slow.push(test.name);
-        } else if !test.has_need(SOAK) {
+    for test in tests {
+        if !test.has_need(SOAK) {
             let reason = match test.needs.first() {
                 Some(need) if options.fast => Some(format!("needs {need}: --fast is set")),
                 _ => needs.provide(project, &test.needs, steps)?,

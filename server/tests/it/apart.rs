@@ -104,6 +104,7 @@ fn restarts_a_dead_child_without_affecting_others() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn frozen_node_is_unreachable_until_it_continues() {
     let home = Home::with(&["guests/hostile-trap"]).placement("apart").start();
     // Ends before the idle timeout of QUIC, so only pings can reveal the silence.
@@ -129,6 +130,7 @@ fn frozen_node_is_unreachable_until_it_continues() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn calls_of_a_dead_node_end_as_unreachable() {
     let home = Home::with(&["guests/hostile-spin", "guests/hostile-trap"])
         .placement("apart")

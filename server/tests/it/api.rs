@@ -59,6 +59,7 @@ fn problems_have_stable_bodies() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn event_stream_sends_snapshot_then_changes() {
     let mut home = Home::with(&["currency"]).start();
     let mut events = Events::open(&home.api);

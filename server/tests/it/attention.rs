@@ -40,6 +40,7 @@ fn run(home: &Home, arguments: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn handlers_canaries_and_stuck_queues_need_attention() {
     let files = Files::new();
     let rules = "[edge.'api -> test:graph/jobs']\nvia = 'queue'\ntimeout = '5m'\n[queue]\nconcurrency = 1";

@@ -128,6 +128,7 @@ fn placement(round: u64, random: &mut StdRng) -> Value {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn api_and_map_have_exactly_the_calls_of_each_edge() {
     let home = start(&[]);
     let mut since_start = Calls::new();
@@ -280,6 +281,7 @@ impl Ledger {
 /// Scenario: processes end right after their last call, while a canary runs and a policy repeats calls. Then a
 /// handler is removed and installed again.
 #[test]
+#[ignore = "needs components"]
 fn counts_outlast_placements_retries_canaries_and_removed_handlers() {
     let home = start(&["broken"]);
     let run = |line: &str| {

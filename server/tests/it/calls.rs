@@ -13,6 +13,7 @@ fn money(units: i64) -> Value {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn calls_any_function_manually() {
     let home = Home::with(&["catalog", "currency", "guests/hostile-echo"]).start();
     let response: Value = home.call(CATALOG, "list-products", &json!([])).expect();

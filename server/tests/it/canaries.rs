@@ -305,6 +305,7 @@ fn rule_and_new_file_end_a_canary_and_unfit_ones_are_refused() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn cookies_and_headers_select_the_version_of_requests() {
     let home = Home::with(&[]).copies("guests/http-echo", &["echo"]).start();
     // A custom section gives the same code another version.

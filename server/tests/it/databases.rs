@@ -115,6 +115,7 @@ fn check_transactions(home: &Home, open: &str, endless: &str) {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn sqlite_transactions_end_with_their_call() {
     let folder = migrations();
     let home = start(folder.path(), "");
@@ -137,6 +138,7 @@ fn sqlite_transactions_end_with_their_call() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn statements_have_spans_without_values_and_are_counted() {
     let folder = migrations();
     let home = start(folder.path(), "");
@@ -210,6 +212,7 @@ fn statements_have_spans_without_values_and_are_counted() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn deployment_runs_new_migrations_and_data_outlasts_a_restart() {
     let folder = migrations();
     let mut home = start(folder.path(), "size = \"1MiB\"");

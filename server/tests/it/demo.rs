@@ -474,6 +474,7 @@ fn serves_without_an_executable_code_cache() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn explains_how_to_add_handlers() {
     let workspace = Workspace::new();
     let data = "it's data";

@@ -522,6 +522,7 @@ fn crashing_site(text: &str) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn dev_starts_only_applications_that_expect_it() {
     let _slot = Slot::take();
     let project = project();

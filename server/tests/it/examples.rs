@@ -182,11 +182,13 @@ fn a_handler_of_another_repository_is_served() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn hello_readme_is_correct() {
     check_readme("hello", &Home::with(&[]).start());
 }
 
 #[test]
+#[ignore = "needs components"]
 fn chat_readme_is_correct() {
     let home = Home::with(&[]).start();
     let commands = documented_commands("chat");
@@ -201,11 +203,13 @@ fn chat_readme_is_correct() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn chorus_readme_is_correct() {
     check_readme("async-fanout", &Home::with(&[]).start());
 }
 
 #[test]
+#[ignore = "needs components"]
 fn pubsub_readme_is_correct() {
     let home = Home::with(&[]).rules(&read("pubsub/cleave.toml")).start();
     check_readme("pubsub", &home);

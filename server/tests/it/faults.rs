@@ -139,6 +139,7 @@ fn frozen_and_unreachable_handlers_answer_again_afterwards() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn killed_handler_fails_its_calls_and_starts_again() {
     let home = Home::with(&["guests/hostile-spin"]).start();
     let spin = |function: &str, args| home.call_within("hostile:guests/spin", function, &args, Some(60_000));

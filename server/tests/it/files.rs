@@ -91,6 +91,7 @@ fn names_in(folder: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn no_path_or_link_leads_out_of_a_folder() {
     let site = site();
     let keys = files_key(site.path()) + "temp_folder = \"1MiB\"\ndata_folder = \"1MiB\"";
@@ -186,6 +187,7 @@ const QUOTA_SCRIPT: [(&str, &str); 21] = [
 ];
 
 #[test]
+#[ignore = "needs components"]
 fn quota_is_exact_after_every_kind_of_change_and_a_restart() {
     let mut home =
         with_keys("data_folder = \"64KiB\"\ntemp_folder = { size = \"64KiB\", path = \"/scratch\" }").start();
@@ -242,6 +244,7 @@ fn quota_is_exact_after_every_kind_of_change_and_a_restart() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn trap_removes_the_temporary_folder_and_the_locks_of_sqlite() {
     let home = with_keys("data_folder = \"1MiB\"\ntemp_folder = \"1MiB\"")
         .placement("apart")
@@ -296,6 +299,7 @@ fn pause(folder: &Path) -> fs::File {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn long_call_ends_when_another_instance_waits_for_the_data_folder() {
     let home = with_keys("data_folder = \"1MiB\"").start();
     let hand_over = |guest: &str| {
@@ -331,6 +335,7 @@ fn long_call_ends_when_another_instance_waits_for_the_data_folder() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn denials_suggest_only_lines_that_work() {
     let rules = "[handler.files-async]\ntemp_folder = { size = \"1MiB\", path = \"/var/lib/notes\" }";
     let home = Home::with(&["guests/files", "guests/files-async"])
@@ -364,6 +369,7 @@ fn denials_suggest_only_lines_that_work() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn open_files_are_limited_for_all_instances_and_all_handlers() {
     let rules = GUESTS.map(|guest| format!("[handler.{guest}]\ntemp_folder = \"1MiB\"\n"));
     let launcher = ["sh", "-c", "ulimit -n 512; exec \"$@\"", "sh"].map(str::to_owned);
@@ -395,6 +401,7 @@ const ROUND: [&str; 4] = [
 ];
 
 #[test]
+#[ignore = "needs components"]
 fn one_instance_has_the_data_folder_through_deployments_moves_and_backups() {
     let site = site();
     let home = with_keys(&(files_key(site.path()) + "data_folder = \"1MiB\"")).start();
@@ -465,6 +472,7 @@ fn one_instance_has_the_data_folder_through_deployments_moves_and_backups() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn read_only_folders_follow_their_version_to_another_machine_and_data_stays_at_home() {
     let site = site();
     let keys = files_key(site.path());
@@ -508,6 +516,7 @@ fn read_only_folders_follow_their_version_to_another_machine_and_data_stays_at_h
 }
 
 #[test]
+#[ignore = "needs components"]
 fn built_component_carries_the_folders_of_its_project() {
     let site = site();
     fs::create_dir(site.path().join("out")).unwrap();

@@ -77,6 +77,7 @@ fn call_neighbour_until(home: &Home, ended: &AtomicBool, calls: &AtomicU64) -> V
 }
 
 #[test]
+#[ignore = "needs components"]
 fn isolates_twenty_hostile_guests() {
     let home = Home::with(&["examples/hello"]).start();
     home.wait_serving("hello");
@@ -127,6 +128,7 @@ fn isolates_twenty_hostile_guests() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn limits_the_depth_of_circular_calls() {
     let home = Home::with(&["examples/hello"]).start();
     for (name, wasm) in [
@@ -148,6 +150,7 @@ fn limits_the_depth_of_circular_calls() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn reports_missing_imports_of_served_handlers() {
     let home = Home::with(&["examples/hello"]).start();
     std::fs::write(
@@ -168,6 +171,7 @@ fn reports_missing_imports_of_served_handlers() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn rejects_imports_that_cannot_cross_processes() {
     let home = Home::with(&["examples/hello"]).start();
     let resource = r#"(export "drawer" (type $drawer (sub resource)))

@@ -26,6 +26,7 @@ fn post(path: &str, body: Vec<u8>) -> Req {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn bodies_pass_through_a_handler_in_every_placement() {
     for placement in ["together", "apart"] {
         let home = start("http-echo", placement);
@@ -49,6 +50,7 @@ fn bodies_pass_through_a_handler_in_every_placement() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn client_sends_its_body_when_the_handler_reads() {
     for placement in ["together", "apart"] {
         let home = start("http-echo", placement);
@@ -85,6 +87,7 @@ fn receive_all(home: &Home, path: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn only_an_event_stream_outlasts_a_pause_beyond_the_timeout() {
     let check = |placement| {
         // The timeout also limits the wait for the head, which includes the start of an instance.
@@ -111,6 +114,7 @@ fn only_an_event_stream_outlasts_a_pause_beyond_the_timeout() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn async_handler_streams_many_bodies_at_once() {
     for placement in ["together", "apart"] {
         let home = start("http-async", placement);

@@ -55,6 +55,7 @@ fn span_of<'s>(spans: &'s [Span], handler: &str, kind: SpanKind) -> &'s Span {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn requests_are_calls_in_every_placement() {
     let home = start("");
     for (round, (mode, transport)) in [("together", Transport::Direct), ("apart", Transport::Quic)]
@@ -141,6 +142,7 @@ fn assert_failures_are_errors(home: &Home) {
 
 /// The guest ends while the host still passes the body on, so the next request can get the id of its task.
 #[test]
+#[ignore = "needs components"]
 fn shared_instance_forwards_concurrent_requests() {
     let home = Home::with(&["guests/http-echo", "guests/http-async"]).start();
     std::thread::scope(|scope| {
@@ -159,6 +161,7 @@ fn shared_instance_forwards_concurrent_requests() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn grants_timeouts_and_faults_apply() {
     let rules = r#"
         [handler.api]
@@ -204,6 +207,7 @@ fn grants_timeouts_and_faults_apply() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn delay_of_an_edge_is_travel_and_its_handshake_is_a_step_of_its_own() {
     const DELAY_NS: u64 = 100_000_000;
     let home = start("");

@@ -115,6 +115,7 @@ impl Drop for ShellHome {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn runs_and_stops_with_a_closed_log() {
     for signal in [libc::SIGINT, libc::SIGHUP] {
         let mut home = ShellHome::start("", &["examples/hello"]);
@@ -250,6 +251,7 @@ fn check_commands_with_closed_stdout(url: &str, id: &str) {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn idle_connections_do_not_block_others() {
     // The visitors need more connections than both limits allow. The soft limit is raised to the hard one.
     let home = ShellHome::start("ulimit -Sn 64; ulimit -Hn 256; ", &["examples/hello"]);

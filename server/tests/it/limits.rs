@@ -18,6 +18,7 @@ memory = "8MiB"
 "#;
 
 #[test]
+#[ignore = "needs components"]
 fn handler_limits_apply_in_every_placement() {
     let home = Home::with(&["guests/hostile-spin", "guests/hostile-memory"])
         .rules(RULES)
@@ -74,6 +75,7 @@ fn many(bytes: usize) -> Value {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn oversized_values_fail_alike_in_every_placement() {
     let home = Home::with(&["guests/hostile-echo"]).rules(MEMORY_RULES).start();
     let problems: Vec<[Problem; 2]> = PLACEMENTS
@@ -112,6 +114,7 @@ fn oversized_values_fail_alike_in_every_placement() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn rejects_calls_over_the_concurrency_limit() {
     let rules = "[handler.hostile-spin]\nconcurrency = 1\n";
     let home = Home::with(&["guests/hostile-spin"]).rules(rules).start();

@@ -20,6 +20,7 @@ const CALL_TIMEOUT_MS: u64 = 10_000;
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[test]
+#[ignore = "needs components"]
 fn machines_return_after_a_crash_and_a_freeze() {
     let home = Home::with(&["guests/hostile-spin"])
         .cluster(cluster_address(1, 7_443))

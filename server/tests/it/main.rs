@@ -1,8 +1,8 @@
 //! Integration tests of the product: real home nodes with real child processes on free ports. The tests use HTTP,
 //! signals, files and the command line, and check responses, API and traces.
 //!
-//! Tests check order and results under a watchdog, but never absolute times. The components come from `cargo xtask
-//! build --guests`, or from the folder in CLEAVE_COMPONENTS. A test that needs more says so in `#[ignore = "needs …"]`.
+//! Tests check order and results under a watchdog, but never absolute times. The shop and the labs are the embedded
+//! ones. A test that needs other components, or anything else, says so in `#[ignore = "needs …"]`.
 
 #![expect(
     clippy::print_stderr,
@@ -63,6 +63,7 @@ mod permissions;
 mod placement_under_load;
 mod placement_words;
 mod policies;
+mod portable;
 mod predict;
 mod predict_url;
 mod programs;

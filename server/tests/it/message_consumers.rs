@@ -27,6 +27,7 @@ topic = "news"
 "#;
 
 #[test]
+#[ignore = "needs components"]
 fn handler_receives_and_publishes_messages() {
     for placement in ["together", "apart"] {
         let home = Home::with(&["guests/message-relay"])

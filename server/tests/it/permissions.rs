@@ -237,6 +237,7 @@ fn ring(own: &str, next: Option<&str>) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn new_versions_may_call_their_new_imports() {
     let home = Home::with(&["examples/hello"]).placement("apart").start();
     let put = |name: &str, wasm: Vec<u8>| {

@@ -218,6 +218,7 @@ fn timeout_lets_a_fallback_answer_for_a_callee_that_hangs() {
 
 /// Scenario: an application of web handlers limits its routes and survives the failure of one handler.
 #[test]
+#[ignore = "needs components"]
 fn requests_have_limits_breakers_and_fallbacks() {
     let rules = "
         [ingress]

@@ -15,6 +15,7 @@ handler = "reader"
 "#;
 
 #[test]
+#[ignore = "needs components"]
 fn programs_run_by_command_and_by_queue() {
     // It prints its standard input, and fails if it has arguments.
     let module = wat::parse_str(include_str!("../../crates/runtime/src/tests/programs/echo.wat"));
@@ -54,6 +55,7 @@ fn programs_run_by_command_and_by_queue() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn async_programs_pass_their_exit_code_to_command_and_queue() {
     // With more than two arguments, their number is its exit code.
     let component = wat::parse_str(include_str!("../../crates/runtime/src/tests/programs/async.wat"));

@@ -32,6 +32,7 @@ fn post(home: &Home, function: &str, args: &Value) -> Response {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn json_calls_pass_the_router_together_and_apart() {
     let home = start("");
     let mut bytes_in = 0;
@@ -92,6 +93,7 @@ fn json_calls_pass_the_router_together_and_apart() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn json_is_strict_and_names_what_is_wrong() {
     let home = start("");
     let echo = |name: &str, value: &Value| {
@@ -143,6 +145,7 @@ fn json_is_strict_and_names_what_is_wrong() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn only_listed_origins_may_call() {
     let home = start("[ingress]\norigins = [\"https://app.example\"]");
     let list = "shop:catalog/catalog/list-products";
@@ -169,6 +172,7 @@ fn only_listed_origins_may_call() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn openapi_has_the_names_and_comments_of_the_wit() {
     let home = start("");
     let document: Value = home.ingress.get("/~ingress/openapi.json");

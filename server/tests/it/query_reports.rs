@@ -97,6 +97,7 @@ fn check_shared_table(tables: &Value) {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn load_test_counts_queries_exactly_in_child_processes() {
     let home = start("apart");
     let report = run(
@@ -137,6 +138,7 @@ fn load_test_counts_queries_exactly_in_child_processes() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn verification_and_prediction_name_the_shared_table() {
     let home = start("together");
     let report = run(&home, "load --verify together,apart --visits 16 --json -")

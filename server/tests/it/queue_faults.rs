@@ -49,6 +49,7 @@ fn test_kills() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn killed_processes_lose_no_message() {
     let kills = std::env::var("CLEAVE_KILLS").map_or(KILLS, |kills| kills.parse().expect("a number"));
     for _ in 0..kills.div_ceil(KILLS) {

@@ -137,6 +137,7 @@ fn search_has_one_count_and_one_period() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn percentiles_of_an_edge_are_those_of_one_placement() {
     const CALLS: u64 = 5;
     let home = start();
@@ -206,6 +207,7 @@ fn check_percentiles(home: &Home, edge: &Edge) {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn own_status_of_an_application_is_its_failure_everywhere() {
     let home = start();
     let path = |status| format!("/~api/forward/http/http-echo.cleave.internal/status/{status}");

@@ -242,6 +242,7 @@ fn scenario_from_the_api_reads_nothing_and_is_not_stored() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn thresholds_name_operations_whose_pauses_are_not_measured() {
     let home = Home::with(&["guests/http-echo"]).start();
     let directory = tempfile::tempdir().unwrap();

@@ -154,6 +154,7 @@ fn connections_outlive_calls_and_work_again_after_a_lost_server() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn each_denial_is_logged_once_with_the_line_that_allows_it() {
     let ((_granted, port), (other, other_port)) = (listen(), listen());
     let grants = format!("sockets = [\"localhost:{port}\"]\nhosts = [\"127.0.0.1:{other_port}\"]");
@@ -208,6 +209,7 @@ fn connections_are_limited_until_some_are_closed() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn waiting_for_a_silent_server_ends_at_the_deadline() {
     for variant in VARIANTS {
         let (listener, port) = listen();
@@ -228,6 +230,7 @@ fn waiting_for_a_silent_server_ends_at_the_deadline() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn exchanges_have_spans_and_their_waits_are_outgoing_time() {
     const DELAY: Duration = Duration::from_millis(50);
     let (listener, port) = listen();

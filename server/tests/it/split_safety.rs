@@ -32,6 +32,7 @@ fn read(file: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn all_mistakes_of_the_unsafe_split_are_found() {
     let home = Home::with(&["examples/booth", "examples/office"])
         .rules(&read("cleave.toml"))

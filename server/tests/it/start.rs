@@ -92,6 +92,7 @@ fn reports_a_port_in_use_with_a_fix() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn locks_the_data_directory_and_checks_its_version() {
     let mut home = Home::with(&["examples/hello"]).start();
     let ran = start_expecting_failure(home.data().parent().unwrap(), &[]);
@@ -198,6 +199,7 @@ fn reports_unknown_handlers_at_start() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn configured_handlers_may_be_removed_at_runtime() {
     let rules = "[handler.hello]\ntimeout = \"2s\"\n\n[ingress]\nroot = \"hello\"\n";
     let mut home = Home::with(&["examples/hello"]).rules(rules).start();
@@ -213,6 +215,7 @@ fn configured_handlers_may_be_removed_at_runtime() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn a_deleted_handler_that_resembles_another_does_not_prevent_the_start() {
     let mut home = Home::with(&["examples/hello"]).start();
     home.install_component("hallo", "examples/hello");
@@ -232,6 +235,7 @@ fn a_deleted_handler_that_resembles_another_does_not_prevent_the_start() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn ctrl_c_finishes_what_was_accepted_and_leaves_no_child() {
     let mut home = Home::with(&["guests/hostile-spin", "examples/hello"])
         .placement("apart")

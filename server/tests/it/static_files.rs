@@ -90,6 +90,7 @@ fn assert_hidden_files_are_not_found(home: &Home) {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn serves_files_and_nothing_outside_of_their_folder() {
     let directory = tempfile::tempdir().unwrap();
     fill(directory.path());

@@ -136,6 +136,7 @@ fn wait_for_connections(home: &Home, handler: &str, count: usize) {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn handler_decides_about_requests_of_allowed_origins() {
     let home = start("[ingress]\nroutes = { \"/live\" = \"one\" }\norigins = [\"https://app.example\"]\n");
     let headers = [("x-token", "7"), ("sec-websocket-protocol", "v1, v2")];
@@ -173,6 +174,7 @@ fn handler_decides_about_requests_of_allowed_origins() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn pages_that_only_the_wildcard_allows_connect_without_cookies() {
     let home = start("[ingress]\norigins = ['*', 'tauri://localhost']\n");
     for (origin, seen) in [("tauri://localhost", " a=b"), ("https://other.example", " -")] {
@@ -188,6 +190,7 @@ fn pages_that_only_the_wildcard_allows_connect_without_cookies() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn reply_arrives_although_the_client_closes_at_once() {
     let home = start("");
     for _ in 0..10 {
@@ -199,6 +202,7 @@ fn reply_arrives_although_the_client_closes_at_once() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn handler_without_the_export_gets_an_ordinary_request() {
     let home = Home::with(&["guests/http-echo"]).start();
     let request = Req::get("/~http-echo/").header("connection", "upgrade");
@@ -207,6 +211,7 @@ fn handler_without_the_export_gets_an_ordinary_request() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn handler_reaches_only_its_own_connections_from_any_call() {
     let home = start("[websocket]\nmax_groups = 2\n");
     for mode in ["together", "apart"] {
@@ -256,6 +261,7 @@ fn handler_reaches_only_its_own_connections_from_any_call() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn each_end_has_its_code_for_client_and_handler() {
     let mut home = start("[websocket]\nmax_message = \"64KiB\"\n");
     let mut watcher = watch_closes(&home);
@@ -297,6 +303,7 @@ fn each_end_has_its_code_for_client_and_handler() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn slow_client_is_closed_and_delays_nobody() {
     let home = start("[websocket]\nmax_unsent = \"64KiB\"\nmax_connections = 3\nping = \"1h\"\n");
     let mut watcher = watch_closes(&home);
@@ -315,6 +322,7 @@ fn slow_client_is_closed_and_delays_nobody() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn client_that_answers_no_ping_is_dropped() {
     let home = start("[websocket]\nping = \"1s\"\n");
     let mut silent = Client::open(&home, "/~one/");
@@ -323,6 +331,7 @@ fn client_that_answers_no_ping_is_dropped() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn messages_wait_for_an_overloaded_or_stopped_handler() {
     let home = start("[ingress]\ntimeout = \"2min\"\n");
     let run = |arguments: &[&str]| cleave(&[arguments, &["--server", &home.url()]].concat()).ok();

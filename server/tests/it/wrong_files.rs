@@ -137,6 +137,7 @@ fn samples(home: &Home, folder: &Path) -> Vec<Sample> {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn a_file_in_the_wrong_place_is_named_with_its_command() {
     let home = Home::with(&["examples/hello"]).start();
     let folder = tempfile::tempdir().unwrap();

@@ -104,7 +104,9 @@ impl Binary {
                 .map_or_else(|| Some(Vec::new()), |result| parse_needs(result));
             let mut needs = needs
                 .with_context(|| format!("`{name}` is ignored without `needs …`, `slow` or `soak: …`"))?;
-            needs.extend((self.name == INTEGRATION).then(|| COMPONENTS.to_owned()));
+            if self.name == INTEGRATION && !needs.is_empty() && needs != [COMPONENTS] {
+                needs.push(COMPONENTS.to_owned());
+            }
             Ok(Test { name, needs })
         });
         tests.collect()

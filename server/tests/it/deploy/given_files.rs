@@ -48,6 +48,7 @@ fn count_entries(directory: &tempfile::TempDir) -> usize {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn files_are_served_and_followed_and_never_changed() {
     let workspace = Workspace::new();
     let file = workspace.write("my_app.wasm", &answering(1));
@@ -95,6 +96,7 @@ fn files_are_served_and_followed_and_never_changed() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn configuration_applies_and_a_data_directory_keeps_its_handlers() {
     let workspace = Workspace::new();
     workspace.write("one.wasm", &read_component("guests/http-echo"));

@@ -29,6 +29,7 @@ pub(super) fn shell(line: &str) -> CommandOutput {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn printed_commands_and_urls_reach_the_handlers() {
     let rules = "[ingress]\nroutes = { \"/api\" = \"routed\" }\n";
     let home = Home::with(&[]).rules(rules).start();
@@ -70,6 +71,7 @@ fn printed_commands_and_urls_reach_the_handlers() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn suggested_lines_are_a_configuration_that_needs_no_further_ones() {
     let mut home = Home::with(&[]).start();
     let components = [
@@ -131,6 +133,7 @@ pub(super) fn failing_start() -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn check_says_how_to_reach_a_file_and_what_fails() {
     let folder = tempfile::tempdir().unwrap();
     let write = |file: &str, content: &[u8]| fs::write(folder.path().join(file), content).unwrap();

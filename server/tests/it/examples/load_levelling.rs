@@ -52,6 +52,7 @@ fn messages(side: &Value) -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn queued_requests_are_answered_before_their_work_is_done() {
     let home = Home::with(&[]).rules(&read("load-levelling/cleave.toml")).start();
     let directory = tempfile::tempdir().expect("a directory for the page");

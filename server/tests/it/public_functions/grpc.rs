@@ -93,6 +93,7 @@ pub(super) fn body(message: &[u8]) -> Bytes {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn every_type_returns_unchanged_and_errors_are_statuses() {
     let home = start("");
     home.place_apart();
@@ -128,6 +129,7 @@ fn every_type_returns_unchanged_and_errors_are_statuses() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn malformed_requests_get_the_status_of_the_protocol() {
     let home = start("");
     let client = Client::new(&home);
@@ -170,6 +172,7 @@ fn malformed_requests_get_the_status_of_the_protocol() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn calls_have_the_trace_and_the_timeout_of_the_client() {
     let home = start("");
     let client = Client::new(&home);
@@ -224,6 +227,7 @@ fn calls_have_the_trace_and_the_timeout_of_the_client() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn health_follows_the_handler() {
     let home = start("");
     let client = Client::new(&home);
@@ -244,6 +248,7 @@ fn health_follows_the_handler() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn own_proto_file_is_bound_by_name() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("rates.proto");
@@ -283,6 +288,7 @@ fn own_proto_file_is_bound_by_name() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn only_a_callee_that_had_its_usual_time_opens_a_breaker() {
     let rules = "[public.'test:graph/work']
         [edge.'ingress -> test:graph/work']
@@ -318,6 +324,7 @@ fn only_a_callee_that_had_its_usual_time_opens_a_breaker() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn impatient_client_does_not_use_up_the_probe_of_a_breaker() {
     let rules = "[public.'test:graph/work']
         [edge.'ingress -> test:graph/work']
@@ -346,6 +353,7 @@ fn impatient_client_does_not_use_up_the_probe_of_a_breaker() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn cancelled_calls_leave_the_connection_open() {
     let home = start("");
     Runtime::new().unwrap().block_on(async {

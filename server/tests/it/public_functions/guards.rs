@@ -45,6 +45,7 @@ fn statuses(home: &Home, headers: &[(&'static str, &str)]) -> (u16, Code, u16) {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn guard_decides_alike_for_every_protocol_together_and_apart() {
     let keys = "unguarded = ['log-in']\nfill = { user = 'identity', tenant = 'header:X-Tenant' }";
     let home = builder(GUARD, keys).start();
@@ -125,6 +126,7 @@ fn guard_decides_alike_for_every_protocol_together_and_apart() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn wrong_configuration_lets_nobody_in() {
     for (guard, keys, websocket, reason) in [
         ("test:absent/guard.check", "", 503, "no handler exports the guard"),
@@ -159,6 +161,7 @@ fn wrong_configuration_lets_nobody_in() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn wrong_name_in_the_guards_of_websockets_leaves_no_handler_open() {
     // The guard of a stopped handler is not a mistake.
     for (guarded, refusal) in [("absent", Some(503)), ("trap", Some(503)), ("two", None)] {
@@ -174,6 +177,7 @@ fn wrong_name_in_the_guards_of_websockets_leaves_no_handler_open() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn no_other_handler_takes_the_place_of_a_configured_guard() {
     let rules = "[interface.'test:websocket-async/guard']\nhandler = 'two'";
     let home = builder(GUARD, rules)
@@ -189,6 +193,7 @@ fn no_other_handler_takes_the_place_of_a_configured_guard() {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn only_the_trace_has_the_text_of_an_exception() {
     let home = Home::with(&["guests/hostile-trap"])
         .rules("[public.'hostile:guests/trap']")

@@ -73,6 +73,7 @@ fn with_own_values(request: Req) -> Req {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn only_components_for_spin_get_its_headers_together_and_apart() {
     let home = start();
     let origin = format!("http://{}", home.ingress.address());

@@ -1,6 +1,8 @@
-//! Components built by `cargo xtask build --guests`: the shop, the examples and the hostile guests.
+//! Components for tests: the embedded ones, those of `cargo xtask build --guests`, and small ones that are made here.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
 
 use wasm_encoder::{
     CodeSection, ExportKind, ExportSection, Function, FunctionSection, Module, TypeSection, ValType,
@@ -20,8 +22,47 @@ pub(crate) const SHOP: [&str; 10] = [
     "shipping",
 ];
 
+/// A folder with the components of the shop and of the labs, which need no compiler for WebAssembly.
+static EMBEDDED: LazyLock<PathBuf> = LazyLock::new(|| {
+    let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join("embedded");
+    for (folder, files) in [
+        (root.clone(), cleave_embedded::components()),
+        (root.join("labs"), cleave_embedded::labs()),
+    ] {
+        std::fs::create_dir_all(&folder).expect("a folder for components");
+        for file in files {
+            cleave_common::atomic_file::write(&folder.join(file.path), &file.bytes())
+                .expect("the folder takes a file");
+        }
+    }
+    root
+});
+
+/// Fails in a test that plain `cargo test` runs. Otherwise a missing need would show only in a fresh clone.
+fn assert_test_declares_a_need(component: &str) {
+    static IGNORED: LazyLock<String> = LazyLock::new(|| {
+        let mut tests = Command::new(std::env::current_exe().expect("this program"));
+        super::finish(tests.args(["--list", "--ignored"])).ok().stdout
+    });
+
+    // The thread of a test has its path as name.
+    if let Some(test) = std::thread::current().name().filter(|name| name.contains("::")) {
+        assert!(
+            IGNORED
+                .lines()
+                .any(|line| line.strip_suffix(": test") == Some(test)),
+            "`{test}` uses `{component}`: declare `#[ignore = \"needs components\"]`"
+        );
+    }
+}
+
 /// Returns the path of a component: `catalog`, `examples/hello`, `guests/hostile-trap`.
 pub(crate) fn component(name: &str) -> PathBuf {
+    if SHOP.contains(&name) || name.starts_with("labs/") {
+        return EMBEDDED.join(format!("{name}.wasm"));
+    }
+
+    assert_test_declares_a_need(name);
     let directory = match std::env::var_os("CLEAVE_COMPONENTS") {
         Some(directory) => PathBuf::from(directory),
         None => Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/components"),

@@ -1,8 +1,12 @@
-//! Limits the number of home nodes that run at the same time. Each may have ten children, and all share two cores.
+//! Limits the home nodes that run at the same time to one for each core. Each may have ten children.
+
+use std::num::NonZeroUsize;
+use std::thread::available_parallelism;
 
 use parking_lot::{Condvar, Mutex};
 
-const HOMES_MAX: usize = 2;
+/// One test needs two slots.
+const SLOTS_MIN: usize = 2;
 
 static TAKEN: Mutex<usize> = Mutex::new(0);
 static FREED: Condvar = Condvar::new();
@@ -14,8 +18,11 @@ pub(crate) struct Slot(());
 impl Slot {
     /// Waits for a free slot. Only one test may take two slots, because two such tests could wait for each other.
     pub(crate) fn take() -> Self {
+        let slots = available_parallelism()
+            .map_or(1, NonZeroUsize::get)
+            .max(SLOTS_MIN);
         let mut taken = TAKEN.lock();
-        while *taken == HOMES_MAX {
+        while *taken == slots {
             FREED.wait(&mut taken);
         }
         *taken += 1;

@@ -86,6 +86,7 @@ fn change_under_load(home: &Home, idle: &mut [Client], rounds: usize) {
 }
 
 #[test]
+#[ignore = "needs components"]
 fn connections_survive_placement_changes_and_new_versions() {
     let home = start();
     change_under_load(&home, &mut open_idle(&home, 20), 1);
