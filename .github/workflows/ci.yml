@@ -1,4 +1,4 @@
-# Runs the checks, and the tests that are not slow. GitHub sets CI=true, with which a test that cannot run is a failure.
+# Runs the lints and the tests. GitHub sets CI=true, with which a test that cannot run is a failure.
 name: CI
 
 on:
@@ -15,6 +15,22 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  lint:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 22
+      - run: rustup toolchain install && rustup target add wasm32-unknown-unknown
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - run: cargo xtask lint
+
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
@@ -28,7 +44,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      # For ESLint and the accessibility check.
+      # For the tracer, the packages and the accessibility check.
       - uses: actions/setup-node@v6
         with:
           node-version: 22
@@ -38,4 +54,26 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update
           rustup toolchain install
-      - run: .ci/run
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - run: .ci/run --no-lint
+
+  # The integration tests look into /proc, so this job runs the tests of the portable calls, and the demo under load.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - run: cargo test --package cleave-os --package cleave-common -- --include-ignored
+      - name: Run the shop together and apart
+        run: |
+          # Exit code 4 says only that the load generator was too slow for a measurement.
+          cargo run -- load --demo --compare together,apart --rate 10 --duration 2s --json report.json || [ $? = 4 ]
+          jq --exit-status '.placements | length == 2 and all(.requests > 0 and .errors == 0)' report.json
