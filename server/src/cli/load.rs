@@ -1,6 +1,6 @@
 //! `cleave load`: sends a scenario's requests and reports their latency, or compares placements.
 //!
-//! This module has the arguments and the output; the `load` crate does the work. Progress goes to standard error
+//! This module has the arguments and the output; `cleave-load` does the work. Progress goes to standard error
 //! if that is a terminal. The report goes to standard output, as text or, with `--json`, as JSON alone. Each run is
 //! stored; the subcommands show and repeat stored runs.
 

@@ -1,7 +1,7 @@
 //! `cleave predict`: estimates the latency after a split or a merge, for handlers and for the traces of other systems.
 //!
 //! This module has the arguments, chooses the source of the requests, and prints the prediction of a placement.
-//! `boundaries` has the other reports. The `load` crate replays the requests.
+//! `boundaries` has the other reports. `cleave-load-predict` replays the requests.
 
 mod boundaries;
 

@@ -3,7 +3,7 @@
 //! Invariants: once the program has started, its exit code is that of the command. Only the program and the answer write
 //! to standard output.
 //!
-//! Not here: the tracers (`server/tracers`) and the prediction (`load-predict`).
+//! Not here: the tracers (`server/tracers`) and the prediction (`cleave-load-predict`).
 
 mod call_costs;
 mod folder;

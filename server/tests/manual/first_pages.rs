@@ -13,12 +13,10 @@ use crate::page::{Step, steps};
 use crate::reader::{Reader, unused_address};
 
 const FIRST_HANDLER: &str = "../docs/first-handler.md";
-/// The only commands that do not run. They compile Cleave itself, or run these tests.
-const NOT_RUN: [&str; 3] = [
-    "cargo install --locked --path server",
-    "cargo xtask up",
-    "cargo xtask test",
-];
+/// The only command that does not run, because it runs these tests.
+const NOT_RUN: &str = "cargo xtask test";
+/// The binary under test takes the place of this command, which would compile another one.
+const CARGO_RUN: &str = "cargo run --release --";
 /// Stands for the reader's own application.
 const DJANGO_PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/manual/django_project");
 /// The exit code of a complete load test whose generator got too little CPU time.
@@ -91,8 +89,8 @@ fn commands(block: &str) -> Vec<String> {
     block
         .lines()
         .map(|line| line.split_once("  #").map_or(line, |(command, _)| command).trim())
-        .filter(|command| !command.is_empty() && !NOT_RUN.contains(command))
-        .map(str::to_owned)
+        .filter(|command| !command.is_empty() && *command != NOT_RUN)
+        .map(|command| command.replace(CARGO_RUN, "cleave"))
         .collect()
 }
 

@@ -1,7 +1,7 @@
-//! What home stores for handlers: messages, and keys with their values.
+//! Delivers messages to handlers, and keeps their state, so that both can change in one commit.
 //!
-//! Handlers reach both by ordinary calls. The package `messaging` has the contract of queue engines, and the
-//! engines that several machines share.
+//! Handlers reach both by ordinary calls. `cleave-queue-engines` has the contract of queue engines, and the engines that
+//! several machines share.
 //!
 //! Invariants:
 //! - [`queue`]: a confirmed message is as durable as the engine promises. A node does not use an engine that promises

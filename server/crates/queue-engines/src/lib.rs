@@ -2,7 +2,7 @@
 //!
 //! [`Engine`] is the contract. `docs/handlers/queues.md` describes it for users, and [`conformance`] tests it. An engine that
 //! lacks a feature emulates it or rejects the setting, but never weakens it silently. The engine for one machine uses
-//! SQLite and is a module of the server, because it shares a database with the state of the handlers.
+//! SQLite and is in `cleave-broker`, because it shares a database with the state of the handlers.
 //!
 //! Public functions that connect to a server, or that are rarely called, return boxed futures. The body of an `async fn`
 //! would be compiled again in each crate that awaits it, together with the client of the server.

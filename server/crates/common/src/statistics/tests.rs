@@ -1,4 +1,4 @@
-//! Verdicts on given rounds. The package `load` simulates whole comparisons.
+//! Verdicts on given rounds. The package `cleave-load` simulates whole comparisons.
 
 use super::*;
 use crate::splitmix64::{INCREMENT, mix, to_unit_f64};
