@@ -89,8 +89,13 @@ fn run_is_stored_shown_repeated_and_deleted() {
 
     let repeated = bench.load(&["repeat", "main", "--json", "-"]).json();
     assert_eq!(repeated["plan"], report["plan"]);
-    let requests = |report: &Value| report["placements"]["together"]["requests"].clone();
-    assert_eq!(requests(&repeated), requests(&report));
+    // The schedule is the same. How much of it is sent depends on the machine: a failed step ends its operation.
+    let offered = |report: &Value| {
+        report["placements"]["together"]["offered_per_s"]
+            .as_f64()
+            .expect("a rate")
+    };
+    assert_eq!(offered(&repeated), offered(&report));
 
     // Nothing is deleted if one of the runs does not exist.
     bench.load(&["rm", "1", "7"]).failed(1);
