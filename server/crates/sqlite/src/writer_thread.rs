@@ -11,15 +11,25 @@ use std::thread;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// Runs the task that `write` creates on a thread of its own. `file` is the database.
+/// Runs the task that `write` creates on a thread of its own. `file` is the database. Like any task, it ends at
+/// its next `await` if this future is dropped.
 pub async fn run_on_own_thread<F: Future<Output = ()>>(
     file: PathBuf,
     write: impl FnOnce() -> F + Send + 'static,
 ) {
     let runtime = Handle::current();
-    let (end, ended) = oneshot::channel::<thread::Result<()>>();
+    let (mut end, ended) = oneshot::channel::<thread::Result<()>>();
     let thread = thread::Builder::new().name("db-writer".into()).spawn(move || {
-        let ended = catch_unwind(AssertUnwindSafe(|| runtime.block_on(write())));
+        let task = async {
+            tokio::select! {
+                biased;
+                // A runtime drops its tasks before it ends. After that, its timers would panic.
+                () = end.closed() => {}
+                () = write() => {}
+            }
+        };
+        let ended = catch_unwind(AssertUnwindSafe(|| runtime.block_on(task)));
+
         // Fails only after the end of the runtime.
         let _ = end.send(ended);
     });
@@ -29,5 +39,30 @@ pub async fn run_on_own_thread<F: Future<Output = ()>>(
     }
     if let Ok(Err(panic)) = ended.await {
         resume_unwind(panic);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::task::Poll;
+
+    use super::*;
+
+    #[test]
+    fn writer_does_not_run_after_its_runtime() {
+        let runtime = tokio::runtime::Builder::new_multi_thread().build().unwrap();
+        let (polled, polls) = mpsc::channel();
+        runtime.spawn(run_on_own_thread(PathBuf::new(), || {
+            std::future::poll_fn(move |context| {
+                polled.send(context.waker().clone()).unwrap();
+                Poll::Pending
+            })
+        }));
+        let waker = polls.recv().unwrap();
+
+        drop(runtime);
+        waker.wake();
+        assert!(polls.recv().is_err());
     }
 }
