@@ -31,6 +31,11 @@ pub async fn warn_of_busy_machine(options: &Options, sink: &Sink) {
         return;
     }
 
+    if cleave_os::system().machine_time().is_none() {
+        let notice = "The load of this machine is not known, so no warning tells whether other processes disturb the run.";
+        return sink(&Event::Notice(notice.to_owned()));
+    }
+
     let mut meter = StatsReader::new(Api::new(&options.server));
     let before = meter.read().await;
     tokio::time::sleep(WATCH_TIME).await;

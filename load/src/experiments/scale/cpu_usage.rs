@@ -83,7 +83,7 @@ impl NodeProcesses {
         for (name, pid) in &self.0 {
             let Some(seconds) = cleave_os::process_cpu_seconds(*pid) else {
                 bail!(
-                    "the CPU time of process {pid} of `{name}` is not known; --scale needs Linux, and running processes \
+                    "the CPU time of process {pid} of `{name}` is not known; --scale needs Linux with /proc, and running processes \
                      on the machine of `cleave load`"
                 );
             };
