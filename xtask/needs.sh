@@ -22,6 +22,15 @@ case $1 in
 redis) has redis-server valkey-server || lacks "no redis-server found" redis-server ;;
 postgres) has postgres /usr/lib/postgresql/*/bin/postgres || lacks "no postgres found" postgresql ;;
 pgbouncer | openssl | curl) has "$1" || lacks "no $1 found" "$1" ;;
+mariadb) has mariadbd || lacks "no mariadbd found" mariadb-server-core ;;
+# The drivers mysqlclient and sqlite3 are compiled.
+tracer-tools)
+    has micromamba || lacks "no micromamba found"
+    python3 -c 'import ensurepip, sys, sysconfig; assert sys.version_info >= (3, 11); open(sysconfig.get_config_h_filename())' ||
+        lacks "no Python 3.11 or later with venv and headers" "python3-venv python3-dev"
+    has g++ && has make && pkg-config --exists libmariadb sqlite3 ||
+        lacks "no C++ compiler, or no headers of MariaDB and SQLite" "g++ make pkg-config libmariadb-dev libsqlite3-dev"
+    ;;
 ps) has ps || lacks "no ps found" procps ;;
 nats) has nats-server || lacks "no nats-server found" nats-server ;;
 zookeeper) [ -f /usr/share/java/zookeeper.jar ] && has java || lacks "no ZooKeeper from Debian found" zookeeper ;;

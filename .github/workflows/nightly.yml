@@ -31,6 +31,8 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 22
+      - if: matrix.command == 'test --slow'
+        uses: mamba-org/setup-micromamba@v2
       - if: matrix.command == 'languages'
         uses: actions/setup-go@v6
         with:

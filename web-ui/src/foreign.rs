@@ -89,7 +89,7 @@ pub fn unknowns(prediction: &Prediction) -> Vec<String> {
         .gaps
         .iter()
         .map(|gap| format!("{} {}", gap.text, gap.remedy));
-    let notes = prediction.notes.iter().cloned();
+    let notes = prediction.warnings.iter().chain(&prediction.notes).cloned();
     [usable].into_iter().chain(gaps).chain(notes).collect()
 }
 

@@ -14,10 +14,10 @@ use crate::progress::print_detail;
 use crate::project::Project;
 use crate::server;
 use crate::up::free_bytes;
-use crate::{command, needs};
+use crate::{command, needs, tracer_packages};
 
 /// Names of the benchmarks.
-const NAMES: [&str; 16] = [
+const NAMES: [&str; 17] = [
     CALIBRATION,
     CALLS,
     "cluster",
@@ -28,6 +28,7 @@ const NAMES: [&str; 16] = [
     "predict",
     "public",
     QUEUE,
+    "record",
     RESILIENCE,
     "shop",
     SQL,
@@ -89,6 +90,8 @@ Names:
              and processing messages, and the latency of a single one; throughput with 10,000
              order keys and with ten million waiting messages, which need 5 GB in the directory for
              temporary files (about three minutes)
+  record     CPU time per request of a shop in Flask and one in Express under `cleave record`,
+             compared with the same without it; growth of their memory (about three minutes)
   resilience The shop with and without policies: answers at three times its capacity, a slow and a
              failing replica, calls to a dead handler, recovery, a canary, and the time that they
              add to a call (about five minutes; needs `cargo xtask build` first)
@@ -146,7 +149,10 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     if matches!(name, HTTP | SQL) && !project.components_dir().join("guests/http-echo.wasm").exists() {
         bail!("the handler of this benchmark is not built: run `cargo xtask build --guests` first");
     }
-    if matches!(name, CALIBRATION | HTTP | "predict" | QUEUE | "shop" | SQL | "ui") {
+    if matches!(
+        name,
+        CALIBRATION | HTTP | "predict" | QUEUE | "record" | "shop" | SQL | "ui"
+    ) {
         // With the benchmarks, so that both builds give dependencies the same features.
         server::build(project, &["--bin", "shop-native", "--bench", "benchmarks"])?;
     }
@@ -154,6 +160,10 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         needs::find(project, needs::BROWSER)?;
     }
     let mut cargo = project.cargo();
+    if name == "record" {
+        needs::find(project, tracer_packages::TOOLS)?;
+        cargo.env("CLEAVE_TRACER_PACKAGES", tracer_packages::install(project)?);
+    }
     cargo
         .args(["bench", "--profile", "release", "--workspace"])
         .args(["--bench", "benchmarks", "--", name])

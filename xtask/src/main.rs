@@ -37,6 +37,7 @@ mod server;
 mod soak;
 mod standalone;
 mod test;
+mod tracer_packages;
 mod train;
 mod up;
 mod wasm_std;

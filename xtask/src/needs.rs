@@ -12,21 +12,23 @@ use anyhow::{Context, Result, bail};
 use crate::embedded::{self, Part};
 use crate::progress::Progress;
 use crate::project::Project;
-use crate::{build, command, debian, dist, standalone};
+use crate::{build, command, debian, dist, standalone, tracer_packages};
 
 /// The handlers, examples and guests. A test in `server/tests/it` with another need has this one without declaring it.
 pub const COMPONENTS: &str = "components";
 pub const BROWSER: &str = "browser";
+const TRACER_PACKAGES: &str = "tracer-packages";
 /// A machine on which nothing else of the test run is at work. The schedule provides it.
 pub const QUIET: &str = "quiet";
 /// The need of tests that run only with `--slow`, with a filter, or in the share of a commit.
 pub const SLOW: &str = "slow";
 
 /// The programs and rights that a full run needs. They are checked before anything is built.
-const SYSTEM_NEEDS: [&str; 19] = [
+const SYSTEM_NEEDS: [&str; 21] = [
     "redis",
     "postgres",
     "pgbouncer",
+    "mariadb",
     "nats",
     "zookeeper",
     BROWSER,
@@ -43,10 +45,11 @@ const SYSTEM_NEEDS: [&str; 19] = [
     "python3",
     "node",
     "npm",
+    tracer_packages::TOOLS,
 ];
 
 /// Needs that are built, and do not depend on the server. So they can be provided while it is compiled.
-pub const EARLY: [&str; 2] = [COMPONENTS, BROWSER];
+pub const EARLY: [&str; 3] = [COMPONENTS, BROWSER, TRACER_PACKAGES];
 
 /// The needs that were asked for so far.
 #[derive(Default)]
@@ -135,6 +138,16 @@ impl Needs {
                 }
                 let pack = || dist::pack(project, &project.binary_path());
                 ("CLEAVE_PACKAGES", steps.run("Create the packages", pack)?)
+            }
+            TRACER_PACKAGES => {
+                if let Err(reason) = find(project, tracer_packages::TOOLS) {
+                    return Ok(Err(reason));
+                }
+                let install = || tracer_packages::install(project);
+                (
+                    "CLEAVE_TRACER_PACKAGES",
+                    steps.run("Install packages for the tracers", install)?,
+                )
             }
             "image" => match steps.run("Create the container image", || dist::image::for_test(project))? {
                 Ok(image) => ("CLEAVE_IMAGE", image),

@@ -22,6 +22,7 @@ mod recording;
 mod selection;
 mod simplify;
 mod span_set;
+mod summary;
 #[cfg(test)]
 mod tests;
 
@@ -39,6 +40,7 @@ use self::modules::Modules;
 pub(crate) use self::notes::lacks;
 use self::recording::Recording;
 pub use self::span_set::SpanSet;
+pub use self::summary::SUMMARY_FILE;
 use crate::report::SCHEMA;
 
 /// Maximum number of names in a request.
@@ -100,6 +102,7 @@ impl SpanSet {
                 .findings
                 .obstacles(&recording.names, |part| change.side(part)),
         );
+        prediction.warnings = recording.findings.unknown_connections(&recording.names);
         prediction.modules = modules.reported;
         prediction.attributes = modules.attributes;
         prediction.traces = recording.traces;

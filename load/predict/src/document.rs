@@ -28,6 +28,8 @@ pub fn describe(prediction: &Prediction) -> Document {
     warnings.extend(
         (skipped.len() > ROWS_MAX).then(|| format!("skipped {} more files", skipped.len() - ROWS_MAX)),
     );
+    warnings.extend(prediction.warnings.iter().cloned());
+
     let placement = prediction.placement.as_ref().map(|placement| {
         let toml = placement.to_toml();
         let lines = ["[placement]"].into_iter().chain(toml.lines());
@@ -155,6 +157,15 @@ fn summary(prediction: &Prediction) -> Vec<String> {
 }
 
 fn source(prediction: &Prediction) -> String {
+    if let Some(recording) = &prediction.recording {
+        return format!(
+            "{} seen, {} kept, {} timed",
+            plural(recording.seen, "request", "requests"),
+            count(recording.kept),
+            count(prediction.total.count)
+        );
+    }
+
     let by = prediction
         .request
         .by

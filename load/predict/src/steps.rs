@@ -12,7 +12,7 @@ use cleave_traces::service_calls::{COARSE_NS, SpanFacts, TraceCalls};
 /// Time by which a span may end after the one that waits for it, besides a hundredth of that one's duration.
 const LATE_NS: u64 = 20_000;
 /// Maximum number of spans above a span that are asked whether they wait for it.
-const ANCESTORS_MAX: usize = 8;
+const ANCESTORS_MAX: usize = 32;
 /// Maximum time that a replay represents, about three days. It keeps sums from overflowing.
 const TIME_NS_MAX: u64 = 1 << 48;
 
@@ -104,6 +104,13 @@ impl<'t> Steps<'t> {
             spans,
             children,
             streams,
+        }
+    }
+
+    /// Leaves out the spans of which it is known that nobody waits for them.
+    pub(crate) fn leave_out(&mut self, is_unawaited: impl Fn(usize) -> bool) {
+        for children in &mut self.children {
+            children.retain(|child| !is_unawaited(child.index));
         }
     }
 

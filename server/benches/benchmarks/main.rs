@@ -15,6 +15,7 @@ mod predict;
 mod process;
 mod public;
 mod queue;
+mod record;
 mod resilience;
 mod shop;
 mod sql;
@@ -70,6 +71,7 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
         "queue" => queue::rows(&executor, words.get(1..).unwrap_or_default()),
+        "record" => record::rows(),
         "resilience" => resilience::rows(&executor, words.get(1).map_or("", String::as_str)),
         "shop" => shop::rows(),
         shop::services::SERVICE => {
@@ -82,7 +84,7 @@ fn main() -> ExitCode {
         "wire" => wire::rows(&executor),
         other => {
             println!(
-                "benchmarks: unknown benchmark `{other}`; use one of calibration, calls, cluster, http, isolation, ladder, moves, predict, public, queue, resilience, shop, sql, traces, ui, wire"
+                "benchmarks: unknown benchmark `{other}`; use one of calibration, calls, cluster, http, isolation, ladder, moves, predict, public, queue, record, resilience, shop, sql, traces, ui, wire"
             );
             return ExitCode::from(2);
         }

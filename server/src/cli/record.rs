@@ -7,7 +7,9 @@
 
 mod call_costs;
 mod folder;
+mod log;
 mod modules;
+mod probes;
 mod program;
 mod tracers;
 
@@ -27,12 +29,13 @@ use cleave_node::dev::{self, DevNode};
 use cleave_node::quoted;
 use cleave_os::system;
 use cleave_protocol::api::predictions::PricedEdgeKind;
-use cleave_protocol::format::shell_word;
+use cleave_protocol::format::{plural, shell_word};
 
 use self::folder::Folder;
+use self::log::Log;
 use self::modules::Project;
+use self::probes::ProbeService;
 use self::program::Program;
-use self::tracers::Log;
 use super::error::{Error, failed};
 use super::output::{eprint_line, print, print_json};
 use super::predict::{self, PredictArgs};
@@ -44,8 +47,8 @@ const REPORTED_MAX: usize = 100;
 /// Arguments of `cleave record`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The program needs no change and no package. Send it requests and stop it with Ctrl-C, or record its tests. Cleave then
-prints what each module would cost as a service of its own.
+The program needs no change and no package. Send it requests or jobs and stop it with Ctrl-C, or record its tests.
+Cleave then prints what each module would cost as a service of its own.
 
 The recording has names, times, sizes and statements, but no values. It keeps the newest 256 MiB.
 
@@ -116,7 +119,9 @@ async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
     let project = Project::find(&args.modules)?;
     let mut folder = Folder::open(&args.output)?;
     let mut log = Log::create(&folder.path)?;
-    let variables = tracers::install(temporary, &project, &folder.path)?;
+    let probes = ProbeService::start(&temporary.join("probes"))?;
+    let variables = tracers::install(temporary, &project, &folder.path, &probes)?;
+
     let program = Program::start(&args.command, variables, args.json)?;
     let code = program.wait(|| {
         log.read(&project);
@@ -144,7 +149,7 @@ async fn open_last(recording: &Path, temporary: &Path) -> Result<(), Error> {
     serve(recording, temporary.join("data")).await
 }
 
-/// Completes the recording with the costs of calls, and prints the ranking.
+/// Completes the recording, and prints the ranking.
 async fn answer(
     args: &RecordArgs,
     project: &Project,
@@ -160,22 +165,7 @@ async fn answer(
             project.root.display()
         ));
     }
-    if folder::files(&folder.path).is_empty() {
-        return Err(failed!(
-            "the program ended before any request or test called a module; send it requests before you stop it, or \
-             record its tests"
-        ));
-    }
-    let is_busy = is_machine_busy().await;
-    let mut costs = BTreeMap::new();
-    for &language in log.interpreters.keys() {
-        let measured = call_costs::measure(language, log, tracers, &project.root).await;
-        costs.insert(language, measured.unwrap_or_else(|reason| {
-            say(&format!("cannot measure a call in {language}: {reason}; state its cost with `cleave predict --call-cost`"));
-            String::new()
-        }));
-    }
-    folder.add_attributes(&costs)?;
+    complete(folder, log, tracers, &project.root).await?;
 
     let report = |path: &Path| PredictArgs::for_folder(path, args.details, args.json);
     let mut prediction = predict::from_files(&report(&folder.path)).await?;
@@ -209,9 +199,6 @@ async fn answer(
     prediction.notes.extend(note.clone());
     let mut document = describe(&prediction);
     document.summary.splice(..0, note);
-    document.warnings.extend(is_busy.then(|| {
-        "Other programs kept the machine busy, so the measured cost of a call is too high.".to_owned()
-    }));
     predict::show(&report(&args.output), &document, || print_json(&prediction))?;
     if args.json {
         return Ok(());
@@ -226,6 +213,44 @@ async fn answer(
     print(&format!(
         "\nNext:\n  {command} --split {cheapest}\n  {command} --details\n"
     ))
+}
+
+/// Adds the costs of calls and the summary. Fails if the recording has no request.
+async fn complete(folder: &Folder, log: &Log, tracers: &Path, root: &Path) -> Result<(), Error> {
+    let mut summary = log.summary(folder.requests(), folder.deleted);
+    if summary.seen == 0 {
+        return Err(failed!(
+            "the program ended before any request, job or test was seen; send it requests before you stop it, or \
+             record its tests. If you did, the tracer does not know its server, queue or test runner"
+        ));
+    }
+    if summary.kept == 0 {
+        return Err(failed!(
+            "{} came, but no call was seen: {} matched no route, and {} ran no function of a module; name the \
+             folders of their code with --modules",
+            plural(summary.seen, "request", "requests"),
+            summary.without_route,
+            summary.without_module
+        ));
+    }
+
+    if is_machine_busy().await {
+        let warning = "Other programs kept the machine busy, so the measured cost of a call is too high.";
+        summary.warnings.push(warning.to_owned());
+    }
+    let mut costs = BTreeMap::new();
+    for &language in log.interpreters.keys() {
+        let measured = call_costs::measure(language, log, tracers, root).await;
+        if let Err(reason) = &measured {
+            say(&format!(
+                "cannot measure a call in {language}: {reason}; state its cost with `cleave predict --call-cost`"
+            ));
+        }
+        costs.insert(language, measured.unwrap_or_default());
+    }
+
+    folder.add_attributes(&costs)?;
+    folder.add_summary(&summary)
 }
 
 /// Returns true if fewer than the two cores are free that a call needs for its client and its server.

@@ -1,9 +1,10 @@
 //! `cleave record` with small programs in Python and Node.js.
 
+mod tracers;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
@@ -94,7 +95,7 @@ fn check_shop(project: &TempDir, ran: &CommandOutput) {
         "--json",
     ];
     let prediction = cleave_in(project.path(), &arguments).ok().json();
-    assert_eq!(prediction["total"]["count"], 40, "{prediction}");
+    assert_eq!(prediction["recording"]["kept"], 40, "{prediction}");
     let mut edges = prediction["edges"].as_array().into_iter().flatten();
     let edge = edges.find(|edge| edge["caller"] == "orders" && edge["callee"] == "prices");
     assert_eq!(
@@ -303,7 +304,7 @@ fn failure_of_a_tracer_is_printed() {
 fn recording_without_an_answer_is_explained() {
     let project = project(&PYTHON);
     let ran = record(&project, &["--", "python3", "-c", "import shop.orders.place"]).ok();
-    assert_has(&ran.stderr, "ended before any request or test");
+    assert_has(&ran.stderr, "ended before any request, job or test");
     fs::write(
         project.path().join("shop/orders/place.py"),
         "def place(user):\n    pass\n",
@@ -313,25 +314,48 @@ fn recording_without_an_answer_is_explained() {
     assert_has(&ran.stderr, "no call from one module to another");
 }
 
-fn run_in_repository(program: &str, file: &str) {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    finish(
-        Command::new(program)
-            .arg(file)
-            .current_dir(root)
-            .env("PYTHONDONTWRITEBYTECODE", "1"),
-    )
-    .ok();
-}
-
-#[test]
-#[ignore = "needs python3"]
-fn tests_of_the_python_tracer_pass() {
-    run_in_repository("python3", "server/tracers/tests/test_python.py");
-}
-
 #[test]
 #[ignore = "needs node"]
-fn tests_of_the_node_tracer_pass() {
-    run_in_repository("node", "server/tracers/tests/node.test.cjs");
+fn what_the_tracer_missed_is_stored_and_on_the_first_screen() {
+    let main = "const orders = require('./orders');
+const server = require('node:http').createServer(({ url }, response) => {
+  if (url === '/orders') orders.place();
+  response.writeHead(url === '/missing' ? 404 : 200).end();
+});
+server.listen(0, '127.0.0.1', async () => {
+  for (const path of process.argv.slice(2)) await fetch(`http://127.0.0.1:${server.address().port}/${path}`);
+  process.exit();
+});";
+    let orders = "exports.place = () => {};\nfunction odd() { var twice; function twice() {} }";
+    let project = project(&[
+        ("package.json", "{}"),
+        ("main.js", main),
+        ("orders/index.js", orders),
+    ]);
+    let command = [
+        "--modules",
+        "orders",
+        "--",
+        "node",
+        "main.js",
+        "missing",
+        "logo",
+        "logo",
+    ];
+
+    assert_has(
+        &record(&project, &command).ok().stderr,
+        "3 requests came, but no call was seen: 1 matched no route, and 2 ran no function of a module",
+    );
+
+    let recorded = record(&project, &[&command[..], &["orders"; 10]].concat()).ok();
+    let predicted = cleave_in(project.path(), &["predict", "--traces", "cleave-recording"]).ok();
+    for screen in [recorded.stdout, predicted.stdout] {
+        let words = Vec::from_iter(screen.split_whitespace()).join(" ");
+        assert_has(&words, "13 requests seen, 10 kept, 9 timed");
+        assert_has(
+            &words,
+            "1 file could not be instrumented (orders/index.js: `odd` in line 2",
+        );
+    }
 }

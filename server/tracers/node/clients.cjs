@@ -2,8 +2,10 @@
 "use strict";
 const { subscribe } = require("node:diagnostics_channel");
 const { Agent } = require("node:http");
+const { attribute } = require("./output.cjs");
 const { guarded, intercept } = require("./project.cjs");
-const { CLIENT, bound, context, current, untilDone } = require("./spans.cjs");
+const { bound, untilDone } = require("./promises.cjs");
+const { Kind, context, current } = require("./spans.cjs");
 
 const COMMON = String.raw`--.*|/\*[^]*?\*/|(?<![\w$?])\d(?:e[+-]|[\w.])*`;
 const escaped = (/** @type {string} */ quote) => String.raw`${quote}(?:[^${quote}\\]|\\[^]|${quote}${quote})*${quote}?`;
@@ -13,42 +15,46 @@ const MYSQL = new RegExp(String.raw`(\x60.*?\x60)|${escaped("'")}|${escaped('"')
 // Where a value stands, SQLite takes a name in double quotes for a text.
 const SQLITE_VALUES = /(?:[=<>]|\bLIKE)\s*"[^"]*"(?!\.)|\b(?:VALUES|IN)\s*(?:\((?!\s*SELECT)(?:"[^"]*"|[^()"])*\)[\s,]*)+/gi;
 const MAX_TEXT = 2000;
-/** @type {Map<string, string>} */
-const scrubbed = new Map();
+const MAX_CACHED = 500;
+/** @type {Map<string, ReturnType<typeof describe>>} */
+const described = new Map();
 let transactions = 0;
 
+// A text that is cut off inside of a value might show it, so long ones are scrubbed whole.
 /** @param {string} system @param {string} sql */
-function scrub(system, sql) {
-  // A text that is cut off inside of a value might show it, so long ones are scrubbed whole, and not kept.
-  const text =
-    scrubbed.get(system + sql) ??
-    sql
-      .replace(system === "mysql" ? MYSQL : STANDARD, (match, name) => name ?? (/^[-/#]/.test(match) ? " " : "?"))
-      .replace(SQLITE_VALUES, (values) => (system === "sqlite" ? values.replace(/"[^"]*"/g, "?") : values))
-      .trim()
-      // The tables follow the long list of columns.
-      .replace(/^SELECT\s[^]*?\sFROM\s/i, (start) => (sql.length > MAX_TEXT ? "SELECT * FROM " : start))
-      .slice(0, MAX_TEXT);
-  if (scrubbed.size > 500) scrubbed.clear();
-  if (sql.length < 4 * MAX_TEXT) scrubbed.set(system + sql, text);
-  return text;
+function describe(system, sql) {
+  const text = sql
+    .replace(system === "mysql" ? MYSQL : STANDARD, (match, name) => name ?? (/^[-/#]/.test(match) ? " " : "?"))
+    .replace(SQLITE_VALUES, (values) => (system === "sqlite" ? values.replace(/"[^"]*"/g, "?") : values))
+    .trim()
+    // The tables follow the long list of columns.
+    .replace(/^SELECT\s[^]*?\sFROM\s/i, (start) => (sql.length > MAX_TEXT ? "SELECT * FROM " : start))
+    .slice(0, MAX_TEXT);
+
+  return {
+    system,
+    name: /\w+/.exec(text)?.[0].toUpperCase() ?? system,
+    attributes: attribute("db.system.name", system) + attribute("db.query.text", text),
+    beginsTransaction: /^(BEGIN|START TRANSACTION)/i.test(text),
+    endsTransaction: /^(COMMIT|END|ROLLBACK(?!.* TO ))/i.test(text),
+  };
 }
 
 /** @param {import("./spans.cjs").Span} parent @param {string} system @param {unknown} connection @param {string} sql */
 function beginStatement(parent, system, connection, sql) {
-  const text = scrub(system, sql);
+  let statement = described.get(sql);
+  if (statement?.system !== system) {
+    statement = describe(system, sql);
+    if (described.size > MAX_CACHED) described.clear();
+    if (sql.length < 4 * MAX_TEXT) described.set(sql, statement);
+  }
+
   const open = parent.operation.transactions;
-  if (/^(BEGIN|START TRANSACTION)/i.test(text)) open.set(connection, ++transactions);
-  const transaction = open.get(connection);
-  if (/^(COMMIT|END|ROLLBACK(?!.* TO ))/i.test(text)) open.delete(connection);
-  return parent.child(CLIENT, /\w+/.exec(text)?.[0].toUpperCase() ?? system, {
-    "db.system.name": system,
-    "db.query.text": text,
-    "record.transaction": transaction,
-    "code.function.name": parent.module && parent.name,
-    "code.file.path": parent.attributes["code.file.path"],
-    "code.line.number": parent.attributes["code.line.number"],
-  });
+  if (statement.beginsTransaction) open.set(connection, ++transactions);
+  const transaction = attribute("record.transaction", open.get(connection));
+  if (statement.endsTransaction) open.delete(connection);
+
+  return parent.client(statement.name, statement.attributes + transaction + (parent.definition?.location ?? ""));
 }
 
 // Hooks the methods of a connection, or of a prepared statement, whose text is in `textKey`.
@@ -60,7 +66,7 @@ function hookStatements(type, system, keys, textKey) {
       const [query] = args;
       const call = () => original.apply(self, args);
       // One method of a driver may call another.
-      if (!parent || parent.kind === CLIENT) return call();
+      if (!parent || parent.kind === Kind.CLIENT) return call();
       const span = parent.operation.untimed(() => {
         const sql = textKey ? self[textKey] : (query?.text ?? query?.sql ?? query);
         // A statement of SQLite does not tell its connection.
@@ -81,18 +87,21 @@ function hookStatements(type, system, keys, textKey) {
 /** @param {any} Pool @param {string} key */
 function hookPool(Pool, key) {
   intercept(Pool.prototype, key, (original, pool, args) => {
-    if (typeof args[0] === "function") args[0] = bound(args[0], () => {});
+    if (typeof args[0] === "function") args[0] = bound(args[0]);
     return original.apply(pool, args);
   });
 }
 
 const SQLITE_METHODS = ["run", "get", "all", "each", "iterate", "exec"];
-let hasNodeSqlite = false;
+let checkedModules = 0;
 
 // To load node:sqlite prints a warning, so this waits until the program has done it.
 function followNodeSqlite() {
-  if (hasNodeSqlite || !Reflect.get(process, "moduleLoadList").includes("NativeModule sqlite")) return;
-  hasNodeSqlite = true;
+  const loaded = Reflect.get(process, "moduleLoadList");
+  const isNew = loaded.includes("NativeModule sqlite", checkedModules);
+  checkedModules = loaded.length;
+  if (!isNew) return;
+
   const { DatabaseSync, StatementSync } = require("node:sqlite");
   hookStatements(DatabaseSync, "sqlite", SQLITE_METHODS);
   hookStatements(StatementSync, "sqlite", SQLITE_METHODS, "sourceSQL");
@@ -100,9 +109,9 @@ function followNodeSqlite() {
 
 /** @param {string} method @param {string} host @param {unknown} port */
 const beginCall = (method, host, port) =>
-  current()?.child(CLIENT, method, { "http.request.method": method, "server.address": host, "server.port": Number(port) });
+  current()?.client(method, attribute("http.request.method", method) + attribute("server.address", host) + attribute("server.port", Number(port)));
 
-function followHttp() {
+function install() {
   intercept(Agent.prototype, "addRequest", (add, agent, args) => {
     const [request, options] = args;
     const span = beginCall(request.method, request.host, options?.port ?? 0);
@@ -122,4 +131,4 @@ function followHttp() {
   }
 }
 
-module.exports = { SQLITE_METHODS, hookStatements, hookPool, followNodeSqlite, followHttp };
+module.exports = { SQLITE_METHODS, hookStatements, hookPool, followNodeSqlite, install };

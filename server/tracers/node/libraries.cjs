@@ -1,9 +1,11 @@
 //! What to hook when a file of a known library has been loaded.
 "use strict";
 const { SQLITE_METHODS, hookPool, hookStatements } = require("./clients.cjs");
-const { wrapHandler } = require("./exports.cjs");
-const { hookExpress, hookJest, hookMocha } = require("./operations.cjs");
-const { intercept, log } = require("./project.cjs");
+const { understood } = require("./connections.cjs");
+const { hookBullMq, hookExpress, hookKoa } = require("./frameworks.cjs");
+const { hookEntityDecorator, hookEntityMetadata, hookSequelize } = require("./models.cjs");
+const { intercept, logOnce } = require("./project.cjs");
+const { hookJest, hookMocha } = require("./runners.cjs");
 
 const hooked = new WeakSet();
 
@@ -25,28 +27,47 @@ function hookPrepared(Statement, textKey) {
   hooked.add(Statement);
 }
 
-/** @param {string} file @param {{exports: any}} module @param {Function} load */
-function hook(file, module, load) {
+/** @param {string} file @param {{exports: any}} module */
+function hook(file, module) {
+  // A second version of Express is installed under a name such as `express4`.
+  const name = /.*\/node_modules\/(.*)\.c?js$/.exec(file)?.[1].replace(/^express\d/, "express").replace("/base/", "/").toLowerCase();
+  if (!name) return;
+
   const { exports } = module;
-  switch (file.replaceAll("\\", "/").replace("/base/", "/").toLowerCase()) {
+  switch (name) {
     case "express/index":
-      return log({ library: "express" });
+      return logOnce({ library: "express" });
     case "axios/index":
     case "axios/dist/node/axios":
-      return log({ library: "axios" });
+      return logOnce({ library: "axios" });
     case "express/lib/router/layer":
     case "router/lib/layer":
-      return hookExpress(module, wrapHandler);
-    case "mocha/lib/runnable":
-      return hookMocha(exports.Runnable ?? exports);
+      return hookExpress(module);
+    case "koa-compose/index":
+      return hookKoa(module);
+    case "bullmq/dist/cjs/classes/worker":
+      return hookBullMq(exports.Worker);
+
+    case "mocha/lib/mocha":
+      return hookMocha(exports.Runnable);
     case "jest-runtime/build/index":
-      return hookJest(load);
+      return hookJest(exports.default);
+
+    case "sequelize/lib/model":
+      return hookSequelize(exports);
+    case "typeorm/decorator/entity/entity":
+      return hookEntityDecorator(exports);
+    case "typeorm/metadata/entitymetadata":
+      return hookEntityMetadata(exports.EntityMetadata);
+
     case "pg/lib/client":
+      understood.add("pg");
       return hookStatements(exports, "postgresql", ["query"]);
     case "pg-pool/index":
       return hookPool(exports, "connect");
     case "mysql/lib/connection":
     case "mysql2/lib/connection":
+      understood.add(name.split("/")[0]);
       return hookStatements(exports, "mysql", ["query", "execute"]);
     case "mysql/lib/pool":
     case "mysql2/lib/pool":

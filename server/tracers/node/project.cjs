@@ -3,34 +3,48 @@
 const { appendFileSync, readFileSync } = require("node:fs");
 const path = require("node:path");
 
-/** @type {{folder: string, root: string, service: string, node: string[][], skip: string[]}} */
+const MAX_REPORTS = 10_000;
+
+/** @type {{folder: string, root: string, service: string, node: string[][], skip: string[], probes: string}} */
 const settings = JSON.parse(readFileSync(process.env.CLEAVE_RECORD ?? "", "utf8"));
 settings.node.sort(([a], [b]) => b.length - a.length);
-const logged = new Set();
+const reported = new Set();
 
-/** @param {string} file */
-function moduleOf(file) {
-  const entry = settings.node.find(([start]) => (file + path.sep).startsWith(start + path.sep));
-  if (!entry || /\.(test|spec)\.\w+$/.test(file)) return undefined;
-  const below = file.slice(entry[0].length).replace(/\.\w+$/, "");
-  return below.split(path.sep).some((part) => settings.skip.includes(part)) ? undefined : entry[1];
+// Returns nothing for libraries and tests. A file of the project need not be in a module.
+/** @param {string} file @returns {{file: string, module?: string} | undefined} */
+function locate(file) {
+  const contains = (/** @type {string} */ start) => (file + path.sep).startsWith(start + path.sep);
+  const [start, module] = settings.node.find(([start]) => contains(start)) ?? [settings.root];
+  if (!contains(start) || contains(__dirname) || /[.-](test|spec)\.\w+$/.test(file)) return undefined;
+
+  const below = file.slice(start.length).replace(/\.\w+$/, "").split(path.sep);
+  if (below.some((part) => settings.skip.includes(part) || part.startsWith("."))) return undefined;
+  return { file: path.relative(settings.root, file), module };
 }
 
-// Compiled files count too: their source maps may lead into a module.
-/** @param {string} file */
-const isProjectFile = (file) =>
-  file.startsWith(settings.root) && !file.includes("node_modules", settings.root.length) && !file.startsWith(__dirname);
-
-/** @param {object} fields */
-function log(fields) {
-  const line = JSON.stringify({ language: "node", ...fields }) + "\n";
-  if (logged.has(line) || logged.size > 50) return;
-  logged.add(line);
+/** @param {object} report */
+function log(report) {
   try {
-    appendFileSync(path.join(settings.folder, ".log"), line, { mode: 0o600 });
+    const line = JSON.stringify({ language: "node", ...report });
+    appendFileSync(path.join(settings.folder, ".log"), `${line}\n`, { mode: 0o600 });
   } catch {
     // There is no other place to say it.
   }
+}
+
+/** @param {object} report */
+function logOnce(report) {
+  const key = JSON.stringify(report);
+  if (reported.has(key) || reported.size > MAX_REPORTS) return;
+  reported.add(key);
+  log(report);
+}
+
+// The message of an error may contain a value of the program.
+/** @param {any} error */
+function failed(error) {
+  const place = String(error?.stack).split(`${__dirname}/`)[1]?.match(/^\w+\.cjs:\d+/);
+  logOnce({ failed: `${error?.code ?? error?.name} in ${place ?? "a hook"}` });
 }
 
 // Runs the tracer's own work, whose failure must not reach the program.
@@ -39,7 +53,7 @@ function guarded(work) {
   try {
     return work();
   } catch (error) {
-    log({ failed: String(error) });
+    failed(error);
   }
 }
 
@@ -49,4 +63,4 @@ function intercept(holder, key, around) {
   if (typeof holder[key] === "function") Reflect.set(holder, key, new Proxy(holder[key], { apply: around }));
 }
 
-module.exports = { settings, moduleOf, isProjectFile, log, guarded, intercept };
+module.exports = { settings, locate, log, logOnce, failed, guarded, intercept };

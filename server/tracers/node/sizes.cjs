@@ -75,4 +75,4 @@ class Estimate {
   }
 }
 
-module.exports = { Estimate, own, isBase };
+module.exports = { Estimate, own };

@@ -1,128 +1,147 @@
-//! Runs small programs with and without the Node.js tracer, and reads what it wrote.
+//! Tests of the Node.js tracer that need no package.
 "use strict";
 const assert = require("node:assert/strict");
 const { spawnSync } = require("node:child_process");
 const fs = require("node:fs");
-const os = require("node:os");
-const path = require("node:path");
 const { test } = require("node:test");
+const { TRACER, calls, column, record } = require("./harness.cjs");
 
-const TRACER = path.join(__dirname, "../node");
-// Serves one request to itself with `handle`.
-const SERVE = `module.exports = (handle, url = "/") => {
-  const http = require("http");
-  const server = http.createServer(async (request, response) => { await handle(request, response); response.end(); });
-  server.listen(0, "127.0.0.1", () => http.get(
-    { host: "127.0.0.1", port: server.address().port, path: url, agent: false },
-    (response) => response.resume().on("end", () => server.close())));
-};`;
+const fixture = (name) => fs.readFileSync(`${__dirname}/fixtures/${name}`, "utf8");
 
-// The folders `a` and `b` are modules. The program must behave as it does without the tracer.
-/** @param {Record<string, string>} files @param {string} main */
-function record(files, main = "main.js") {
-  const root = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), "cleave-node-")));
-  try {
-    const folder = path.join(root, "out");
-    const node = ["a", "b"].map((name) => [path.join(root, name), name]);
-    const settings = JSON.stringify({ folder, root, service: "shop", node, skip: ["tests"] });
-    for (const [name, text] of Object.entries({ "serve.cjs": SERVE, "out/.log": "", settings, ...files })) {
-      fs.mkdirSync(path.dirname(path.join(root, name)), { recursive: true });
-      fs.writeFileSync(path.join(root, name), text);
-    }
-    const run = (/** @type {NodeJS.ProcessEnv} */ env) =>
-      spawnSync(process.execPath, ["--no-warnings", main], { cwd: root, env, encoding: "utf8", timeout: 15_000 });
-    const plain = run({});
-    const traced = run({ CLEAVE_RECORD: `${root}/settings`, NODE_OPTIONS: `--require "${TRACER}/tracer.cjs"` });
-    assert.deepEqual([traced.status, traced.signal], [plain.status, plain.signal], traced.stderr);
-    if (!main.includes(".test.")) assert.equal(traced.stdout, plain.stdout);
-    if (plain.status === 0) assert.equal(traced.stderr, plain.stderr);
-    const read = (/** @type {string} */ name) => fs.readFileSync(path.join(folder, name), "utf8");
-    const log = read(".log");
-    assert.doesNotMatch(log, /failed/);
-    const names = fs.readdirSync(folder).filter((name) => name.endsWith(".jsonl"));
-    const text = names.map(read).join("");
-    /** @type {any[][]} */
-    const operations = text.split("\n").filter(Boolean).map(spansOf);
-    return { ...traced, log, text, operations, spans: operations[0] ?? [] };
-  } finally {
-    fs.rmSync(root, { recursive: true });
-  }
-}
-
-/** @param {string} line */
-function spansOf(line) {
-  assert.ok(line.startsWith('{"resourceSpans":[{"resource":{"attributes":[{"key":"service.name"'));
-  /** @type {any[]} */
-  const spans = JSON.parse(line).resourceSpans[0].scopeSpans[0].spans;
-  return spans.map((span) => ({
-    ...span,
-    ...Object.fromEntries(span.attributes.map((/** @type {any} */ { key, value }) => [key, Object.values(value)[0]])),
-    parent: spans.find((other) => other.spanId === span.parentSpanId)?.name,
-    ms: Number(BigInt(span.endTimeUnixNano) - BigInt(span.startTimeUnixNano)) / 1e6,
-  }));
-}
-
-/** @param {any[]} spans @param {string} key */
-const column = (spans, key) => spans.slice(1).map((span) => span[key]);
-
-test("a call into another module is a span until its promise settles", () => {
-  const { spans, log, text } = record({
-    "a/index.js": `const b = require("../b");\nexports.inner = () => b.wait("secret");\nexports.outer = () => exports.inner();`,
+test("a call into another file is a span until its promise settles", () => {
+  const { spans, reports } = record({
+    "a/index.js": `const b = require("../b");\nexports.inner = () => b.wait("secret");\nexports.outer = () => exports.inner(); // /users/:name/cart`,
     "b/index.js": `\n\nmodule.exports = { async wait(word) { await new Promise((done) => setTimeout(done, 30)); return [word, word]; } };`,
-    "main.js": `const a = require("./a"); require("./serve.cjs")(a.outer, "/users/42/me@x/cart?secret");`,
+    "main.js": `const a = require("./a"); require("./serve.cjs")(a.outer, "/users/secret/cart?secret");`,
   });
-  assert.equal(spans[0].name, "GET /users/…/…/cart");
+  assert.equal(spans[0].name, "GET /users/…/cart");
   assert.deepEqual(column(spans, "name"), ["outer", "wait"]);
   const wait = spans[2];
   assert.deepEqual([wait.parent, wait.module, wait["code.file.path"], wait["code.line.number"]], ["outer", "b", "b/index.js", "3"]);
   assert.deepEqual([wait["record.argument_bytes"], wait["record.result_bytes"]], ["8", "19"]);
   assert.ok(wait.ms > 25);
-  assert.match(log, /"program"/);
-  assert.doesNotMatch(text, /secret/);
+  assert.deepEqual(reports("program"), [process.execPath]);
 });
 
-test("classes, instances, factories, frozen objects and getters of compilers keep working", () => {
+test("every form of a function is seen", () => {
   const { spans, stdout } = record({
-    "a/index.js": `class Cart { #n = 1; static make() { return new Cart(); } size() { return this.#n; } }
-      function Old() {} Old.prototype.get = function () {};
-      function sum(x, y) { return x + y; } sum.unit = 0;
-      module.exports = { Cart, Old, sum, one: new (class One { run() {} })(), create: () => ({ made() {} }) };`,
-    "a/frozen.js": `module.exports = Object.freeze({ cold() {} });`,
-    "a/tests/helper.js": `exports.help = () => {};`,
-    "b/index.js": `Object.defineProperty(exports, "__esModule", { value: true });
-      Object.defineProperty(exports, "got", { enumerable: true, get: () => got }); function got() {}`,
-    "main.js": `const a = require("./a"), b = require("./b"), made = a.create();
-      console.log(a.sum.name, a.sum.length, a.sum.unit, String(a.sum), new a.Old().constructor === a.Old, a.Cart.make() instanceof a.Cart);
-      require("./serve.cjs")(() => { a.Cart.make().size(); new a.Old().get(); a.one.run(); made.made(); b.got();
-        require("./a/frozen").cold(); require("./a/tests/helper").help(); });`,
+    "a/index.js": fixture("forms.cjs"),
+    "main.js": `require("./a")().then((made) => require("./serve.cjs")(async () => {
+      for (const call of made.functions) call();
+      new made.Old(); new made.Cart().size = made.cart.size;
+      made.events.emit("sold"); [...made.items()]; await made.stream().next();
+      console.log(made.functions.map((call) => [call.name, call.length, call.constructor.name]).join());
+    }));`,
   });
-  assert.match(stdout, /^sum 2 0 function sum.* true true/);
-  assert.deepEqual(column(spans, "name"), ["Cart.make", "Cart.size", "Old.get", "One.run", "index.made", "got", "cold"]);
+  const marked = fixture("forms.cjs").split("\n").flatMap((line, index) => (line.endsWith("// seen") ? [index + 1] : []));
+  assert.equal(marked.length, 26);
+  assert.deepEqual(column(spans, "code.line.number").map(Number).sort((x, y) => x - y), marked);
+  assert.match(stdout, /AsyncFunction/);
 });
 
-test("ES modules are rebound, and no line moves", () => {
-  const { spans, stdout } = record(
-    {
-      "package.json": `{"type": "module"}`,
-      "a/index.js": `export const arrow = () => new Error().stack.match(/index.js:(\\d+:\\d+)/)[1];
-export async function plain() {}
-const listed = () => {};
-export { listed as renamed };
-export class Cart { size() {} }
-export const text = \`
-export const kept = 1\`;
-const last = () => {};
-export default last;`,
-      "a/chain.js": `const text = " x";\nexport default text\n  .trim();`,
-      "main.js": `import "./a/chain.js"; import last, * as a from "./a/index.js"; import serve from "./serve.cjs";
-        console.log(a.arrow(), a.text, Object.keys(a));
-        serve(() => { a.arrow(); a.plain(); a.renamed(); new a.Cart().size(); last(); });`,
-    },
-    "main.js",
-  );
-  assert.match(stdout, /export const kept/);
-  assert.deepEqual(column(spans, "name"), ["arrow", "plain", "renamed", "Cart.size", "last"]);
-  assert.deepEqual(column(spans, "code.line.number"), ["1", "2", "3", "5", "8"]);
+test("a function leaves its span whenever it is suspended, and takes no further turn", () => {
+  const { spans, stdout } = record({
+    "a/index.js": fixture("suspensions.cjs"),
+    "b/index.js": `exports.inside = () => {}; exports.outside = () => {};`,
+    "main.js": `const a = require("./a"), b = require("./b");
+      require("./serve.cjs")(async () => {
+        for (const [name, run] of Object.entries(a)) {
+          let result = run(b.inside), turns = 0, done = false;
+          if (result.next) { const items = result; items.next(); b.outside(); result = items.next(); }
+          b.outside();
+          Promise.resolve(result).then(() => (done = true));
+          while (!done) { await null; turns++; }
+          console.log(name, turns);
+        }
+      });`,
+  });
+  const names = stdout.match(/^\w+/gm);
+  assert.equal(names.length, 8);
+  assert.deepEqual(calls(spans).filter((call) => call.includes("inside")), names.map((name) => `${name} > inside x2`));
+  assert.deepEqual(calls(spans).filter((call) => call.includes("outside")), ["GET / > outside x10"]);
+});
+
+test("ES modules keep their lines, their templates and the identity of their functions", () => {
+  const { spans, stdout } = record({
+    "package.json": `{"type": "module"}`,
+    "a/index.js": `\ufeffexport const text = "é😀".replace(/\`/, "") + \`\r\nexport const kept = 1\`;\r
+export const line = () => new Error().stack.match(/index.js:(\\d+)/)[1];
+process.on("sale", line);
+export default (x) => x + 1;`,
+    "main.js": `import next, * as a from "./a/index.js"; import serve from "./serve.cjs"; import vm from "node:vm";
+      serve(() => console.log(a.line(), process.off("sale", a.line).emit("sale"), vm.runInNewContext(String(next))(next(1)), a.text));`,
+  });
+  assert.equal(stdout, "3 false 3 é😀\nexport const kept = 1\n");
+  assert.deepEqual(column(spans, "code.line.number"), ["3", "5"]);
+});
+
+test("calls in sequence are folded, and concurrent ones are not", () => {
+  const { spans } = record({
+    "a/index.js": `const two = require("./two"); exports.first = (text) => { two.second(); two.second(); }; exports.wait = async () => { await 0; };`,
+    "a/two.js": `exports.second = () => {};`,
+    "main.js": `const a = require("./a");
+      require("./serve.cjs")(async () => { for (let n = 0; n < 30000; n++) a.first("abc"); await Promise.all([a.wait(), a.wait()]); });`,
+  });
+  assert.deepEqual(calls(spans), ["GET / > first x30000", "first > second x60000", "GET / > wait", "GET / > wait"]);
+  assert.deepEqual([spans[0]["record.function_calls"], spans[1]["record.argument_bytes"]], ["90002", "5"]);
+});
+
+test("decorators, closures and callbacks of libraries have roles", () => {
+  const { spans } = record({
+    "node_modules/orm/index.js": `const cell = (f) => f(), row = (f) => cell(f); exports.load = (f) => row(f); exports.wrap = cell;`,
+    "m/index.js": `exports.logged = (inner) => function wrapper(...all) { return inner(...all); };`,
+    "b/index.js": `exports.run = require("../m").logged(function run(work) { work(); }); exports.convert = () => {}; exports.plain = () => {};`,
+    "a/index.js": `const b = require("../b"), orm = require("orm"); exports.view = () => { b.run(() => {}); orm.load(b.convert); orm.wrap(b.plain); };`,
+    "main.js": `require("./serve.cjs")(require("./a").view);`,
+  });
+  const expected = ["view > wrapper decorator", "wrapper > run", "run > (anonymous) closure", "view > convert callback", "view > plain"];
+  assert.deepEqual(calls(spans).slice(1), expected);
+});
+
+test("the context survives the events of a request", () => {
+  const { operations } = record({
+    "b/index.js": `exports.save = () => {};`,
+    "a/index.js": `const b = require("../b"); exports.view = (request, response) => { request.resume().on("end", () => response.end(b.save())); };`,
+    "main.js": `require("./visit.cjs")(require("./a").view, "/", "/");`,
+  });
+  assert.deepEqual(operations.map(calls), Array(2).fill(["POST / > view", "view > save"]));
+});
+
+test("an operation ends with the response, and later work is background or reported", () => {
+  const { spans, reports } = record({
+    "m/index.js": `exports.late = () => {};`,
+    "b/index.js": `exports.audit = () => {}; exports.mail = async () => { await new Promise(() => {}); };`,
+    "a/index.js": `const b = require("../b"), m = require("../m");
+      exports.view = (request, response) => { b.mail(); response.on("close", () => setImmediate(setTimeout, m.late, 1100)).end(); b.audit(); };`,
+    "main.js": `require("./serve.cjs")(require("./a").view);`,
+  });
+  assert.deepEqual(calls(spans).slice(0, 3), ["GET / > view", "view > mail background", "view > audit background"]);
+  assert.ok(spans[0].endTimeUnixNano <= spans[3].startTimeUnixNano);
+  assert.deepEqual(reports("late"), ["m"]);
+});
+
+test("imports and first requests are set apart", () => {
+  const { operations } = record({
+    "b/index.js": `exports.register = () => {};`,
+    "m/index.js": `require("../b").register();`,
+    "a/index.js": `let count = 0; exports.view = (_, response) => { if (++count > 2) require("../m"); response.end(); };`,
+    "main.js": `require("./visit.cjs")(require("./a").view, "/", "/", "/", "/");`,
+  });
+  assert.deepEqual(operations.map(([root]) => root["record.cold"]), [true, undefined, true, undefined]);
+  assert.deepEqual(calls(operations[2]), ["POST / > view"]);
+});
+
+test("memory does not grow with the number of requests", () => {
+  const { stdout } = record({
+    "a/index.js": `exports.view = async (_, response) => { await 0; response.end(); };`,
+    "main.js": `require("v8").setFlagsFromString("--expose-gc");
+      const { view } = require("./a"), { current } = require(${JSON.stringify(`${TRACER}/spans.cjs`)}), seen = [];
+      require("./visit.cjs")((...all) => { seen.push(new WeakRef(current() ?? {})); view(...all); }, ...Array(100).fill("/")).then(() => {
+        require("vm").runInNewContext("gc")();
+        console.log(seen.filter((root) => root.deref()).length < 10);
+      });`,
+  });
+  assert.equal(stdout, "true\n");
 });
 
 test("a source map gives the module, the file and the line", () => {
@@ -158,7 +177,7 @@ test("promises keep their identity, their order and their unhandled rejections",
 
 test("sizes are estimated without running the program's code", () => {
   const { spans } = record({
-    "a/index.js": `exports.take = (value) => {};`,
+    "a/index.js": `exports.take = async (value) => { await 0; };`,
     "main.js": `const { take } = require("./a"); class Dto { id = 1 } class Row { save() {} }
       require("./serve.cjs")((request) => {
         const cycle = {}; cycle.self = cycle;
@@ -170,36 +189,6 @@ test("sizes are estimated without running the program's code", () => {
   assert.equal(spans[1]["record.argument_bytes"], "24001");
   const types = ["IncomingMessage", "Row", "function", "Proxy"].map((type) => `argument \`value\` (${type})`);
   assert.deepEqual(column(spans, "record.not_data"), [undefined, undefined, ...types]);
-});
-
-test("statements have no values, and know their transaction", () => {
-  const driver = `module.exports = class { query(text, done) { return done ? void setTimeout(done, 1) : Promise.resolve(); } };`;
-  const { spans } = record({
-    "node_modules/pg/lib/client.js": driver,
-    "node_modules/mysql2/lib/base/connection.js": driver,
-    "a/index.js": String.raw`const pg = new (require("pg/lib/client"))(), my = new (require("mysql2/lib/base/connection"))();
-      exports.save = async () => {
-        await pg.query("BEGIN");
-        await pg.query({ text: "UPDATE \"t 1\" SET a2 = 'it''s', b = 1.5e-3, c = $1, d = $x$ s $x$, e = E'\\'s' -- s" });
-        await pg.query("COMMIT");
-        await new Promise((done) => my.query("SELECT \"s\", 'a\\'s' FROM t1", done));
-      };`,
-    "main.js": `require("./serve.cjs")(require("./a").save);`,
-  });
-  const statements = spans.slice(1);
-  const update = 'UPDATE "t 1" SET a2 = ?, b = ?, c = $1, d = ?, e = ?';
-  assert.deepEqual(column(statements, "db.query.text"), ["BEGIN", update, "COMMIT", "SELECT ?, ? FROM t1"]);
-  assert.deepEqual(column(statements, "record.transaction"), ["1", "1", "1", undefined]);
-  assert.deepEqual(new Set(column(statements, "parent")), new Set(["save"]));
-});
-
-test("node:sqlite", { skip: parseInt(process.versions.node) < 22 }, () => {
-  const { spans } = record({
-    "a/index.js": `const db = new (require("node:sqlite").DatabaseSync)(":memory:"), one = db.prepare("SELECT 1");
-      exports.read = () => console.log(one.get(), db.exec("SELECT 'x'"));`,
-    "main.js": `require("./serve.cjs")(require("./a").read);`,
-  });
-  assert.deepEqual(column(spans, "db.query.text"), [undefined, "SELECT ?", "SELECT ?"]);
 });
 
 test("outgoing HTTP is a span, and a request without a module is not written", () => {
@@ -223,7 +212,7 @@ test("outgoing HTTP is a span, and a request without a module is not written", (
 });
 
 test("a path without a route is not written", () => {
-  const { operations } = record({
+  const { operations, reports } = record({
     "a/index.js": `exports.call = (url) => url && fetch(url).then((response) => response.text());`,
     "main.js": `const a = require("./a");
       require("./serve.cjs")(async (request, response) => {
@@ -232,7 +221,7 @@ test("a path without a route is not written", () => {
         if (request.url !== "/") response.statusCode = 404;
       });`,
   });
-  assert.equal(operations.length, 1);
+  assert.deepEqual([operations.length, reports("dropped")], [1, ["without_route"]]);
 });
 
 test("a test is an operation, unless it makes a request", () => {
@@ -244,7 +233,7 @@ test("a test is an operation, unless it makes a request", () => {
         test("callback", (t, done) => { setTimeout(() => { a.run(); done(); }, 1); });
         test("request", () => new Promise((done) => { a.run(); require("./serve.cjs")(() => done(a.run())); }));`,
     },
-    "main.test.js",
+    ["main.test.js"],
   );
   assert.deepEqual(operations.map(([root]) => root.name).sort(), ["GET /", "callback", "promise"]);
 });
@@ -255,14 +244,14 @@ test("threads and workers of a cluster record, and a kill loses nothing finished
     "thread.js": `require("./serve.cjs")(require("./a").run);`,
     "main.js": `const a = require("./a"), cluster = require("cluster"), { Worker } = require("worker_threads");
       if (cluster.isPrimary) { cluster.fork(); new Worker("./thread.js"); }
-      else require("./serve.cjs")(() => { a.run(); setTimeout(() => process.kill(process.pid, "SIGKILL"), 200); });`,
+      else require("./serve.cjs")((_, response) => { a.run(); response.on("close", () => setImmediate(() => process.kill(process.pid, "SIGKILL"))); });`,
   });
   assert.equal(operations.length, 2);
 });
 
 test("an operation has at most 20,000 spans", () => {
   const { text } = record({
-    "a/index.js": `exports.run = () => {};`,
+    "a/index.js": `exports.run = async () => { await 0; };`,
     "main.js": `const a = require("./a"); require("./serve.cjs")(() => { for (let n = 0; n < 30000; n++) a.run(); });`,
   });
   assert.equal(text.split('"spanId"').length - 1, 20_000);
@@ -270,8 +259,8 @@ test("an operation has at most 20,000 spans", () => {
 });
 
 test("a program that loads no module leaves nothing", () => {
-  const { log, text, status } = record({ "main.js": "process.exitCode = 3;" });
-  assert.deepEqual([log, text, status], ["", "", 3]);
+  const { log, text } = record({ "main.js": "" });
+  assert.deepEqual([log, text], ["", ""]);
 });
 
 test("the cost of a call is measured for five sizes", () => {

@@ -1,96 +1,26 @@
 """Tests of the Python tracer, with small programs that run on the interpreter of the tests."""
 
-from __future__ import annotations
-
 import json
-import os
-import subprocess
 import sys
-import tempfile
 import textwrap
 import unittest
-from pathlib import Path
-from typing import Any
 
-TRACER = Path(__file__).resolve().parents[1] / "python"
-PRELUDE = """
-import io, wsgiref.handlers
-
-def request(function, path="/", status="200 OK"):
-    def application(environ, start_response):
-        function()
-        start_response(status, [])
-        return [b""]
-    environ = {"REQUEST_METHOD": "GET", "PATH_INFO": path, "SERVER_PROTOCOL": "HTTP/1.0"}
-    import sys
-    wsgiref.handlers.SimpleHandler(io.BytesIO(), io.BytesIO(), sys.stderr, environ).run(application)
-"""
-Span = dict[str, Any]
+from harness import PRELUDE, TRACER, TracerTest, calls
 
 
-def flatten(line: str) -> list[Span]:
-    """The spans of a line, with their attributes and the name of their parent as keys."""
-    spans: list[Span] = json.loads(line)["resourceSpans"][0]["scopeSpans"][0]["spans"]
-    names = {span["spanId"]: span["name"] for span in spans}
-    for span in spans:
-        span["parent"] = names[span["parentSpanId"]] if "parentSpanId" in span else None
-        for attribute in span["attributes"]:
-            ((kind, value),) = attribute["value"].items()
-            span[attribute["key"]] = int(value) if kind == "intValue" else value
-    return spans
-
-
-def calls(spans: list[Span]) -> list[str]:
-    return [f"{span['parent']} > {span['name']}" for span in spans[1:]]
-
-
-class TracerTest(unittest.TestCase):
-    def setUp(self) -> None:
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.root = Path(folder.name).resolve()
-        self.output = self.root / "output"
-        self.output.mkdir()
-
-    def write(self, path: str, source: str) -> None:
-        (self.root / path).parent.mkdir(parents=True, exist_ok=True)
-        (self.root / path).write_text(textwrap.dedent(source).lstrip("\n"))
-
-    def run_python(self, *arguments: str, recorded: bool = True) -> subprocess.CompletedProcess[str]:
-        modules = [[str(self.root / path), path[0]] for path in ("a.py", "b.py", "c")]
-        settings = {"folder": str(self.output), "root": str(self.root), "service": "shop", "python": modules}
-        self.write("settings.json", json.dumps({**settings, "skip": ["tests"]}))
-        env = {"PYTHONPATH": str(self.root / "site"), "PYTHONPYCACHEPREFIX": CACHE.name}
-        if recorded:
-            env["PYTHONPATH"] = f"{TRACER}{os.pathsep}{env['PYTHONPATH']}"
-            env["CLEAVE_RECORD"] = str(self.root / "settings.json")
-        command = [sys.executable, *arguments]
-        return subprocess.run(command, cwd=self.root, env=env, capture_output=True, text=True, timeout=15)
-
-    def record(self, main: str, code: int = 0, **modules: str) -> list[list[Span]]:
-        for name, source in modules.items():
-            self.write(f"{name}.py", source)
-        self.write("main.py", PRELUDE + textwrap.dedent(main))
-        result = self.run_python("main.py")
-        self.assertEqual((result.returncode, result.stderr), (code, ""))
-        self.assertNotIn("failed", (self.output / ".log").read_text())
-        return self.operations()
-
-    def operations(self) -> list[list[Span]]:
-        self.text = "".join(path.read_text() for path in self.output.glob("*.jsonl"))
-        return [flatten(line) for line in self.text.splitlines()]
-
-    def test_only_calls_into_another_module_are_spans(self) -> None:
+class PythonTest(TracerTest):
+    def test_only_calls_into_another_file_are_spans(self):
         self.write("c/tests/helper.py", "def helper(): pass")
         first, second = self.record(
             """
             import a
-            request(a.view, "/users/42/me@example.com/cart")
+            request(a.view, "/users/secret/cart?secret")
             request(lambda: None, "/static")
             request(a.inner, status="503 Busy")
             """,
             a="""
             import b, c.tests.helper
+            ROUTE = "/users/{name}/cart"
             def view(): inner(); c.tests.helper.helper()
             def inner(): b.Cart().total("secret")
             """,
@@ -100,15 +30,15 @@ class TracerTest(unittest.TestCase):
                 def lines(self): return ["12345678"] * 1000
             """,
         )
-        self.assertEqual(calls(first), ["GET /users/…/…/cart > view", "view > Cart.total"])
+        self.assertEqual(calls(first), ["GET /users/…/cart > view", "view > Cart.total"])
         keys = "module", "code.file.path", "code.line.number", "record.argument_bytes", "record.result_bytes"
         self.assertEqual([first[2][key] for key in keys], ["b", "b.py", 2, 8, 112])
         self.assertEqual((first[0].get("status"), second[0]["status"]), (None, {"code": 2}))
         self.assertTrue(self.text.startswith('{"resourceSpans":[{"resource":{"attributes":[{"key":"service.name"'))
-        self.assertNotIn("secret", self.text)
+        self.assertEqual((first[0]["record.function_calls"], self.reports("dropped")), (4, ["without_module"]))
         self.assertEqual([path.stat().st_mode & 0o777 for path in self.output.glob("*.jsonl")], [0o600])
 
-    def test_the_program_sees_no_difference(self) -> None:
+    def test_the_program_sees_no_difference(self):
         self.write("site/sitecustomize.py", "print('own')")
         self.write(
             "a.py",
@@ -118,7 +48,7 @@ class TracerTest(unittest.TestCase):
                 "Text."
                 global seen
                 seen = 1
-                print(locals(), len(inspect.stack()), look.__doc__, inspect.signature(look), sys.path)
+                print(locals(), inspect.stack()[1].function, look.__doc__, inspect.signature(look), sys.path)
             def empty(): "Only text."
             def echo():
                 try:
@@ -134,19 +64,127 @@ class TracerTest(unittest.TestCase):
             """,
         )
         main = """
-            import a
+            import a, unittest
             def work():
                 a.look(0); a.empty(); a.Base(); print("after")
                 g = a.echo(); print(next(g), g.send(5), g.throw(KeyError()))
-            work(); kept = a.Child(); kept.fail()
+            class Test(unittest.TestCase):
+                def runTest(self): work()
+            work(); Test().debug(); kept = a.Child(); kept.fail()
             """
         self.write("main.py", main)
         recorded, plain = self.run_python("main.py"), self.run_python("main.py", recorded=False)
         self.assertIn("ZeroDivisionError", plain.stderr)
         self.assertEqual((recorded.stdout, recorded.stderr, recorded.returncode), (plain.stdout, plain.stderr, 1))
 
-    def test_values_are_judged_without_running_their_code(self) -> None:
+    def test_debuggers_and_coverage_see_the_same_lines(self):
+        source = """
+            def branch(x):
+                x = abs(x)
+                if x:
+                    x += 1
+            def loop(x):
+                for item in range(x):
+                    if item:
+                        return None
+                while x:
+                    x -= 1
+            def guarded(x):
+                try:
+                    return (
+                        1 / x
+                    )
+                except ZeroDivisionError:
+                    pass
+            def items(x):
+                if x:
+                    yield x
+                yield from (
+                    []
+                )
+            def fail(x):
+                raise KeyError
+            """
+        main = """
+            import a, contextlib
+            def trace(frame, event, _):
+                if event == "line" and frame.f_globals is vars(a): print(frame.f_lineno)
+                return trace
+            def work():
+                sys.settrace(trace)
+                for x in range(3):
+                    with contextlib.suppress(KeyError):
+                        a.branch(x); a.loop(x); a.guarded(x); list(a.items(x)); a.fail(x)
+            request(work)
+            """
+        (spans,) = self.record(main, a=source)
+        self.assertEqual(spans[0]["record.function_calls"], 15)
+        self.assertEqual(self.result.stdout.split(), self.run_python("main.py", recorded=False).stdout.split())
+
+    def test_calls_in_sequence_are_folded_with_what_they_call(self):
+        self.write("c/one.py", "from c import two\ndef first(text): two.second(); two.second()")
+        self.write("c/two.py", "def second(): pass")
+        (spans,) = self.record("from c import one; request(lambda: [one.first('abc') for _ in range(30_000)])")
+        self.assertEqual(calls(spans), ["GET / > first x30000", "first > second x60000"])
+        self.assertEqual([span["code.file.path"] for span in spans[1:]], ["c/one.py", "c/two.py"])
+        self.assertEqual(spans[1]["record.argument_bytes"], 5)
+
+    def test_decorators_closures_and_callbacks_of_libraries_have_roles(self):
         (spans,) = self.record(
+            "import a; request(a.view)",
+            a="""
+            import b, copy
+            def view():
+                def inner(): pass
+                b.run(inner); copy.deepcopy([[b.Cart()]])
+            """,
+            b="""
+            import m
+            @m.logged
+            def run(function): function()
+            class Cart:
+                def __deepcopy__(self, memo): pass
+            """,
+            m="def logged(function):\n    def wrapper(*args): return function(*args)\n    return wrapper",
+        )
+        roles = [span.get("record.role") for span in spans[1:]]
+        self.assertEqual(roles, [None, "decorator", None, "closure", "callback"])
+
+    def test_imports_and_first_requests_are_set_apart(self):
+        operations = self.record(
+            "import a, b\nfor view in a.work, a.work, a.load, a.load: request(view)",
+            a="def work(): pass\ndef load(): import m",
+            b="def register(): pass",
+            m="import b; b.register()",
+        )
+        self.assertEqual(["record.cold" in spans[0] for spans in operations], [True, False, True, False])
+        self.assertEqual(calls(operations[2]), ["GET / > load"])
+
+    def test_work_that_outlives_its_request_is_reported(self):
+        (spans,) = self.record(
+            "import a; request(a.view); a.b.go.set()",
+            a="import b, threading\ndef view(): threading.Thread(target=b.wait).start(); b.begun.wait()",
+            b="""
+            import m, threading
+            begun, go = threading.Event(), threading.Event()
+            def wait(): begun.set(); go.wait(); m.send()
+            """,
+            m="def send(): pass",
+        )
+        self.assertEqual((calls(spans)[1:], self.reports("late")), (["view > wait background"], ["m"]))
+
+    def test_the_started_script_is_seen_or_reported(self):
+        self.write("b.py", "def work(): pass")
+        self.write("a.py", PRELUDE + "import b; request(b.work)")
+        self.run_python("a.py")
+
+        files = {span["code.file.path"] for span in self.operations()[0][1:]}
+        unseen = {report["file"] for report in self.reports("unseen")}
+        expected = ({"a.py", "b.py"}, set()) if hasattr(sys, "monitoring") else ({"b.py"}, {"a.py"})
+        self.assertEqual((files, unseen), expected)
+
+    def test_values_are_judged_without_running_their_code(self):
+        operations = self.record(
             """
             import a, dataclasses, datetime, decimal, enum, os, sys, uuid
             @dataclasses.dataclass
@@ -163,15 +201,15 @@ class TracerTest(unittest.TestCase):
             data = [Line(decimal.Decimal(1)), datetime.date.today(), uuid.uuid4(), enum.Enum("E", "A").A,
                     Slots(), Lazy(), cycle, {1: b""}]
             others = [[len], Line(sys.stdout), (x for x in ()), Proxy()]
-            request(lambda: [a.echo(value) for value in data + others])
+            for value in data + others: request(lambda: a.echo(value))
             """,
             a="def echo(value): return value",
         )
         names = "builtin_function_or_method", "Line", "generator", "Proxy"
         expected = [None] * 8 + [f"argument `value` ({name}), result ({name})" for name in names]
-        self.assertEqual([span.get("record.not_data") for span in spans[1:]], expected)
+        self.assertEqual([span.get("record.not_data") for _, span in operations], expected)
 
-    def test_a_generator_does_not_leak_its_module(self) -> None:
+    def test_a_generator_does_not_leak_its_module(self):
         (spans,) = self.record(
             "import a; request(a.view)",
             a="""
@@ -189,9 +227,9 @@ class TracerTest(unittest.TestCase):
             def price(): pass
             """,
         )
-        self.assertEqual(calls(spans)[1:], ["view > items", "view > price", "items > back", "view > price"])
+        self.assertEqual(calls(spans)[1:], ["view > items", "view > price x2", "items > back"])
 
-    def test_threads_and_tasks_keep_their_parent(self) -> None:
+    def test_threads_and_tasks_keep_their_parent(self):
         first, second = self.record(
             "import a; request(a.view); a.pool.submit(a.b.work).result(); request(a.view)",
             a="""
@@ -210,9 +248,9 @@ class TracerTest(unittest.TestCase):
             """,
         )
         for spans in first, second:
-            self.assertEqual(calls(spans)[1:], ["view > work"] * 2 + ["view > wait"] * 2)
+            self.assertEqual(calls(spans)[1:], ["view > work x2", "view > wait", "view > wait"])
 
-    def test_statements_have_no_values_and_know_their_transaction(self) -> None:
+    def test_statements_have_no_values_and_know_their_transaction(self):
         (spans,) = self.record(
             "import a; request(a.save)",
             a="""
@@ -233,7 +271,7 @@ class TracerTest(unittest.TestCase):
         self.assertTrue(none is None and first == same != second == last)
         self.assertEqual((spans[2]["code.function.name"], spans[2]["code.line.number"]), ("save", 5))
 
-    def test_values_of_each_dialect_are_removed(self) -> None:
+    def test_values_of_each_dialect_are_removed(self):
         script = """
             from _cleave_record.statements import describe
             print(describe("postgresql", r"SELECT $1, %s, $$secret$$, $a$ $$secret $a$, E'\\'secret', '\\', 'secret"))
@@ -246,7 +284,7 @@ class TracerTest(unittest.TestCase):
         self.assertIn("SELECT `a1`, ?, ?", result.stdout)
         self.assertNotIn("secret", result.stdout)
 
-    def test_a_test_is_an_operation_unless_it_makes_a_request(self) -> None:
+    def test_a_test_is_an_operation_unless_it_makes_a_request(self):
         operations = self.record(
             """
             import a, unittest
@@ -262,7 +300,7 @@ class TracerTest(unittest.TestCase):
         names = [spans[0]["name"] for spans in operations]
         self.assertEqual(names, ["__main__.T.test_call", "GET /", "__main__.U.test_wait"])
 
-    def test_http_is_recorded_on_both_sides(self) -> None:
+    def test_http_is_recorded_on_both_sides(self):
         operations = self.record(
             """
             import a, http.server, threading
@@ -279,9 +317,8 @@ class TracerTest(unittest.TestCase):
             """,
         )
         self.assertEqual(sorted(map(calls, operations)), [["GET / > fetch", "fetch > GET"], ["GET /price > work"]])
-        self.assertNotIn("secret", self.text)
 
-    def test_a_path_without_a_route_and_a_long_list_of_columns_are_left_out(self) -> None:
+    def test_a_path_without_a_route_and_a_long_list_of_columns_are_left_out(self):
         operations = self.record(
             """
             import a
@@ -295,9 +332,9 @@ class TracerTest(unittest.TestCase):
         )
         self.assertEqual(len(operations), 1)
         self.assertIn("SELECT * FROM sqlite_master", self.text)
-        self.assertNotIn("secret", self.text)
+        self.assertEqual(self.reports("dropped"), ["without_route"])
 
-    def test_forked_and_killed_processes_lose_nothing(self) -> None:
+    def test_forked_and_killed_processes_lose_nothing(self):
         main = """
             import a, os
             request(a.work)
@@ -309,35 +346,32 @@ class TracerTest(unittest.TestCase):
         self.assertEqual(len(self.record(main, code=-9, a="def work(): pass")), 3)
         self.assertEqual(len(list(self.output.glob("*.jsonl"))), 2)
 
-    def test_spans_and_memory_are_bounded(self) -> None:
+    def test_spans_and_memory_are_bounded(self):
         operations = self.record(
             """
             import a, gc
-            request(lambda: [a.work() for _ in range(21_000)])
+            request(lambda: [next(a.items()) for _ in range(21_000)])
             gc.collect(); before = len(gc.get_objects())
             for _ in range(500): request(a.work)
             gc.collect(); assert len(gc.get_objects()) < before + 100
             """,
-            a="def work(): pass",
+            a="def work(): pass\ndef items(): yield",
         )
         longest = max(operations, key=len)
         self.assertEqual((len(longest), longest[0]["record.truncated"]), (20_000, True))
 
-    def test_the_program_goes_on_without_its_output_folder(self) -> None:
+    def test_the_program_goes_on_without_its_output_folder(self):
         self.output.rmdir()
         self.write("a.py", "def work(): print('worked')")
         result = self.run_python("-c", PRELUDE + "import a; request(a.work)")
         self.assertEqual((result.stdout, result.stderr), ("worked\n", ""))
 
-    def test_measure_prints_rising_costs(self) -> None:
+    def test_measure_prints_rising_costs(self):
         report = json.loads(self.run_python("-S", str(TRACER / "measure.py"), "flask", recorded=False).stdout)
         self.assertEqual(report["stack"], "http.server and http.client")
         self.assertTrue(all(0 < low < high for _, low, high in report["costs"]))
         self.assertLess(report["costs"][0][1], report["costs"][4][1])
 
-
-CACHE = tempfile.TemporaryDirectory()
-unittest.addModuleCleanup(CACHE.cleanup)
 
 if __name__ == "__main__":
     unittest.main()

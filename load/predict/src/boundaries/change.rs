@@ -160,13 +160,15 @@ impl Change {
         )
     }
 
-    /// Returns the additional ns of a call at both ends of the range, or `None` if that is unknown.
+    /// Returns the additional ns of the calls of a crossing at both ends of the range, or `None` if that is unknown.
     fn extra(
         &self,
         crossing: &Crossing,
         cost: &mut impl FnMut(&Crossing) -> Option<[u64; 2]>,
     ) -> Option<[f64; 2]> {
-        match (self.effects[crossing.boundary as usize], crossing.is_repeat) {
+        let effect = self.effects[crossing.boundary as usize];
+        match (effect, crossing.repeats == crossing.calls) {
+            _ if crossing.is_background => Some([0.0; 2]),
             (Effect::Stay, _) | (Effect::Batch, false) | (Effect::SplitAndBatch, true) => Some([0.0; 2]),
             (Effect::Merge, _) => Some(crossing.cost_ns?.map(|ns| -(ns as f64))),
             // A call that is no longer made may not wait either.
@@ -176,7 +178,12 @@ impl Change {
             }
             // A call between services of one process already has an overhead.
             (Effect::Split | Effect::SplitAndBatch, _) => {
-                Some(cost(crossing)?.map(|ns| ns.saturating_sub(crossing.overhead_ns.unwrap_or(0)) as f64))
+                let first =
+                    cost(crossing)?.map(|ns| ns.saturating_sub(crossing.overhead_ns.unwrap_or(0)) as f64);
+                let batched = if effect == Effect::Split { 0 } else { crossing.repeats };
+                let further = crossing.calls - batched - 1;
+                let each = if further > 0 { cost(crossing)? } else { [0; 2] };
+                Some([0, 1].map(|end| first[end] + each[end] as f64 * f64::from(further)))
             }
         }
     }
@@ -208,8 +215,9 @@ impl Change {
             let changed = crossings
                 .iter()
                 .filter(|crossing| self.concerns(crossing.boundary as usize))
-                .count();
-            calls += changed as u64;
+                .map(|crossing| u64::from(crossing.calls))
+                .sum::<u64>();
+            calls += changed;
             changed_requests += usize::from(changed > 0);
             if changed == 0 {
                 durations.add(

@@ -15,6 +15,7 @@ use cleave_traces::otlp::{Ingested, SpanConverter};
 use parking_lot::Mutex;
 
 use super::span_set::SpanSet;
+use super::summary;
 
 /// Maximum number of threads. Each holds a part of a file in memory.
 const THREADS_MAX: usize = 4;
@@ -83,6 +84,7 @@ pub fn predict_files(
         );
     }
     let mut prediction = read.predict(sink)?;
+    summary::add(&mut prediction, paths);
     if found.ignored > 0 {
         let files = plural(found.ignored as u64, "file", "files");
         prediction

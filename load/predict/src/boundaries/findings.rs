@@ -22,6 +22,22 @@ struct Place {
     location: Option<Name>,
 }
 
+/// The span with which a caller was entered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Entry {
+    pub span: usize,
+    /// Number of calls that the span stands for.
+    pub calls: u32,
+}
+
+/// What makes two calls the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Callee {
+    ends: Ends,
+    label: Name,
+    function: Option<Name>,
+}
+
 /// The users of a table, each with whether it writes.
 type Users<'n> = BTreeMap<(&'n str, Name), (bool, Place)>;
 /// The modules that write in a transaction, each with a function.
@@ -29,10 +45,10 @@ type Writers = BTreeMap<Name, Option<Name>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// Number of calls in the current trace, by the span that their caller was entered with, their edge and their label.
-    repeats: HashMap<(usize, Ends, Name), (usize, Option<Name>)>,
-    /// Number of loops and of their calls, and a trace with one, by edge and label.
-    loops: HashMap<(Ends, Name), (u64, u64, Place)>,
+    /// Number of calls in the current trace, and the location of the first.
+    repeats: HashMap<(Entry, Callee), (u64, Option<Name>)>,
+    /// Number of loops and of their calls, and a trace with one.
+    loops: HashMap<Callee, (u64, u64, Place)>,
     /// The edges on which a call is made more than once.
     repeated: HashSet<Ends>,
     /// Who runs which statement in which database and on which server, with a trace that has it.
@@ -42,13 +58,15 @@ pub(super) struct Findings {
     transactions: BTreeMap<Vec<Name>, (Writers, TraceId)>,
     /// What is not data in a call, by its edge and its function.
     not_data: HashMap<(Ends, Name), (Name, Place)>,
+    /// The modules that use a connection that was not understood, by its server and its library.
+    unknown_connections: HashMap<(Name, Name), HashSet<Name>>,
     /// The services and modules that use anything outside of their process.
     pub with_effects: HashSet<Name>,
 }
 
 impl Findings {
-    /// Adds a call or a statement below the span `entry`. Returns true if that has made the same one before.
-    pub(super) fn add_call(&mut self, entry: usize, ends: Ends, callee: &Record, trace: TraceId) -> bool {
+    /// Adds the calls or the statement of a span. Returns how many of them the caller has made before.
+    pub(super) fn add_calls(&mut self, entry: Entry, ends: Ends, callee: &Record, trace: TraceId) -> u32 {
         let place = Place {
             trace,
             location: callee.location,
@@ -64,12 +82,21 @@ impl Findings {
         if ends.kind != PricedEdgeKind::Module {
             self.with_effects.insert(ends.caller);
         }
-        let (count, _) = self
-            .repeats
-            .entry((entry, ends, callee.label))
-            .or_insert((0, callee.location));
-        *count += 1;
-        *count > 1
+        if let (Some(server), Some(library)) = (callee.server, callee.unknown_protocol) {
+            let users = self.unknown_connections.entry((server, library)).or_default();
+            users.insert(ends.caller);
+            return 0;
+        }
+
+        let key = Callee {
+            ends,
+            label: callee.label,
+            // Functions of several files can have one name.
+            function: callee.location.filter(|_| ends.kind == PricedEdgeKind::Module),
+        };
+        let (count, _) = self.repeats.entry((entry, key)).or_insert((0, callee.location));
+        *count += u64::from(callee.calls);
+        count.saturating_sub(entry.calls.into()).min(callee.calls.into()) as u32
     }
 
     /// Adds a statement that changes data.
@@ -93,17 +120,32 @@ impl Findings {
                 .or_insert((writers, trace));
         }
         // A new map, because one large trace would make clearing slow for all later ones.
-        for ((_, ends, label), (repeats, location)) in std::mem::take(&mut self.repeats) {
-            self.repeated.extend((repeats > 1).then_some(ends));
-            if repeats >= LOOP_MIN {
-                let (loops, calls, _) =
-                    self.loops
-                        .entry((ends, label))
-                        .or_insert((0, 0, Place { trace, location }));
-                *loops += 1;
-                *calls += repeats as u64;
+        for ((entry, callee), (repeats, location)) in std::mem::take(&mut self.repeats) {
+            let entries = u64::from(entry.calls);
+            self.repeated.extend((repeats > entries).then_some(callee.ends));
+            if repeats >= entries * LOOP_MIN as u64 {
+                let (loops, calls, _) = self
+                    .loops
+                    .entry(callee)
+                    .or_insert((0, 0, Place { trace, location }));
+                *loops += entries;
+                *calls += repeats;
             }
         }
+    }
+
+    /// Returns a sentence for each connection that was not understood.
+    pub(super) fn unknown_connections(&self, names: &Names) -> Vec<String> {
+        let sentences = self.unknown_connections.iter().map(|((server, library), users)| {
+            let verb = if users.len() == 1 { "talks" } else { "talk" };
+            format!(
+                "{} {verb} to {} through {}, which was not understood. Data that is shared there is not known.",
+                super::list(BTreeSet::from_iter(users.iter().map(|user| names.text(*user)))),
+                names.text(*server),
+                names.text(*library),
+            )
+        });
+        Vec::from_iter(BTreeSet::from_iter(sentences))
     }
 
     /// Returns the edges whose calls could become one.
@@ -113,20 +155,17 @@ impl Findings {
 
     /// Returns the loops, the one with the most calls first.
     pub(super) fn loops(&self, names: &Names) -> Vec<CallLoop> {
-        let mut loops =
-            Vec::from_iter(
-                self.loops
-                    .iter()
-                    .map(|((ends, label), (count, calls, place))| CallLoop {
-                        caller: names.text(ends.caller).to_owned(),
-                        callee: names.text(ends.callee).to_owned(),
-                        operation: names.text(*label).to_owned(),
-                        repeats: *calls as f64 / *count as f64,
-                        count: *count,
-                        location: place.location.map(|location| names.text(location).to_owned()),
-                        example: Some(place.trace),
-                    }),
-            );
+        let mut loops = Vec::from_iter(self.loops.iter().map(
+            |(Callee { ends, label, .. }, (count, calls, place))| CallLoop {
+                caller: names.text(ends.caller).to_owned(),
+                callee: names.text(ends.callee).to_owned(),
+                operation: names.text(*label).to_owned(),
+                repeats: *calls as f64 / *count as f64,
+                count: *count,
+                location: place.location.map(|location| names.text(location).to_owned()),
+                example: Some(place.trace),
+            },
+        ));
         // Pools and drivers have spans of their own for each statement.
         let is_control = |label: &str| {
             TRANSACTION_CONTROL
@@ -140,6 +179,7 @@ impl Findings {
             (
                 Reverse(calls),
                 [&found.caller, &found.callee, &found.operation].map(String::clone),
+                found.location.clone(),
             )
         });
         loops

@@ -206,6 +206,10 @@ fn left_out(prediction: &Prediction, recording: &Recording) -> Vec<String> {
         notes
             .extend((traces > 0).then(|| format!("Left out: {} {what}.", plural(traces, "trace", "traces"))));
     }
+    notes.extend((recording.cold > 0).then(|| {
+        let requests = plural(recording.cold, "cold request", "cold requests");
+        format!("Set apart: the times of {requests}, which came first in their operation or imported code.")
+    }));
     notes.extend((recording.replaced > 0).then(|| {
         let requests = plural(recording.replaced, "request lacks", "requests lack");
         format!("{requests} the spans of a callee, so complete ones of the same operation stand for them.")

@@ -1,4 +1,5 @@
-//! What `cleave record` adds to spans: the size and the kind of a call's data, transactions, and the cost of a call.
+//! What `cleave record` adds to spans: the number, the role and the data of calls, transactions, and the cost of a call.
+//! `docs/internals/tracers.md` lists the attributes.
 
 use cleave_protocol::Span;
 
@@ -7,6 +8,49 @@ use super::labels::first_text;
 
 /// Minimum number of requests of an operation. A recording has every call and a measured cost, so few are enough.
 pub(super) const REQUESTS_MIN: usize = 8;
+
+/// The instrumentation scope of the tracers.
+pub(super) const SCOPE: &str = "cleave.record";
+
+/// Who calls a function, as far as its role tells.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Caller {
+    /// The function of the span above it.
+    Parent,
+    /// The framework. Middleware above it only passes the request on.
+    Framework,
+    /// Its own file, which has handed it to the function above.
+    Itself,
+}
+
+pub(super) fn caller(span: &Span) -> Caller {
+    match first_text(span, &["record.role"]) {
+        Some("framework" | "middleware") => Caller::Framework,
+        Some("closure") => Caller::Itself,
+        _ => Caller::Parent,
+    }
+}
+
+/// Returns the number of calls in sequence that a span stands for. Its times are those of the first.
+pub(super) fn calls(span: &Span) -> u32 {
+    span.int_attribute("record.calls")
+        .map_or(1, |calls| calls.clamp(1, u32::MAX.into()) as u32)
+}
+
+/// Returns the library that wrote to a connection in a protocol that the tracer does not know.
+pub(super) fn unknown_protocol(span: &Span) -> Option<&str> {
+    first_text(span, &["record.unknown_protocol"])
+}
+
+/// Returns true for work that the response did not wait for.
+pub(super) fn is_background(span: &Span) -> bool {
+    has(span, "record.background")
+}
+
+/// Returns true for a request that was the first of its operation in its process, or that imported code.
+pub(super) fn is_cold(span: &Span) -> bool {
+    has(span, "record.cold")
+}
 
 /// Returns the size of the arguments and of the result of a call.
 pub(super) fn bytes(span: &Span) -> u32 {
@@ -27,7 +71,11 @@ pub(super) fn transaction(span: &Span) -> Option<u32> {
 
 /// Returns true for a request that had more spans than the tracer keeps.
 pub(super) fn is_truncated(span: &Span) -> bool {
-    span.attributes.iter().any(|(key, _)| key == "record.truncated")
+    has(span, "record.truncated")
+}
+
+fn has(span: &Span, flag: &str) -> bool {
+    span.attributes.iter().any(|(key, _)| key == flag)
 }
 
 /// The measured cost of a call by its size.

@@ -3,6 +3,7 @@
 //! A request begins with a root, or with a span whose untraced caller sent a `traceparent`. Traces with other missing
 //! parents are left out, unless too few others remain. Edges count the calls of all selected traces.
 
+mod cold;
 mod incomplete;
 mod marks;
 
@@ -54,8 +55,12 @@ pub(super) struct Crossing {
     pub boundary: u32,
     /// The operation of the callee.
     pub label: Name,
-    /// True if the same call was made before, since its caller was entered.
-    pub is_repeat: bool,
+    /// Number of calls in sequence that it stands for.
+    pub calls: u32,
+    /// Number of those that were made before, since their caller was entered.
+    pub repeats: u32,
+    /// True if the response does not wait for it. It then has no step.
+    pub is_background: bool,
     /// The size of its arguments and its result, if that is known.
     pub bytes: u32,
     /// True if the callee has no span.
@@ -82,6 +87,7 @@ pub(super) struct Request {
     pub batch: usize,
     /// True if it stands for a request that lacks spans.
     pub is_copy: bool,
+    is_cold: bool,
     pub steps: Range<usize>,
     pub crossings: Range<usize>,
     /// If its trace has missing parents: the number of its spans that lack nothing else.
@@ -144,6 +150,8 @@ pub(super) struct Recording {
     pub unplaced_calls: u64,
     /// Number of requests that lack the spans of a callee, and that complete ones stand for.
     pub replaced: u64,
+    /// Number of cold requests that are set apart.
+    pub cold: u64,
     /// True if requests with missing spans are used.
     pub has_incomplete: bool,
     pub is_sampled: bool,
@@ -169,7 +177,11 @@ impl Recording {
             names: set.names.clone(),
             is_sampled: set.is_sampled,
             is_truncated: set.is_truncated,
-            requests_min: if set.cost_curve.is_some() { recorded::REQUESTS_MIN } else { REQUESTS_MIN },
+            requests_min: if set.is_recorded || set.cost_curve.is_some() {
+                recorded::REQUESTS_MIN
+            } else {
+                REQUESTS_MIN
+            },
             traces_per_read: 1 << set.halvings.min(63),
             ..Self::default()
         };
@@ -181,6 +193,7 @@ impl Recording {
             let overhead = quantiles(&mut edge.overheads, count);
             edge.overhead = overhead.filter(|overhead| edge.coarse * 2 <= count || overhead.p50 >= COARSE_NS);
         }
+        recording.set_cold_requests_apart();
         recording.replace_partial_requests();
         recording.drop_incomplete();
         let mut order = Order::default();
@@ -290,6 +303,7 @@ impl Recording {
             .trees()
             .all(|tree| spans[tree[0]].parent_id == spans[main].parent_id);
         let mut steps = Steps::new(spans, trace.calls);
+        steps.leave_out(|index| marks[index].is_background);
         for tree in trace.trees() {
             let top = tree[0];
             let root = &spans[top];
@@ -330,6 +344,10 @@ impl Recording {
                 self.crossings
                     .extend(crossings.map(|crossing| Crossing { step, ..crossing }));
             }
+            let crossings = tree.iter().flat_map(|index| marks[*index].crossings).flatten();
+            self.crossings
+                .extend(crossings.filter(|crossing| crossing.is_background));
+
             self.requests.push(Request {
                 trace: trace.id,
                 service: root.service,
@@ -337,6 +355,7 @@ impl Recording {
                 key: records[top].trace ^ top as u64,
                 batch: 0,
                 is_copy: false,
+                is_cold: records[top].is_cold,
                 steps: first_step..self.steps.len(),
                 crossings: first_crossing..self.crossings.len(),
                 incomplete_spans: (!is_complete).then(|| (tree.len() - gaps.len()) as u64),

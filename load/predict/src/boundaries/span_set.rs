@@ -1,4 +1,4 @@
-//! `SpanSet`: the spans behind a prediction, in about 130 bytes each.
+//! `SpanSet`: the spans behind a prediction, in about 140 bytes each.
 //!
 //! The spans of a trace can arrive at any time, for example from one file per service. At the limit, every second trace
 //! is dropped, selected by a hash of its id. So the traces that remain are complete.
@@ -16,7 +16,7 @@ use cleave_traces::service_calls::{Name, Names, PartyKind, SpanFacts};
 
 use super::labels::{self, TableUse, first_text};
 use super::modules::{self, By};
-use super::recorded::{self, CostCurve};
+use super::recorded::{self, Caller, CostCurve};
 use super::selection::{Selection, is_probe};
 use super::validate;
 
@@ -67,6 +67,8 @@ pub struct SpanSet {
     pub(super) offered: BTreeMap<Name, BTreeMap<String, BTreeSet<Name>>>,
     /// True if a span says that only some requests were traced.
     pub(super) is_sampled: bool,
+    /// True if the spans are from `cleave record`.
+    pub(super) is_recorded: bool,
     /// True if a recorded request lacks its last spans.
     pub(super) is_truncated: bool,
     /// The cost of a call that `cleave record` has measured.
@@ -98,6 +100,13 @@ pub(super) struct Record {
     pub bytes: u32,
     pub not_data: Option<Name>,
     pub transaction: Option<u32>,
+    /// Number of calls that it stands for.
+    pub calls: u32,
+    pub caller: Caller,
+    /// The library of a connection that its tracer did not understand.
+    pub unknown_protocol: Option<Name>,
+    pub is_background: bool,
+    pub is_cold: bool,
     /// A bit for each condition of the filter that it meets.
     pub matches: u8,
     /// True if its label is a route or a method, and so has no ids.
@@ -125,6 +134,7 @@ impl SpanSet {
             tables: HashMap::new(),
             offered: BTreeMap::new(),
             is_sampled: false,
+            is_recorded: false,
             is_truncated: false,
             cost_curve: None,
             halvings: 0,
@@ -173,6 +183,7 @@ impl SpanSet {
         if self.cost_curve.is_none() && span.parent_id.is_none() {
             self.cost_curve = CostCurve::of(span);
         }
+        self.is_recorded |= scope == Some(recorded::SCOPE);
         self.is_truncated |= span.parent_id.is_none() && recorded::is_truncated(span);
         self.is_sampled = self.is_sampled || (span.parent_id.is_none() && is_sampled(span));
         Record {
@@ -193,6 +204,11 @@ impl SpanSet {
             bytes: recorded::bytes(span),
             not_data: recorded::not_data(span).map(|what| self.name(what)),
             transaction: recorded::transaction(span),
+            calls: recorded::calls(span),
+            caller: recorded::caller(span),
+            unknown_protocol: recorded::unknown_protocol(span).map(|library| self.name(library)),
+            is_background: recorded::is_background(span),
+            is_cold: recorded::is_cold(span),
             matches: self.selection.matches(span),
             is_route: labels::is_route(span),
             is_library: scope.is_some_and(modules::is_library),

@@ -7,6 +7,7 @@ use cleave_protocol::{HandlerName, NodeName, Span, SpanId, SpanStatus, TraceId};
 use super::*;
 use crate::document::describe;
 
+mod recorded;
 mod shapes;
 
 /// `web` calls `search`, which calls `geo` and `rate` at once, and then `profile`. The overheads are 1,000, 300, 500 and

@@ -10,7 +10,8 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::process::Command;
 
-use super::tracers::{Language, Log};
+use super::log::Log;
+use super::tracers::Language;
 use super::{program, say};
 
 /// Maximum time of a measurement, which usually takes 3 s.

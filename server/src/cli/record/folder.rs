@@ -9,6 +9,10 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use cleave_load_predict::boundaries::SUMMARY_FILE;
+use cleave_protocol::api::predictions::RecordingSummary;
+use serde_json::json;
+
 use super::say;
 use super::tracers::Language;
 use crate::cli::error::{Error, failed, usage};
@@ -29,7 +33,8 @@ pub(super) struct Folder {
     pub path: PathBuf,
     /// The folder of the recording that this one will replace.
     earlier: Option<PathBuf>,
-    is_full: bool,
+    /// Number of requests that were deleted to limit the size.
+    pub deleted: u64,
     _lock: File,
 }
 
@@ -46,7 +51,11 @@ impl Folder {
         fs::create_dir_all(path).map_err(error)?;
         let is_marked = fs::read(path.join(mark)).is_ok_and(|found| found == text.as_bytes());
         let is_own = |file: PathBuf| {
-            is_marked && ([mark, LOG, PENDING].iter().any(|name| file.ends_with(name)) || has_traces(&file))
+            is_marked
+                && ([mark, LOG, PENDING, SUMMARY_FILE]
+                    .iter()
+                    .any(|name| file.ends_with(name))
+                    || has_traces(&file))
         };
         if !fs::read_dir(path)
             .map_err(error)?
@@ -80,7 +89,7 @@ impl Folder {
         Ok(Self {
             path,
             earlier,
-            is_full: false,
+            deleted: 0,
             _lock: lock,
         })
     }
@@ -93,7 +102,8 @@ impl Folder {
         let pending = std::mem::replace(&mut self.path, folder);
 
         let mut outdated = BTreeMap::from_iter(files(&self.path));
-        for (file, _) in files(&pending) {
+        let traces = files(&pending).into_iter().map(|(file, _)| file);
+        for file in traces.chain([pending.join(SUMMARY_FILE)]) {
             let target = self.path.join(file.file_name().unwrap_or_default());
             fs::rename(&file, &target).map_err(Error::writing(&target))?;
             outdated.remove(&target);
@@ -109,13 +119,30 @@ impl Folder {
         let mut sum = 0;
         for (file, bytes) in files(&self.path) {
             sum += bytes;
-            if sum > MIB_MAX << 20 && fs::remove_file(file).is_ok() && !self.is_full {
-                self.is_full = true;
-                say(&format!(
-                    "the recording has reached {MIB_MAX} MiB; its oldest requests are deleted from now on"
-                ));
+            if sum <= MIB_MAX << 20 {
+                continue;
+            }
+
+            let requests = count_lines(&file);
+            if fs::remove_file(file).is_ok() {
+                if self.deleted == 0 {
+                    say(&format!(
+                        "the recording has reached {MIB_MAX} MiB; its oldest requests are deleted from now on"
+                    ));
+                }
+                self.deleted += requests;
             }
         }
+    }
+
+    /// Returns the number of requests that it has.
+    pub(super) fn requests(&self) -> u64 {
+        files(&self.path).iter().map(|(file, _)| count_lines(file)).sum()
+    }
+
+    pub(super) fn add_summary(&self, summary: &RecordingSummary) -> Result<(), Error> {
+        let file = self.path.join(SUMMARY_FILE);
+        fs::write(&file, format!("{:#}\n", json!(summary))).map_err(Error::writing(&file))
     }
 
     /// Gives each line the resource attributes of its language, and drops lines that are cut off.
@@ -139,6 +166,12 @@ impl Drop for Folder {
             say(&format!("`{}` keeps its earlier recording", earlier.display()));
         }
     }
+}
+
+/// Returns the number of complete lines, each of which is a request.
+fn count_lines(file: &Path) -> u64 {
+    let bytes = fs::read(file).unwrap_or_default();
+    String::from_utf8_lossy(&bytes).matches('\n').count() as u64
 }
 
 fn has_traces(file: &Path) -> bool {
@@ -203,12 +236,14 @@ mod tests {
         let mut folder = Folder::open(path.path()).unwrap();
         for (name, time) in [("a", 2), ("b", 1), ("c", 3)] {
             let file = File::create(folder.path.join(name).with_extension("jsonl")).unwrap();
+            (&file).write_all(b"one\ntwo\ncut").unwrap();
             file.set_len(100 << 20).unwrap();
             file.set_modified(UNIX_EPOCH + Duration::from_secs(time)).unwrap();
         }
         folder.limit_size();
         let left = Vec::from_iter(files(&folder.path).into_iter().map(|(file, _)| file));
         assert_eq!(left, ["c.jsonl", "a.jsonl"].map(|name| folder.path.join(name)));
+        assert_eq!((folder.requests(), folder.deleted), (4, 2));
         assert!(Folder::open(path.path()).is_err(), "it is in use");
     }
 
@@ -220,6 +255,7 @@ mod tests {
             for name in names {
                 fs::write(folder.path.join(name), text).unwrap();
             }
+            folder.add_summary(&RecordingSummary::default()).unwrap();
             folder
         };
         let texts = || {

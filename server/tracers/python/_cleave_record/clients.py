@@ -6,7 +6,7 @@ from typing import Any
 
 from .hooks import Call, around
 from .output import attributes, quote
-from .spans import CLIENT, Span, clock, current
+from .spans import Span, clock, current
 
 
 def begin(method: str, host: str, port: int) -> Span | None:
@@ -15,7 +15,7 @@ def begin(method: str, host: str, port: int) -> Span | None:
     if not parent:
         return None
     facts = attributes({"http.request.method": str(method), "server.address": host, "server.port": port})
-    span = Span(parent, CLIENT, quote(str(method)), facts, now)
+    span = parent.client(quote(str(method)), facts, now)
     # A request that cannot be sent never asks for its response.
     span.end = span.start
     span.operation.overhead += clock() - now

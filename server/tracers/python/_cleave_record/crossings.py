@@ -1,148 +1,136 @@
-"""What a rewritten function calls: it makes a span if its caller is in another module."""
+"""Makes a span of each call from one file into another. `monitoring` and `rewrite` report the calls."""
 
 from __future__ import annotations
 
-import sys
-from typing import Any
+from types import FrameType
 
-from .output import attributes, quote
+from . import OWN_FILE, orms
+from .functions import Function
+from .output import failed, log_once
+from .roles import is_framework, role_of
 from .sizes import estimate
-from .spans import CURRENT, INTERNAL, Span, clock, current
+from .spans import CURRENT, INTERNAL, Span, clock
+
+# Sizes take long. So one of this many calls is measured in a loop, and between the files of one module.
+SIZE_SAMPLING = 16
 
 
-class Overhead:
-    """Nanoseconds that a call costs beyond those that the tracer can time."""
+def enter(parent: Span, function: Function, frame: FrameType) -> None:
+    now = clock()
+    operation = parent.operation
+    try:
+        if not operation.running:
+            if operation.category != "test" and function.source.module and not is_within_module(parent, function):
+                log_once(late=function.source.module)
+            return
+        if operation.has_imported() and is_importing(frame, parent.frame):
+            return
 
-    inner_call = 0
-    crossing = 0
+        # Only one thread gets the earlier span.
+        span = parent.children.pop(function, None)
+        if not span or span.frame or not span.is_foldable or span.is_background != operation.is_answered:
+            span = new_span(parent, function, frame, span, now)
+        elif span.measured_calls:
+            span.is_measuring = span.calls % SIZE_SAMPLING == 0
+        if span.is_measuring:
+            measure_arguments(span, function, frame)
 
-
-class Unrecorded:
-    # Functions in C that accept these arguments and return something false are faster than methods.
-    __enter__: Any = staticmethod(tuple)
-    __exit__: Any = staticmethod("".format)
-
-
-UNRECORDED = Unrecorded()
-
-
-class Function:
-    """A function of a module. It is a constant in that function's code."""
-
-    def __init__(self, module: str, name: str, path: str, line: int, parameters: list[str]) -> None:
-        self.module = module
-        self.name = quote(name)
-        self.parameters = parameters
-        self.attributes = attributes({"module": module, "code.file.path": path, "code.line.number": line})
-
-    def enter(self, *arguments: object) -> object:
-        span = CURRENT.get()
-        if span is None:
-            return UNRECORDED
-        if span.module == self.module or not span.operation.running:
-            span.operation.overhead += Overhead.inner_call
-            return UNRECORDED
-        return Crossing(span, self, arguments)
-
-    def returns(self, value: object) -> object:
-        span = CURRENT.get()
-        if type(span) is Crossing and span.function is self:
-            span.result = value
-        return value
+        span.calls += 1
+        span.call_start = now - operation.overhead
+        span.frame = frame
+        span.outer = parent
+        parent.children[function] = span
+        CURRENT.set(span)
+    except Exception as error:
+        failed("record a call", error)
+    operation.overhead += clock() - now
 
 
-class Crossing(Span):
-    __slots__ = ("caller", "function", "argument_bytes", "not_data", "result")
+def is_within_module(parent: Span, function: Function) -> bool:
+    return function.source.module == (parent.source and parent.source.module)
 
-    def __init__(self, caller: Span, function: Function, arguments: tuple[object, ...]) -> None:
-        now = clock()
-        Span.__init__(self, caller, INTERNAL, function.name, function.attributes, now)
-        self.module = function.module
-        self.caller = caller
-        self.function = function
-        self.result: object = None
-        self.argument_bytes = 0
-        self.not_data = []
-        for index, argument in enumerate(arguments if self.number else ()):
-            size, type_name = estimate(argument)
-            self.argument_bytes += size
+
+def is_importing(frame: FrameType | None, top: FrameType | None) -> bool:
+    """What a file calls while it is imported is no part of a request."""
+    while frame and frame is not top and frame.f_code.co_filename != OWN_FILE:
+        if frame.f_code.co_filename == "<frozen importlib._bootstrap>":
+            return True
+        frame = frame.f_back
+    return False
+
+
+def new_span(parent: Span, function: Function, frame: FrameType, before: Span | None, now: int) -> Span:
+    span = parent.child(INTERNAL, function.name, function.attributes, now)
+    span.function = function
+    span.source = function.source
+    span.role = role_of(parent, function, frame)
+    # Once calls have overlapped, later ones are probably not in sequence either.
+    if function.is_generator or (before and (before.frame or not before.is_foldable)):
+        span.is_foldable = False
+
+    if is_within_module(parent, function):
+        span.is_measuring = function.spans_within_module % SIZE_SAMPLING == 0
+        function.spans_within_module += 1
+    else:
+        # What the framework calls gets the request, which stays with it in any split.
+        span.is_measuring = span.role != "middleware" and not (parent.operation.phase and is_framework(parent))
+    return span
+
+
+def measure_arguments(span: Span, function: Function, frame: FrameType) -> None:
+    span.measured_calls += 1
+    values = frame.f_locals if function.parameters else {}
+    for name in function.parameters:
+        size, type_name = estimate(values.get(name))
+        span.argument_bytes += size
+        if type_name:
+            note_not_data(span, f"argument `{name}`", type_name)
+
+
+def note_not_data(span: Span, what: str, type_name: str) -> None:
+    if f"{what} (" not in span.not_data:
+        span.not_data += f"{', ' if span.not_data else ''}{what} ({type_name})"
+
+
+def leave(span: Span, result: object) -> None:
+    """The function of the current span returns or raises."""
+    now = clock()
+    operation = span.operation
+    CURRENT.set(span.outer)
+    try:
+        if not span.end:
+            span.end = operation.time(now)
+        span.total_time += now - operation.overhead - span.call_start
+        if issubclass(type(result), orms.query_types):
+            orms.note_query(span, result)
+
+        if span.is_measuring:
+            span.is_measuring = False
+            size, type_name = estimate(result)
+            span.result_bytes += size
             if type_name:
-                self.not_data.append(f"argument `{function.parameters[index]}` ({type_name})")
-        CURRENT.set(self)
-        self.operation.overhead += clock() - now + Overhead.crossing
-
-    def __enter__(self) -> None:
-        pass
-
-    def __exit__(self, *_: object) -> None:
-        now = clock()
-        # The garbage collector may close a coroutine in the context of another.
-        if CURRENT.get() is self:
-            CURRENT.set(self.caller)
-        if not self.end:
-            self.end = self.operation.time(now)
-            size, type_name = estimate(self.result)
-            self.attributes += (
-                f',{{"key":"record.argument_bytes","value":{{"intValue":"{self.argument_bytes}"}}}}'
-                f',{{"key":"record.result_bytes","value":{{"intValue":"{size}"}}}}'
-            )
-            if type_name:
-                self.not_data.append(f"result ({type_name})")
-            if self.not_data:
-                self.attributes += "," + attributes({"record.not_data": ", ".join(self.not_data)})
-        self.result = None
-        self.operation.overhead += clock() - now
+                note_not_data(span, "result", type_name)
+    except Exception as error:
+        failed("record a result", error)
+    span.result = span.frame = None
+    operation.overhead += clock() - now
 
 
-class GeneratorFunction(Function):
-    """It leaves its module at each `yield`. It is one crossing, whose span ends at the first."""
-
-    def enter(self, *arguments: object) -> object:
-        return Run(self, id(sys._getframe(1)), arguments)
-
-    def suspends(self, value: object) -> object:
-        if run := RUNS.get(id(sys._getframe(1))):
-            run.suspend()
-        return value
-
-    def resumes(self, value: object) -> object:
-        if run := RUNS.get(id(sys._getframe(1))):
-            run.resume()
-        return value
+def suspend(frame: FrameType) -> None:
+    """A generator leaves its file at each `yield`. It may never be resumed, so its span ends at the first."""
+    span = CURRENT.get()
+    if span is not None and span.frame is frame:
+        note_not_data(span, "result", "generator")
+        leave(span, None)
+        if span.operation.running and span.number:
+            span.operation.generators[id(frame)] = span
 
 
-class Run:
-    """The state of one generator. A local variable would show in its `locals()`."""
-
-    def __init__(self, function: Function, frame: int, arguments: tuple[object, ...]) -> None:
-        self.function = function
-        self.frame = frame
-        self.crossing: Crossing | None = None
-        self.inside = False
-        self.resume(arguments)
-
-    def resume(self, arguments: tuple[object, ...] = ()) -> None:
-        span = current()
-        if span and span.module != self.function.module:
-            self.inside = True
-            if self.crossing and self.crossing.operation is span.operation:
-                self.crossing.caller = span
-                CURRENT.set(self.crossing)
-            else:
-                self.crossing = Crossing(span, self.function, arguments)
-                self.crossing.not_data.append("result (generator)")
-
-    def suspend(self) -> None:
-        if self.crossing and self.inside:
-            self.inside = False
-            self.crossing.__exit__()
-
-    def __enter__(self) -> None:
-        RUNS[self.frame] = self
-
-    def __exit__(self, *_: object) -> None:
-        RUNS.pop(self.frame, None)
-        self.suspend()
-
-
-RUNS: dict[int, Run] = {}
+def resume(frame: FrameType) -> None:
+    outer = CURRENT.get()
+    span = outer and outer.operation.generators.pop(id(frame), None)
+    # Another frame may have the id of an abandoned one.
+    if span and span.function and span.function.code is frame.f_code:
+        span.frame = frame
+        span.outer = outer
+        CURRENT.set(span)

@@ -1,8 +1,9 @@
-"""The means to hook a library, and the hooks that carry the current span to other threads."""
+"""The means to hook a library, and the hooks that carry the current span to other threads and greenlets."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextvars import Context
 from functools import partial, wraps
 from typing import Any
 
@@ -70,3 +71,13 @@ def carry_to_thread(original: Call, work: Any, /, *args: Any, **kwargs: Any) -> 
 @around("aiosqlite.core:Connection._execute")
 def carry_to_aiosqlite(original: Call, connection: Any, /, *args: Any, **kwargs: Any) -> Any:
     return original(connection, run_in, current(), *args, **kwargs)
+
+
+def carry_to_greenlet(greenlet: Any) -> None:
+    # A new greenlet has an empty context, and the program's own variables must stay so.
+    if (span := current()) and greenlet.gr_context is None:
+        greenlet.gr_context = Context()
+        greenlet.gr_context.run(CURRENT.set, span)
+
+
+HOOKS["gevent"] = [lambda gevent: gevent.Greenlet.add_spawn_callback(carry_to_greenlet)]

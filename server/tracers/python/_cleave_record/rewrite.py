@@ -1,69 +1,143 @@
-"""Compiles a source file so that each function reports its calls.
+"""Learns of calls before Python 3.12, by compiling probes into each function.
 
     def total(cart):          def total(cart):
-        return sum(cart)          with FUNCTION.enter(cart):
-                                      return FUNCTION.returns(sum(cart))
+        return sum(cart)          ENTER(None, "total")
+                                  try:
+                                      return RETURN(None, sum(cart))
+                                  finally:
+                                      EXIT(None, None)
 
-`FUNCTION` is a constant, so this adds no name, no line and no frame.
+The added statements have no line, so coverage and debuggers do not see them. A probe is looked up among the builtins.
+Without the tracer, `{}.get` takes its place and returns the value. So the code can be pickled, and runs anywhere.
 """
 
 from __future__ import annotations
 
 import ast
+import builtins
+import sys
 import warnings
-from contextvars import Context
-from types import CodeType
+from importlib.machinery import SourceFileLoader
+from sys import _getframe
 from typing import Any
 
-from .crossings import Function, GeneratorFunction, Overhead
-from .spans import CURRENT, Operation, clock
+from .crossings import enter, leave, resume, suspend
+from .functions import FUNCTIONS, Function
+from .project import Source, source_of
+from .spans import CURRENT
 
-# These decorators translate the bytecode, and would not understand ours.
-COMPILERS = {"jit", "njit", "vectorize", "guvectorize", "cfunc", "stencil", "compile"}
+# No program gives another meaning to `__build_class__`, and pickling copies no builtins.
+LOOKUP = "__build_class__.__self__.__dict__.get({name!r}, {{}}.get)"
+NO_LINE = -1 if sys.hexversion >= 0x030A0000 else 0
+# These decorators translate the bytecode, and would not understand ours. Or they compile the source again.
+COMPILERS = {"jit", "njit", "vectorize", "guvectorize", "cfunc", "stencil", "compile", "typechecked"}
+
+plain_code = SourceFileLoader.get_code
+
+
+def on_enter(_: None, name: str) -> None:
+    span = CURRENT.get()
+    if span is None:
+        return
+
+    frame = _getframe(1)
+    function = FUNCTIONS.get(id(frame.f_code))
+    if function is None:
+        source = source_of(frame.f_code.co_filename)
+        if not source:  # It was pickled in another project.
+            return
+        function = FUNCTIONS[id(frame.f_code)] = Function(source, name, frame)
+
+    span.operation.function_calls += 1
+    if span.source is not function.source:
+        enter(span, function, frame)
+
+
+def on_return(_: None, value: object) -> object:
+    span = CURRENT.get()
+    if span is not None and span.frame is _getframe(1):
+        span.result = value
+    return value
+
+
+def on_exit(_: None, _value: None) -> None:
+    span = CURRENT.get()
+    if span is not None and span.frame is _getframe(1):
+        leave(span, span.result)
+
+
+def on_yield(_: None, value: object) -> object:
+    suspend(_getframe(1))
+    return value
+
+
+def on_resume(_: None, value: object) -> object:
+    resume(_getframe(1))
+    return value
+
+
+def without_line(node: Any) -> Any:
+    node.lineno = node.end_lineno = NO_LINE
+    node.col_offset = node.end_col_offset = -1
+    return node
+
+
+def builtin_name(probe: Any) -> str:
+    return f"__cleave_{probe.__name__}__"
+
+
+def lookup(probe: Any, line: int = NO_LINE) -> ast.expr:
+    tree = ast.parse(LOOKUP.format(name=builtin_name(probe)), mode="eval").body
+    for node in ast.walk(tree):
+        if isinstance(node, ast.expr):
+            without_line(node).lineno = node.end_lineno = line
+    return tree
+
+
+LOOKUPS = {probe: lookup(probe) for probe in (on_enter, on_return, on_exit, on_yield, on_resume)}
+NONE = without_line(ast.Constant(None))
+
+
+def call(probe: Any, value: ast.expr) -> Any:
+    return without_line(ast.Call(LOOKUPS[probe], [NONE, value], []))
 
 
 class Rewriter(ast.NodeTransformer):
-    def __init__(self, module: str, path: str) -> None:
-        self.module = module
-        self.path = path
-        self.functions: dict[str, Function] = {}
+    def __init__(self, source: Source) -> None:
+        self.source = source
         self.scope = ""
-        self.placeholder = ""
-        self.yields = False
 
-    def call(self, method: str, *arguments: ast.expr) -> ast.expr:
-        return ast.Call(ast.Attribute(ast.Constant(self.placeholder), method, ast.Load()), list(arguments), [])
+    def is_compiled(self, node: ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
+        for decorator in node.decorator_list:
+            name = ast.unparse(decorator).partition("(")[0].rpartition(".")[2]
+            if name in COMPILERS:
+                self.source.report_unseen(f"`@{name}` compiles functions itself")
+                return True
+        return False
+
+    def visit_body(self, body: list[ast.stmt], scope: str) -> list[ast.stmt]:
+        outer, self.scope = self.scope, self.scope + scope
+        body = [self.visit(statement) for statement in body]
+        self.scope = outer
+        return body
 
     def visit_ClassDef(self, node: ast.ClassDef) -> ast.AST:
-        outer = self.scope
-        self.scope += f"{node.name}."
-        self.generic_visit(node)
-        self.scope = outer
+        if not self.is_compiled(node):
+            node.body = self.visit_body(node.body, f"{node.name}.")
         return node
 
     def visit_FunctionDef(self, node: ast.FunctionDef | ast.AsyncFunctionDef) -> ast.AST:
-        for decorator in node.decorator_list:
-            if ast.unparse(decorator).partition("(")[0].rpartition(".")[2] in COMPILERS:
-                return node
+        if self.is_compiled(node):
+            return node
+
         start = 0 if ast.get_docstring(node, clean=False) is None else 1
-        outer = self.scope, self.placeholder, self.yields
-        name = self.scope + node.name
-        self.scope = f"{name}.<locals>."
-        self.placeholder = f"\0cleave.record {node.lineno}"
-        self.yields = False
-        body = [self.visit(statement) for statement in node.body[start:]]
-        signature = node.args
-        declared = [*signature.posonlyargs, *signature.args, signature.vararg, *signature.kwonlyargs, signature.kwarg]
-        parameters = [parameter.arg for parameter in declared if parameter and parameter.arg not in ("self", "cls")]
-        kind = GeneratorFunction if self.yields else Function
-        self.functions[self.placeholder] = kind(self.module, name, self.path, node.lineno, parameters)
-        if body:
-            enter = self.call("enter", *[ast.Name(parameter, ast.Load()) for parameter in parameters])
-            block = ast.With([ast.withitem(enter)], body)
-            block.lineno = block.end_lineno = body[0].lineno
-            block.col_offset = block.end_col_offset = 0
-            node.body[start:] = [block]
-        self.scope, self.placeholder, self.yields = outer
+        body = self.visit_body(node.body[start:], f"{node.name}.<locals>.")
+        first = without_line(ast.Expr(call(on_enter, without_line(ast.Constant(self.scope + node.name)))))
+        # Code without a line continues the one before it, which here would be that of `def`.
+        lines = (statement.lineno for statement in body if not isinstance(statement, (ast.Global, ast.Nonlocal)))
+        first.value.func = lookup(on_enter, next(lines, NO_LINE))
+        last = without_line(ast.Expr(call(on_exit, NONE)))
+        node.body[start:] = [first, without_line(ast.Try(body, [], [], [last])) if body else last]
         return node
 
     visit_AsyncFunctionDef = visit_FunctionDef
@@ -73,51 +147,39 @@ class Rewriter(ast.NodeTransformer):
 
     def visit_Return(self, node: ast.Return) -> ast.AST:
         if node.value:
-            node.value = self.call("returns", self.visit(node.value))
+            node.value = call(on_return, self.visit(node.value))
         return node
 
-    def visit_Yield(self, node: ast.Yield | ast.YieldFrom) -> ast.AST:
-        self.yields = True
-        node.value = self.call("suspends", self.visit(node.value or ast.Constant(None)))
-        return ast.copy_location(self.call("resumes", node), node)
+    def visit_Yield(self, node: ast.Yield | ast.YieldFrom) -> Any:
+        node.value = call(on_yield, self.visit(node.value or NONE))
+        return call(on_resume, node)
 
     visit_YieldFrom = visit_Yield
 
-    def bind(self, constant: Any) -> Any:
-        """Replace the placeholders, since `compile` accepts only literals as constants."""
-        if isinstance(constant, CodeType):
-            return constant.replace(co_consts=tuple(map(self.bind, constant.co_consts)))
-        return self.functions.get(constant, constant) if isinstance(constant, str) else constant
+
+def get_code(loader: SourceFileLoader, name: str) -> Any:
+    # This reports errors and writes the .pyc file as usual. Rewritten code is never cached.
+    code = plain_code(loader, name)
+    source = source_of(str(loader.path))
+    if not source:
+        return code
+
+    try:
+        # Python has already shown the warnings about this source.
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")
+            tree = ast.parse(loader.get_data(loader.path), loader.path)
+            # Another loader may compile in its own way.
+            if type(loader) is not SourceFileLoader and code != compile(tree, loader.path, "exec", dont_inherit=True):
+                return code
+
+            source.is_instrumented = True
+            return compile(Rewriter(source).visit(tree), loader.path, "exec", dont_inherit=True)
+    except Exception as error:
+        source.report_unseen(f"compiling it with probes raises {type(error).__name__}")
+        return code
 
 
-def instrument(source: bytes | str, filename: str, module: str, path: str) -> Any:
-    rewriter = Rewriter(module, path)
-    # Python has already shown the warnings about this source.
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")
-        tree = ast.fix_missing_locations(rewriter.visit(ast.parse(source, filename)))
-        return rewriter.bind(compile(tree, filename, "exec", dont_inherit=True))
-
-
-def calibrate() -> None:
-    source = "def echo(value): return value"
-    rewritten = instrument(source, "", "echo", "")
-    plain = Context().run(call_ns, source, None)
-    Overhead.inner_call = Context().run(call_ns, rewritten, "echo") - plain
-    Overhead.crossing = Context().run(call_ns, rewritten, None) - plain
-
-
-def call_ns(code: Any, caller: str | None) -> int:
-    """The time of a call from the module `caller`, on the clock of an operation."""
-    names: dict[str, Any] = {}
-    exec(code, names)
-    operation = Operation()
-    operation.module = caller
-    CURRENT.set(operation)
-    times = []
-    for _ in range(7):
-        start = operation.time(clock())
-        for value in range(40):
-            names["echo"](value)
-        times.append(operation.time(clock()) - start)
-    return min(times) // 40
+def install() -> None:
+    vars(builtins).update({builtin_name(probe): probe for probe in LOOKUPS})
+    SourceFileLoader.get_code = get_code  # type: ignore[assignment, method-assign]

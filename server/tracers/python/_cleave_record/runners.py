@@ -6,7 +6,7 @@ from functools import wraps
 from typing import Any
 
 from .hooks import HOOKS, Call
-from .spans import Operation
+from .operations import Operation
 
 # The runners leave the frames of this file out of their reports, but would show those of `hooks.patch`.
 __unittest = __tracebackhide__ = True
@@ -17,7 +17,7 @@ def hook_pytest(module: Any) -> None:
 
     def runtest(item: Any) -> None:
         # The id of a case contains the values of its parameters.
-        with Operation(item.nodeid.partition("[")[0]):
+        with Operation("test", item.nodeid.partition("[")[0]):
             original(item)
 
     module.Function.runtest = runtest
@@ -30,12 +30,12 @@ def hook_unittest(module: Any) -> None:
     def call_test(case: Any, method: Call) -> Any:
         @wraps(method)
         def test() -> Any:
-            with Operation(case.id()):
+            with Operation("test", case.id()):
                 return method()
 
         @wraps(method)
         async def async_test() -> Any:
-            with Operation(case.id()):
+            with Operation("test", case.id()):
                 return await method()
 
         from inspect import iscoroutinefunction  # It is slow to import, and only tests need it.

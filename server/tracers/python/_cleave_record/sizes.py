@@ -12,9 +12,10 @@ DEPTH_MAX = 5
 VALUES_MAX = 150
 ITEMS_MAX = 4
 FIELDS_MAX = 32
+NUMBER_BYTES = 4
 
 BUILT_IN: dict[type, tuple[str, Any]] = {
-    **{cls: ("scalar", 4) for cls in (type(None), int, float)},
+    **{cls: ("scalar", NUMBER_BYTES) for cls in (type(None), int, float)},
     **{cls: ("text", cls) for cls in (str, bytes, bytearray)},
     **{cls: ("items", cls) for cls in (dict, list, tuple, set, frozenset, deque)},
 }
@@ -114,6 +115,9 @@ def filled_slots(value: object, slots: dict[str, Any]) -> dict[str, object]:
 
 def estimate(value: object) -> tuple[int, str | None]:
     """The bytes of a value, and the name of a type in it that is not data."""
+    if value is None or type(value) is int:
+        return NUMBER_BYTES, None
+
     sample = Estimate()
     try:
         return sample.size(value), sample.not_data

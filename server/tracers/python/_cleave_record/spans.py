@@ -1,20 +1,23 @@
-"""Operations, their spans, and their clock, which stops while the tracer works."""
+"""Spans, and which of them is the current one."""
 
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
 from contextvars import ContextVar
 from functools import partial
-from os import getpid, urandom
+from types import FrameType
+from typing import TYPE_CHECKING
 
-from .output import FILES, attributes, failed, quote
+if TYPE_CHECKING:
+    from .functions import Function
+    from .operations import Operation
+    from .project import Source
 
-SPANS_MAX = 20_000
-INTERNAL, SERVER, CLIENT = 1, 2, 3
+INTERNAL, SERVER, CLIENT, CONSUMER = 1, 2, 3, 5
 
 # Libraries that freeze time replace each global that is a function of `time`.
 clock = partial(time.perf_counter_ns)
-EPOCH = time.time_ns() - clock()
 
 CURRENT: ContextVar[Span | None] = ContextVar("cleave.record", default=None)
 
@@ -26,88 +29,62 @@ def current() -> Span | None:
 
 
 class Span:
-    __slots__ = ("operation", "parent", "number", "module", "kind", "name", "attributes", "start", "end")
+    # Every call reads some of these, and slots are faster.
+    __slots__ = (
+        "operation", "parent", "number", "kind", "name", "attributes", "start", "end", "is_background", "children",
+        "function", "source", "role", "frame", "outer", "result", "calls", "call_start", "total_time", "is_foldable",
+        "is_measuring", "measured_calls", "argument_bytes", "result_bytes", "not_data",
+    )  # fmt: skip
 
-    def __init__(self, parent: Span, kind: int, name: str, attributes: str, now: int) -> None:
+    def __init__(self, operation: Operation, kind: int, name: str, attributes: str, now: int) -> None:
         """`name` and `attributes` are JSON. `now` is the time at which the tracer began to work."""
-        self.operation: Operation = parent.operation
-        self.parent = parent.number
-        self.module: str | None = None
+        self.operation = operation
+        self.parent: Span | None = None
+        # It is 0 if the operation is full. Threads may add spans at the same time, but `next` is atomic.
+        self.number: int = next(operation.numbers, 0)
         self.kind = kind
         self.name = name
         self.attributes = attributes
-        self.start = self.operation.time(now)
+        self.start = operation.time(now)
         self.end = 0
-        spans = self.operation.spans
-        # Threads may add spans at the same time, but `next` is atomic.
-        self.number: int = next(self.operation.numbers, 0)
-        if self.number:
-            spans.append(self)
+        self.is_background: bool = operation.is_answered
+        # The last child for each function or connection.
+        self.children: dict[object, Span] = {}
+
+        self.function: Function | None = None
+        self.source: Source | None = None
+        self.role: str | None = None
+        # While its function runs: the frame, the span to return to, and the result.
+        self.frame: FrameType | None = None
+        self.outer: Span | None = None
+        self.result: object = None
+
+        # It stands for so many calls in sequence. Its start and its end are those of the first.
+        self.calls = 0
+        self.call_start = self.total_time = 0
+        self.is_foldable = True
+
+        self.is_measuring = False
+        self.measured_calls = self.argument_bytes = self.result_bytes = 0
+        self.not_data = ""
+
+    def child(self, kind: int, name: str, attributes: str, now: int) -> Span:
+        span = Span(self.operation, kind, name, attributes, now)
+        span.parent = self
+        if span.number:
+            self.operation.spans.append(span)
         else:
-            self.operation.facts["record.truncated"] = True
+            self.operation.is_truncated = True
+        return span
 
+    def with_ancestors(self) -> Iterator[Span]:
+        span: Span | None = self
+        while span:
+            yield span
+            span = span.parent
 
-class Operation(Span):
-    """The root span of a request or test. It is written when its `with` block ends."""
-
-    def __init__(self, test: str | None = None) -> None:
-        self.operation = self
-        self.number = 1
-        self.numbers = iter(range(2, SPANS_MAX + 1))
-        self.module = None
-        self.test = test
-        self.title = test
-        self.facts: dict[str, str | int | None] = {}
-        self.spans: list[Span] = []
-        self.transactions: dict[int, int | None] = {}
-        self.status = 0
-        self.overhead = 0
-        self.latest = 0
-        self.running = True
-        self.wanted = True
-        self.process = getpid()
-
-    def time(self, now: int) -> int:
-        # Threads and estimated overhead could turn the clock back.
-        self.latest = max(self.latest + 1, now - self.overhead)
-        return self.latest
-
-    def __enter__(self) -> Operation:
-        self.outer = current()
-        if self.outer and self.outer.operation.test:
-            self.outer.operation.wanted = False
-        CURRENT.set(self)
-        self.start = self.time(clock())
-        return self
-
-    def __exit__(self, error_type: object, *_: object) -> None:
-        self.end = self.time(clock())
-        self.running = False
-        CURRENT.set(self.outer)
-        if error_type and not self.test:
-            self.status = 500
-        spans, self.spans, self.outer = self.spans, [], None
-        if self.status in (404, 405) and "http.route" not in self.facts:
-            return  # The path of no route can be any text.
-        if self.wanted and self.title and self.process == getpid() and any(span.module for span in spans):
-            try:
-                self.write(spans)
-            except Exception as error:
-                failed("write an operation", error)
-
-    def write(self, spans: list[Span]) -> None:
-        trace = urandom(16).hex()
-        prefix = urandom(5).hex()
-        status = ',"status":{"code":2}' if self.status >= 500 else ""
-        self.kind = SERVER
-        self.name = quote(self.title)
-        self.attributes = attributes(self.facts)
-        texts = []
-        for span in [self, *spans]:
-            rest = status if span is self else f',"parentSpanId":"{prefix}{span.parent:06d}"'
-            texts.append(
-                f'{{"traceId":"{trace}","spanId":"{prefix}{span.number:06d}","name":{span.name},"kind":{span.kind},'
-                f'"startTimeUnixNano":"{span.start + EPOCH}","endTimeUnixNano":"{(span.end or self.end) + EPOCH}",'
-                f'"attributes":[{span.attributes}]{rest}}}'
-            )
-        FILES.write(texts)
+    def client(self, name: str, attributes: str, now: int) -> Span:
+        """Begin a call that leaves the process. The calls that lead to it stay apart, for the waterfall."""
+        for span in self.with_ancestors():
+            span.is_foldable = False
+        return self.child(CLIENT, name, attributes, now)

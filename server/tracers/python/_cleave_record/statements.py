@@ -7,15 +7,13 @@ import sys
 from functools import lru_cache, partial
 from typing import Any
 
+from .functions import FUNCTIONS
 from .hooks import Call, around, patch
 from .output import attributes, failed, quote
-from .spans import CLIENT, CURRENT, Span, clock, current
+from .spans import CURRENT, Span, clock, current
 
 TEXT_MAX = 2000
 SCANNED_MAX = 16_000
-
-# The paths of the modules' files in the project, by the names that their code has.
-SOURCES: dict[str, str] = {}
 
 # Each pattern also matches a text that is cut off.
 ESCAPED = r"'(?:[^'\\]|\\.?|'')*'?"
@@ -45,14 +43,17 @@ def describe(system: str, text: str) -> tuple[str, str]:
     return quote(verb), attributes({"db.system.name": system, "db.query.text": text})
 
 
-def nearest_function() -> dict[str, str | int | None]:
+def location(span: Span) -> str:
+    """The nearest line of the span's file on the stack. A lazy query or another thread may have none."""
+    if not span.function:
+        return ""
+
     frame: Any = sys._getframe()
     while frame := frame.f_back:
-        code = frame.f_code
-        if path := SOURCES.get(code.co_filename):
-            name = getattr(code, "co_qualname", code.co_name)
-            return {"code.function.name": name, "code.file.path": path, "code.line.number": frame.f_lineno}
-    return {}
+        function = FUNCTIONS.get(id(frame.f_code))
+        if function and function.source is span.source:
+            return function.location + attributes({"code.line.number": frame.f_lineno})
+    return span.function.location + attributes({"code.line.number": span.function.code.co_firstlineno})
 
 
 def in_transaction(system: str, connection: Any) -> bool:
@@ -87,7 +88,7 @@ class Statement:
                 query = query[:SCANNED_MAX].decode(errors="replace")
             # With DEBUG, Django asks SQLite to quote the values of each statement for its log.
             if query and not query.startswith("SELECT QUOTE(?)"):
-                self.span = Span(self.parent, CLIENT, *describe(system, query[:SCANNED_MAX]), now)
+                self.span = self.parent.client(*describe(system, query[:SCANNED_MAX]), now)
         except Exception as error:
             failed("read a statement", error)
         # One method of a driver may call another.
@@ -111,8 +112,8 @@ class Statement:
             operation.transactions[key] = len(operation.spans) + 1 if begun else None
         if self.span:
             self.span.end = operation.time(now)
-            if facts := attributes({"record.transaction": operation.transactions.get(key), **nearest_function()}):
-                self.span.attributes += f",{facts}"
+            transaction = operation.transactions.get(key)
+            self.span.attributes += attributes({"record.transaction": transaction}) + location(self.parent)
         operation.overhead += clock() - now
 
 

@@ -4,7 +4,9 @@ use cleave_protocol::api::predictions::{PricedEdgeKind, TraceGapKind};
 use cleave_traces::service_calls::{Lack, Name, PartyKind, ServiceCall};
 
 use super::{Boundary, Crossing, Edge, Ends, Recording, Trace};
+use crate::boundaries::findings::Entry;
 use crate::boundaries::modules::Modules;
+use crate::boundaries::recorded::Caller;
 use crate::boundaries::span_set::SpanSet;
 use crate::steps::is_streamed;
 
@@ -18,6 +20,8 @@ pub(super) struct Mark {
     pub gap: Option<TraceGapKind>,
     /// True for the callee's side of a call.
     pub is_entry: bool,
+    /// True if the response does not wait for it.
+    pub is_background: bool,
     /// The callee and the operation of the call that it makes.
     pub call: Option<[Name; 2]>,
     /// The call that it makes or serves, and its entry into a module.
@@ -40,38 +44,52 @@ impl Recording {
             }
         }
         for &index in &trace.calls.order {
-            let record = &trace.records[index];
-            let parent = trace.calls.parents[index].filter(|_| !marks[index].is_entry);
-            let above = parent.map_or_else(Mark::default, |parent| marks[parent]);
-            let mark = &mut marks[index];
-            mark.gap = mark.gap.or(above.gap);
-            mark.module = modules.of(record).or(above.module);
-            mark.entry = if parent.is_some() && mark.module == above.module {
-                above.entry
-            } else {
-                index
-            };
-            if parent.is_some() && mark.module != above.module {
-                let ends = Ends {
-                    kind: PricedEdgeKind::Module,
-                    caller: above
-                        .module
-                        .unwrap_or_else(|| modules.rest_of(record.facts.service)),
-                    callee: mark.module.unwrap_or(record.facts.service),
-                };
-                self.count_call(ends).servers.push(record.facts.duration_ns);
-                let is_repeat = self.findings.add_call(above.entry, ends, record, trace.id);
-                mark.crossings[1] = Some(Crossing {
-                    bytes: record.bytes,
-                    ..self.crossing(ends, None, record.label, is_repeat)
-                });
-            }
+            self.mark_module(trace, index, &mut marks, modules);
         }
         for call in &trace.calls.calls {
             self.add_call(trace, call, &mut marks, own_times, set, modules);
         }
         self.findings.end_trace(trace.id);
         marks
+    }
+
+    /// Gives a span its module, and counts the calls if they come from another one.
+    fn mark_module(&mut self, trace: &Trace<'_>, index: usize, marks: &mut [Mark], modules: &Modules) {
+        let record = &trace.records[index];
+        let parent = trace.calls.parents[index].filter(|_| !marks[index].is_entry);
+        let above = parent.map_or_else(Mark::default, |parent| marks[parent]);
+        let caller = above.module.filter(|_| record.caller != Caller::Framework);
+
+        let mark = &mut marks[index];
+        mark.gap = mark.gap.or(above.gap);
+        mark.is_background = parent.is_some() && (record.is_background || above.is_background);
+        mark.module = modules.of(record).or(caller);
+        mark.entry = if parent.is_some() && mark.module == above.module {
+            above.entry
+        } else {
+            index
+        };
+        if parent.is_none() || mark.module == caller || record.caller == Caller::Itself {
+            return;
+        }
+
+        let ends = Ends {
+            kind: PricedEdgeKind::Module,
+            caller: caller.unwrap_or_else(|| modules.rest_of(record.facts.service)),
+            callee: mark.module.unwrap_or(record.facts.service),
+        };
+        self.count_calls(ends, record.calls)
+            .servers
+            .push(record.facts.duration_ns);
+        let repeats = self
+            .findings
+            .add_calls(trace.entry(above.entry), ends, record, trace.id);
+        mark.crossings[1] = Some(Crossing {
+            bytes: record.bytes,
+            calls: record.calls,
+            is_background: mark.is_background,
+            ..self.crossing(ends, None, record.label, repeats)
+        });
     }
 
     fn add_call(
@@ -89,7 +107,7 @@ impl Recording {
         let parent = trace.calls.parents[first];
         let callee = &trace.records[call.server.unwrap_or(first)];
         let ends = ends(call);
-        let edge = self.count_call(ends);
+        let edge = self.count_calls(ends, 1);
         edge.clients.extend(call.client_ns);
         edge.servers.extend(call.server_ns);
         edge.overheads.extend(call.overhead_ns);
@@ -98,7 +116,7 @@ impl Recording {
         if call.caller.kind != PartyKind::Service {
             return;
         }
-        let mut is_repeat = false;
+        let mut repeats = 0;
         let mut caller = modules.rest_of(call.caller.name);
         if let Some(parent) = parent {
             caller = marks[call.client.unwrap_or(parent)].module.unwrap_or(caller);
@@ -108,9 +126,9 @@ impl Recording {
             if ends.kind == PricedEdgeKind::Database && callee.location.is_none() {
                 callee.location = trace.records[entry].location;
             }
-            is_repeat = self
+            repeats = self
                 .findings
-                .add_call(entry, Ends { caller, ..ends }, &callee, trace.id);
+                .add_calls(trace.entry(entry), Ends { caller, ..ends }, &callee, trace.id);
             if set
                 .tables
                 .get(&callee.label)
@@ -131,9 +149,10 @@ impl Recording {
         self.unplaced_calls += u64::from(call.client.is_none());
         let crossing = Crossing {
             is_unserved: call.lack == Some(Lack::NoServerSpan),
+            is_background: marks[first].is_background,
             overhead_ns,
             own_ns: call.server.and_then(|server| own_times[server]),
-            ..self.crossing(ends, call.is_remote, callee.label, is_repeat)
+            ..self.crossing(ends, call.is_remote, callee.label, repeats)
         };
         // A span that is the callee of one call and the client of the next keeps the one with an overhead.
         if overhead_ns.is_some() || marks[first].crossings[0].is_none() {
@@ -141,14 +160,14 @@ impl Recording {
         }
     }
 
-    fn count_call(&mut self, ends: Ends) -> &mut Edge {
+    fn count_calls(&mut self, ends: Ends, calls: u32) -> &mut Edge {
         let edge = self.edges.entry(ends).or_default();
-        edge.calls += 1;
+        edge.calls += u64::from(calls);
         edge
     }
 
     /// Returns a crossing without a step and without times.
-    fn crossing(&mut self, ends: Ends, is_remote: Option<bool>, label: Name, is_repeat: bool) -> Crossing {
+    fn crossing(&mut self, ends: Ends, is_remote: Option<bool>, label: Name, repeats: u32) -> Crossing {
         let boundary = Boundary { ends, is_remote };
         let index = self.boundary_indexes.entry(boundary).or_insert_with(|| {
             self.boundaries.push(boundary);
@@ -158,7 +177,9 @@ impl Recording {
             step: 0,
             boundary: *index,
             label,
-            is_repeat,
+            calls: 1,
+            repeats,
+            is_background: false,
             overhead_ns: None,
             bytes: 0,
             is_unserved: false,
@@ -166,6 +187,15 @@ impl Recording {
             waiting_ns: 0,
             new_cost_ns: [0; 2],
             cost_ns: None,
+        }
+    }
+}
+
+impl Trace<'_> {
+    fn entry(&self, span: usize) -> Entry {
+        Entry {
+            span,
+            calls: self.records[span].calls,
         }
     }
 }

@@ -113,6 +113,53 @@ pub struct Prediction {
     /// Files that were skipped, each with the reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped_files: Vec<String>,
+    /// What a recording could not see or measure.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// What the tracers have reported, if the traces are a folder of `cleave record`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recording: Option<RecordingSummary>,
+}
+
+/// What the tracers of `cleave record` saw and missed. Jobs and tests count as requests.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RecordingSummary {
+    /// Number of requests that ended: the sum of the next four.
+    pub seen: u64,
+    /// Number of requests in the recording.
+    pub kept: u64,
+    /// Number of requests that matched no route.
+    pub without_route: u64,
+    /// Number of requests that ran no function of a module.
+    pub without_module: u64,
+    /// Number of requests that were deleted at the limit of the size.
+    pub deleted: u64,
+    /// Files whose calls are missing, all or some.
+    pub not_instrumented: Vec<UnseenFile>,
+    /// The tables of the models of an ORM.
+    pub tables: Vec<ModelTable>,
+    /// Further reasons to distrust the recording.
+    pub warnings: Vec<String>,
+}
+
+/// A file that a tracer could not instrument.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct UnseenFile {
+    /// Its path in the project.
+    pub file: String,
+    pub reason: String,
+}
+
+/// A table, and where its model is defined.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ModelTable {
+    pub table: String,
+    /// The path in the project.
+    pub file: String,
+    /// The module of that file, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub module: Option<String>,
 }
 
 /// Latency of one kind of request, now and after the change.

@@ -1,0 +1,35 @@
+//! Sets apart the requests that filled caches or imported code. Their calls count on the edges, but their times would
+//! dominate the average.
+
+use std::collections::HashMap;
+
+use cleave_traces::service_calls::Name;
+
+use super::{Recording, Request};
+
+impl Recording {
+    /// Keeps them if too few others remain.
+    pub(super) fn set_cold_requests_apart(&mut self) {
+        #[derive(Default)]
+        struct Counts {
+            cold: usize,
+            warm: usize,
+        }
+
+        let mut operations: HashMap<Name, Counts> = HashMap::new();
+        for request in &self.requests {
+            let counts = operations.entry(request.label).or_default();
+            counts.cold += usize::from(request.is_cold);
+            counts.warm += usize::from(!request.is_cold);
+        }
+
+        // RQ starts a process for each job, so cold is its usual state.
+        let is_usual = |counts: &Counts| counts.cold >= self.requests_min && counts.warm < self.requests_min;
+        let stays = |request: &Request| !request.is_cold || is_usual(&operations[&request.label]);
+        let remaining = self.requests.iter().filter(|request| stays(request)).count();
+        if remaining >= self.requests_min {
+            self.cold = (self.requests.len() - remaining) as u64;
+            self.requests.retain(stays);
+        }
+    }
+}

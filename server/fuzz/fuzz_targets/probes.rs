@@ -1,0 +1,15 @@
+//! Puts probes into the input as TypeScript. Run it with `cargo fuzz run probes` in `server` and a nightly compiler.
+//! Every test run also does so with random programs.
+
+#![no_main]
+
+use cleave_probes::{Source, instrument};
+
+libfuzzer_sys::fuzz_target!(|text: &str| {
+    let _ = instrument(&Source {
+        text: text.to_owned(),
+        is_typescript: true,
+        needs_map: true,
+        ..Source::default()
+    });
+});

@@ -1,0 +1,49 @@
+//! Reports in which file the model of each table is defined, for Sequelize and TypeORM.
+"use strict";
+const { guarded, intercept, locate, logOnce } = require("./project.cjs");
+const { callerFiles } = require("./stack.cjs");
+
+const STACK_FRAMES = 20;
+
+const callingFile = () => callerFiles(STACK_FRAMES).map(locate).find(Boolean);
+
+/** @param {unknown} table @param {ReturnType<typeof locate>} place */
+function report(table, place) {
+  if (place && typeof table === "string") logOnce({ model: { table, ...place } });
+}
+
+/** @param {any} Model */
+function hookSequelize(Model) {
+  intercept(Model, "init", (init, model, args) => {
+    const result = init.apply(model, args);
+    guarded(() => report(model.tableName, callingFile()));
+    return result;
+  });
+}
+
+// TypeORM names the tables when it connects, long after the entities were declared.
+/** @type {WeakMap<object, ReturnType<typeof locate>>} */
+const entities = new WeakMap();
+
+/** @param {any} exports */
+function hookEntityDecorator(exports) {
+  intercept(exports, "Entity", (entity, self, args) => {
+    const decorate = entity.apply(self, args);
+    const place = guarded(callingFile);
+    return (/** @type {Function} */ target) => {
+      entities.set(target, place);
+      return decorate(target);
+    };
+  });
+}
+
+/** @param {any} EntityMetadata */
+function hookEntityMetadata(EntityMetadata) {
+  intercept(EntityMetadata.prototype, "build", (build, metadata, args) => {
+    const result = build.apply(metadata, args);
+    report(metadata.tableName, entities.get(metadata.target));
+    return result;
+  });
+}
+
+module.exports = { hookSequelize, hookEntityDecorator, hookEntityMetadata };

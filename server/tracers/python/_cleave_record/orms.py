@@ -1,0 +1,77 @@
+"""Reports the file of each table's model, and lets a lazy query of Django run in the span that has returned it."""
+
+from __future__ import annotations
+
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from .hooks import HOOKS, Call, around, patch, run_in
+from .output import log_once
+from .project import file_of_module, source_of
+from .spans import Span, current
+
+query_types: tuple[type, ...] = ()
+# An attribute would be pickled with the query.
+ORIGINS: WeakKeyDictionary[Any, Span] = WeakKeyDictionary()
+
+
+def report(table: object, model: type) -> None:
+    source = source_of(file_of_module(model.__module__))
+    if source and isinstance(table, str):
+        log_once(model={"table": table, "file": source.file, "module": source.module})
+
+
+@around("django.apps.registry:Apps.register_model")
+def django_model(original: Call, apps: Any, app_label: str, model: Any) -> Any:
+    if not model._meta.proxy:
+        report(model._meta.db_table, model)
+    return original(apps, app_label, model)
+
+
+@around("sqlalchemy.orm.mapper:Mapper.__init__")
+def sqlalchemy_model(original: Call, mapper: Any, /, *args: Any, **kwargs: Any) -> None:
+    original(mapper, *args, **kwargs)
+    if not mapper.single:  # It shares the table of its base class.
+        report(getattr(mapper.local_table, "name", None), mapper.class_)
+
+
+def has_identity(query: Any) -> bool:
+    """Another hash would run code of the program."""
+    return type(query).__hash__ is object.__hash__
+
+
+def origin_of(query: Any) -> Span | None:
+    span = ORIGINS.get(query) if has_identity(query) else None
+    running = span and current()
+    return span if span and running and span.operation is running.operation else None
+
+
+def note_query(span: Span, query: object) -> None:
+    """The first function that returns a query has made it."""
+    if has_identity(query) and not origin_of(query):
+        ORIGINS[query] = span
+
+
+def clone(original: Call, query: Any, /, *args: Any, **kwargs: Any) -> Any:
+    copy = original(query, *args, **kwargs)
+    if span := origin_of(query):
+        ORIGINS[copy] = span
+    return copy
+
+
+def read(original: Call, query: Any, /, *args: Any, **kwargs: Any) -> Any:
+    if span := origin_of(query):
+        return run_in(span, original, query, *args, **kwargs)
+    return original(query, *args, **kwargs)
+
+
+def hook_queries(module: Any) -> None:
+    global query_types
+    query_types = (module.QuerySet,)
+    patch(module.QuerySet, "_clone", clone)
+    # A write stays with the code that decides on it.
+    for name in "_fetch_all", "aggregate", "count", "exists":
+        patch(module.QuerySet, name, read)
+
+
+HOOKS["django.db.models.query"] = [hook_queries]
