@@ -102,7 +102,10 @@ impl SpanSet {
                 .findings
                 .obstacles(&recording.names, |part| change.side(part)),
         );
-        prediction.warnings = recording.findings.unknown_connections(&recording.names);
+        prediction.warnings.extend(self.warnings.iter().cloned());
+        prediction
+            .warnings
+            .extend(recording.findings.unknown_connections(&recording.names));
         prediction.modules = modules.reported;
         prediction.attributes = modules.attributes;
         prediction.traces = recording.traces;

@@ -249,7 +249,7 @@ async fn complete(folder: &Folder, log: &Log, tracers: &Path, root: &Path) -> Re
         costs.insert(language, measured.unwrap_or_default());
     }
 
-    folder.add_attributes(&costs)?;
+    folder.add_attributes(&costs, &summary.warnings)?;
     folder.add_summary(&summary)
 }
 
@@ -284,7 +284,7 @@ async fn serve(recording: &Path, data: PathBuf) -> Result<(), Error> {
             json: false,
         };
         let map = trace::import_for_map(&remote, recording).await?;
-        say(&format!("the map is at {map}; Ctrl-C ends it"));
+        say(&format!("the map is at {map} until Ctrl-C"));
         cleave_node::open_browser(map).await;
         std::future::pending().await
     };

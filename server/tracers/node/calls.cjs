@@ -7,7 +7,7 @@ const { failed, locate, logOnce } = require("./project.cjs");
 const { awaitedIn, followQuery, isPlainPromise, whenSettled } = require("./promises.cjs");
 const { roleOf } = require("./roles.cjs");
 const { Estimate } = require("./sizes.cjs");
-const { Kind, context, latest } = require("./spans.cjs");
+const { Kind, context, latest, reportLate } = require("./spans.cjs");
 
 /** @typedef {import("./spans.cjs").Span} Span */
 
@@ -189,8 +189,7 @@ function enter(parent, text, args) {
 function cross(parent, definition, args) {
   const { operation } = parent;
   if (operation.isClosed) {
-    const { module } = definition;
-    if (operation.kind !== "test" && module && module !== parent.definition?.module) logOnce({ late: module });
+    if (definition.module !== parent.definition?.module) reportLate(parent, definition.module);
     return undefined;
   }
 

@@ -5,7 +5,7 @@ const { Agent } = require("node:http");
 const { attribute } = require("./output.cjs");
 const { guarded, intercept } = require("./project.cjs");
 const { bound, untilDone } = require("./promises.cjs");
-const { Kind, context, current } = require("./spans.cjs");
+const { Kind, context, parentOfClient } = require("./spans.cjs");
 
 const COMMON = String.raw`--.*|/\*[^]*?\*/|(?<![\w$?])\d(?:e[+-]|[\w.])*`;
 const escaped = (/** @type {string} */ quote) => String.raw`${quote}(?:[^${quote}\\]|\\[^]|${quote}${quote})*${quote}?`;
@@ -62,7 +62,7 @@ function beginStatement(parent, system, connection, sql) {
 function hookStatements(type, system, keys, textKey) {
   for (const key of keys.filter((key) => Object.hasOwn(type.prototype, key))) {
     intercept(type.prototype, key, (original, self, args) => {
-      const parent = current();
+      const parent = parentOfClient();
       const [query] = args;
       const call = () => original.apply(self, args);
       // One method of a driver may call another.
@@ -109,7 +109,7 @@ function followNodeSqlite() {
 
 /** @param {string} method @param {string} host @param {unknown} port */
 const beginCall = (method, host, port) =>
-  current()?.client(method, attribute("http.request.method", method) + attribute("server.address", host) + attribute("server.port", Number(port)));
+  parentOfClient()?.client(method, attribute("http.request.method", method) + attribute("server.address", host) + attribute("server.port", Number(port)));
 
 function install() {
   intercept(Agent.prototype, "addRequest", (add, agent, args) => {

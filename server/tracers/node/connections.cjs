@@ -5,7 +5,7 @@ const { Socket } = require("node:net");
 const tls = require("node:tls");
 const { attribute } = require("./output.cjs");
 const { guarded, intercept } = require("./project.cjs");
-const { current } = require("./spans.cjs");
+const { latest, parentOfClient } = require("./spans.cjs");
 const { callerFiles, packageOf } = require("./stack.cjs");
 
 /** @typedef {{address: string, port?: number, library?: string}} Connection */
@@ -36,10 +36,10 @@ function callingLibrary(builtIn) {
 // Adds one span for all writes of the current one.
 /** @param {Connection} connection @param {string} builtIn */
 function noteWrite(connection, builtIn) {
-  const parent = current();
-  if (!parent || parent.children?.has(connection)) return;
+  if (!latest()) return;
   connection.library ??= callingLibrary(builtIn);
-  if (understood.has(connection.library)) return;
+  const parent = !understood.has(connection.library) && parentOfClient();
+  if (!parent || parent.children?.has(connection)) return;
 
   const server = attribute("server.address", connection.address) + attribute("server.port", connection.port);
   const span = parent.client("write", server + attribute("record.unknown_protocol", connection.library));

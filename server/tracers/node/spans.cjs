@@ -1,6 +1,7 @@
 //! Spans, and which of them is the current one.
 "use strict";
 const { AsyncLocalStorage } = require("node:async_hooks");
+const { logOnce } = require("./project.cjs");
 
 /** @typedef {import("./operations.cjs").Operation} Operation */
 /** @typedef {import("./calls.cjs").Definition} Definition */
@@ -103,4 +104,17 @@ function current() {
   return span && !span.operation.isClosed ? span : undefined;
 }
 
-module.exports = { Kind, Span, context, fallback, latest, current };
+// Code of `module` works for an operation that is already written.
+/** @param {Span} span @param {string | undefined} module */
+function reportLate(span, module) {
+  if (module && span.operation.kind !== "test") logOnce({ late: module });
+}
+
+// The current span, for a call that leaves the process.
+function parentOfClient() {
+  const span = latest();
+  if (!span?.operation.isClosed) return span;
+  reportLate(span, span.definition?.module);
+}
+
+module.exports = { Kind, Span, context, fallback, latest, current, reportLate, parentOfClient };

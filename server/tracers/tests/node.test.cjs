@@ -110,14 +110,20 @@ test("the context survives the events of a request", () => {
 test("an operation ends with the response, and later work is background or reported", () => {
   const { spans, reports } = record({
     "m/index.js": `exports.late = () => {};`,
-    "b/index.js": `exports.audit = () => {}; exports.mail = async () => { await new Promise(() => {}); };`,
-    "a/index.js": `const b = require("../b"), m = require("../m");
-      exports.view = (request, response) => { b.mail(); response.on("close", () => setImmediate(setTimeout, m.late, 1100)).end(); b.audit(); };`,
+    "b/index.js": `const m = require("../m"), net = require("net"), { setImmediate, setTimeout } = require("timers/promises");
+      exports.audit = () => {};
+      exports.mail = async (response) => {
+        await require("events").once(response, "close"); await setImmediate(); await setTimeout(1100);
+        m.late();
+        const server = net.createServer((socket) => { socket.resume(); server.close(); });
+        server.listen(0, "127.0.0.1", () => net.connect(server.address().port, "127.0.0.1").end("secret"));
+      };`,
+    "a/index.js": `const b = require("../b"); exports.view = (request, response) => { b.mail(response); response.end(); b.audit(); };`,
     "main.js": `require("./serve.cjs")(require("./a").view);`,
   });
-  assert.deepEqual(calls(spans).slice(0, 3), ["GET / > view", "view > mail background", "view > audit background"]);
+  assert.deepEqual(calls(spans), ["GET / > view", "view > mail background", "view > audit background"]);
   assert.ok(spans[0].endTimeUnixNano <= spans[3].startTimeUnixNano);
-  assert.deepEqual(reports("late"), ["m"]);
+  assert.deepEqual(reports("late"), ["m", "b"]);
 });
 
 test("imports and first requests are set apart", () => {

@@ -165,13 +165,13 @@ class PythonTest(TracerTest):
             "import a; request(a.view); a.b.go.set()",
             a="import b, threading\ndef view(): threading.Thread(target=b.wait).start(); b.begun.wait()",
             b="""
-            import m, threading
+            import m, sqlite3, threading
             begun, go = threading.Event(), threading.Event()
-            def wait(): begun.set(); go.wait(); m.send()
+            def wait(): begun.set(); go.wait(); m.send(); sqlite3.connect(":memory:").execute("SELECT 1")
             """,
             m="def send(): pass",
         )
-        self.assertEqual((calls(spans)[1:], self.reports("late")), (["view > wait background"], ["m"]))
+        self.assertEqual((calls(spans)[1:], self.reports("late")), (["view > wait background"], ["m", "b"]))
 
     def test_the_started_script_is_seen_or_reported(self):
         self.write("b.py", "def work(): pass")

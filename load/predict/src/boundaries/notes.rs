@@ -126,6 +126,9 @@ fn of_change(prediction: &Prediction, recording: &Recording) -> Option<String> {
             "no request has a direct call between them. If a proxy connects them, name it with `--proxy`"
         }
         (false, Some("service")) => "the calls are between processes already",
+        (false, _) if recording.cold > 0 && prediction.edges.iter().any(|edge| edge.changed) => {
+            "only requests that are not timed, such as first ones, have a call across this boundary"
+        }
         (false, _) => "no request has a call across this boundary",
     };
     prediction.total.predicted_ns?;
@@ -209,6 +212,15 @@ fn left_out(prediction: &Prediction, recording: &Recording) -> Vec<String> {
     notes.extend((recording.cold > 0).then(|| {
         let requests = plural(recording.cold, "cold request", "cold requests");
         format!("Set apart: the times of {requests}, which came first in their operation or imported code.")
+    }));
+    let cold = recording
+        .requests
+        .iter()
+        .filter(|request| request.is_cold)
+        .count() as u64;
+    notes.extend((cold > 0).then(|| {
+        let requests = plural(cold, "cold request", "cold requests");
+        format!("The times include {requests} with any imports, because too few others are like them.")
     }));
     notes.extend((recording.replaced > 0).then(|| {
         let requests = plural(recording.replaced, "request lacks", "requests lack");

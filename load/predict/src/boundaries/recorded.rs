@@ -2,6 +2,7 @@
 //! `docs/internals/tracers.md` lists the attributes.
 
 use cleave_protocol::Span;
+use cleave_protocol::span::Value;
 
 use super::CALL_COST_NS_MAX;
 use super::labels::first_text;
@@ -40,6 +41,14 @@ pub(super) fn calls(span: &Span) -> u32 {
 /// Returns the library that wrote to a connection in a protocol that the tracer does not know.
 pub(super) fn unknown_protocol(span: &Span) -> Option<&str> {
     first_text(span, &["record.unknown_protocol"])
+}
+
+/// Returns the warnings about the whole recording that a span carries. So they survive an import into a node.
+pub(super) fn warnings(span: &Span) -> impl Iterator<Item = &str> {
+    span.attributes.iter().filter_map(|(key, value)| match value {
+        Value::Text(text) if key.starts_with("resource.record.warning.") => Some(text.as_ref()),
+        _ => None,
+    })
 }
 
 /// Returns true for work that the response did not wait for.

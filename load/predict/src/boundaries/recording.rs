@@ -87,7 +87,8 @@ pub(super) struct Request {
     pub batch: usize,
     /// True if it stands for a request that lacks spans.
     pub is_copy: bool,
-    is_cold: bool,
+    /// True if it filled caches or imported code.
+    pub is_cold: bool,
     pub steps: Range<usize>,
     pub crossings: Range<usize>,
     /// If its trace has missing parents: the number of its spans that lack nothing else.

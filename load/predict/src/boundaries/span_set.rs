@@ -27,6 +27,8 @@ const NAMES_MAX: usize = 250_000;
 const OTHER: &str = "(other)";
 /// Maximum number of further attributes that are offered for `by`, and of the values of each.
 const OFFERED_MAX: usize = 50;
+/// Number of warnings from which on no further ones are read.
+const WARNINGS_MAX: usize = 50;
 /// Beginnings of attributes that describe something else than the structure of the code.
 const NOT_MODULES: [&str; 16] = [
     "cleave.",
@@ -69,6 +71,8 @@ pub struct SpanSet {
     pub(super) is_sampled: bool,
     /// True if the spans are from `cleave record`.
     pub(super) is_recorded: bool,
+    /// What a recording could not see or measure.
+    pub(super) warnings: BTreeSet<String>,
     /// True if a recorded request lacks its last spans.
     pub(super) is_truncated: bool,
     /// The cost of a call that `cleave record` has measured.
@@ -135,6 +139,7 @@ impl SpanSet {
             offered: BTreeMap::new(),
             is_sampled: false,
             is_recorded: false,
+            warnings: BTreeSet::new(),
             is_truncated: false,
             cost_curve: None,
             halvings: 0,
@@ -145,6 +150,10 @@ impl SpanSet {
     /// Adds spans of any traces.
     pub fn add(&mut self, spans: &[Span]) {
         for span in spans {
+            if span.parent_id.is_none() && self.warnings.len() < WARNINGS_MAX {
+                self.warnings.extend(recorded::warnings(span).map(str::to_owned));
+            }
+
             while self.records.len() >= self.spans_max && self.halvings < u64::BITS {
                 self.halvings += 1;
                 let halvings = self.halvings;

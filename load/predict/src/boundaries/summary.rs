@@ -26,20 +26,12 @@ pub(super) fn add(prediction: &mut Prediction, paths: &[PathBuf]) {
         return;
     };
 
-    if let Some(first) = summary.not_instrumented.first() {
-        let files = BTreeSet::from_iter(summary.not_instrumented.iter().map(|unseen| &unseen.file));
-        let warning = format!(
-            "Calls are missing, because {} could not be instrumented ({}: {}).",
-            plural(files.len() as u64, "file", "files"),
-            first.file,
-            first.reason
-        );
-        prediction.warnings.insert(0, warning);
+    let files = BTreeSet::from_iter(summary.not_instrumented.iter().map(|unseen| &unseen.file));
+    if !files.is_empty() {
         prediction
             .notes
             .push(format!("Not instrumented: {}.", list(files)));
     }
-    prediction.warnings.extend(summary.warnings.iter().cloned());
 
     for (requests, reason) in [
         (summary.without_route, "that matched no route"),

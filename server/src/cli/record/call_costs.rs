@@ -7,9 +7,9 @@ use std::time::Duration;
 use cleave_common::shutdown_signals::ShutdownSignals;
 use rustix::process::{Signal, kill_process_group};
 use serde::Deserialize;
-use serde_json::json;
 use tokio::process::Command;
 
+use super::folder::attribute;
 use super::log::Log;
 use super::tracers::Language;
 use super::{program, say};
@@ -73,6 +73,5 @@ pub(super) async fn measure(
             .iter()
             .map(|[bytes, low, high]| format!("{bytes:.0}:{low:.0}:{high:.0}")),
     );
-    let attribute = |key, text| format!("{},", json!({"key": key, "value": {"stringValue": text}}));
-    Ok(attribute("record.call_stack", stack) + &attribute("record.call_costs", costs.join(",")))
+    Ok(attribute("record.call_stack", &stack) + &attribute("record.call_costs", &costs.join(",")))
 }

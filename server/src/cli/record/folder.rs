@@ -145,12 +145,20 @@ impl Folder {
         fs::write(&file, format!("{:#}\n", json!(summary))).map_err(Error::writing(&file))
     }
 
-    /// Gives each line the resource attributes of its language, and drops lines that are cut off.
-    pub(super) fn add_attributes(&self, attributes: &BTreeMap<Language, String>) -> Result<(), Error> {
+    /// Gives each line the resource attributes of its language, and the first of each file the warnings. Drops lines
+    /// that are cut off.
+    pub(super) fn add_attributes(
+        &self,
+        attributes: &BTreeMap<Language, String>,
+        warnings: &[String],
+    ) -> Result<(), Error> {
+        let warning = |(index, text): (usize, &String)| attribute(&format!("record.warning.{index}"), text);
+        let warnings: String = warnings.iter().enumerate().map(warning).collect();
+
         // Readers of traces skip hidden files.
         let copy = self.path.join(".copy.jsonl");
         for (file, _) in files(&self.path) {
-            copy_lines(&file, &copy, attributes)
+            copy_lines(&file, &copy, attributes, &warnings)
                 .and_then(|()| fs::rename(&copy, &file))
                 .map_err(Error::writing(&file))?;
         }
@@ -166,6 +174,11 @@ impl Drop for Folder {
             say(&format!("`{}` keeps its earlier recording", earlier.display()));
         }
     }
+}
+
+/// Returns a resource attribute as JSON, with a comma after it.
+pub(super) fn attribute(key: &str, text: &str) -> String {
+    format!("{},", json!({"key": key, "value": {"stringValue": text}}))
 }
 
 /// Returns the number of complete lines, each of which is a request.
@@ -194,7 +207,12 @@ pub(super) fn files(folder: &Path) -> Vec<(PathBuf, u64)> {
         .collect()
 }
 
-fn copy_lines(from: &Path, to: &Path, attributes: &BTreeMap<Language, String>) -> io::Result<()> {
+fn copy_lines(
+    from: &Path,
+    to: &Path,
+    attributes: &BTreeMap<Language, String>,
+    mut warnings: &str,
+) -> io::Result<()> {
     let mut from = BufReader::new(File::open(from)?);
     let mut to = BufWriter::new(
         File::options()
@@ -217,7 +235,8 @@ fn copy_lines(from: &Path, to: &Path, attributes: &BTreeMap<Language, String>) -
                     .or_else(|| attributes.values().next())
                     .map_or("", String::as_str)
             });
-            to.write_all(&[LINE_START, own.as_bytes(), rest].concat())?;
+            let warnings = std::mem::take(&mut warnings);
+            to.write_all(&[LINE_START, own.as_bytes(), warnings.as_bytes(), rest].concat())?;
         }
         line.clear();
     }
@@ -290,7 +309,7 @@ mod tests {
             (Language::Python, "py,".to_owned()),
             (Language::Node, "ts,".to_owned()),
         ];
-        folder.add_attributes(&attributes.into()).unwrap();
+        folder.add_attributes(&attributes.into(), &[]).unwrap();
         for ending in ["py", "ts"] {
             assert_eq!(
                 fs::read_to_string(file(ending)).unwrap(),

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use cleave_load_predict::boundaries::list;
 use cleave_protocol::api::predictions::{ModelTable, RecordingSummary, UnseenFile};
+use cleave_protocol::format::plural;
 use serde::Deserialize;
 
 use super::folder::LOG;
@@ -51,7 +52,7 @@ enum Report {
     /// One request was not kept.
     Dropped(Dropped),
     Unseen(UnseenFile),
-    /// This module was called on behalf of a request that was already written.
+    /// This module has worked for a request that was already written.
     Late(String),
     Model(ModelTable),
     Warning(String),
@@ -149,9 +150,14 @@ impl Log {
 
     /// Returns the summary of a recording with so many requests.
     pub(super) fn summary(&self, kept: u64, deleted: u64) -> RecordingSummary {
+        let unseen = self.unseen.first().map(|UnseenFile { file, reason }| {
+            let files = BTreeSet::from_iter(self.unseen.iter().map(|unseen| &unseen.file)).len() as u64;
+            let files = plural(files, "file", "files");
+            format!("Calls are missing, because {files} could not be instrumented ({file}: {reason}).")
+        });
         let late = (!self.late_modules.is_empty()).then(|| {
             format!(
-                "Work that outlived its request is missing, with its calls to {}.",
+                "Work that outlived its request is missing in {}.",
                 list(&self.late_modules)
             )
         });
@@ -163,7 +169,7 @@ impl Log {
             deleted,
             not_instrumented: self.unseen.iter().cloned().collect(),
             tables: self.tables.iter().cloned().collect(),
-            warnings: self.warnings.iter().cloned().chain(late).collect(),
+            warnings: self.warnings.iter().cloned().chain(unseen).chain(late).collect(),
         }
     }
 }

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
+from .gaps import parent_of_client
 from .hooks import Call, around
 from .output import attributes, quote
-from .spans import Span, clock, current
+from .spans import Span, clock
 
 
 def begin(method: str, host: str, port: int) -> Span | None:
     now = clock()
-    parent = current()
+    parent = parent_of_client()
     if not parent:
         return None
     facts = attributes({"http.request.method": str(method), "server.address": host, "server.port": port})

@@ -8,10 +8,11 @@ from contextlib import suppress
 from types import FrameType
 from typing import Any
 
+from .gaps import parent_of_client
 from .hooks import Call, around
 from .output import attributes, quote
 from .project import SOURCES
-from .spans import Span, clock, current
+from .spans import CURRENT, clock
 
 # Their calls get spans of their own.
 UNDERSTOOD = {"asyncpg", "http", "httpcore", "pymysql", "urllib3"}
@@ -40,10 +41,10 @@ def calling_library() -> str | None:
     return None
 
 
-def note_write(parent: Span, peer: Any) -> None:
+def note_write(peer: Any) -> None:
     """Add one span for all writes of the current one."""
-    library = peer and peer not in parent.children and calling_library()
-    if not library or library in UNDERSTOOD:
+    library = peer and calling_library()
+    if not library or library in UNDERSTOOD or not (parent := parent_of_client()) or peer in parent.children:
         return
 
     address, port = peer[:2] if isinstance(peer, tuple) else (os.fsdecode(peer), None)
@@ -70,16 +71,16 @@ def connect(original: Call, socket: Any, address: Any) -> Any:
     "gevent.ssl:SSLSocket.send",
 )
 def send(original: Call, socket: Any, /, *args: Any, **kwargs: Any) -> Any:
-    if dialled and (parent := current()):
+    if dialled and CURRENT.get():
         with suppress(OSError):
             if port_or_path(peer := socket.getpeername()) in dialled:
-                note_write(parent, peer)
+                note_write(peer)
     return original(socket, *args, **kwargs)
 
 
 @around("asyncio.streams:StreamWriter.write", "asyncio.streams:StreamWriter.writelines")
 def write(original: Call, writer: Any, data: Any) -> Any:
     """With uvloop, streams use no socket of Python. A server writes its response outside of the project's code."""
-    if (parent := current()) and parent.function and parent.role != "middleware":
-        note_write(parent, writer.get_extra_info("peername"))
+    if (span := CURRENT.get()) and span.function and span.role != "middleware":
+        note_write(writer.get_extra_info("peername"))
     return original(writer, data)

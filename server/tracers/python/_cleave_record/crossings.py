@@ -6,7 +6,8 @@ from types import FrameType
 
 from . import OWN_FILE, orms
 from .functions import Function
-from .output import failed, log_once
+from .gaps import report_late
+from .output import failed
 from .roles import is_framework, role_of
 from .sizes import estimate
 from .spans import CURRENT, INTERNAL, Span, clock
@@ -20,8 +21,8 @@ def enter(parent: Span, function: Function, frame: FrameType) -> None:
     operation = parent.operation
     try:
         if not operation.running:
-            if operation.category != "test" and function.source.module and not is_within_module(parent, function):
-                log_once(late=function.source.module)
+            if not is_within_module(parent, function):
+                report_late(parent, function.source)
             return
         if operation.has_imported() and is_importing(frame, parent.frame):
             return

@@ -1,11 +1,12 @@
-"""Looks through the loaded modules for what the tracer cannot see."""
+"""Reports what the tracer cannot see: work after the end of its operation, and some of the loaded modules."""
 
 from __future__ import annotations
 
 import sys
 
 from .output import log_once
-from .project import file_of_module, source_of
+from .project import Source, file_of_module, source_of
+from .spans import CURRENT, Span
 
 # Their connections pass no socket of Python.
 NATIVE_CLIENTS = {
@@ -15,6 +16,21 @@ NATIVE_CLIENTS = {
 
 checked: set[str] = set()
 checked_count = 0
+
+
+def report_late(span: Span, source: Source | None) -> None:
+    """Code in `source` works for an operation that is already written."""
+    if span.operation.category != "test" and source and source.module:
+        log_once(late=source.module)
+
+
+def parent_of_client() -> Span | None:
+    """The current span, for a call that leaves the process."""
+    span = CURRENT.get()
+    if span and not span.operation.running:
+        report_late(span, span.source)
+        return None
+    return span
 
 
 def check_modules() -> None:

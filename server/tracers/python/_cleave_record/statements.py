@@ -8,9 +8,10 @@ from functools import lru_cache, partial
 from typing import Any
 
 from .functions import FUNCTIONS
+from .gaps import parent_of_client
 from .hooks import Call, around, patch
 from .output import attributes, failed, quote
-from .spans import CURRENT, Span, clock, current
+from .spans import CURRENT, Span, clock
 
 TEXT_MAX = 2000
 SCANNED_MAX = 16_000
@@ -74,7 +75,7 @@ class Statement:
 
     def __init__(self, system: str, target: Any, query: Any) -> None:
         self.system = system
-        self.parent = current()
+        self.parent = parent_of_client()
         self.span: Span | None = None
         self.connection = getattr(target, "connection", None) or getattr(target, "_connection", target)
         if not self.parent:

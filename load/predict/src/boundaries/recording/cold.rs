@@ -8,7 +8,7 @@ use cleave_traces::service_calls::Name;
 use super::{Recording, Request};
 
 impl Recording {
-    /// Keeps them if too few others remain.
+    /// Keeps them if no others can stand for them.
     pub(super) fn set_cold_requests_apart(&mut self) {
         #[derive(Default)]
         struct Counts {
@@ -23,9 +23,9 @@ impl Recording {
             counts.warm += usize::from(!request.is_cold);
         }
 
-        // RQ starts a process for each job, so cold is its usual state.
-        let is_usual = |counts: &Counts| counts.cold >= self.requests_min && counts.warm < self.requests_min;
-        let stays = |request: &Request| !request.is_cold || is_usual(&operations[&request.label]);
+        // RQ starts a process for each job, so all are cold. An operation must not vanish with its calls.
+        let is_needed = |counts: &Counts| counts.warm < counts.cold.min(self.requests_min);
+        let stays = |request: &Request| !request.is_cold || is_needed(&operations[&request.label]);
         let remaining = self.requests.iter().filter(|request| stays(request)).count();
         if remaining >= self.requests_min {
             self.cold = (self.requests.len() - remaining) as u64;

@@ -40,7 +40,9 @@ impl Recording {
         for call in &trace.calls.calls {
             if let Some(callee) = call.server.or(call.client) {
                 marks[callee].is_entry = call.server.is_some();
-                marks[callee].gap = call.lack.map(gap_of);
+                // A data store is no service that lacks its spans.
+                let is_understood = trace.records[callee].unknown_protocol.is_none();
+                marks[callee].gap = call.lack.filter(|_| is_understood).map(gap_of);
             }
         }
         for &index in &trace.calls.order {

@@ -121,7 +121,7 @@ fn background_work_counts_but_adds_no_time() {
 }
 
 #[test]
-fn cold_requests_are_set_apart_unless_they_are_usual_or_needed() {
+fn cold_requests_are_set_apart_unless_they_are_needed() {
     let cold_root = "1 0 server shop 1 900001 otel.scope.name=cleave.record record.cold=true";
     for (cold, warm, timed) in [(1, 8, 8), (1, 7, 8), (9, 0, 9), (9, 8, 8)] {
         let spans = [
@@ -133,6 +133,19 @@ fn cold_requests_are_set_apart_unless_they_are_usual_or_needed() {
         assert_eq!(ranking.total.count, timed);
         assert_eq!(u128::from(ranking.edges[0].calls), cold + warm);
     }
+}
+
+#[test]
+fn operation_with_only_cold_requests_keeps_its_calls() {
+    let job = [
+        "1 0 consumer shop 1 901 name=job record.cold=true",
+        "2 1 internal shop 101 101 module=tasks",
+    ];
+    let spans = [recorded(1..10, &[ROOT, ORDERS]), recorded(50..53, &job)].concat();
+
+    let splits = ask(&spans, serde_json::json!({})).splits;
+    let tasks = splits.iter().find(|split| split.names == ["tasks"]).unwrap();
+    assert_eq!(tasks.calls_per_request, 0.25);
 }
 
 #[test]
@@ -152,5 +165,6 @@ fn module_with_an_unknown_connection_is_named_and_not_shared() {
         .push("8 7 client shop 2211 1 server.address=store server.port=6379 record.unknown_protocol=ioredis");
     let ranking = rank(&lines);
     assert!(ranking.request.shared.is_empty());
+    assert_eq!(ranking.usable_spans, ranking.spans);
     assert!(describe(&ranking).warnings[0].starts_with("db talks to store:6379 through ioredis,"));
 }
