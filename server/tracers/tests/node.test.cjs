@@ -138,16 +138,15 @@ test("imports and first requests are set apart", () => {
 });
 
 test("memory does not grow with the number of requests", () => {
-  const { stdout } = record({
+  const files = {
     "a/index.js": `exports.view = async (_, response) => { await 0; response.end(); };`,
-    "main.js": `require("v8").setFlagsFromString("--expose-gc");
-      const { view } = require("./a"), { current } = require(${JSON.stringify(`${TRACER}/spans.cjs`)}), seen = [];
-      require("./visit.cjs")((...all) => { seen.push(new WeakRef(current() ?? {})); view(...all); }, ...Array(100).fill("/")).then(() => {
-        require("vm").runInNewContext("gc")();
+    "main.js": `const { view } = require("./a"), { current } = require(${JSON.stringify(`${TRACER}/spans.cjs`)}), seen = [];
+      require("./visit.cjs")((...all) => { seen.push(new WeakRef(current())); view(...all); }, ...Array(100).fill("/")).then(() => {
+        gc();
         console.log(seen.filter((root) => root.deref()).length < 10);
       });`,
-  });
-  assert.equal(stdout, "true\n");
+  };
+  assert.equal(record(files, ["--expose-gc", "main.js"]).stdout, "true\n");
 });
 
 test("a source map gives the module, the file and the line", () => {
