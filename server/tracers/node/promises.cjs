@@ -44,7 +44,7 @@ function followPromises() {
 
 // For anything else, `then` may start a lazy query.
 /** @param {any} value @returns {boolean} */
-const isPlainPromise = (value) => isPromise(value) && value.constructor.name === "Promise";
+const isPlainPromise = (value) => typeof value === "object" && isPromise(value) && value.constructor.name === "Promise";
 
 // Calls `done` with the result, or with its value once it has settled.
 /** @param {any} result @param {(value?: unknown, hasFailed?: boolean) => void} done */

@@ -37,7 +37,8 @@ def sqlalchemy_model(original: Call, mapper: Any, /, *args: Any, **kwargs: Any) 
 
 def has_identity(query: Any) -> bool:
     """Another hash would run code of the program."""
-    return type(query).__hash__ is object.__hash__
+    method: object = type(query).__hash__
+    return method is object.__hash__
 
 
 def origin_of(query: Any) -> Span | None:
