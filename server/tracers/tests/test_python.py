@@ -9,6 +9,12 @@ from harness import PRELUDE, TRACER, TracerTest, calls
 
 
 class PythonTest(TracerTest):
+    def record(self, *args, **modules):
+        """Unlike servers and workers, these programs log nothing, and the tracer never prints."""
+        operations = super().record(*args, **modules)
+        self.assertEqual(self.result.stderr, "")
+        return operations
+
     def test_only_calls_into_another_file_are_spans(self):
         self.write("c/tests/helper.py", "def helper(): pass")
         first, second = self.record(
