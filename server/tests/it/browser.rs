@@ -208,6 +208,27 @@ fn a_rejected_message_is_corrected_and_retried() {
     });
 }
 
+#[test]
+#[ignore = "needs browser"]
+fn click_hits_a_button_that_moves_at_the_last_moment() {
+    run_scenario(async {
+        let mut chromium = Chromium::start(screenshots_dir()).await;
+        let mut page = chromium.open().await;
+        for event in ["pointermove", "mousedown"] {
+            page.evaluate(&format!(
+                "document.body.innerHTML = '<button id=other hidden>A</button><button id=meant class=btn>A</button>';
+                 window.clicked = [];
+                 other.onclick = meant.onclick = (event) => clicked.push(event.target.id);
+                 meant.addEventListener('{event}', () => (other.hidden = false));"
+            ))
+            .await;
+
+            page.click("#meant").await;
+            assert_eq!(page.evaluate("clicked.join()").await, "meant", "{event}");
+        }
+    });
+}
+
 /// Scenario: a user compares two stored load tests and sends the address of the comparison to a colleague. Then the user
 /// opens the address of a deleted one.
 #[test]

@@ -21,6 +21,7 @@ const CHECK_MS: u32 = 1_000;
 const CHECK_INTERVAL_MS: u32 = 30;
 /// Precedes a scroll. After going back, a page keeps returning to its old position until the user acts.
 const AS_USER: &str = "dispatchEvent(new WheelEvent('wheel'))";
+const WATCH_CLICK: &str = include_str!("aim.js");
 
 /// Chunk size for reading a browser trace.
 const TRACE_CHUNK_BYTES: u32 = 4 << 20;
@@ -183,15 +184,34 @@ impl Page {
         self.evaluate(&format!("{AS_USER}; scrollTo(0, {y})")).await;
     }
 
-    /// Clicks the first matching element with the mouse.
+    /// Clicks the first matching element with the mouse, exactly once. A response can move the element after its place
+    /// was found, so the mouse then aims again.
     pub async fn click(&mut self, selector: &str) {
-        let at = self.press(selector).await;
-        self.release(at).await;
+        let deadline = Instant::now() + WATCHDOG;
+        while Instant::now() < deadline {
+            let at = self.aim(selector).await;
+            self.evaluate(&format!("({WATCH_CLICK})({})", json!(selector))).await;
+            self.mouse("mousePressed", at, 1).await;
+            self.release(at).await;
+
+            // A click that opens another document leaves nothing to ask.
+            if self.try_evaluate("endClick()").await != Ok(json!("missed")) {
+                return;
+            }
+        }
+        self.fail_wait(&format!("a click on `{selector}`"), "it moves away").await
     }
 
     /// Presses the mouse button on the first matching element, as soon as it is visible, not moving and not covered.
     /// Returns the point of the window for [`Page::release`].
     pub async fn press(&mut self, selector: &str) -> (f64, f64) {
+        let at = self.aim(selector).await;
+        self.mouse("mousePressed", at, 1).await;
+        at
+    }
+
+    /// Moves the mouse onto an element that stands still, and returns that point.
+    async fn aim(&mut self, selector: &str) -> (f64, f64) {
         let element = query(selector);
         let point = format!(
             "(async () => {{
@@ -216,7 +236,6 @@ impl Page {
         let axis = |index: usize| point[index].as_f64().expect("a coordinate");
         let at = (axis(0), axis(1));
         self.mouse("mouseMoved", at, 0).await;
-        self.mouse("mousePressed", at, 1).await;
         at
     }
 

@@ -84,7 +84,8 @@ async fn wait_failures(page: &mut Page, attempts: u32) {
     let failed = format!(
         "(async () => {{
             const {{ queue }} = await (await fetch('/api/v1/queues/orders')).json();
-            return queue.failed_attempts === {attempts} && queue.dead === 1;
+            if (queue.failed_attempts === {attempts} && queue.dead === 1) return true;
+            throw JSON.stringify(queue);
         }})()"
     );
     page.wait_until(&format!("{attempts} failed attempts"), &failed)
