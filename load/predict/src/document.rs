@@ -6,8 +6,8 @@ use cleave_protocol::api::predictions::{
     ChangeRange, PredictedOperation, Prediction, PricedEdgeKind, RankedBoundary,
 };
 
-use crate::boundaries::{lacks, list};
 use crate::headline;
+use crate::systems::{lacks, list};
 
 /// Maximum number of rows per table, and of skipped files. JSON has all.
 const ROWS_MAX: usize = 20;

@@ -2,9 +2,9 @@
 
 use cleave_protocol::api::predictions::{ChangeRange, PredictedOperation, Prediction, RankedBoundary};
 
-use crate::boundaries::list;
 use crate::document::precise;
-use crate::outcome::most_changed;
+use crate::engine::outcome::most_changed;
+use crate::systems::list;
 
 /// Share of a latency from which on its change is worth a decision.
 pub(crate) const WORTHWHILE: f64 = 0.05;

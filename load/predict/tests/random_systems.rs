@@ -11,7 +11,7 @@ mod simulator;
 #[path = "random_systems/system.rs"]
 mod system;
 
-use cleave_load_predict::boundaries::SpanSet;
+use cleave_load_predict::systems::SpanSet;
 use cleave_protocol::Span;
 use cleave_protocol::api::predictions::{ChangeRange, Prediction, PredictionRequest};
 

@@ -19,7 +19,7 @@ use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
-use cleave_load_predict::{Load, Places, Predict, Traffic};
+use cleave_load_predict::handlers::{Load, Places, Predict, Traffic};
 use cleave_node::config;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::placement::Placement;
@@ -258,7 +258,8 @@ async fn predict_placement(args: &PredictArgs, mut predict: Predict) -> Result<(
         };
     }
 
-    let report = interruptible(async |stop| cleave_load_predict::run(&predict, stop, &sink).await).await?;
+    let report =
+        interruptible(async |stop| cleave_load_predict::handlers::run(&predict, stop, &sink).await).await?;
     show(args, &report.to_document(), || print_json_text(&report.to_json()))
 }
 
@@ -302,7 +303,7 @@ pub(super) async fn predict_stored(
     let predict = other_placement(&args, &Deployment::read(&args.remote.client()).await?)?;
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
-    let report = Box::pin(cleave_load_predict::run(&predict, &stop, &sink)).await?;
+    let report = Box::pin(cleave_load_predict::handlers::run(&predict, &stop, &sink)).await?;
     Ok(report.to_json())
 }
 

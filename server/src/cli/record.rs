@@ -21,8 +21,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use cleave_load_predict::boundaries::list;
 use cleave_load_predict::document::describe;
+use cleave_load_predict::systems::list;
 use cleave_node::config::Config;
 use cleave_node::demo::DataDirectory;
 use cleave_node::dev::{self, DevNode};

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use cleave_common::clock::Clock;
 use cleave_load_generator::recorder::nanos;
-use cleave_load_predict::advice::{Advice, advise};
-use cleave_load_predict::boundaries::{SpanSet, TOKEN_VARIABLE, predict_files, predict_url};
 use cleave_load_predict::document::describe;
+use cleave_load_predict::handlers::ranking::{Advice, advise};
+use cleave_load_predict::systems::{SpanSet, TOKEN_VARIABLE, predict_files, predict_url};
 use cleave_protocol::InvalidInput;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::predictions::{Prediction, PredictionRequest};

@@ -9,7 +9,7 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use cleave_load_predict::boundaries::SUMMARY_FILE;
+use cleave_load_predict::systems::SUMMARY_FILE;
 use cleave_protocol::api::predictions::RecordingSummary;
 use serde_json::json;
 

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use cleave_load_predict::boundaries::list;
+use cleave_load_predict::systems::list;
 use cleave_protocol::api::predictions::{ModelTable, RecordingSummary, UnseenFile};
 use cleave_protocol::format::plural;
 use serde::Deserialize;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use cleave_ingress::blocking::run_blocking;
-use cleave_load_predict::boundaries::SpanSet;
+use cleave_load_predict::systems::SpanSet;
 use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
 use cleave_protocol::format::count;
 

@@ -17,12 +17,14 @@ use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::api::predictions::{Prediction, PredictionRequest, RankedBoundary};
 use cleave_protocol::{HandlerName, NodeName, Transport};
 
-use super::boundaries::{SpanSet, ties};
 use super::estimate::{self, Estimate, Input};
 use super::report::common_table;
 use super::source::Source;
 use super::traces::Stored;
-use super::{Places, Predict, check_complete, headline, notes, outcome};
+use super::{Places, Predict, check_complete, notes};
+use crate::engine::outcome;
+use crate::headline;
+use crate::systems::{SpanSet, ties};
 
 /// What to advise on.
 #[derive(Debug, Clone)]

@@ -1,6 +1,6 @@
 //! Prices the boundaries in the traces of any system: what a merge of services saves, and what a split costs.
 //!
-//! `span_set` keeps a few bytes of each span. `modules` decides which module a span is in. `recording` turns the selected
+//! `span_set` keeps a few bytes of each span. `modules` decides which module a span is in. `workload` turns the selected
 //! and simplified traces into requests, edges and `findings`. `prices` finds the cost of each call, and `change` replays
 //! the requests. `ranking` tries one change after another.
 //! All except `fetch` and `files` are pure. The result depends neither on the order of the spans nor on their source.
@@ -18,13 +18,13 @@ mod notes;
 mod prices;
 mod ranking;
 mod recorded;
-mod recording;
 mod selection;
 mod simplify;
 mod span_set;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod workload;
 
 use std::collections::BTreeSet;
 
@@ -38,10 +38,10 @@ pub use self::fetch::{TOKEN_VARIABLE, predict_url};
 pub use self::files::predict_files;
 use self::modules::Modules;
 pub(crate) use self::notes::lacks;
-use self::recording::Recording;
 pub use self::span_set::SpanSet;
 pub use self::summary::SUMMARY_FILE;
-use crate::report::SCHEMA;
+use self::workload::Workload;
+use crate::handlers::report::SCHEMA;
 
 /// Maximum number of names in a request.
 const REQUEST_NAMES_MAX: usize = 1_000;
@@ -65,54 +65,54 @@ impl SpanSet {
         }
         self.complete()?;
         let mut modules = Modules::choose(&mut self)?;
-        let mut recording = Recording::new(&self, &modules);
-        if modules.find_shared(&self.request, &recording) {
-            recording = Recording::new(&self, &modules);
+        let mut workload = Workload::new(&self, &modules);
+        if modules.find_shared(&self.request, &workload) {
+            workload = Workload::new(&self, &modules);
         }
-        modules.use_services_of_one_process(&recording);
-        let change = Change::requested(&self, &recording, &modules)?;
-        let costs = CallCosts::new(&self, &recording, &modules);
-        let replayed = change.replay(&recording, &costs, &Vec::from_iter(&recording.requests));
+        modules.use_services_of_one_process(&workload);
+        let change = Change::requested(&self, &workload, &modules)?;
+        let costs = CallCosts::new(&self, &workload, &modules);
+        let replayed = change.replay(&workload, &costs, &Vec::from_iter(&workload.requests));
         let mean_ns = replayed.outcome.mean_ns();
         (prediction.total, prediction.operations) = replayed.outcome.rows(!self.request.is_ranking());
-        prediction.mean_ns = (!recording.requests.is_empty()).then_some(mean_ns);
-        prediction.edges = recording.priced_edges(|boundary| change.concerns(boundary));
-        prediction.shared_tables = recording
+        prediction.mean_ns = (!workload.requests.is_empty()).then_some(mean_ns);
+        prediction.edges = workload.priced_edges(|boundary| change.concerns(boundary));
+        prediction.shared_tables = workload
             .findings
-            .shared_tables(&recording.names, &self.tables, |part| change.side(part));
-        prediction.loops = recording.findings.loops(&recording.names);
-        prediction.cycles = findings::cycles(&recording);
+            .shared_tables(&workload.names, &self.tables, |part| change.side(part));
+        prediction.loops = workload.findings.loops(&workload.names);
+        prediction.cycles = findings::cycles(&workload);
         prediction.call_cost = costs.summary();
         prediction.request.by = modules.by().map(str::to_owned);
-        prediction.request.shared = modules.shared(&recording.names);
+        prediction.request.shared = modules.shared(&workload.names);
         let mut hidden = replayed.hidden.map(|hidden| ("this change".to_owned(), hidden));
         if self.request.is_ranking() {
-            let ranking = ranking::rank(&recording, &modules, &costs);
+            let ranking = ranking::rank(&workload, &modules, &costs);
             prediction.merges = ranking.merges;
             prediction.splits = ranking.splits;
             hidden = ranking.hidden;
         }
-        prediction.findings = explanations::waits(&recording, mean_ns);
+        prediction.findings = explanations::waits(&workload, mean_ns);
         prediction.findings.extend(
-            hidden.and_then(|(change, hidden)| explanations::hidden(&recording, &change, hidden, mean_ns)),
+            hidden.and_then(|(change, hidden)| explanations::hidden(&workload, &change, hidden, mean_ns)),
         );
         prediction.findings.extend(ties(&prediction, true));
         prediction.findings.extend(
-            recording
+            workload
                 .findings
-                .obstacles(&recording.names, |part| change.side(part)),
+                .obstacles(&workload.names, |part| change.side(part)),
         );
         prediction.warnings.extend(self.warnings.iter().cloned());
         prediction
             .warnings
-            .extend(recording.findings.unknown_connections(&recording.names));
+            .extend(workload.findings.unknown_connections(&workload.names));
         prediction.modules = modules.reported;
         prediction.attributes = modules.attributes;
-        prediction.traces = recording.traces;
-        prediction.spans = recording.spans;
-        prediction.usable_spans = recording.spans - recording.gaps.values().sum::<u64>();
-        prediction.gaps = gaps::explain(&recording);
-        notes::add(&mut prediction, &recording, &costs.lack);
+        prediction.traces = workload.traces;
+        prediction.spans = workload.spans;
+        prediction.usable_spans = workload.spans - workload.gaps.values().sum::<u64>();
+        prediction.gaps = gaps::explain(&workload);
+        notes::add(&mut prediction, &workload, &costs.lack);
         Ok(prediction)
     }
 }

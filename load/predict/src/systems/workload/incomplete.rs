@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use cleave_protocol::api::predictions::TraceGapKind;
 use cleave_traces::service_calls::Name;
 
-use super::{Recording, Request};
+use super::{Request, Workload};
 use crate::REQUESTS_MIN;
 
 /// Minimum number of complete requests that can stand for others.
@@ -16,7 +16,7 @@ const STAND_INS_MIN: usize = 5;
 /// Maximum number of steps in the copies for one operation and callee, each of which is replayed.
 const COPIED_STEPS_MAX: usize = 5_000_000;
 
-impl Recording {
+impl Workload {
     /// Also numbers the requests of each operation.
     pub(super) fn replace_partial_requests(&mut self) {
         let callees = |request: &Request, is_unserved: bool| {

@@ -11,11 +11,11 @@ use super::list;
 use super::modules::Modules;
 use super::prices::CALLS_MIN;
 use super::recorded::CostCurve;
-use super::recording::{Boundary, Crossing, Ends, Recording, Request};
 use super::span_set::SpanSet;
+use super::workload::{Boundary, Crossing, Ends, Request, Workload};
 use crate::document::precise;
-use crate::estimate::REPLAYS_MIN;
-use crate::outcome::quantiles;
+use crate::engine::outcome::quantiles;
+use crate::handlers::estimate::REPLAYS_MIN;
 
 /// Number of replayed steps up to which requests are repeated with other costs.
 const REPEATED_STEPS_MAX: usize = 500_000;
@@ -41,7 +41,7 @@ pub(super) struct CallCosts {
 }
 
 impl CallCosts {
-    pub(super) fn new(set: &SpanSet, recording: &Recording, modules: &Modules) -> Self {
+    pub(super) fn new(set: &SpanSet, workload: &Workload, modules: &Modules) -> Self {
         let request = &set.request;
         let found = match (request.call_cost_ns, &set.cost_curve) {
             (None, Some(curve)) => Self {
@@ -53,11 +53,11 @@ impl CallCosts {
                 costs: vec![[cost; 2]],
                 ..Self::default()
             },
-            (None, None) => Self::measured(recording, modules),
+            (None, None) => Self::measured(workload, modules),
         };
         let repeats = REPLAYS_MIN
-            .div_ceil(recording.requests.len().max(1))
-            .min(REPEATED_STEPS_MAX / recording.steps.len().max(1));
+            .div_ceil(workload.requests.len().max(1))
+            .min(REPEATED_STEPS_MAX / workload.steps.len().max(1));
         Self {
             repeats: if found.costs.len() > 1 { repeats.max(1) } else { 1 },
             seed: request.seed,
@@ -65,15 +65,15 @@ impl CallCosts {
         }
     }
 
-    fn measured(recording: &Recording, modules: &Modules) -> Self {
-        let ends = |crossing: &Crossing| recording.boundaries[crossing.boundary as usize].ends;
+    fn measured(workload: &Workload, modules: &Modules) -> Self {
+        let ends = |crossing: &Crossing| workload.boundaries[crossing.boundary as usize].ends;
         let is_remote = |crossing: &&Crossing| {
-            let Boundary { ends, is_remote } = recording.boundaries[crossing.boundary as usize];
+            let Boundary { ends, is_remote } = workload.boundaries[crossing.boundary as usize];
             // Services that are split may share a process now, so only calls that certainly leave it count.
             let is_remote = is_remote.unwrap_or_else(|| !modules.is_by_service());
             is_remote && ends.kind == PricedEdgeKind::Service && crossing.new_cost_ns[0] > 0
         };
-        let is_inner = |ends: Ends| recording.edges[&ends].from_outside == 0;
+        let is_inner = |ends: Ends| workload.edges[&ends].from_outside == 0;
         // A new call begins in a service with modules, and stays in its network.
         let choices: [&dyn Fn(Ends) -> bool; 3] = [
             &|ends| is_inner(ends) && modules.divides(ends.caller),
@@ -82,7 +82,7 @@ impl CallCosts {
         ];
         let calls = choices.into_iter().map(|is_similar| {
             Vec::from_iter(
-                recording
+                workload
                     .crossings
                     .iter()
                     .filter(is_remote)
@@ -101,7 +101,7 @@ impl CallCosts {
         let used: HashSet<Ends> = calls.iter().map(|crossing| ends(crossing)).collect();
         let transports = used
             .iter()
-            .filter_map(|ends| Some((recording.edge_name(*ends), recording.edges[ends].price.transport?)));
+            .filter_map(|ends| Some((workload.edge_name(*ends), workload.edges[ends].price.transport?)));
         let transports: BTreeMap<String, u64> = transports.collect();
         if transports.values().max()
             > transports

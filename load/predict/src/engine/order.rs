@@ -9,7 +9,7 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 
-use crate::steps::{Role, Step};
+use crate::engine::steps::{Role, Step};
 
 /// Number of running and of ended siblings that are compared with a step. It keeps the time linear.
 const NEIGHBOURS_MAX: usize = 16;

@@ -12,9 +12,9 @@ use cleave_protocol::span::Stages;
 use cleave_protocol::{EdgeName, HandlerName, NodeName, Span, SpanKind, SpanStatus, TraceId, Transport};
 use cleave_traces::service_calls::{Names, SpanFacts, TraceCalls};
 
-use crate::order::Order;
-use crate::replay::Replay;
-use crate::steps::{Role, Step, Steps};
+use crate::engine::order::Order;
+use crate::engine::replay::Replay;
+use crate::engine::steps::{Role, Step, Steps};
 
 /// Attribute with the edge of a call.
 const EDGE: &str = "cleave.edge";

@@ -9,7 +9,7 @@ use cleave_protocol::api::predictions::{
 };
 use cleave_protocol::format::shell_word;
 
-use super::recording::Recording;
+use super::workload::Workload;
 use super::{edge_name, list};
 use crate::document::precise;
 use crate::headline::{WORTHWHILE, names};
@@ -22,12 +22,12 @@ const STATEMENT_WIDTH: usize = 60;
 
 /// Names the step that hides a gain of `ns` per request, if that much is worth having.
 pub(super) fn hidden(
-    recording: &Recording,
+    workload: &Workload,
     change: &str,
     (label, ns, trace): (u32, u64, TraceId),
     mean_ns: u64,
 ) -> Option<Finding> {
-    let [service, span] = recording.step_names[label as usize].map(|name| recording.names.text(name));
+    let [service, span] = workload.step_names[label as usize].map(|name| workload.names.text(name));
     (ns as f64 >= mean_ns as f64 * WORTHWHILE).then(|| Finding {
         kind: FindingKind::HiddenGain,
         text: format!(
@@ -40,14 +40,14 @@ pub(super) fn hidden(
 }
 
 /// Returns the callees at which an average request loses much time by waiting, the worst first.
-pub(super) fn waits(recording: &Recording, mean_ns: u64) -> Vec<Finding> {
-    let mut edges = Vec::from_iter(recording.edges.iter().filter(|(_, edge)| {
+pub(super) fn waits(workload: &Workload, mean_ns: u64) -> Vec<Finding> {
+    let mut edges = Vec::from_iter(workload.edges.iter().filter(|(_, edge)| {
         edge.price.waited as f64 >= (edge.calls as f64 * WAITED_MIN.0).max(WAITED_MIN.1)
-            && recording.per_request(edge.price.waiting) >= mean_ns as f64 * WORTHWHILE
+            && workload.per_request(edge.price.waiting) >= mean_ns as f64 * WORTHWHILE
     }));
-    edges.sort_by_cached_key(|(ends, edge)| (Reverse(edge.price.waiting), recording.edge_name(**ends)));
+    edges.sort_by_cached_key(|(ends, edge)| (Reverse(edge.price.waiting), workload.edge_name(**ends)));
     let findings = edges.into_iter().map(|(ends, edge)| {
-        let [caller, callee] = [ends.caller, ends.callee].map(|name| recording.names.text(name));
+        let [caller, callee] = [ends.caller, ends.callee].map(|name| workload.names.text(name));
         Finding {
             kind: FindingKind::Waiting,
             text: format!(

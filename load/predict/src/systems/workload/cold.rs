@@ -5,9 +5,9 @@ use std::collections::HashMap;
 
 use cleave_traces::service_calls::Name;
 
-use super::{Recording, Request};
+use super::{Request, Workload};
 
-impl Recording {
+impl Workload {
     /// Keeps them if no others can stand for them.
     pub(super) fn set_cold_requests_apart(&mut self) {
         #[derive(Default)]

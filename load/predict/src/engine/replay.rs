@@ -3,7 +3,7 @@
 //! A step begins as long after the sibling that starts it as it did in the trace. Without a change, each step keeps its
 //! recorded duration.
 
-use crate::steps::{Role, Step};
+use crate::engine::steps::{Role, Step};
 
 /// Maximum duration, far beyond any real one. Sums and differences of durations then cannot overflow.
 const DURATION_NS_MAX: u64 = 1 << 56;

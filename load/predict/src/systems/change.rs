@@ -11,10 +11,10 @@ use cleave_traces::service_calls::Name;
 use super::call_costs::CallCosts;
 use super::list;
 use super::modules::Modules;
-use super::recording::{Boundary, Crossing, Recording, Request};
 use super::span_set::SpanSet;
-use crate::outcome::{Durations, Outcome};
-use crate::replay::Replay;
+use super::workload::{Boundary, Crossing, Request, Workload};
+use crate::engine::outcome::{Durations, Outcome};
+use crate::engine::replay::Replay;
 
 /// What happens to the calls across a boundary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,25 +49,25 @@ impl Change {
     /// Creates the change of a request. Fails for an unknown service or edge.
     pub(super) fn requested(
         set: &SpanSet,
-        recording: &Recording,
+        workload: &Workload,
         modules: &Modules,
     ) -> Result<Self, InvalidInput> {
         let PredictionRequest {
             merge, split, batch, ..
         } = &set.request;
-        let callees = recording
+        let callees = workload
             .boundaries
             .iter()
             .filter(|boundary| boundary.ends.kind == PricedEdgeKind::Service);
-        let services = recording
+        let services = workload
             .services
             .iter()
             .copied()
             .chain(callees.map(|boundary| boundary.ends.callee));
-        let modules_to_split = split.iter().filter_map(|name| recording.names.find(name));
+        let modules_to_split = split.iter().filter_map(|name| workload.names.find(name));
         let known: BTreeMap<&str, Name> = services
             .chain(modules_to_split.clone())
-            .map(|name| (recording.names.text(name), name))
+            .map(|name| (workload.names.text(name), name))
             .collect();
         let mut groups: HashMap<Name, usize> = HashMap::new();
         for (group, names) in merge.iter().enumerate() {
@@ -91,8 +91,8 @@ impl Change {
             )
         };
         let sides = modules_to_split.enumerate().map(side).collect();
-        let mut change = Self::new(recording, &groups, sides, modules.is_by_service());
-        for (effect, Boundary { ends, .. }) in change.effects.iter_mut().zip(&recording.boundaries) {
+        let mut change = Self::new(workload, &groups, sides, modules.is_by_service());
+        for (effect, Boundary { ends, .. }) in change.effects.iter_mut().zip(&workload.boundaries) {
             // Only the statements of the request have a boundary.
             let is_batched =
                 ends.kind == PricedEdgeKind::Database || set.is_batched(ends.caller, ends.callee);
@@ -102,7 +102,7 @@ impl Change {
                 other => other,
             };
         }
-        let edges = BTreeSet::from_iter(recording.findings.edges().map(|ends| recording.edge_name(ends)));
+        let edges = BTreeSet::from_iter(workload.findings.edges().map(|ends| workload.edge_name(ends)));
         match batch.iter().find(|edge| !edges.contains(&super::edge_name(edge))) {
             Some(edge) => Err(invalid!(
                 "the traces have no repeated call `{edge}`; they have {}",
@@ -114,7 +114,7 @@ impl Change {
 
     /// `groups` has the process of each merged service, and `sides` that of each module that is split off.
     pub(super) fn new(
-        recording: &Recording,
+        workload: &Workload,
         groups: &HashMap<Name, usize>,
         sides: HashMap<Name, usize>,
         is_by_service: bool,
@@ -138,7 +138,7 @@ impl Change {
             }
         };
         Self {
-            effects: recording.boundaries.iter().map(effect).collect(),
+            effects: workload.boundaries.iter().map(effect).collect(),
             sides,
         }
     }
@@ -191,7 +191,7 @@ impl Change {
     /// Replays requests.
     pub(super) fn replay<'r>(
         &self,
-        recording: &'r Recording,
+        workload: &'r Workload,
         costs: &CallCosts,
         requests: &[&Request],
     ) -> Replayed<'r> {
@@ -204,13 +204,13 @@ impl Change {
         // At the end with the larger gain, a call that has never been the last to end does not hide it.
         replays[1].is_optimistic = self.is_merge();
         for request in requests {
-            let crossings = &recording.crossings[request.crossings.clone()];
-            let steps = &recording.steps[request.steps.clone()];
+            let crossings = &workload.crossings[request.crossings.clone()];
+            let steps = &workload.steps[request.steps.clone()];
             let recorded = steps[0].duration;
             let durations = outcome
                 .0
-                .entry([request.label, request.service].map(|name| recording.names.text(name)))
-                .or_insert_with(|| Durations::needing(recording.requests_min));
+                .entry([request.label, request.service].map(|name| workload.names.text(name)))
+                .or_insert_with(|| Durations::needing(workload.requests_min));
             durations.copies += usize::from(request.is_copy);
             let changed = crossings
                 .iter()

@@ -13,8 +13,8 @@ use cleave_traces::service_calls::{Name, Names};
 
 use super::labels::first_text;
 use super::list;
-use super::recording::Recording;
 use super::span_set::{Record, SpanSet};
+use super::workload::Workload;
 
 /// Number of attributes that are kept of each span.
 pub(super) const SLOTS: usize = 4;
@@ -261,9 +261,9 @@ impl Modules {
 
     /// Shares the modules that most others call, and that use nothing outside of their process. Returns true if there are
     /// any.
-    pub(super) fn find_shared(&mut self, request: &PredictionRequest, recording: &Recording) -> bool {
+    pub(super) fn find_shared(&mut self, request: &PredictionRequest, workload: &Workload) -> bool {
         let calls = || {
-            recording
+            workload
                 .edges
                 .keys()
                 .filter(|ends| ends.kind == PricedEdgeKind::Module)
@@ -276,11 +276,11 @@ impl Modules {
             let is_split = request
                 .split
                 .iter()
-                .any(|name| name == recording.names.text(*module));
+                .any(|name| name == workload.names.text(*module));
             *callers >= SHARED_CALLERS_MIN
                 && *callers * 3 >= others * 2
                 && !is_split
-                && !recording.findings.with_effects.contains(module)
+                && !workload.findings.with_effects.contains(module)
         });
         self.shared.extend(callers.keys());
         !callers.is_empty()
@@ -299,9 +299,9 @@ impl Modules {
     }
 
     /// Without another attribute, divides a process into the services that it runs.
-    pub(super) fn use_services_of_one_process(&mut self, recording: &Recording) {
+    pub(super) fn use_services_of_one_process(&mut self, workload: &Workload) {
         if self.by.is_none()
-            && recording
+            && workload
                 .boundaries
                 .iter()
                 .any(|boundary| boundary.is_remote == Some(false))

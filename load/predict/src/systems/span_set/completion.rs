@@ -6,12 +6,12 @@ use cleave_protocol::{InvalidInput, invalid};
 use cleave_traces::service_calls::{Name, Party, PartyKind, TraceCalls};
 
 use super::{Record, SpanSet};
-use crate::boundaries::simplify::{Exclusions, simplify};
 use crate::names;
+use crate::systems::simplify::{Exclusions, simplify};
 
 impl SpanSet {
     /// Fails if the request names a proxy that the traces lack.
-    pub(in crate::boundaries) fn complete(&mut self) -> Result<(), InvalidInput> {
+    pub(in crate::systems) fn complete(&mut self) -> Result<(), InvalidInput> {
         let order =
             |Record { trace, facts, .. }: &Record| (*trace, facts.start_unix_ns, facts.id, facts.duration_ns);
         self.records.sort_unstable_by_key(order);

@@ -8,21 +8,21 @@ use cleave_protocol::api::predictions::{
 };
 
 use super::ranking::RANKED_MAX;
-use super::recording::Recording;
 use super::simplify::Excluded;
+use super::workload::Workload;
 use super::{edge_name, list};
 use crate::P99_REQUESTS_MIN;
+use crate::engine::outcome::P99_VALUES_MIN;
 use crate::headline::{self, names};
-use crate::outcome::P99_VALUES_MIN;
 
 /// Sets `headline`, `no_number` and `notes`, and puts the findings first that concern the headline. `no_cost` says why a
 /// new call has no cost.
-pub(super) fn add(prediction: &mut Prediction, recording: &Recording, no_cost: &str) {
+pub(super) fn add(prediction: &mut Prediction, workload: &Workload, no_cost: &str) {
     let request = &prediction.request;
     let headline = if request.is_ranking() {
-        of_ranking(prediction, recording)
+        of_ranking(prediction, workload)
     } else {
-        of_change(prediction, recording)
+        of_change(prediction, workload)
     };
     let best = [&prediction.merges, &prediction.splits]
         .into_iter()
@@ -48,24 +48,24 @@ pub(super) fn add(prediction: &mut Prediction, recording: &Recording, no_cost: &
     match headline {
         Some(headline) => prediction.headline = headline,
         None => {
-            let reason = no_number(prediction, recording, no_cost);
+            let reason = no_number(prediction, workload, no_cost);
             prediction.headline = format!("No prediction: {reason}.");
             prediction.no_number = Some(reason);
         }
     }
-    prediction.notes = left_out(prediction, recording);
-    prediction.notes.extend(assumptions(prediction, recording));
+    prediction.notes = left_out(prediction, workload);
+    prediction.notes.extend(assumptions(prediction, workload));
 }
 
 /// Names the best changes, after a callee whose calls lose more by waiting than any merge saves.
-fn of_ranking(prediction: &Prediction, recording: &Recording) -> Option<String> {
+fn of_ranking(prediction: &Prediction, workload: &Workload) -> Option<String> {
     let ranking = headline::of_ranking(prediction)?;
     let gain = prediction
         .merges
         .first()
         .and_then(|merge| merge.change_ns)
         .map_or(0, |change| change.low.unsigned_abs());
-    let waits = Vec::from_iter(recording.edges.values().map(|edge| edge.price.waiting));
+    let waits = Vec::from_iter(workload.edges.values().map(|edge| edge.price.waiting));
     let [most, all] = [
         waits.iter().copied().max().unwrap_or(0),
         waits.iter().fold(0, |sum: u64, ns| sum.saturating_add(*ns)),
@@ -75,7 +75,7 @@ fn of_ranking(prediction: &Prediction, recording: &Recording) -> Option<String> 
             kind: FindingKind::Waiting,
             names,
             ..
-        }) if recording.per_request(most) > gain as f64 => {
+        }) if workload.per_request(most) > gain as f64 => {
             let place = if most > all / 2 {
                 format!("to {}", names[1])
             } else {
@@ -89,7 +89,7 @@ fn of_ranking(prediction: &Prediction, recording: &Recording) -> Option<String> 
     })
 }
 
-fn of_change(prediction: &Prediction, recording: &Recording) -> Option<String> {
+fn of_change(prediction: &Prediction, workload: &Workload) -> Option<String> {
     let request = &prediction.request;
     let merges = request
         .merge
@@ -111,11 +111,11 @@ fn of_change(prediction: &Prediction, recording: &Recording) -> Option<String> {
         return headline::of_change(prediction, &change);
     }
     let is_excluded = |name: &String| {
-        recording
+        workload
             .excluded
             .values()
             .flatten()
-            .any(|service| recording.names.text(*service) == name)
+            .any(|service| workload.names.text(*service) == name)
     };
     let reason = match (request.split.is_empty(), request.by.as_deref()) {
         (true, _) if request.merge.iter().flatten().any(is_excluded) => {
@@ -126,7 +126,7 @@ fn of_change(prediction: &Prediction, recording: &Recording) -> Option<String> {
             "no request has a direct call between them. If a proxy connects them, name it with `--proxy`"
         }
         (false, Some("service")) => "the calls are between processes already",
-        (false, _) if recording.cold > 0 && prediction.edges.iter().any(|edge| edge.changed) => {
+        (false, _) if workload.cold > 0 && prediction.edges.iter().any(|edge| edge.changed) => {
             "only requests that are not timed, such as first ones, have a call across this boundary"
         }
         (false, _) => "no request has a call across this boundary",
@@ -136,9 +136,9 @@ fn of_change(prediction: &Prediction, recording: &Recording) -> Option<String> {
 }
 
 /// Returns why there is no number.
-fn no_number(prediction: &Prediction, recording: &Recording, no_cost: &str) -> String {
+fn no_number(prediction: &Prediction, workload: &Workload, no_cost: &str) -> String {
     let request = &prediction.request;
-    let requests_min = recording.requests_min;
+    let requests_min = workload.requests_min;
     let is_split =
         !request.split.is_empty() || (prediction.merges.is_empty() && !prediction.splits.is_empty());
     let edges = prediction
@@ -151,7 +151,7 @@ fn no_number(prediction: &Prediction, recording: &Recording, no_cost: &str) -> S
     let found = prediction.total.count;
     if found < requests_min as u64 {
         let found = plural(found, "usable request", "usable requests");
-        let others = recording.probes + recording.unselected;
+        let others = workload.probes + workload.unselected;
         let others = (others > 0).then(|| {
             format!(
                 " besides {} that are health checks, or that the filter or the times reject",
@@ -167,12 +167,12 @@ fn no_number(prediction: &Prediction, recording: &Recording, no_cost: &str) -> S
     } else if request.is_ranking() && prediction.merges.is_empty() && prediction.splits.is_empty() {
         "the traces have no calls between services or modules; `--by` names the attribute of modules"
             .to_owned()
-    } else if !recording.undercounted.is_empty() && unknown.is_empty() {
+    } else if !workload.undercounted.is_empty() && unknown.is_empty() {
         let services = BTreeSet::from_iter(
-            recording
+            workload
                 .undercounted
                 .iter()
-                .map(|name| recording.names.text(*name)),
+                .map(|name| workload.names.text(*name)),
         );
         format!(
             "many requests lack the spans of {}, so their calls cannot be counted",
@@ -200,35 +200,31 @@ pub(crate) fn lacks(prediction: &Prediction) -> String {
 }
 
 /// Says what was left out, because it would distort the result.
-fn left_out(prediction: &Prediction, recording: &Recording) -> Vec<String> {
+fn left_out(prediction: &Prediction, workload: &Workload) -> Vec<String> {
     let mut notes = Vec::new();
     for (traces, what) in [
-        (recording.probes, "of health checks and monitors"),
-        (recording.unselected, "that the filter or the times do not select"),
+        (workload.probes, "of health checks and monitors"),
+        (workload.unselected, "that the filter or the times do not select"),
     ] {
         notes
             .extend((traces > 0).then(|| format!("Left out: {} {what}.", plural(traces, "trace", "traces"))));
     }
-    notes.extend((recording.cold > 0).then(|| {
-        let requests = plural(recording.cold, "cold request", "cold requests");
+    notes.extend((workload.cold > 0).then(|| {
+        let requests = plural(workload.cold, "cold request", "cold requests");
         format!("Set apart: the times of {requests}, which came first in their operation or imported code.")
     }));
-    let cold = recording
-        .requests
-        .iter()
-        .filter(|request| request.is_cold)
-        .count() as u64;
+    let cold = workload.requests.iter().filter(|request| request.is_cold).count() as u64;
     notes.extend((cold > 0).then(|| {
         let requests = plural(cold, "cold request", "cold requests");
         format!("The times include {requests} with any imports, because too few others are like them.")
     }));
-    notes.extend((recording.replaced > 0).then(|| {
-        let requests = plural(recording.replaced, "request lacks", "requests lack");
+    notes.extend((workload.replaced > 0).then(|| {
+        let requests = plural(workload.replaced, "request lacks", "requests lack");
         format!("{requests} the spans of a callee, so complete ones of the same operation stand for them.")
     }));
-    for (reason, services) in &recording.excluded {
+    for (reason, services) in &workload.excluded {
         let services = list(BTreeSet::from_iter(
-            services.iter().map(|name| recording.names.text(*name)),
+            services.iter().map(|name| workload.names.text(*name)),
         ));
         notes.push(match reason {
             Excluded::Browser => format!(
@@ -249,10 +245,10 @@ fn left_out(prediction: &Prediction, recording: &Recording) -> Vec<String> {
     notes
 }
 
-fn assumptions(prediction: &Prediction, recording: &Recording) -> Vec<String> {
+fn assumptions(prediction: &Prediction, workload: &Workload) -> Vec<String> {
     let request = &prediction.request;
     let total = &prediction.total;
-    let requests_min = recording.requests_min;
+    let requests_min = workload.requests_min;
     let is_recorded = prediction
         .call_cost
         .as_ref()
@@ -260,7 +256,7 @@ fn assumptions(prediction: &Prediction, recording: &Recording) -> Vec<String> {
     let has_number = prediction.no_number.is_none();
     let merges = !request.merge.is_empty() || !prediction.merges.is_empty();
     let splits = !request.split.is_empty() || !prediction.splits.is_empty();
-    let left_out = recording.requests.len() as u64 - total.count;
+    let left_out = workload.requests.len() as u64 - total.count;
     let is_rare = |row: &PredictedOperation| row.affected && row.predicted_ns.is_none();
     let notes = [
         (
@@ -292,7 +288,7 @@ fn assumptions(prediction: &Prediction, recording: &Recording) -> Vec<String> {
             "The stated cost of a call has no effect, because nothing is split.".to_owned(),
         ),
         (
-            has_number && recording.unplaced_calls > 0,
+            has_number && workload.unplaced_calls > 0,
             "Calls without a client span are taken to be serial if their durations allow it, and otherwise concurrent.".to_owned(),
         ),
         (
@@ -304,11 +300,11 @@ fn assumptions(prediction: &Prediction, recording: &Recording) -> Vec<String> {
             format!("An operation gets a prediction only from {requests_min} requests on whose changed calls are known."),
         ),
         (
-            recording.is_truncated,
+            workload.is_truncated,
             "Some requests have more calls than a recording keeps, so a split adds more to them than predicted.".to_owned(),
         ),
         (
-            recording.has_incomplete,
+            workload.has_incomplete,
             "Too few traces are complete, so incomplete ones are used too. Their missing calls stay as they are.".to_owned(),
         ),
         (
@@ -320,8 +316,8 @@ fn assumptions(prediction: &Prediction, recording: &Recording) -> Vec<String> {
             format!("{} requests are few for a 99th percentile.", total.count),
         ),
         (
-            recording.traces_per_read > 1,
-            format!("To limit the memory, one of {} traces was used.", count(recording.traces_per_read)),
+            workload.traces_per_read > 1,
+            format!("To limit the memory, one of {} traces was used.", count(workload.traces_per_read)),
         ),
         (
             prediction.merges.len().max(prediction.splits.len()) >= RANKED_MAX,

@@ -11,8 +11,9 @@ use super::call_costs::CallCosts;
 use super::change::Change;
 use super::findings;
 use super::modules::Modules;
-use super::recording::{Ends, Recording};
-use crate::{headline, outcome};
+use super::workload::{Ends, Workload};
+use crate::engine::outcome;
+use crate::headline;
 
 /// Maximum number of merges, and of splits. Those with the most calls are ranked.
 pub(super) const RANKED_MAX: usize = 200;
@@ -32,40 +33,40 @@ pub(super) struct Ranking {
     pub hidden: Option<(String, (u32, u64, TraceId))>,
 }
 
-pub(super) fn rank(recording: &Recording, modules: &Modules, costs: &CallCosts) -> Ranking {
-    let merges = merges(recording);
-    let splits = splits(recording, modules);
+pub(super) fn rank(workload: &Workload, modules: &Modules, costs: &CallCosts) -> Ranking {
+    let merges = merges(workload);
+    let splits = splits(workload, modules);
     let replays = merges.len() + splits.len() * costs.repeats;
-    let stride = (recording.steps.len() * replays)
+    let stride = (workload.steps.len() * replays)
         .div_ceil(STEPS_MAX)
-        .max((recording.requests.len() * replays).div_ceil(REPLAYS_MAX));
-    let requests = Vec::from_iter(recording.requests.iter().step_by(stride.max(1)));
+        .max((workload.requests.len() * replays).div_ceil(REPLAYS_MAX));
+    let requests = Vec::from_iter(workload.requests.iter().step_by(stride.max(1)));
     let mut hidden = Vec::new();
     let mut rank = |candidates: Vec<(Vec<&str>, Change)>| {
         let mut rows = Vec::new();
         for (names, change) in candidates {
-            let boundaries = recording.boundaries.iter().enumerate();
+            let boundaries = workload.boundaries.iter().enumerate();
             let changed: HashMap<Ends, u64> = boundaries
                 .filter(|(index, _)| change.concerns(*index))
-                .map(|(_, boundary)| (boundary.ends, recording.edges[&boundary.ends].calls))
+                .map(|(_, boundary)| (boundary.ends, workload.edges[&boundary.ends].calls))
                 .collect();
             if changed.is_empty() {
                 continue;
             }
             let names = Vec::from_iter(names.into_iter().map(str::to_owned));
-            let replayed = change.replay(recording, costs, &requests);
+            let replayed = change.replay(workload, costs, &requests);
             hidden.extend(
                 replayed
                     .hidden
                     .map(|step| (format!("merging {}", headline::names(&names)), step)),
             );
-            let is_measured = |ends: &Ends| recording.edges[ends].overheads.len() >= MEASURED_MIN;
+            let is_measured = |ends: &Ends| workload.edges[ends].overheads.len() >= MEASURED_MIN;
             // A module that few requests have used is not known to be cheap.
             let has_calls = if change.is_merge() {
-                changed.values().sum::<u64>() >= recording.requests_min as u64
+                changed.values().sum::<u64>() >= workload.requests_min as u64
                     && changed.keys().any(is_measured)
             } else {
-                replayed.requests * stride.max(1) >= recording.requests_min
+                replayed.requests * stride.max(1) >= workload.requests_min
             };
             let calls = replayed.calls as f64 / requests.len().max(1) as f64;
             rows.push(replayed.outcome.ranked(names, calls, has_calls));
@@ -81,19 +82,19 @@ pub(super) fn rank(recording: &Recording, modules: &Modules, costs: &CallCosts) 
 }
 
 /// Returns the pairs of services in different processes, those with the most calls first.
-fn merges(recording: &Recording) -> Vec<(Vec<&str>, Change)> {
+fn merges(workload: &Workload) -> Vec<(Vec<&str>, Change)> {
     let mut pairs: BTreeMap<[(&str, Name); 2], u64> = BTreeMap::new();
-    for boundary in recording
+    for boundary in workload
         .boundaries
         .iter()
         .filter(|boundary| boundary.is_remote != Some(false))
     {
         let Ends { kind, caller, callee } = boundary.ends;
         if kind == PricedEdgeKind::Service && caller != callee {
-            let mut pair = [caller, callee].map(|name| (recording.names.text(name), name));
+            let mut pair = [caller, callee].map(|name| (workload.names.text(name), name));
             pair.sort_unstable();
             let calls = pairs.entry(pair).or_default();
-            *calls = recording.edges[&boundary.ends].calls.max(*calls);
+            *calls = workload.edges[&boundary.ends].calls.max(*calls);
         }
     }
     let mut pairs = Vec::from_iter(pairs);
@@ -102,22 +103,22 @@ fn merges(recording: &Recording) -> Vec<(Vec<&str>, Change)> {
         let group = HashMap::from(pair.map(|(_, name)| (name, 0)));
         (
             pair.map(|(text, _)| text).to_vec(),
-            Change::new(recording, &group, HashMap::new(), false),
+            Change::new(workload, &group, HashMap::new(), false),
         )
     });
     candidates.collect()
 }
 
 /// Returns the modules and their cycles, those with the fewest calls first.
-fn splits<'r>(recording: &'r Recording, modules: &Modules) -> Vec<(Vec<&'r str>, Change)> {
+fn splits<'r>(workload: &'r Workload, modules: &Modules) -> Vec<(Vec<&'r str>, Change)> {
     let is_by_service = modules.is_by_service();
     let kind = if is_by_service { PricedEdgeKind::Service } else { PricedEdgeKind::Module };
     let mut calls: BTreeMap<(&str, Name), u64> = BTreeMap::new();
-    for (ends, edge) in recording.edges.iter().filter(|(ends, _)| ends.kind == kind) {
+    for (ends, edge) in workload.edges.iter().filter(|(ends, _)| ends.kind == kind) {
         // The rest of a service is no module, and neither is a service that only receives the requests.
         let caller = Some(ends.caller).filter(|caller| !is_by_service && !modules.is_rest(*caller));
         for name in caller.into_iter().chain([ends.callee]) {
-            *calls.entry((recording.names.text(name), name)).or_default() += edge.calls;
+            *calls.entry((workload.names.text(name), name)).or_default() += edge.calls;
         }
     }
     let mut calls = Vec::from_iter(calls);
@@ -135,11 +136,11 @@ fn splits<'r>(recording: &'r Recording, modules: &Modules) -> Vec<(Vec<&'r str>,
         (
             count,
             vec![name],
-            Change::new(recording, &HashMap::new(), sides, is_by_service),
+            Change::new(workload, &HashMap::new(), sides, is_by_service),
         )
     }));
     // Modules that call each other can be cheaper to split off together, unless they are all there is.
-    for cycle in findings::cycles(recording).into_iter().take(RANKED_MAX) {
+    for cycle in findings::cycles(workload).into_iter().take(RANKED_MAX) {
         let members = Vec::from_iter(
             calls
                 .iter()
@@ -151,7 +152,7 @@ fn splits<'r>(recording: &'r Recording, modules: &Modules) -> Vec<(Vec<&'r str>,
             candidates.push((
                 u64::MAX,
                 Vec::from_iter(names),
-                Change::new(recording, &HashMap::new(), sides, false),
+                Change::new(workload, &HashMap::new(), sides, false),
             ));
         }
     }

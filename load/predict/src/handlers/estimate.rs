@@ -12,15 +12,15 @@ use cleave_protocol::{EdgeName, HandlerName, Transport};
 
 use super::costs::{Basis, Costs, TransportCosts};
 use super::idle::{IdleClass, classify};
-use super::names;
-use super::outcome::{Durations, Outcome};
 use super::places::{Places, Route};
 use super::queueing::Usage;
 use super::report::{EdgeRow, Row};
 use super::request::{Call, Request};
+use crate::engine::outcome::{Durations, Outcome};
+use crate::names;
 
 /// Minimum number of replays. With fewer stored requests, each is replayed several times with other costs.
-pub(super) const REPLAYS_MIN: usize = 10_000;
+pub(crate) const REPLAYS_MIN: usize = 10_000;
 /// CPU time of a call between processes, relative to the time that it travels. Both processes also work after the answer.
 /// Measured with the demo shop over QUIC, where it was between 0.9 and 1.9.
 const CPU_SHARE: f64 = 1.3;

@@ -10,8 +10,8 @@ use cleave_protocol::api::predictions::{CallLoop, CommonTable, Finding, FindingK
 use cleave_traces::service_calls::{Name, Names};
 
 use super::labels::TableUse;
-use super::recording::{Ends, Recording};
 use super::span_set::Record;
+use super::workload::{Ends, Workload};
 use crate::headline;
 
 /// Where something was first seen.
@@ -281,12 +281,12 @@ impl Findings {
 }
 
 /// Returns the groups of services, and of modules, in which each one reaches all others by calls.
-pub(super) fn cycles(recording: &Recording) -> Vec<Vec<String>> {
+pub(super) fn cycles(workload: &Workload) -> Vec<Vec<String>> {
     let mut cycles = Vec::new();
     for kind in [PricedEdgeKind::Service, PricedEdgeKind::Module] {
         let mut callees = Graph::new();
         let mut callers = Graph::new();
-        for ends in recording.edges.keys().filter(|ends| ends.kind == kind) {
+        for ends in workload.edges.keys().filter(|ends| ends.kind == kind) {
             callees.entry(ends.caller).or_default().push(ends.callee);
             callers.entry(ends.callee).or_default().push(ends.caller);
         }
@@ -301,7 +301,7 @@ pub(super) fn cycles(recording: &Recording) -> Vec<Vec<String>> {
         for start in finished.into_iter().rev() {
             let group: BTreeSet<String> = finish_order(&callers, start, &mut seen)
                 .into_iter()
-                .map(|name| recording.names.text(name).to_owned())
+                .map(|name| workload.names.text(name).to_owned())
                 .collect();
             cycles.extend((group.len() > 1).then(|| Vec::from_iter(group)));
         }

@@ -1,4 +1,4 @@
-//! `Recording`: the requests, calls and boundaries in a set of spans, and what they lack.
+//! `Workload`: the requests, calls and boundaries in a set of spans, and what they lack.
 //!
 //! A request begins with a root, or with a span whose untraced caller sent a `traceparent`. Traces with other missing
 //! parents are left out, unless too few others remain. Edges count the calls of all selected traces.
@@ -24,9 +24,9 @@ use super::selection;
 use super::simplify::{Exclusions, simplify};
 use super::span_set::{Record, SpanSet};
 use crate::REQUESTS_MIN;
-use crate::order::Order;
-use crate::outcome::quantiles;
-use crate::steps::{Role, Step, Steps};
+use crate::engine::order::Order;
+use crate::engine::outcome::quantiles;
+use crate::engine::steps::{Role, Step, Steps};
 
 /// Maximum number of spans below one of a framework that explain its time. It keeps the time linear in deep trees.
 const EXPLAINED_MAX: usize = 256;
@@ -51,7 +51,7 @@ pub(super) struct Boundary {
 pub(super) struct Crossing {
     /// Position of its step in the request.
     pub step: u32,
-    /// Index in [`Recording::boundaries`].
+    /// Index in [`Workload::boundaries`].
     pub boundary: u32,
     /// The operation of the callee.
     pub label: Name,
@@ -118,7 +118,7 @@ impl Edge {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Recording {
+pub(super) struct Workload {
     pub names: Names,
     pub requests: Vec<Request>,
     pub steps: Vec<Step>,
@@ -171,10 +171,10 @@ struct Trace<'t> {
     calls: &'t TraceCalls,
 }
 
-impl Recording {
+impl Workload {
     /// Reads the spans of a set, which must be complete.
     pub(super) fn new(set: &SpanSet, modules: &Modules) -> Self {
-        let mut recording = Self {
+        let mut workload = Self {
             names: set.names.clone(),
             is_sampled: set.is_sampled,
             is_truncated: set.is_truncated,
@@ -187,25 +187,25 @@ impl Recording {
             ..Self::default()
         };
         for records in set.traces() {
-            recording.add_trace(records, set, modules);
+            workload.add_trace(records, set, modules);
         }
-        for edge in recording.edges.values_mut() {
+        for edge in workload.edges.values_mut() {
             let count = edge.overheads.len();
             let overhead = quantiles(&mut edge.overheads, count);
             edge.overhead = overhead.filter(|overhead| edge.coarse * 2 <= count || overhead.p50 >= COARSE_NS);
         }
-        recording.set_cold_requests_apart();
-        recording.replace_partial_requests();
-        recording.drop_incomplete();
+        workload.set_cold_requests_apart();
+        workload.replace_partial_requests();
+        workload.drop_incomplete();
         let mut order = Order::default();
-        for request in &recording.requests {
-            order.learn(&recording.steps[request.steps.clone()]);
+        for request in &workload.requests {
+            order.learn(&workload.steps[request.steps.clone()]);
         }
-        for request in &recording.requests {
-            order.link(&mut recording.steps[request.steps.clone()]);
+        for request in &workload.requests {
+            order.link(&mut workload.steps[request.steps.clone()]);
         }
-        prices::assign(&mut recording);
-        recording
+        prices::assign(&mut workload);
+        workload
     }
 
     fn add_trace(&mut self, original: &[Record], set: &SpanSet, modules: &Modules) {

@@ -3,12 +3,12 @@
 use cleave_protocol::api::predictions::{PricedEdgeKind, TraceGapKind};
 use cleave_traces::service_calls::{Lack, Name, PartyKind, ServiceCall};
 
-use super::{Boundary, Crossing, Edge, Ends, Recording, Trace};
-use crate::boundaries::findings::Entry;
-use crate::boundaries::modules::Modules;
-use crate::boundaries::recorded::Caller;
-use crate::boundaries::span_set::SpanSet;
-use crate::steps::is_streamed;
+use super::{Boundary, Crossing, Edge, Ends, Trace, Workload};
+use crate::engine::steps::is_streamed;
+use crate::systems::findings::Entry;
+use crate::systems::modules::Modules;
+use crate::systems::recorded::Caller;
+use crate::systems::span_set::SpanSet;
 
 /// What is known of a span besides its facts.
 #[derive(Debug, Clone, Copy, Default)]
@@ -28,7 +28,7 @@ pub(super) struct Mark {
     pub crossings: [Option<Crossing>; 2],
 }
 
-impl Recording {
+impl Workload {
     pub(super) fn mark(
         &mut self,
         trace: &Trace<'_>,

@@ -12,11 +12,12 @@ use cleave_protocol::api::load_tests::LoadWarning;
 use cleave_protocol::api::predictions::{ChangeRange, CommonTable, LatencyQuantiles, Prediction};
 use serde::Serialize;
 
+use super::Predict;
 use super::costs::{Basis, Costs};
 use super::estimate::{self, Estimate};
-use super::outcome::{self, ALL_REQUESTS, Durations};
 use super::request::Request;
-use super::{Predict, boundaries, document, headline};
+use crate::engine::outcome::{self, ALL_REQUESTS, Durations};
+use crate::{document, headline, systems};
 
 /// Version of the JSON. New fields do not change it.
 pub const SCHEMA: u32 = 1;
@@ -187,7 +188,7 @@ impl Report {
             });
         }
         prediction.shared_tables = self.shared_tables.iter().map(common_table).collect();
-        prediction.findings = boundaries::ties(&prediction, false);
+        prediction.findings = systems::ties(&prediction, false);
         let result =
             headline::of_change(&prediction, &format!("The placement {}", self.to)).unwrap_or_else(|| {
                 format!(

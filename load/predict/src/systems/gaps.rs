@@ -4,16 +4,16 @@ use std::cmp::Reverse;
 
 use cleave_protocol::api::predictions::{TraceGap, TraceGapKind};
 
-use super::recording::Recording;
+use super::workload::Workload;
 
 /// Returns the gaps, the one with the most spans first.
-pub(super) fn explain(recording: &Recording) -> Vec<TraceGap> {
-    let mut gaps = recording.gaps.clone();
+pub(super) fn explain(workload: &Workload) -> Vec<TraceGap> {
+    let mut gaps = workload.gaps.clone();
     // These two are worth knowing even if each span is usable, or has another reason.
-    if recording.coarse_spans * 10 > recording.spans * 9 {
+    if workload.coarse_spans * 10 > workload.spans * 9 {
         gaps.entry(TraceGapKind::CoarseClocks).or_default();
     }
-    if recording.is_sampled {
+    if workload.is_sampled {
         gaps.entry(TraceGapKind::Sampling).or_default();
     }
     let mut gaps = Vec::from_iter(gaps.into_iter().map(|(kind, spans)| {

@@ -16,8 +16,8 @@ use cleave_protocol::TraceId;
 use cleave_protocol::api::predictions::PricedEdgeKind;
 use cleave_traces::service_calls::Name;
 
-use super::recording::{Ends, Recording};
-use crate::steps::Step;
+use super::workload::{Ends, Workload};
+use crate::engine::steps::Step;
 
 /// Minimum number of calls for a usual overhead.
 pub(super) const CALLS_MIN: usize = 30;
@@ -137,17 +137,17 @@ pub(super) struct EdgePrice {
 }
 
 /// Sets the cost of each crossing, and the price of each edge.
-pub(super) fn assign(recording: &mut Recording) {
-    let usual = usual_overheads(recording);
-    let callers = caller_frameworks(recording);
-    let callees = callee_frameworks(&mut recording.own_times);
+pub(super) fn assign(workload: &mut Workload) {
+    let usual = usual_overheads(workload);
+    let callers = caller_frameworks(workload);
+    let callees = callee_frameworks(&mut workload.own_times);
     let mut frameworks = Times::default();
     let mut prices: HashMap<Ends, EdgePrice> = HashMap::new();
-    for request in &recording.requests {
-        let gaps_after = gaps_after(&recording.steps[request.steps.clone()]);
-        for crossing in &mut recording.crossings[request.crossings.clone()] {
-            let ends = recording.boundaries[crossing.boundary as usize].ends;
-            if recording.undercounted.contains(&ends.caller) || recording.edges[&ends].is_too_coarse() {
+    for request in &workload.requests {
+        let gaps_after = gaps_after(&workload.steps[request.steps.clone()]);
+        for crossing in &mut workload.crossings[request.crossings.clone()] {
+            let ends = workload.boundaries[crossing.boundary as usize].ends;
+            if workload.undercounted.contains(&ends.caller) || workload.edges[&ends].is_too_coarse() {
                 continue;
             }
             let is_known = |usual: &&Usual| crossing.overhead_ns.is_some() || usual.calls >= ESTIMATES_MIN;
@@ -192,7 +192,7 @@ pub(super) fn assign(recording: &mut Recording) {
     }
     for (ends, mut price) in prices {
         price.frameworks = frameworks.0.get_mut(&ends).map(|times| median(times));
-        recording.edges.entry(ends).or_default().price = price;
+        workload.edges.entry(ends).or_default().price = price;
     }
 }
 
@@ -242,14 +242,14 @@ impl Sides {
 }
 
 /// Returns the usual overhead of each edge, and of each group of its calls that is large enough.
-fn usual_overheads(recording: &Recording) -> HashMap<(Ends, Calls), Usual> {
+fn usual_overheads(workload: &Workload) -> HashMap<(Ends, Calls), Usual> {
     let mut overheads = Times::default();
-    for request in &recording.requests {
-        for crossing in &recording.crossings[request.crossings.clone()] {
+    for request in &workload.requests {
+        for crossing in &workload.crossings[request.crossings.clone()] {
             let Some(overhead) = crossing.overhead_ns else {
                 continue;
             };
-            let ends = recording.boundaries[crossing.boundary as usize].ends;
+            let ends = workload.boundaries[crossing.boundary as usize].ends;
             overheads.add((ends, Calls::All), overhead);
             overheads.add((ends, Calls::To(crossing.label)), overhead);
             overheads.add((ends, Calls::Within(request.label, crossing.label)), overhead);
@@ -266,16 +266,16 @@ fn usual_overheads(recording: &Recording) -> HashMap<(Ends, Calls), Usual> {
 }
 
 /// Returns for each service the shortest time that it needs around a call.
-fn caller_frameworks(recording: &Recording) -> HashMap<Name, u64> {
+fn caller_frameworks(workload: &Workload) -> HashMap<Name, u64> {
     let [mut before, mut after, mut in_loops] = std::array::from_fn(|_| Times::default());
-    for request in &recording.requests {
-        let steps = &recording.steps[request.steps.clone()];
+    for request in &workload.requests {
+        let steps = &workload.steps[request.steps.clone()];
         let gaps_after = gaps_after(steps);
-        for crossing in recording.crossings[request.crossings.clone()]
+        for crossing in workload.crossings[request.crossings.clone()]
             .iter()
             .filter(|crossing| crossing.step != 0)
         {
-            let ends = recording.boundaries[crossing.boundary as usize].ends;
+            let ends = workload.boundaries[crossing.boundary as usize].ends;
             if ends.kind == PricedEdgeKind::Service && crossing.overhead_ns.is_some() {
                 let step = &steps[crossing.step as usize];
                 let previous = (step.after != 0).then(|| &steps[step.after as usize]);

@@ -1,0 +1,224 @@
+//! Estimates for the handlers of a node, whose calls have measured stages.
+//!
+//! `source` provides stored or own requests. `estimate` gives the calls that `places` routes differently the `costs` of
+//! their new transport, to a process that was as `idle`, with the CPU load of `queueing`. `ranking` tries each boundary.
+//! After a measurement, the original placement is always restored.
+
+mod costs;
+pub(crate) mod estimate;
+mod idle;
+mod places;
+mod queueing;
+pub mod ranking;
+pub mod report;
+mod request;
+mod source;
+mod traces;
+
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind};
+
+use self::costs::{Basis, Costs};
+use self::estimate::{Estimate, Input};
+
+pub use self::places::Places;
+use self::report::Report;
+use self::request::Unusable;
+use self::source::Source;
+use self::traces::Stored;
+use crate::{P99_REQUESTS_MIN, REQUESTS_MIN};
+use cleave_load::experiments::run::Options;
+use cleave_load::format;
+use cleave_load::node::api::Api;
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_generator::stop::Stop;
+
+/// Share of requests with calls of unknown cost from which on the 99th percentile is uncertain.
+const UNCERTAIN_MIN: f64 = 0.005;
+
+/// A prediction to make.
+#[derive(Debug, Clone)]
+pub struct Predict {
+    /// Target, API, scenario and seed.
+    pub options: Options,
+    /// The current placement.
+    pub current: Places,
+    /// The placement to predict.
+    pub target: Places,
+    /// Source of the requests.
+    pub traffic: Traffic,
+    /// Returns the wall time in ms since the Unix epoch.
+    pub now_ms: fn() -> u64,
+}
+
+/// Source of the requests behind a prediction.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Traffic {
+    /// Stored requests of at most this age.
+    Stored(Duration),
+    /// Own requests, first to the current placement and then to the predicted one.
+    Sent(Load),
+}
+
+/// Requests to send to a placement.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Load {
+    pub rate_per_s: f64,
+    /// Time in which requests are sent but not measured.
+    pub warmup: Duration,
+    /// Measured time.
+    pub duration: Duration,
+}
+
+/// Makes the prediction, and measures the predicted placement if the requests are [`Traffic::Sent`]. `stop` ends the
+/// measurement early. The original placement is restored in any case.
+pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
+    let api = Api::new(&predict.options.server);
+    let status = api.status().await.context("read the status")?;
+    if status.sampling == "off" {
+        bail!("no traces are stored; set `sampling` in the section [traces] of cleave.toml");
+    }
+    if let Traffic::Sent(_) = predict.traffic {
+        api.check_target(&predict.options.target).await?;
+    }
+    let mut source = Source::new(predict, api, stop, sink);
+    let (mut stored, usage) = match predict.traffic {
+        Traffic::Stored(age_max) => source.stored(age_max).await?,
+        Traffic::Sent(load) => source.send(load, "current placement").await?,
+    };
+    let remedy = match predict.traffic {
+        Traffic::Stored(_) => "send some requests, for example with `cleave load`, or add `--run`",
+        Traffic::Sent(_) => "measure for longer, or at a higher rate",
+    };
+    check_complete(&stored, stop, remedy)?;
+    sink(&Event::Phase("replaying the requests".to_owned()));
+    let costs = source.costs(&stored.requests).await?;
+    let input = Input {
+        requests: &stored.requests,
+        operations: &estimate::operations(&stored.requests),
+        current: &predict.current,
+        target: &predict.target,
+        costs: &costs,
+        usage,
+        seed: predict.options.seed,
+    };
+    let estimate = input.estimate();
+    let mut notes = notes(&stored, &estimate, &costs, &predict.target);
+    if status.spans.sampled_out_traces.max(status.spans.let_go_traces) > 0 {
+        notes.push(
+            "`[traces] keep` deletes fast requests, so the predicted latencies are too high".to_owned(),
+        );
+    }
+    let measured = match predict.traffic {
+        Traffic::Sent(load) => source.measure(load).await?,
+        Traffic::Stored(_) => None,
+    };
+    let mut warnings = source.warnings;
+    if estimate.usage.is_some_and(|usage| usage.is_overloaded()) {
+        warnings.push(LoadWarning {
+            kind: LoadWarningKind::Overloaded,
+            spoils: true,
+            text: "The CPU cores would not carry this load together with the other processes of the machine."
+                .to_owned(),
+        });
+    }
+    let mut report = Report::new(predict, estimate, &costs);
+    report.warnings = warnings;
+    report.notes = notes;
+    stored.statements.move_handlers(&predict.target.nodes);
+    report.shared_tables = stored.statements.shared_tables();
+    report.interrupted = stop.is_stopped();
+    if let Some(measured) = measured {
+        report.add_measured(&measured.requests);
+    }
+    Ok(report)
+}
+
+/// Fails if the reading was stopped, or if there are too few requests for a prediction.
+fn check_complete(stored: &Stored, stop: &Stop, remedy: &str) -> anyhow::Result<()> {
+    ensure!(!stop.is_stopped(), "stopped before the prediction");
+    let reasons = Vec::from_iter(
+        stored
+            .unusable
+            .iter()
+            .map(|(reason, count)| format!("{count} {reason}")),
+    );
+    let unusable = (!reasons.is_empty()).then(|| format!(" (not usable: {})", reasons.join(", ")));
+    let found = stored.requests.len();
+    ensure!(
+        found >= REQUESTS_MIN,
+        "{} stored for the current placement, and {REQUESTS_MIN} are needed{}; {remedy}",
+        format::plural(found as u64, "usable request is", "usable requests are"),
+        unusable.unwrap_or_default()
+    );
+    Ok(())
+}
+
+/// Returns the reasons to distrust a prediction.
+fn notes(stored: &Stored, estimate: &Estimate<'_>, costs: &Costs, target: &Places) -> Vec<String> {
+    let mut notes = Vec::new();
+    let requests = stored.requests.len();
+    for reason in [Unusable::Fault, Unusable::SpoiledRun] {
+        notes.extend(
+            stored
+                .unusable
+                .get(&reason)
+                .map(|count| format!("left out: {count} requests ({reason})")),
+        );
+    }
+    if requests < P99_REQUESTS_MIN {
+        notes.push(format!("{requests} requests are few for a 99th percentile"));
+    }
+    for transport in &estimate.transports {
+        if costs
+            .over(*transport)
+            .is_none_or(|costs| costs.basis == Basis::Estimate)
+        {
+            notes.push(format!(
+                "no past calls over {} are stored on this machine, so their cost is a rough estimate; run this prediction \
+                 with `--run` once",
+                transport.as_str()
+            ));
+        }
+    }
+    match estimate.usage {
+        Some(usage) if usage.is_overloaded() => notes.push(
+            "the CPU cores cannot carry this load in the predicted placement; latencies will grow without end"
+                .to_owned(),
+        ),
+        Some(usage) if target.processes() > usage.cores => notes.push(format!(
+            "{} processes share {}, so the 99th percentile is uncertain: a request can wait for a core at each \
+             call between them; `--run` measures it",
+            target.processes(),
+            format::plural(usage.cores as u64, "core", "cores")
+        )),
+        Some(_) => {}
+        None => notes.push(
+            "there is no traffic now, or the node is on another machine, so the effect of a higher CPU load is left out"
+                .to_owned(),
+        ),
+    }
+    if estimate.uncertain > UNCERTAIN_MIN {
+        notes.push(format!(
+            "{} of the requests call processes that would be idle for longer than those of all stored calls, so they \
+             may take longer",
+            format::percent(estimate.uncertain)
+        ));
+    }
+    let placement = &target.placement;
+    let options = placement
+        .edges
+        .values()
+        .chain([&placement.transport_options()])
+        .copied()
+        .collect::<Vec<_>>();
+    if options
+        .iter()
+        .any(|options| options.loss.is_some() || options.bandwidth.is_some())
+    {
+        notes.push("packet loss and bandwidth limits are left out".to_owned());
+    }
+    notes
+}
