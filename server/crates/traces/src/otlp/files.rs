@@ -1,4 +1,4 @@
-//! Trace files: OTLP's JSON as exporters and collectors write it, files saved by Grafana, Jaeger and Zipkin, and the
+//! Trace files: OTLP as exporters and collectors write it, files saved by Grafana, Jaeger and Zipkin, and the
 //! output of the console exporters of Python and Go.
 //!
 //! Promises: an unsupported file is an error and never looks like a file without spans; an empty file has no spans. A
@@ -8,6 +8,7 @@ mod console;
 mod documents;
 mod jaeger;
 pub mod paths;
+mod protobuf;
 #[cfg(test)]
 mod tests;
 mod text;

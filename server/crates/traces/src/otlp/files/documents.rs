@@ -1,4 +1,4 @@
-//! `Documents`: reads the JSON documents of a trace file one after another, also from gzip.
+//! `Documents`: reads the JSON documents of a trace file one after another, also from gzip and from protobuf.
 //!
 //! Promises: only the current document is in memory, so a file with one document per line can be large. A long list of
 //! traces, resources or spans becomes several small documents. The first damage ends the file.
@@ -15,6 +15,7 @@ use serde_json::Deserializer;
 use serde_json::value::RawValue;
 
 use super::super::Error;
+use super::protobuf::{Resource, is_protobuf};
 use super::{PART_BYTES, text, unsupported};
 
 /// Minimum number of bytes that are read at once.
@@ -52,6 +53,7 @@ pub struct Documents {
     line: usize,
     /// True if the buffer has the end of the file.
     is_complete: bool,
+    is_protobuf: bool,
     /// The rests of long lists, the innermost last. They are still in the buffer.
     lists: Vec<LongList>,
 }
@@ -78,9 +80,15 @@ impl Documents {
             start: 0,
             line: 1,
             is_complete: false,
+            is_protobuf: false,
             lists: Vec::new(),
         };
         documents.fill()?;
+        documents.is_protobuf = is_protobuf(&documents.buffer);
+        if documents.is_protobuf {
+            return Ok(documents);
+        }
+
         unsupported::check_kind(&documents.buffer)?;
         if text::is_wide(&documents.buffer) {
             while !documents.is_complete {
@@ -141,7 +149,36 @@ impl Documents {
         }
     }
 
+    fn next_of_protobuf(&mut self) -> Result<Option<Document>, Error> {
+        loop {
+            let rest = &self.buffer[self.start..];
+            let resource = Resource::first(rest);
+            if let Some(resource) = resource.as_ref().filter(|resource| resource.end <= rest.len()) {
+                let json = resource.to_json(rest)?;
+                self.start += resource.end;
+                return Ok(Some(Document {
+                    json,
+                    line: self.line,
+                }));
+            }
+
+            if self.is_complete && rest.is_empty() {
+                return Ok(None);
+            }
+            if self.is_complete || (resource.is_none() && rest.len() >= READ_BYTES) {
+                return Err(Error::File(
+                    "its protobuf is cut off or damaged; export it again".to_owned(),
+                ));
+            }
+            self.fill()?;
+        }
+    }
+
     fn read_next(&mut self) -> Result<Option<Document>, Error> {
+        if self.is_protobuf {
+            return self.next_of_protobuf();
+        }
+
         loop {
             if let Some(document) = self.next_of_lists()? {
                 return Ok(Some(document));

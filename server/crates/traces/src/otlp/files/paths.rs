@@ -12,7 +12,7 @@ use super::{Damage, Documents};
 /// Maximum size of a file after decompression.
 pub const FILE_BYTES_MAX: u64 = 1 << 30;
 /// A file in a folder is read if one of its extensions is among these, as in `traces.json.1.gz`.
-const EXTENSIONS: [&str; 3] = ["json", "jsonl", "ndjson"];
+const EXTENSIONS: [&str; 7] = ["json", "jsonl", "ndjson", "pb", "binpb", "protobuf", "otlp"];
 
 /// A file that cannot be read, or not to its end.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub struct Found {
     pub errors: Vec<FileError>,
 }
 
-/// Finds the JSON files in folders and below them, except hidden ones. A path that is not a folder is always taken.
+/// Finds the trace files in folders and below them, except hidden ones. A path that is not a folder is always taken.
 pub fn find(paths: &[PathBuf]) -> Found {
     let mut found = Found::default();
     for path in paths {
@@ -81,7 +81,7 @@ pub fn find(paths: &[PathBuf]) -> Found {
         for entry in entries.filter_entry(|entry| !entry.file_name().as_encoded_bytes().starts_with(b".")) {
             match entry {
                 Ok(entry) if entry.file_type().is_dir() => {}
-                Ok(entry) if entry.file_type().is_file() && is_json(entry.path()) => {
+                Ok(entry) if entry.file_type().is_file() && is_trace_file(entry.path()) => {
                     found.files.push(entry.into_path())
                 }
                 Ok(_) => found.ignored += 1,
@@ -99,7 +99,7 @@ pub fn find(paths: &[PathBuf]) -> Found {
     found
 }
 
-fn is_json(path: &Path) -> bool {
+fn is_trace_file(path: &Path) -> bool {
     let name = path
         .file_name()
         .unwrap_or_default()

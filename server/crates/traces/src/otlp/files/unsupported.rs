@@ -65,4 +65,4 @@ pub(super) fn unsupported_object(names: &[String]) -> Error {
     ))
 }
 
-const SUPPORTED_FORMATS: &str = "OTLP's JSON, files saved by Grafana, Jaeger or Zipkin, and output of the console exporters of Python and Go";
+const SUPPORTED_FORMATS: &str = "OTLP's JSON and protobuf, files saved by Grafana, Jaeger or Zipkin, and output of the console exporters of Python and Go";
