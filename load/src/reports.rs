@@ -7,6 +7,7 @@ pub mod document;
 pub mod focus;
 pub mod peak;
 pub mod plan;
+pub mod rehearsal;
 pub mod report;
 pub mod shared_tables;
 pub mod threshold;

@@ -42,6 +42,16 @@ pub fn title(edges: &ForeignEdges) -> String {
     }
 }
 
+/// Returns the name of the program, if a prediction is from `cleave record`.
+pub fn recorded_program(prediction: &Prediction) -> Option<String> {
+    let is_measured = prediction
+        .call_cost
+        .as_ref()
+        .is_some_and(|cost| cost.measured_with.is_some());
+    let module = prediction.modules.first()?;
+    (prediction.recording.is_some() || is_measured).then(|| module.service.clone())
+}
+
 /// Returns where the numbers come from. `moment` formats a time.
 pub fn source(edges: &ForeignEdges, moment: impl Fn(u64) -> String) -> String {
     let mut text = format::plural(edges.traces_stored, "stored trace", "stored traces");
@@ -90,7 +100,16 @@ pub fn unknowns(prediction: &Prediction) -> Vec<String> {
         .iter()
         .map(|gap| format!("{} {}", gap.text, gap.remedy));
     let notes = prediction.warnings.iter().chain(&prediction.notes).cloned();
-    [usable].into_iter().chain(gaps).chain(notes).collect()
+    let assumptions = prediction
+        .assumptions
+        .iter()
+        .map(|assumption| format!("Assumed: {}", assumption.text));
+    [usable]
+        .into_iter()
+        .chain(gaps)
+        .chain(notes)
+        .chain(assumptions)
+        .collect()
 }
 
 #[cfg(test)]
@@ -133,7 +152,7 @@ mod tests {
         };
         assert_eq!(
             comparison(&operation),
-            [["20.0 ms", "−5.00 to −7.00 ms"], ["30.0 ms", "–"]]
+            [["20.0 ms", "−5.0 to −7.0 ms"], ["30.0 ms", "–"]]
         );
     }
 }

@@ -7,5 +7,5 @@ export default [
   // A component has the globals of a service worker, and none of Node.js.
   { files: ["**/src/**", "**/applications/**"], languageOptions: { globals: globals.serviceworker } },
   { files: ["**/test/**"], languageOptions: { globals: globals.nodeBuiltin } },
-  { files: ["**/tracers/**", "**/express_shop/**", "**/split-node/**"], languageOptions: { globals: globals.node } },
+  { files: ["**/tracers/**", "**/splits/**"], languageOptions: { globals: globals.node } },
 ];

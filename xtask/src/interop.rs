@@ -20,8 +20,8 @@ the APIs of Cleave, Jaeger and Tempo, through /metrics, and from the second serv
 one exports them. That of the Model Context Protocol uses every tool of `cleave mcp`. grpcio,
 schemathesis and a client that is generated from the OpenAPI document call the shop's public functions.
 
-Shops of Flask, Express, FastAPI and plain Node.js run with and without a split (xtask/applications). The measured
-change of p50 must lie in the range that `cleave predict` gives from their traces or from `cleave record`.
+Shops in Django, FastAPI and Express really run with and without a split (xtask/applications/splits). The measured
+change of p50 is compared with `cleave record --split`, and with the ranges of `cleave predict`.
 This needs npm and an idle machine.";
 
 /// Only the major versions of the packages are fixed, so that new releases are tested early.
@@ -43,8 +43,8 @@ const API_CLIENTS: PythonTool = PythonTool {
 
 /// The frameworks of the shops.
 const SHOPS: PythonTool = PythonTool {
-    program: "shops",
-    package: "--requirement xtask/applications/shops/requirements.txt",
+    program: "splits",
+    package: "--requirement xtask/applications/splits/requirements.txt",
 };
 
 pub fn run(project: &Project) -> Result<()> {
@@ -72,33 +72,25 @@ pub fn run(project: &Project) -> Result<()> {
     outcome
 }
 
-/// Compares predictions from the traces of ordinary processes with measurements, and prints the errors.
+/// Compares rehearsals and estimates with real splits and merges, and prints the errors.
 fn validate_predictions(project: &Project, data: &Path) -> Result<()> {
     let python = SHOPS
         .find_installed(project)?
         .context(NO_PYTHON)?
         .with_file_name("python");
-    let applications = project.root.join("xtask/applications");
-    let packages = project.target.join("shops");
-    std::fs::copy(
-        applications.join("shops/package.json"),
-        packages.join("package.json"),
-    )
-    .context("copy package.json")?;
+    let applications = project.root.join("xtask/applications/splits");
+    let packages = project.target.join("splits");
+    std::fs::copy(applications.join("package.json"), packages.join("package.json"))
+        .context("copy package.json")?;
     let mut npm = command::program("npm");
     command::run(
         npm.current_dir(&packages)
             .args(["install", "--silent", "--no-audit", "--ignore-scripts"]),
     )?;
-    for name in ["shops", "split-python", "split-node"] {
-        print_detail(&format!("measuring {name}"));
-        let mut measure = command::program(&python);
-        measure.env("NODE_PATH", packages.join("node_modules"));
-        measure
-            .arg("-B")
-            .arg(applications.join(name).join("measure.py"))
-            .arg(data.join(name));
-        command::run(measure.arg("--cleave").arg(project.binary_path()))?;
-    }
-    Ok(())
+
+    print_detail("splitting and merging the shops");
+    let mut measure = command::program(&python);
+    measure.env("NODE_PATH", packages.join("node_modules"));
+    measure.arg("-B").arg(applications.join("measure.py"));
+    command::run(measure.arg(project.binary_path()).arg(data.join("splits")))
 }

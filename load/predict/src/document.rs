@@ -1,11 +1,14 @@
 //! Describes a prediction or a ranking for people. One screen has the answer, and the details follow.
 
-use cleave_load::format::{count, duration, percent, plural, ratio};
+mod verdicts;
+
+use cleave_load::format::{capitalized, count, duration, percent, plural, ratio};
 use cleave_load::reports::document::{Bar, BarGroup, Cell, Document, Section, Table, Tone};
 use cleave_protocol::api::predictions::{
     ChangeRange, PredictedOperation, Prediction, PricedEdgeKind, RankedBoundary,
 };
 
+use crate::assumptions::Assumed;
 use crate::headline;
 use crate::systems::{lacks, list};
 
@@ -37,22 +40,31 @@ pub fn describe(prediction: &Prediction) -> Document {
     });
     let notes = (!prediction.notes.is_empty())
         .then(|| Section::with_paragraphs("Accuracy", prediction.notes.clone()));
-    let [best_merges, more_merges] = ranking("Merges, the largest gain first", "merge", &prediction.merges);
-    let [best_splits, more_splits] = ranking("Splits, the cheapest first", "split", &prediction.splits);
+    let [best_merges, more_merges] = merges(&prediction.merges);
+    let assumptions = prediction
+        .assumptions
+        .iter()
+        .map(|assumption| vec![assumption.name.as_str().into(), assumption.text.as_str().into()]);
     let details = [
         more_merges,
-        more_splits,
         requests(prediction),
+        sums(prediction),
         edges(prediction),
         findings(prediction),
         attributes(prediction),
         gaps(prediction),
+        section("Assumptions", &["name", "what is assumed, and why"], assumptions),
         notes,
         placement,
     ];
-    let first = [best_merges, best_splits].into_iter().flatten();
+
+    let first = best_merges.into_iter().chain(verdicts::sections(prediction));
+    let verdict = prediction
+        .advice
+        .iter()
+        .map(|advice| headline::verdict(&prediction.request.split, advice));
     Document {
-        title: prediction.headline.clone(),
+        title: Vec::from_iter(verdict.chain([prediction.headline.clone()])).join(" "),
         warnings,
         bars: bars(prediction),
         summary: summary(prediction),
@@ -60,6 +72,12 @@ pub fn describe(prediction: &Prediction) -> Document {
         sections: first
             .chain(details.into_iter().flatten().map(Section::into_detail))
             .collect(),
+        map: verdicts::map(prediction),
+        work_list: verdicts::work_list(prediction),
+        next: prediction
+            .measure_with
+            .as_ref()
+            .map(|command| format!("Measure it: {command}")),
         ..Document::default()
     }
 }
@@ -104,7 +122,7 @@ fn bars(prediction: &Prediction) -> Vec<BarGroup> {
         };
         let predicted = Bar {
             interval_ns: Some((now + change.low as f64, now + change.high as f64)),
-            ..bar("predicted", now + change.middle() as f64, change.to_string())
+            ..bar("estimate", now + change.middle() as f64, change.to_string())
         };
         let measured = row.measured_ns.map(|measured| {
             bar(
@@ -139,21 +157,89 @@ fn summary(prediction: &Prediction) -> Vec<String> {
     let lacks = Some(lacks(prediction))
         .filter(|lacks| !lacks.is_empty() && usable < 0.95)
         .map(|lacks| format!("Not usable: {} of the spans ({lacks}).", percent(1.0 - usable)));
+
+    let best = prediction
+        .merges
+        .first()
+        .and_then(|merge| merge.operation.as_ref());
+    let best = best.or_else(|| {
+        prediction
+            .splits
+            .first()
+            .filter(|row| row.advice.as_ref().is_some_and(|advice| advice.is_worthwhile))?
+            .operation
+            .as_ref()
+    });
+    let subject = best.or_else(|| Some(headline::subject(prediction)?.1));
+    let sum = subject.and_then(|row| {
+        Some(format!(
+            "{}: {}.",
+            if row.service.is_empty() { capitalized(&row.name) } else { row.name.clone() },
+            headline::sum(row.sum.as_ref()?)
+        ))
+    });
+    let no_number = prediction
+        .no_number
+        .iter()
+        .filter(|reason| !prediction.headline.contains(*reason));
+
+    // The verdicts and the work list have the obstacles of a split.
+    let is_only_split =
+        prediction.advice.is_some() || (prediction.merges.is_empty() && !prediction.splits.is_empty());
+    let findings = prediction.findings.iter().filter(|_| !is_only_split);
+    measured
+        .into_iter()
+        .chain(no_number.map(|reason| format!("No estimate: {reason}.")))
+        .chain(sum)
+        .chain(lacks)
+        .chain(verdicts::sentences(prediction))
+        .chain(basis(prediction))
+        .chain(findings.take(FIRST_MAX).map(|finding| finding.text.clone()))
+        .collect()
+}
+
+/// Says what of an estimate is measured, and what is not.
+fn basis(prediction: &Prediction) -> Vec<String> {
+    let assumes = |assumed: Assumed| prediction.assumptions.contains(&assumed.into());
     let cost = prediction
         .call_cost
         .as_ref()
-        .filter(|_| !prediction.request.split.is_empty() || !prediction.splits.is_empty());
-    let findings = prediction
-        .findings
-        .iter()
-        .take(FIRST_MAX)
-        .map(|finding| finding.text.clone());
-    measured
+        .filter(|_| assumes(Assumed::SharedThread));
+    let limits = [
+        (
+            Assumed::Benchmark,
+            "The cost of a remote call is assumed, until one was measured on this machine.",
+        ),
+        (
+            Assumed::Encoding,
+            "The smaller end is measured. The rest is assumed, because traces do not show what routing and \
+          encoding cost. `cleave load --baseline` measures a change.",
+        ),
+        (
+            Assumed::SimilarCalls,
+            "Traces do not show the cost of encoding large values. For Python and Node.js, `cleave record \
+          --split` measures it.",
+        ),
+    ];
+    let limits = limits
         .into_iter()
-        .chain(lacks)
-        .chain(findings)
-        .chain(cost.map(ToString::to_string))
-        .collect()
+        .filter(|(assumed, _)| assumes(*assumed))
+        .map(|(_, text)| text.to_owned());
+    cost.map(ToString::to_string).into_iter().chain(limits).collect()
+}
+
+fn sums(prediction: &Prediction) -> Option<Section> {
+    let rows = prediction.operations.iter().filter_map(|row| {
+        Some(vec![
+            row.name.as_str().into(),
+            headline::sum(row.sum.as_ref()?).into(),
+        ])
+    });
+    section(
+        "The calls behind each estimate",
+        &["request", "on average"],
+        Vec::from_iter(rows).into_iter(),
+    )
 }
 
 fn source(prediction: &Prediction) -> String {
@@ -226,7 +312,8 @@ fn requests(prediction: &Prediction) -> Option<Section> {
 }
 
 /// Returns the first rows of a ranking that have a number, and all its rows with the operation that changes most.
-fn ranking(heading: &str, action: &str, rows: &[RankedBoundary]) -> [Option<Section>; 2] {
+fn merges(rows: &[RankedBoundary]) -> [Option<Section>; 2] {
+    let heading = "Merges, the largest estimated gain first";
     let cells = |row: &RankedBoundary| {
         vec![
             row.names.join(", ").into(),
@@ -242,7 +329,7 @@ fn ranking(heading: &str, action: &str, rows: &[RankedBoundary]) -> [Option<Sect
         ];
         [cells(row), more.to_vec()].concat()
     };
-    let columns = [action, "#calls", "#average request", "changes most", "#its p50"];
+    let columns = ["merge", "#calls", "#average request", "changes most", "#its p50"];
     let best = Vec::from_iter(rows.iter().filter(|row| row.change_ns.is_some()).take(FIRST_MAX));
     [
         section(heading, &columns[..3], best.into_iter().map(cells)),
@@ -288,7 +375,7 @@ fn edges(prediction: &Prediction) -> Option<Section> {
     };
     let explanation = format!(
         "Times are medians. The overhead of a call is its client time minus its server time. Transport is the overhead of \
-         calls that did not wait. The time of the frameworks is an estimate.{mark}"
+         calls that did not wait. The time of the frameworks is the most that is assumed.{mark}"
     );
     Some(section("Calls", &columns, rows)?.introduced_by([explanation]))
 }

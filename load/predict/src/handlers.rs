@@ -5,7 +5,7 @@
 //! After a measurement, the original placement is always restored.
 
 mod costs;
-pub(crate) mod estimate;
+mod estimate;
 mod idle;
 mod places;
 mod queueing;
@@ -28,12 +28,14 @@ use self::report::Report;
 use self::request::Unusable;
 use self::source::Source;
 use self::traces::Stored;
+use crate::assumptions::Assumed;
 use crate::{P99_REQUESTS_MIN, REQUESTS_MIN};
 use cleave_load::experiments::run::Options;
 use cleave_load::format;
 use cleave_load::node::api::Api;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
+use cleave_protocol::api::predictions::Assumption;
 
 /// Share of requests with calls of unknown cost from which on the 99th percentile is uncertain.
 const UNCERTAIN_MIN: f64 = 0.005;
@@ -156,6 +158,26 @@ fn check_complete(stored: &Stored, stop: &Stop, remedy: &str) -> anyhow::Result<
     Ok(())
 }
 
+fn assumptions(estimate: &Estimate<'_>, costs: &Costs) -> Vec<Assumption> {
+    let has = |basis| {
+        estimate
+            .transports
+            .iter()
+            .filter_map(|transport| costs.over(*transport))
+            .any(|costs| costs.basis == basis)
+    };
+    let all = [
+        (has(Basis::Estimate), Assumed::Benchmark),
+        (has(Basis::Calls), Assumed::Caches),
+        (estimate.usage.is_some(), Assumed::CpuLoad),
+        (true, Assumed::Order),
+    ];
+    all.into_iter()
+        .filter(|(applies, _)| *applies)
+        .map(|(_, assumed)| assumed.into())
+        .collect()
+}
+
 /// Returns the reasons to distrust a prediction.
 fn notes(stored: &Stored, estimate: &Estimate<'_>, costs: &Costs, target: &Places) -> Vec<String> {
     let mut notes = Vec::new();
@@ -177,8 +199,8 @@ fn notes(stored: &Stored, estimate: &Estimate<'_>, costs: &Costs, target: &Place
             .is_none_or(|costs| costs.basis == Basis::Estimate)
         {
             notes.push(format!(
-                "no past calls over {} are stored on this machine, so their cost is a rough estimate; run this prediction \
-                 with `--run` once",
+                "no past calls over {} are stored on this machine, so their cost is assumed; one measurement \
+                 changes that",
                 transport.as_str()
             ));
         }

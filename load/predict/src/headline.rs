@@ -1,13 +1,18 @@
-//! Puts the result of a prediction into one sentence.
+//! Puts the result of a prediction into sentences.
 
-use cleave_protocol::api::predictions::{ChangeRange, PredictedOperation, Prediction, RankedBoundary};
+use cleave_common::statistics::MARGIN;
+use cleave_load::format;
+use cleave_protocol::api::advice::{SplitAdvice, SplitVerdict};
+use cleave_protocol::api::predictions::{
+    CallSum, ChangeRange, PredictedOperation, Prediction, RankedBoundary,
+};
 
-use crate::document::precise;
 use crate::engine::outcome::most_changed;
 use crate::systems::list;
 
 /// Share of a latency from which on its change is worth a decision.
-pub(crate) const WORTHWHILE: f64 = 0.05;
+pub(crate) const WORTHWHILE: f64 = MARGIN;
+const AVERAGE: &str = "an average request";
 
 /// Lists names in a sentence.
 pub(crate) fn names(names: &[String]) -> String {
@@ -17,9 +22,9 @@ pub(crate) fn names(names: &[String]) -> String {
     }
 }
 
-/// Describes a change of a latency: `saves 2.1 to 3.4 ms of the 10.05 ms of GET /cart`.
+/// Describes a change of a latency: `saves 2.1 to 3.4 ms of the 10.1 ms of GET /cart`.
 fn effect(change: ChangeRange, now_ns: u64, subject: &str) -> String {
-    let latency = format!("the {} of {subject}", precise(now_ns));
+    let latency = format!("the {} of {subject}", format::duration(now_ns));
     match (change.low.signum(), change.high.signum()) {
         (0, 0) => format!("does not change {latency}"),
         (-1, 1) => format!("changes {latency} by {change}"),
@@ -38,71 +43,207 @@ fn is_worthwhile(merge: &RankedBoundary, mean_ns: u64) -> bool {
     saves(merge.change_ns, mean_ns) || merge.operation.as_ref().is_some_and(in_operation)
 }
 
-/// Names the best merge and the cheapest split, if they have a number.
+/// Names the best merge, and the verdict on the splits.
 pub(crate) fn of_ranking(prediction: &Prediction) -> Option<String> {
     let mean_ns = prediction.mean_ns?;
-    let best = |rows: &[RankedBoundary]| {
-        let among = if rows.iter().all(|row| row.change_ns.is_some()) {
-            ""
-        } else {
-            " of those with enough calls"
-        };
-        let row = rows.first()?;
-        Some((
-            names(&row.names),
-            among,
-            effect(row.change_ns?, mean_ns, "an average request"),
-        ))
-    };
-    let merge = best(&prediction.merges).map(|(names, among, effect)| {
-        if prediction
-            .merges
-            .iter()
-            .any(|merge| is_worthwhile(merge, mean_ns))
-        {
-            format!("Merging {names} is best{among}: it {effect}.")
-        } else {
-            format!("No boundary is worth changing for latency: the best merge{among}, {names}, {effect}.")
-        }
-    });
-    let split = best(&prediction.splits).map(|(names, among, effect)| {
-        // An average hides what the few requests pay that use the module.
-        let most = prediction.splits[0]
-            .operation
-            .as_ref()
-            .filter(|_| prediction.operations.len() > 1)
-            .and_then(|row| {
-                Some(format!(
-                    ", and {} to {}",
-                    row.change_ns.filter(|change| change.low >= 0)?.size(),
-                    row.name
-                ))
-            });
-        format!(
-            "Splitting off {names} is cheapest{among}: it {effect}{}.",
-            most.unwrap_or_default()
-        )
-    });
-    let sentences = Vec::from_iter(merge.into_iter().chain(split));
+    let sentences = Vec::from_iter(
+        of_merges(prediction, mean_ns)
+            .into_iter()
+            .chain(of_splits(&prediction.splits, mean_ns)),
+    );
     (!sentences.is_empty()).then(|| sentences.join(" "))
+}
+
+fn of_merges(prediction: &Prediction, mean_ns: u64) -> Option<String> {
+    let merges = &prediction.merges;
+    let (best, others) = merges.split_first()?;
+    let change = best.change_ns?;
+    let (pair, effect) = (names(&best.names), effect(change, mean_ns, AVERAGE));
+    let among = if merges.iter().all(|row| row.change_ns.is_some()) {
+        ""
+    } else {
+        " of those with a number"
+    };
+    if !merges.iter().any(|merge| is_worthwhile(merge, mean_ns)) {
+        return Some(format!(
+            "No merge is worth making for latency: the best{among}, {pair}, {effect}."
+        ));
+    }
+
+    // An average hides what the few requests gain that make these calls.
+    let most = best
+        .operation
+        .as_ref()
+        .filter(|_| prediction.operations.len() > 1)
+        .and_then(|row| {
+            Some(format!(
+                ", and {} of {}",
+                row.change_ns.filter(|change| change.high < 0)?.size(),
+                row.name
+            ))
+        });
+    let most = most.unwrap_or_default();
+    Some(match others.first().filter(|second| is_tie(best, second)) {
+        Some(second) => format!(
+            "It is a tie between merging {pair}, and {}: the first {effect}{most}.",
+            names(&second.names)
+        ),
+        None => format!("Merging {pair} is best{among}: it {effect}{most}."),
+    })
+}
+
+/// A merge is better than another one only if it clearly saves more at both ends of their ranges.
+fn is_tie(best: &RankedBoundary, second: &RankedBoundary) -> bool {
+    let is_close = |best: i64, second: i64| second as f64 <= best as f64 * (1.0 - MARGIN);
+    best.change_ns
+        .zip(second.change_ns)
+        .is_some_and(|(best, second)| is_close(best.low, second.low) || is_close(best.high, second.high))
+}
+
+fn of_splits(splits: &[RankedBoundary], mean_ns: u64) -> Option<String> {
+    let (best, others) = splits.split_first()?;
+    let advice = best.advice.as_ref()?;
+    if !advice.is_worthwhile {
+        return Some(without_candidate(splits));
+    }
+
+    let cost = match best.change_ns {
+        _ if best.calls_per_request == 0.0 => " It needs no remote call.".to_owned(),
+        Some(ChangeRange { high: 0, .. }) => " No response waits for its remote calls.".to_owned(),
+        Some(change) => format!(" The split {}.", effect(change, mean_ns, AVERAGE)),
+        None => String::new(),
+    };
+    let is_close =
+        |other: &SplitAdvice| other.is_worthwhile && other.time_share >= advice.time_share * (1.0 - MARGIN);
+    let tie = others
+        .first()
+        .filter(|row| row.names.len() == 1 && row.advice.as_ref().is_some_and(is_close));
+    let tie = tie
+        .map(|row| format!(", in a tie with {}", names(&row.names)))
+        .unwrap_or_default();
+    Some(format!(
+        "The best candidate to split off is {}{tie}: {}.{cost}",
+        together(&best.names),
+        advice.reason
+    ))
+}
+
+fn without_candidate(splits: &[RankedBoundary]) -> String {
+    let modules = Vec::from_iter(
+        splits
+            .iter()
+            .filter(|row| row.names.len() == 1)
+            .filter_map(|row| row.advice.as_ref()),
+    );
+    let with = |verdict| modules.iter().filter(move |advice| advice.verdict == verdict);
+
+    let unknown = Vec::from_iter(with(SplitVerdict::TooLittleRecorded));
+    if unknown.iter().map(|advice| advice.time_share).sum::<f64>() > 0.5 || unknown.len() == modules.len() {
+        let reason = unknown.first().map_or("", |advice| &advice.reason);
+        return format!("Too little is recorded for a verdict. For the largest module, {reason}.");
+    }
+
+    let kinds = [
+        (
+            SplitVerdict::Entangled,
+            "module is entangled",
+            "modules are entangled",
+        ),
+        (
+            SplitVerdict::Candidate,
+            "would move too little or too much",
+            "would move too little or too much",
+        ),
+        (SplitVerdict::Library, "is code to copy", "are code to copy"),
+    ];
+    let counts = kinds.into_iter().filter_map(|(verdict, one, many)| {
+        let count = with(verdict).count() as u64;
+        (count > 0).then(|| format::plural(count, one, many))
+    });
+    let scope = if unknown.is_empty() { "" } else { " in what was recorded" };
+    format!(
+        "Nothing is worth splitting{scope}: {}.",
+        format::list(&Vec::from_iter(counts))
+    )
+}
+
+fn together(names: &[String]) -> String {
+    match names {
+        [first, others @ ..] if !others.is_empty() => format!("{first} with {}", format::list(others)),
+        _ => names.concat(),
+    }
+}
+
+/// States a verdict with its reason.
+pub(crate) fn verdict(names: &[String], advice: &SplitAdvice) -> String {
+    let verdict = match advice.verdict {
+        SplitVerdict::Candidate if advice.is_worthwhile => "is a candidate:",
+        SplitVerdict::Candidate => "could be split off, but",
+        SplitVerdict::Entangled => "is entangled:",
+        SplitVerdict::Library => "is a library to copy:",
+        SplitVerdict::TooLittleRecorded => "has too little recorded:",
+    };
+    format!("{} {verdict} {}.", together(names), advice.reason)
 }
 
 /// Returns the row that a headline is about, with its name. The median of all requests hides a change that only some of
 /// them have.
 pub(crate) fn subject(prediction: &Prediction) -> Option<(&str, &PredictedOperation)> {
-    if prediction.operations.iter().all(|row| row.affected) || !prediction.total.affected {
-        return Some(("a request", &prediction.total));
+    let all = ("a request", &prediction.total);
+    if prediction.operations.len() == 1 || !prediction.total.affected {
+        return Some(all);
     }
+
     let changed = most_changed(&prediction.operations).map(|row| (row.name.as_str(), row));
-    let is_visible = prediction.total.change_ns != Some(ChangeRange::default());
-    changed.or_else(|| is_visible.then_some(("a request", &prediction.total)))
+    changed.or_else(|| (prediction.total.change_ns != Some(ChangeRange::default())).then_some(all))
 }
 
 /// Says what a change does, if that has a number. `change` begins the sentence.
 pub(crate) fn of_change(prediction: &Prediction, change: &str) -> Option<String> {
     let (name, row) = subject(prediction)?;
     Some(format!(
-        "{change} {} (p50, predicted).",
+        "{change} {} (p50, estimated).",
         effect(row.change_ns?, row.current_ns?.p50, name)
     ))
+}
+
+/// Shows how an estimate comes about: `11 calls in sequence × about 250 µs`.
+pub(crate) fn sum(sum: &CallSum) -> String {
+    let kinds = [
+        (sum.in_sequence, "in sequence"),
+        (sum.in_parallel, "in parallel"),
+        (sum.in_background, "that no response waits for"),
+        (sum.unordered, "that may not be awaited"),
+    ];
+    let counts = kinds
+        .into_iter()
+        .filter(|(calls, _)| *calls > 0.0)
+        .enumerate()
+        .map(|(index, (calls, kind))| {
+            let number = if calls.fract() == 0.0 {
+                format::count(calls as u64)
+            } else {
+                format::ratio(calls)
+            };
+            let noun = if index > 0 {
+                ""
+            } else if calls == 1.0 {
+                "call "
+            } else {
+                "calls "
+            };
+            format!("{number} {noun}{kind}")
+        });
+
+    let about = if sum.each_ns.low == sum.each_ns.high { "about " } else { "" };
+    let hidden = if sum.is_hidden {
+        ", but work at the same time hides most of that"
+    } else {
+        ""
+    };
+    format!(
+        "{} × {about}{}{hidden}",
+        format::list(&Vec::from_iter(counts)),
+        sum.each_ns.size()
+    )
 }

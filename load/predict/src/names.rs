@@ -1,4 +1,4 @@
-//! Names of operations: methods and paths, in which ids are replaced by `…`.
+//! Finds the names that mean the same: paths that differ in their ids, and identifiers that differ in their spelling.
 
 use std::collections::{HashMap, HashSet};
 
@@ -34,6 +34,41 @@ pub(crate) fn operations<'n>(names: impl Iterator<Item = &'n str>) -> HashMap<&'
         .into_iter()
         .map(|(name, path)| (name, path.join("/")))
         .collect()
+}
+
+/// Returns the words of an identifier in lower case and in the singular: `ShoppingLists` has `shopping` and `list`.
+pub fn words(identifier: &str) -> Vec<String> {
+    let mut spaced = String::new();
+    let mut is_after_lower = false;
+    for char in identifier.chars() {
+        if is_after_lower && char.is_uppercase() {
+            spaced.push(' ');
+        }
+        is_after_lower = char.is_lowercase();
+        spaced.extend(char.to_lowercase());
+    }
+
+    let words = spaced.split(|char: char| !char.is_alphanumeric());
+    words.filter(|word| !word.is_empty()).map(singular).collect()
+}
+
+fn singular(word: &str) -> String {
+    const ENDINGS: [(&str, &str); 8] = [
+        ("ies", "y"),
+        ("sses", "ss"),
+        ("ches", "ch"),
+        ("xes", "x"),
+        ("ss", "ss"),
+        ("us", "us"),
+        ("sis", "sis"),
+        ("s", ""),
+    ];
+    let replaced =
+        |(plural, singular): (&str, &str)| Some(format!("{}{singular}", word.strip_suffix(plural)?));
+    ENDINGS
+        .into_iter()
+        .find_map(replaced)
+        .unwrap_or_else(|| word.to_owned())
 }
 
 #[cfg(test)]

@@ -1,47 +1,55 @@
 //! Prices the boundaries in the traces of any system: what a merge of services saves, and what a split costs.
 //!
 //! `span_set` keeps a few bytes of each span. `modules` decides which module a span is in. `workload` turns the selected
-//! and simplified traces into requests, edges and `findings`. `prices` finds the cost of each call, and `change` replays
-//! the requests. `ranking` tries one change after another.
+//! and simplified traces into requests, edges, `tables` and `findings`. `prices` finds the cost of each call, and `change` replays
+//! the requests. `ranking` tries one change after another, and has it judged by the `profile` of the modules.
 //! All except `fetch` and `files` are pure. The result depends neither on the order of the spans nor on their source.
 
 mod call_costs;
 mod change;
+mod cycles;
 mod explanations;
 mod fetch;
 mod files;
 mod findings;
 mod gaps;
 mod labels;
+mod measured_costs;
 mod modules;
 mod notes;
 mod prices;
+mod profile;
 mod ranking;
 mod recorded;
 mod selection;
 mod simplify;
 mod span_set;
 mod summary;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod workload;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
-use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
+use cleave_protocol::api::predictions::{Prediction, PredictionRequest, ServiceModule};
 use cleave_protocol::{InvalidInput, edge_ends};
+use cleave_traces::service_calls::Name;
 
 use self::call_costs::CallCosts;
 use self::change::Change;
 pub(crate) use self::explanations::ties;
-pub use self::fetch::{TOKEN_VARIABLE, predict_url};
+pub use self::fetch::{Credentials, predict_url};
 pub use self::files::predict_files;
+pub(crate) use self::labels::file_and_line;
+pub use self::measured_costs::CallTimes;
 use self::modules::Modules;
 pub(crate) use self::notes::lacks;
 pub use self::span_set::SpanSet;
-pub use self::summary::SUMMARY_FILE;
+pub use self::summary::{FileModules, SUMMARY_FILE, read_summary};
 use self::workload::Workload;
-use crate::handlers::report::SCHEMA;
+use crate::SCHEMA;
+use crate::advice::Profile;
 
 /// Maximum number of names in a request.
 const REQUEST_NAMES_MAX: usize = 1_000;
@@ -50,69 +58,171 @@ const CALL_COST_NS_MAX: u64 = 60_000_000_000;
 /// Maximum number of names that a sentence lists.
 const LISTED_MAX: usize = 20;
 
-impl SpanSet {
-    /// Answers the request from the spans that were added.
-    pub fn predict(mut self) -> Result<Prediction, InvalidInput> {
-        let mut prediction = Prediction {
-            schema: SCHEMA,
-            request: self.request.clone(),
-            ..Prediction::default()
-        };
-        if self.records.is_empty() {
-            prediction.headline = "There are no traces.".to_owned();
-            prediction.no_number = Some("there are no traces".to_owned());
-            return Ok(prediction);
-        }
-        self.complete()?;
-        let mut modules = Modules::choose(&mut self)?;
-        let mut workload = Workload::new(&self, &modules);
-        if modules.find_shared(&self.request, &workload) {
-            workload = Workload::new(&self, &modules);
+/// What is known about a system before any change.
+struct Analysis {
+    modules: Modules,
+    workload: Workload,
+    costs: CallCosts,
+    profile: Profile,
+    /// The modules that a split copies because of their verdict.
+    libraries: HashSet<Name>,
+}
+
+impl Analysis {
+    fn new(set: &mut SpanSet) -> Result<Self, InvalidInput> {
+        set.complete()?;
+        let mut modules = Modules::choose(set)?;
+        let mut workload = Workload::new(set, &modules);
+        if modules.find_shared(&set.request, &workload) {
+            drop(workload);
+            workload = Workload::new(set, &modules);
         }
         modules.use_services_of_one_process(&workload);
-        let change = Change::requested(&self, &workload, &modules)?;
-        let costs = CallCosts::new(&self, &workload, &modules);
-        let replayed = change.replay(&workload, &costs, &Vec::from_iter(&workload.requests));
+
+        let costs = CallCosts::new(set, &workload, &modules);
+        let mut profile = profile::collect(set, &workload, &modules);
+        profile.find_libraries(costs.summary().map_or(0, |cost| cost.cost_ns.p50));
+
+        // Only a recording has all calls and connections of a module.
+        let libraries = profile
+            .parts
+            .iter()
+            .filter(|(_, part)| part.is_library && set.is_recorded);
+        let libraries = libraries
+            .filter_map(|(name, _)| workload.names.find(name))
+            .collect();
+        Ok(Self {
+            modules,
+            workload,
+            costs,
+            profile,
+            libraries,
+        })
+    }
+
+    /// Returns the part of a prediction that no change affects.
+    fn facts(&self, set: &SpanSet) -> Prediction {
+        let Self {
+            modules,
+            workload,
+            profile,
+            ..
+        } = self;
+        let with_time = |module: &ServiceModule| ServiceModule {
+            time_share: profile.side(|name| name == module.name).time_share(),
+            ..module.clone()
+        };
+        let connections = workload.findings.unknown_connections(&workload.names);
+
+        Prediction {
+            schema: SCHEMA,
+            request: PredictionRequest {
+                by: modules.by().map(str::to_owned),
+                shared: modules.shared(&workload.names),
+                ..set.request.clone()
+            },
+            traces: workload.traces,
+            spans: workload.spans,
+            usable_spans: workload.spans - workload.gaps.values().sum::<u64>(),
+            call_cost: self.costs.summary().ok(),
+            modules: modules.reported.iter().map(with_time).collect(),
+            attributes: modules.attributes.clone(),
+            functions: profile.functions.clone(),
+            tables: profile.tables.clone(),
+            loops: profile.loops.clone(),
+            cycles: cycles::cycles(workload),
+            gaps: gaps::explain(workload),
+            warnings: set.warnings.iter().cloned().chain(connections).collect(),
+            recording: set.summary.clone(),
+            ..Prediction::default()
+        }
+    }
+}
+
+impl SpanSet {
+    /// Returns the calls, tables and modules of the spans that were added, without any latency.
+    pub(crate) fn facts(mut self) -> Result<(Prediction, Profile), InvalidInput> {
+        let analysis = Analysis::new(&mut self)?;
+        let facts = Prediction {
+            edges: analysis.workload.priced_edges(|_| false),
+            ..analysis.facts(&self)
+        };
+        Ok((facts, analysis.profile))
+    }
+
+    /// Answers the request from the spans that were added.
+    pub fn predict(mut self) -> Result<Prediction, InvalidInput> {
+        if self.records.is_empty() {
+            return Ok(Prediction {
+                schema: SCHEMA,
+                request: self.request,
+                headline: "There are no traces.".to_owned(),
+                no_number: Some("there are no traces".to_owned()),
+                ..Prediction::default()
+            });
+        }
+
+        let analysis = Analysis::new(&mut self)?;
+        let Analysis {
+            modules,
+            workload,
+            costs,
+            profile,
+            libraries,
+        } = &analysis;
+        let mut change = Change::requested(&self, workload, modules)?;
+        change.copy(libraries, workload);
+        let replayed = change.replay(workload, costs, &Vec::from_iter(&workload.requests));
+
+        let mut prediction = analysis.facts(&self);
         let mean_ns = replayed.outcome.mean_ns();
         (prediction.total, prediction.operations) = replayed.outcome.rows(!self.request.is_ranking());
         prediction.mean_ns = (!workload.requests.is_empty()).then_some(mean_ns);
         prediction.edges = workload.priced_edges(|boundary| change.concerns(boundary));
-        prediction.shared_tables = workload
-            .findings
-            .shared_tables(&workload.names, &self.tables, |part| change.side(part));
-        prediction.loops = workload.findings.loops(&workload.names);
-        prediction.cycles = findings::cycles(&workload);
-        prediction.call_cost = costs.summary();
-        prediction.request.by = modules.by().map(str::to_owned);
-        prediction.request.shared = modules.shared(&workload.names);
-        let mut hidden = replayed.hidden.map(|hidden| ("this change".to_owned(), hidden));
+
+        let mut hidden = replayed.hidden.map(|gain| ("this change".to_owned(), gain));
+        let mut subject = self.request.split.clone();
         if self.request.is_ranking() {
-            let ranking = ranking::rank(&workload, &modules, &costs);
-            prediction.merges = ranking.merges;
-            prediction.splits = ranking.splits;
-            hidden = ranking.hidden;
+            let ranking = ranking::rank(&analysis);
+            (prediction.merges, prediction.splits, hidden) = (ranking.merges, ranking.splits, ranking.hidden);
+            subject = prediction
+                .splits
+                .first()
+                .map(|row| row.names.clone())
+                .unwrap_or_default();
+        } else if !subject.is_empty() {
+            prediction.advice = Some(analysis.side(&subject).judge(replayed.outcome.mean_change_ns()));
         }
-        prediction.findings = explanations::waits(&workload, mean_ns);
-        prediction.findings.extend(
-            hidden.and_then(|(change, hidden)| explanations::hidden(&workload, &change, hidden, mean_ns)),
-        );
-        prediction.findings.extend(ties(&prediction, true));
-        prediction.findings.extend(
-            workload
-                .findings
-                .obstacles(&workload.names, |part| change.side(part)),
-        );
-        prediction.warnings.extend(self.warnings.iter().cloned());
+        if !subject.is_empty() {
+            let side = analysis.side(&subject);
+            prediction.work = side.work();
+            prediction.measure_with = self.is_recorded.then(|| summary::rehearsal_command(&self, &side));
+        }
+
+        // Without a split, each module is a side of its own.
+        let side = |name: &str| {
+            let module = workload.names.find(name);
+            (
+                module.and_then(|module| change.side(module)),
+                module.filter(|_| change.is_merge()),
+            )
+        };
+        prediction.shared_tables = tables::shared(&profile.tables, side);
+        prediction.findings = explanations::waits(workload, mean_ns);
         prediction
-            .warnings
-            .extend(workload.findings.unknown_connections(&workload.names));
-        prediction.modules = modules.reported;
-        prediction.attributes = modules.attributes;
-        prediction.traces = workload.traces;
-        prediction.spans = workload.spans;
-        prediction.usable_spans = workload.spans - workload.gaps.values().sum::<u64>();
-        prediction.gaps = gaps::explain(&workload);
-        notes::add(&mut prediction, &workload, &costs.lack);
+            .findings
+            .extend(hidden.and_then(|(change, gain)| explanations::hidden(workload, &change, gain, mean_ns)));
+        prediction.findings.extend(ties(&prediction, true));
+        prediction.findings.extend(explanations::obstacles(profile, side));
+
+        notes::add(
+            &mut prediction,
+            workload,
+            costs.summary().err().unwrap_or_default(),
+        );
+        prediction
+            .notes
+            .extend(self.summary.iter().flat_map(summary::notes));
         Ok(prediction)
     }
 }

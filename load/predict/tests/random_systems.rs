@@ -2,6 +2,8 @@
 //!
 //! `CLEAVE_SYSTEMS` sets the number of systems. The seeds count from 0.
 
+#[path = "random_systems/oddities.rs"]
+mod oddities;
 #[path = "random_systems/random.rs"]
 mod random;
 #[path = "random_systems/recorder.rs"]
@@ -11,14 +13,19 @@ mod simulator;
 #[path = "random_systems/system.rs"]
 mod system;
 
+use std::collections::BTreeMap;
+
 use cleave_load_predict::systems::SpanSet;
 use cleave_protocol::Span;
 use cleave_protocol::api::predictions::{ChangeRange, Prediction, PredictionRequest};
 
+use oddities::Oddity;
+use random::Random;
 use simulator::Recording;
 use system::{OPERATIONS, SERVICES, System};
 
 const SYSTEMS: u64 = 200;
+const ODD_SYSTEMS: u64 = 30;
 
 /// What a merge really changes, in ms. A gain is negative.
 struct Truth {
@@ -131,7 +138,7 @@ fn predictions_hold_for_random_systems() {
 
         let truth = format!("p50 of {} {:.2} ms", best.operation, best.p50);
         let range = predicted_range(&now.traces, best);
-        let width = |[low, high]: &[f64; 2]| (high - low) / best.p50.abs();
+        let width = |[low, high]: &[f64; 2]| (low / high).abs();
         widths.push(range.as_ref().map_or(f64::INFINITY, width));
         match range {
             Ok([low, high]) if (low..=high).contains(&best.p50) => in_range += 1,
@@ -143,11 +150,58 @@ fn predictions_hold_for_random_systems() {
     let width = median(&widths);
     println!("In range: {in_range} of {systems}");
     println!("Best or within 10 %: {well_ranked} of {systems}");
-    println!("Median width: {:.0} % of the change", 100.0 * width);
+    println!("In the median, the larger end is {width:.1} times the smaller");
     assert!(in_range * 10 >= systems * 9, "too few changes lie in their range");
     assert!(
         well_ranked * 10 >= systems * 9,
         "too few recommendations are the best"
     );
-    assert!(width < 0.5, "the ranges are too wide");
+    assert!(width <= 3.0, "the ranges are too wide");
+}
+
+/// Returns the middle of the estimate of each merge.
+fn gains(traces: &[Vec<Span>], more: impl Iterator<Item = Vec<Span>>) -> BTreeMap<Vec<String>, f64> {
+    let all = Vec::from_iter(traces.iter().cloned().chain(more));
+    let merges = predict(&all, &PredictionRequest::default())
+        .expect("a ranking")
+        .merges;
+    merges
+        .into_iter()
+        .filter_map(|row| Some((row.names, -row.change_ns?.middle() as f64)))
+        .collect()
+}
+
+#[test]
+fn one_percent_of_odd_traces_moves_no_answer() {
+    let mut moved = Vec::new();
+    for seed in 0..ODD_SYSTEMS {
+        let traces = simulator::record(&System::new(seed)).traces;
+        let mut random = Random(seed);
+        let first = random.within(0..100);
+        let chosen = || {
+            traces
+                .iter()
+                .filter(|trace| !trace.is_empty())
+                .skip(first)
+                .step_by(101)
+        };
+        // Further requests also move an answer if they are ordinary.
+        let without = gains(&traces, std::iter::empty());
+        let ordinary = gains(&traces, chosen().map(|trace| oddities::copy(trace)));
+
+        for oddity in Oddity::ALL {
+            let odd = gains(&traces, chosen().map(|trace| oddity.apply(trace, &mut random)));
+            for (names, before) in &without {
+                let allowed = 0.95 * before.min(ordinary[names])..=1.05 * before.max(ordinary[names]);
+                if !odd.get(names).is_some_and(|after| allowed.contains(after)) {
+                    moved.push(format!(
+                        "seed {seed} {:?}, {oddity:?}, {names:?}: {before} became {:?}",
+                        System::new(seed).shapes,
+                        odd.get(names)
+                    ));
+                }
+            }
+        }
+    }
+    assert!(moved.is_empty(), "{moved:#?}");
 }

@@ -8,11 +8,13 @@ mod bars;
 mod chart;
 mod html;
 mod markdown;
+mod module_map;
 mod screen;
 mod text;
 
 pub use bars::{Bar, BarGroup, BarPart};
 pub use chart::{Axis, Chart, Series, Style};
+pub use module_map::{MapModule, ModuleMap};
 pub use text::wrap;
 
 /// A report.
@@ -32,6 +34,11 @@ pub struct Document {
     pub details: String,
     /// The parts of the report, the most important first.
     pub sections: Vec<Section>,
+    pub map: Option<ModuleMap>,
+    /// What the reader has to do, as a table for each kind of work. HTML never folds them.
+    pub work_list: Vec<Section>,
+    /// The command to run next, with a word before it.
+    pub next: Option<String>,
 }
 
 /// One part of a report.
@@ -106,6 +113,18 @@ impl Document {
     /// Renders the document as GitHub-flavoured Markdown.
     pub fn to_markdown(&self) -> String {
         without_controls(&markdown::render(self))
+    }
+
+    /// Returns the sections with the work list before the first detail, each with whether HTML folds it.
+    fn all_sections(&self) -> impl Iterator<Item = (&Section, bool)> {
+        let main = self
+            .sections
+            .iter()
+            .take_while(|section| !section.is_detail)
+            .count();
+        let (main, rest) = self.sections.split_at(main);
+        let open = main.iter().chain(&self.work_list).map(|section| (section, false));
+        open.chain(rest.iter().map(|section| (section, section.is_detail)))
     }
 }
 

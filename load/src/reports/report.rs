@@ -3,7 +3,7 @@
 //! The JSON is stable: fields are added, never renamed. A value that was not measured is `null`, never 0. Missing fields
 //! have defaults, so reports of earlier versions can be read.
 
-mod answers;
+pub(super) mod answers;
 mod comparison;
 mod cores;
 mod description;
@@ -52,6 +52,8 @@ pub use queries::{EdgeQueries, Queries};
 
 /// Version of the JSON schema.
 pub const SCHEMA: u32 = 1;
+/// Exit code of a command whose result is worse than its baseline.
+pub const EXIT_WORSE_THAN_BASELINE: u8 = 5;
 /// Sampling mode in a report if the target is no Cleave with a known API.
 pub(crate) const UNKNOWN_SAMPLING: &str = "unknown";
 
@@ -516,7 +518,7 @@ impl Report {
         } else if self.thresholds.iter().any(|threshold| !threshold.held) {
             3
         } else if self.baseline.as_ref().is_some_and(RunDiff::has_regression) {
-            5
+            EXIT_WORSE_THAN_BASELINE
         } else {
             u8::from(self.interrupted && self.baseline.is_some())
         }

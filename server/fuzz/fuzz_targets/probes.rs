@@ -10,6 +10,7 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
         text: text.to_owned(),
         is_typescript: true,
         needs_map: true,
+        is_rehearsal: true,
         ..Source::default()
     });
 });

@@ -5,7 +5,7 @@
 
 mod boundaries;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +24,8 @@ use cleave_node::config;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::placement::Placement;
 
-pub(super) use self::boundaries::from_files;
+use self::boundaries::from_files;
+pub(super) use self::boundaries::usage_or_failure;
 use super::Remote;
 use super::client;
 use super::error::{Error, failed, usage};
@@ -66,13 +67,13 @@ other systems that the node stores. --traces reads such traces from files, and n
 restores the placement.
 
 EXAMPLES:
-  cleave predict                                   what each handler would cost in a process of its own
+  cleave predict                                   which handler is worth a process of its own
   cleave predict --split checkout                  checkout in a process of its own, the rest as it is
   cleave predict --split checkout,cart --run       two processes more; also measure them
   cleave predict --placement apart+uds             one process per handler, connected by Unix sockets
   cleave predict --placement groups.toml --json    a file with a [placement] section
   cleave predict --processes 3 --output best.toml  the best placement for three processes, for `cleave place`
-  cleave predict --traces traces/                  which merge saves most, and which module is cheapest to split off
+  cleave predict --traces traces/                  which merge saves most, and which module is worth splitting off
   cleave predict --traces traces/ --merge search,geo
   cleave predict --traces traces/ --split billing,tax --merge billing,tax
   cleave predict --traces traces/ --batch 'store->pricing'
@@ -96,7 +97,8 @@ pub struct PredictArgs {
 
     /// Trace files and folders of any system, or the URL of Jaeger or Tempo.
     ///
-    /// Files have OTLP, Jaeger or Zipkin as JSON, also with gzip. CLEAVE_TRACES_TOKEN has the token of the URL
+    /// Files have OTLP, or the JSON of Jaeger or Zipkin, also with gzip. For a URL, CLEAVE_TRACES_TOKEN has the token, or the
+    /// password of CLEAVE_TRACES_USER. CLEAVE_TRACES_HEADERS has further headers, as in `X-Scope-OrgID=shop`
     #[arg(long, value_name = "PATH|URL", num_args = 1.., conflicts_with_all = FOR_HANDLERS, conflicts_with = "stored")]
     traces: Vec<PathBuf>,
 
@@ -184,21 +186,6 @@ pub struct PredictArgs {
     remote: Remote,
 }
 
-impl PredictArgs {
-    /// Returns the arguments that rank the boundaries in a folder of traces.
-    pub(super) fn for_folder(folder: &Path, details: bool, json: bool) -> Self {
-        Self {
-            traces: vec![folder.to_owned()],
-            details,
-            remote: Remote {
-                json,
-                ..Remote::default()
-            },
-            ..Self::default()
-        }
-    }
-}
-
 /// Runs the command.
 pub(super) async fn run(args: &PredictArgs) -> Result<(), Error> {
     boundaries::check(args)?;
@@ -264,7 +251,7 @@ async fn predict_placement(args: &PredictArgs, mut predict: Predict) -> Result<(
 }
 
 /// Writes the report as the arguments ask.
-pub(super) fn show(
+fn show(
     args: &PredictArgs,
     document: &Document,
     print_json: impl FnOnce() -> Result<(), Error>,

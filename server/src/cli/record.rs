@@ -1,98 +1,123 @@
-//! `cleave record`: runs a Python or Node.js program with a tracer, and ranks the splits of its modules.
+//! `cleave record`: runs a Python or Node.js program with a tracer, and judges or rehearses the splits of its modules.
 //!
-//! Invariants: once the program has started, its exit code is that of the command. Only the program and the answer write
-//! to standard output.
+//! Invariants: once the program has started, its exit code is that of the command, unless only a baseline fails. Only the
+//! program and the answer write to standard output.
 //!
-//! Not here: the tracers (`server/tracers`) and the prediction (`cleave-load-predict`).
+//! Not here: the tracers (`server/tracers`), and the estimates and verdicts (`cleave-load-predict`).
 
-mod call_costs;
+mod baseline;
 mod folder;
 mod log;
 mod modules;
+mod peer;
 mod probes;
 mod program;
+mod rehearsal;
+mod report;
+mod sources;
 mod tracers;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use cleave_load_predict::document::describe;
-use cleave_load_predict::systems::list;
-use cleave_node::config::Config;
+use cleave_common::shutdown_signals::ShutdownSignals;
+use cleave_load::reports::report::EXIT_WORSE_THAN_BASELINE;
+use cleave_load_predict::systems::read_summary;
 use cleave_node::demo::DataDirectory;
-use cleave_node::dev::{self, DevNode};
-use cleave_node::quoted;
 use cleave_os::system;
-use cleave_protocol::api::predictions::PricedEdgeKind;
-use cleave_protocol::format::{plural, shell_word};
+use cleave_protocol::api::predictions::{Prediction, RecordingSummary};
+use cleave_protocol::format::plural;
 
+use self::baseline::Baseline;
 use self::folder::Folder;
 use self::log::Log;
 use self::modules::Project;
 use self::probes::ProbeService;
 use self::program::Program;
 use super::error::{Error, failed};
-use super::output::{eprint_line, print, print_json};
-use super::predict::{self, PredictArgs};
-use super::{Remote, run_multi_threaded, trace};
+use super::output::eprint_line;
+use super::run_multi_threaded;
 
-/// Number of modules from which a prediction does not name all.
-const REPORTED_MAX: usize = 100;
+const OUTPUT_DEFAULT: &str = "cleave-recording";
+const DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// Arguments of `cleave record`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The program needs no change and no package. Send it requests or jobs and stop it with Ctrl-C, or record its tests.
-Cleave then prints what each module would cost as a service of its own.
+Cleave then says which module is worth a service of its own. Without COMMAND, it answers from the last recording.
 
 The recording has names, times, sizes and statements, but no values. It keeps the newest 256 MiB.
 
 EXAMPLES:
   cleave record -- python manage.py runserver
-  cleave record -- pytest
-  cleave record --open -- npm start
-  cleave record --modules shop/cart,pay=shop/billing -- flask run
+  cleave record --split billing               the work list of this split
+  cleave record --split billing -- npm start  measure it
+  cleave record --modules 'cart=app/*/cart*'  regroup the last recording
+  cleave record --baseline boundaries.txt -- pytest
 
 EXIT CODES: that of the program, or 128 + N after its end by signal N · 126 or 127 it cannot be started · 1 failed before
-its start · 2 usage")]
+its start · 2 usage · 5 worse than the baseline")]
 pub struct RecordArgs {
-    /// Folders or files that are the modules [default: the folders where the project branches]
-    #[arg(
-        long,
-        value_name = "[NAME=]PATH,…",
-        value_delimiter = ',',
-        requires = "command"
-    )]
+    /// Folders, files or patterns that are the modules [default: the features of the project]
+    #[arg(long, value_name = "[NAME=]PATH,…", value_delimiter = ',')]
     modules: Vec<String>,
 
+    /// Modules that become one service: list the work, or with COMMAND measure the added time
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',', conflicts_with_all = ["baseline", "save_baseline", "open"])]
+    split: Vec<String>,
+
+    /// With --split: modules that both sides get a copy of
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',', requires = "split")]
+    shared: Vec<String>,
+
+    /// With --split and COMMAND: delay of the network in each direction, such as `1ms`
+    #[arg(long, value_name = "D", requires_all = ["split", "command"], value_parser = delay)]
+    delay: Option<Duration>,
+
+    /// Fail if a call between modules or a writer of a table is not in this file
+    #[arg(long, value_name = "FILE", conflicts_with = "save_baseline")]
+    baseline: Option<PathBuf>,
+
+    /// Write the file for --baseline
+    #[arg(long, value_name = "FILE")]
+    save_baseline: Option<PathBuf>,
+
     /// Folder of the recording; a successful one replaces the earlier one
-    #[arg(long, short, value_name = "DIR", default_value = "cleave-recording")]
+    #[arg(long, short, value_name = "DIR", default_value = OUTPUT_DEFAULT)]
     output: PathBuf,
 
-    /// Afterwards show the recording in a browser, until Ctrl-C; without COMMAND, show the last recording
+    /// Afterwards show the recording in a browser, until Ctrl-C
     #[arg(long)]
     open: bool,
 
+    /// Also write the report as one HTML page
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+
     /// Print the whole report, instead of one screen
-    #[arg(long, requires = "command")]
+    #[arg(long)]
     details: bool,
 
     /// Print JSON, for scripts; the output of the program then goes to standard error
-    #[arg(long, requires = "command")]
+    #[arg(long)]
     json: bool,
 
     /// The program and its arguments
-    #[arg(
-        value_name = "COMMAND",
-        required_unless_present = "open",
-        trailing_var_arg = true
-    )]
+    #[arg(value_name = "COMMAND", trailing_var_arg = true)]
     command: Vec<OsString>,
+}
+
+fn delay(text: &str) -> Result<Duration, String> {
+    let delay = humantime::parse_duration(text).map_err(|error| error.to_string())?;
+    if delay > DELAY_MAX {
+        return Err(format!("it must be at most {DELAY_MAX:?}"));
+    }
+    Ok(delay)
 }
 
 /// Runs the command.
@@ -110,120 +135,92 @@ pub(super) fn run(args: &RecordArgs) -> ExitCode {
     })
 }
 
-/// Returns the exit code of the program.
+/// Returns the exit code of the command.
 async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
+    let baseline = args.baseline.as_deref().map(Baseline::read).transpose()?;
+    let answer = async |prediction: Prediction| {
+        report::answer(args, &prediction, baseline.as_ref())?;
+        if args.open {
+            report::serve(&args.output, temporary.join("data")).await?;
+        }
+        Ok::<_, Error>(())
+    };
     if args.command.is_empty() {
-        return open_last(&args.output, temporary).await.map(|()| 0);
+        return answer(last_recording(args)?).await.map(|()| 0);
     }
 
     let project = Project::find(&args.modules)?;
+    if !args.split.is_empty() {
+        return rehearsal::run(args, &project, temporary).await;
+    }
+
     let mut folder = Folder::open(&args.output)?;
     let mut log = Log::create(&folder.path)?;
     let probes = ProbeService::start(&temporary.join("probes"))?;
-    let variables = tracers::install(temporary, &project, &folder.path, &probes)?;
-
+    let variables = tracers::install(temporary, &project, &folder.path, &probes, None)?;
     let program = Program::start(&args.command, variables, args.json)?;
     let code = program.wait(|| {
         log.read(&project);
         folder.limit_size();
     });
     let code = code.await?;
-    let mut outcome = answer(args, &project, &mut folder, &log, temporary).await;
-    if args.open && outcome.is_ok() {
-        outcome = serve(&folder.path, temporary.join("data")).await;
-    }
-    if let Err(error) = outcome {
-        say(&error.to_string());
-    }
-    Ok(code)
+
+    let outcome = async {
+        let summary = log.summary(folder::requests(&folder.path), folder.deleted);
+        log.check_seen(&project, summary.seen, code)?;
+        complete(&folder, summary, &log, &project, temporary).await?;
+        let prediction = report::predict(args, &folder.path)?;
+        folder.replace_earlier()?;
+        answer(prediction).await
+    };
+    let Err(error) = outcome.await else {
+        return Ok(code);
+    };
+
+    say(&error.to_string());
+    Ok(match code {
+        0 if baseline.is_some() => EXIT_WORSE_THAN_BASELINE,
+        0 if args.save_baseline.is_some() => error.exit_code(),
+        code => code,
+    })
 }
 
-/// Shows the recording that a folder has, and leaves it as it is.
-async fn open_last(recording: &Path, temporary: &Path) -> Result<(), Error> {
+/// Predicts from the recording that the folder has. `--modules` regroups it for good.
+fn last_recording(args: &RecordArgs) -> Result<Prediction, Error> {
+    let recording = &args.output;
     if folder::files(recording).is_empty() {
         return Err(failed!(
             "`{}` has no recording; make one with `cleave record -- COMMAND`, or name its folder with --output",
             recording.display()
         ));
     }
-    serve(recording, temporary.join("data")).await
-}
 
-/// Completes the recording, and prints the ranking.
-async fn answer(
-    args: &RecordArgs,
-    project: &Project,
-    folder: &mut Folder,
-    log: &Log,
-    tracers: &Path,
-) -> Result<(), Error> {
-    if log.interpreters.is_empty() {
-        return Err(failed!(
-            "no Python or Node.js process loaded a module of `{}`; run the command in the program's project, or name \
-             its folders with --modules. The program must inherit PYTHONPATH or NODE_OPTIONS, which containers and \
-             `python -I` prevent",
-            project.root.display()
-        ));
+    if !args.modules.is_empty() {
+        let project = Project::find(&args.modules)?;
+        let mut summary = read_summary(recording)
+            .map_err(Error::failed)?
+            .unwrap_or_else(|| {
+                let kept = folder::requests(recording);
+                RecordingSummary {
+                    seen: kept,
+                    kept,
+                    ..RecordingSummary::default()
+                }
+            });
+        sources::describe(&mut summary, &project, &project.languages());
+        folder::write_summary(recording, &summary)?;
     }
-    complete(folder, log, tracers, &project.root).await?;
-
-    let report = |path: &Path| PredictArgs::for_folder(path, args.details, args.json);
-    let mut prediction = predict::from_files(&report(&folder.path)).await?;
-    let entered = BTreeSet::from_iter(prediction.modules.iter().map(|module| module.name.as_str()));
-    // One module that the user names has a boundary to the rest of the program.
-    let has_boundary = entered.len() > 1 || !args.modules.is_empty();
-    if !has_boundary
-        || !prediction
-            .edges
-            .iter()
-            .any(|edge| edge.kind == PricedEdgeKind::Module)
-    {
-        return Err(failed!(
-            "the recording has no call from one module to another; record requests that use more of the program, or \
-             name smaller parts with --modules"
-        ));
-    }
-    folder.replace_earlier()?;
-
-    let known = log
-        .interpreters
-        .keys()
-        .flat_map(|language| project.names(*language));
-    let missing = BTreeSet::from_iter(known.filter(|name| !entered.contains(name)));
-    let note = (!missing.is_empty() && entered.len() < REPORTED_MAX).then(|| {
-        format!(
-            "Not known, because the recording never entered them: {}.",
-            list(missing.iter().copied())
-        )
-    });
-    prediction.notes.extend(note.clone());
-    let mut document = describe(&prediction);
-    document.summary.splice(..0, note);
-    predict::show(&report(&args.output), &document, || print_json(&prediction))?;
-    if args.json {
-        return Ok(());
-    }
-    let names = prediction.splits.first().map_or(&[][..], |split| &split.names);
-    let cheapest = match names {
-        [] => "NAME".to_owned(),
-        [name] => shell_word(name),
-        cycle => format!("{0} --merge {0}", shell_word(&cycle.join(","))),
-    };
-    let command = format!("cleave predict --traces {}", quoted(&args.output));
-    print(&format!(
-        "\nNext:\n  {command} --split {cheapest}\n  {command} --details\n"
-    ))
+    report::predict(args, recording)
 }
 
 /// Adds the costs of calls and the summary. Fails if the recording has no request.
-async fn complete(folder: &Folder, log: &Log, tracers: &Path, root: &Path) -> Result<(), Error> {
-    let mut summary = log.summary(folder.requests(), folder.deleted);
-    if summary.seen == 0 {
-        return Err(failed!(
-            "the program ended before any request, job or test was seen; send it requests before you stop it, or \
-             record its tests. If you did, the tracer does not know its server, queue or test runner"
-        ));
-    }
+async fn complete(
+    folder: &Folder,
+    mut summary: RecordingSummary,
+    log: &Log,
+    project: &Project,
+    tracers: &Path,
+) -> Result<(), Error> {
     if summary.kept == 0 {
         return Err(failed!(
             "{} came, but no call was seen: {} matched no route, and {} ran no function of a module; name the \
@@ -233,24 +230,39 @@ async fn complete(folder: &Folder, log: &Log, tracers: &Path, root: &Path) -> Re
             summary.without_module
         ));
     }
-
     if is_machine_busy().await {
-        let warning = "Other programs kept the machine busy, so the measured cost of a call is too high.";
+        let warning = "The machine was busy, so the measured cost of a call is too high.";
         summary.warnings.push(warning.to_owned());
     }
+
+    let languages = Vec::from_iter(log.interpreters.keys().copied());
     let mut costs = BTreeMap::new();
-    for &language in log.interpreters.keys() {
-        let measured = call_costs::measure(language, log, tracers, root).await;
+    let mut interrupts = ShutdownSignals::listen().map_err(Error::failed)?;
+    for &language in &languages {
+        say(&format!("measuring the cost of a call in {language}"));
+        let runtime = log.runtime(language);
+        let measured = tokio::select! {
+            measured = runtime.measure_calls(tracers) => measured,
+            () = interrupts.next() => Err("interrupted".to_owned()),
+        };
         if let Err(reason) = &measured {
             say(&format!(
                 "cannot measure a call in {language}: {reason}; state its cost with `cleave predict --call-cost`"
             ));
         }
-        costs.insert(language, measured.unwrap_or_default());
+        costs.insert(
+            language,
+            measured
+                .iter()
+                .flatten()
+                .map(|(key, text)| folder::attribute(key, text))
+                .collect(),
+        );
     }
 
+    sources::describe(&mut summary, project, &languages);
     folder.add_attributes(&costs, &summary.warnings)?;
-    folder.add_summary(&summary)
+    folder::write_summary(&folder.path, &summary)
 }
 
 /// Returns true if fewer than the two cores are free that a call needs for its client and its server.
@@ -262,36 +274,6 @@ async fn is_machine_busy() -> bool {
         let cores = std::thread::available_parallelism().map_or(1, usize::from) as f64;
         share > 0.4 && (1.0 - share) * cores < 2.0
     })
-}
-
-/// Shows the recording on the map of a new node, until Ctrl-C.
-async fn serve(recording: &Path, data: PathBuf) -> Result<(), Error> {
-    cleave_common::open_files::raise_limit();
-    let free_port = Some(SocketAddr::from(([127, 0, 0, 1], 0)));
-    let node = DevNode {
-        data,
-        config: Config::default(),
-        placement: None,
-        handlers: Vec::new(),
-        with_shop: false,
-        ui: free_port,
-        ingress: free_port,
-        open: false,
-    };
-    let show = async |address| {
-        let remote = Remote {
-            server: format!("http://{address}"),
-            json: false,
-        };
-        let map = trace::import_for_map(&remote, recording).await?;
-        say(&format!("the map is at {map} until Ctrl-C"));
-        cleave_node::open_browser(map).await;
-        std::future::pending().await
-    };
-    dev::run(node, show)
-        .await
-        .map_err(|error| failed!("cannot show the recording: {error:#}"))?
-        .unwrap_or(Ok(()))
 }
 
 /// Writes to standard error, which the program shares.

@@ -161,7 +161,7 @@ fn predicts_from_trace_files() {
     .ok()
     .stdout;
     for part in [
-        "saves 1.20 to",
+        "saves 1.2 to",
         "of the 9.50 ms of a request",
         "1,200 µs",
         "cut.json",

@@ -70,7 +70,7 @@ fn jaeger_and_tempo_give_the_prediction_of_the_files() {
 fn errors_name_a_remedy_and_never_the_token() {
     let guarded = async |headers: HeaderMap| match headers.get("authorization") {
         Some(given) => (StatusCode::BAD_GATEWAY, format!("no storage for {given:?}")),
-        None => (StatusCode::UNAUTHORIZED, String::new()),
+        None => (StatusCode::UNAUTHORIZED, "no org id".to_owned()),
     };
     let (_runtime, url) = serve(
         Router::new()
@@ -82,7 +82,12 @@ fn errors_name_a_remedy_and_never_the_token() {
             .fallback(async || "<html>"),
     );
     for (url, token, code, message) in [
-        (format!("{url}/guarded"), "", 1, "401 Unauthorized; put a token"),
+        (
+            format!("{url}/guarded"),
+            "",
+            1,
+            "401 Unauthorized (no org id); put a token",
+        ),
         (format!("{url}/guarded"), TOKEN, 1, "no storage for \"Bearer …\""),
         (format!("{url}/moved"), TOKEN, 1, "redirects are not followed"),
         (url.clone(), TOKEN, 1, "neither Jaeger nor Tempo"),
@@ -101,6 +106,30 @@ fn errors_name_a_remedy_and_never_the_token() {
 }
 
 #[test]
+fn tenant_and_basic_authentication_are_sent() {
+    let guarded = async |headers: HeaderMap| {
+        let is_right = headers["authorization"] == "Basic bWU6c2VjcmV0LXRva2Vu";
+        (
+            StatusCode::FORBIDDEN,
+            format!(
+                "{is_right} {:?} {:?}",
+                headers["x-scope-orgid"], headers["authorization"]
+            ),
+        )
+    };
+    let (_runtime, url) = serve(Router::new().fallback(guarded));
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cleave"));
+    command.args(["predict", "--traces", &url]).envs([
+        ("CLEAVE_TRACES_USER", "me"),
+        ("CLEAVE_TRACES_TOKEN", TOKEN),
+        ("CLEAVE_TRACES_HEADERS", "X-Scope-OrgID = shop"),
+    ]);
+    let ran = finish(&mut command).failed(1);
+    assert!(ran.stderr.contains(r#"true "shop" "Basic …""#), "{ran:?}");
+}
+
+#[test]
 fn a_full_search_narrows_the_range() {
     // Trace `n` has one span, and is `n` seconds old.
     let now = Clock::system().now_ms() / 1_000;
@@ -111,8 +140,17 @@ fn a_full_search_narrows_the_range() {
             "startTimeUnixNano": start_ns, "endTimeUnixNano": start_ns + 1_000_000,
         }]}]})
     };
-    let jaeger = move || async move {
-        json!({"result": {"resourceSpans": Vec::from_iter((1..=1_500).map(resource))}}).to_string()
+    // Both return the oldest traces of a full window.
+    let jaeger = move |Query(query): Query<HashMap<String, String>>| async move {
+        let [start, end] = ["query.startTimeMin", "query.startTimeMax"].map(|name| {
+            let time = humantime::parse_rfc3339(&query[name]).unwrap();
+            time.duration_since(std::time::UNIX_EPOCH)
+                .unwrap()
+                .as_secs_f64()
+                .ceil() as u64
+        });
+        let found = (start..end.min(now)).take(query["query.searchDepth"].parse().unwrap());
+        json!({"result": {"resourceSpans": Vec::from_iter(found.map(|at| resource(now - at)))}}).to_string()
     };
     let search = move |Query(query): Query<HashMap<String, String>>| async move {
         let [start, end, limit] = ["start", "end", "limit"].map(|name| query[name].parse::<u64>().unwrap());
@@ -135,7 +173,7 @@ fn a_full_search_narrows_the_range() {
             .route("/tempo/api/search", get(search))
             .route("/tempo/api/traces/{id}", get(trace)),
     );
-    for (base, spans) in [("jaeger", 1_500..1_501), ("tempo", 1_500..2_000)] {
+    for (base, spans) in [("jaeger", 1_500..2_000), ("tempo", 1_500..2_000)] {
         let report = predict(&format!("{url}/{base}"), "", &[]).ok().json();
         assert!(spans.contains(&report["spans"].as_u64().unwrap()), "{report}");
         assert!(

@@ -1,5 +1,7 @@
 //! `cleave record` with small programs in Python and Node.js.
 
+mod advice;
+mod rehearsal;
 mod tracers;
 
 use std::fs;
@@ -84,8 +86,8 @@ fn assert_has(text: &str, part: &str) {
 /// Checks the answer and the recording of one of the two shops.
 fn check_shop(project: &TempDir, ran: &CommandOutput) {
     assert_has(&ran.stderr, ": orders, prices, reports");
-    assert_has(&ran.stdout, "never entered them: reports.");
-    assert_has(&ran.stdout, "cleave predict --traces cleave-recording --split ");
+    assert_has(&ran.stdout, "Too little recorded of 1 module: reports.");
+    assert_has(&ran.stdout, "cleave record --split ");
     let arguments = [
         "predict",
         "--traces",
@@ -127,7 +129,6 @@ fn open_alone_shows_the_last_recording() {
         &record(&project, &["--open"]).failed(1).stderr,
         "has no recording",
     );
-    record(&project, &["--open", "--details"]).failed(2);
     let recorded = record(&project, &["--", "python3", "test_shop.py"]).ok();
 
     // Without PATH and BROWSER, it finds no browser.
@@ -142,15 +143,28 @@ fn open_alone_shows_the_last_recording() {
         .expect("the command starts");
     let lines = OutputLines::default();
     lines.read(showing.stderr.take().expect("a pipe"));
-    wait_for("the map", || {
+    let address = wait_for("the map", || {
         lines
             .text_after("the map is at")
             .ok_or_else(|| lines.lock().join("\n"))
     });
 
+    let origin = address.trim().split("/?").next().unwrap_or_default().to_owned();
+    let shown = finish(Command::new("python3").args([
+        "-c",
+        "import sys, urllib.request as r; sys.stdout.buffer.write(r.build_opener(r.ProxyHandler({})).open(sys.argv[1]).read())",
+        &format!("{origin}/api/v1/predictions/report"),
+    ]));
+
     send_signal(showing.id(), libc::SIGINT);
     assert!(showing.wait().expect("the command ends").success());
     check_shop(&project, &recorded);
+
+    record(&project, &["--html", "page.html"]).ok();
+    assert_eq!(
+        shown.stdout,
+        fs::read_to_string(project.path().join("page.html")).unwrap()
+    );
 }
 
 /// Scenario: a team records its tests twice, and the second process is killed.
@@ -311,7 +325,7 @@ fn recording_without_an_answer_is_explained() {
     )
     .unwrap();
     let ran = record(&project, &["--", "python3", "test_shop.py"]).ok();
-    assert_has(&ran.stderr, "no call from one module to another");
+    assert!(ran.stdout.contains("Too little recorded of 2 modules"), "{ran:?}");
 }
 
 #[test]

@@ -192,7 +192,7 @@ fn record_django(reader: &mut Reader, command: &str) {
 
     let report = terminal.interrupt();
     assert!(
-        report.contains("Splitting off") && report.contains("prices"),
+        report.contains("Nothing is worth splitting") && report.contains("prices"),
         "{report}"
     );
 }

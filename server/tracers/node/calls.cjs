@@ -3,11 +3,13 @@
 "use strict";
 const { noteSource } = require("./literals.cjs");
 const { attribute } = require("./output.cjs");
-const { failed, locate, logOnce } = require("./project.cjs");
-const { awaitedIn, followQuery, isPlainPromise, whenSettled } = require("./promises.cjs");
+const { failed, locate, logOnce, settings } = require("./project.cjs");
+const { awaitedIn, delayed, followQuery, isPlainPromise, whenSettled } = require("./promises.cjs");
 const { roleOf } = require("./roles.cjs");
 const { Estimate } = require("./sizes.cjs");
 const { Kind, context, latest, reportLate } = require("./spans.cjs");
+// It loads an HTTP client, which takes long.
+const rehearsal = settings.rehearsal && require("./rehearsal.cjs");
 
 /** @typedef {import("./spans.cjs").Span} Span */
 
@@ -28,6 +30,7 @@ class Definition {
     // Symbols are compared faster than paths.
     this.file = Symbol.for(file);
     this.module = place?.module;
+    this.path = place?.file;
     this.name = name;
     this.parameters = parameters;
     this.form = form;
@@ -53,6 +56,9 @@ class Call {
   outer;
   isInside = false;
   isFinished = false;
+  // In a rehearsal, the round trip that it has yet to make.
+  /** @type {import("./rehearsal.cjs").RoundTrip | undefined} */
+  trip;
 
   /** @param {Span} span @param {boolean} isMeasured */
   constructor(span, isMeasured) {
@@ -80,6 +86,7 @@ class Call {
     this.suspend();
     if (this.isFinished) return;
     this.span.notData ??= "result (Generator)";
+    this.takeTrip()?.makeBlocking();
     this.finish();
   }
 
@@ -102,16 +109,32 @@ class Call {
     return { [key]: () => ({ next: suspending(iterator.next), return: suspending(iterator.return) }) };
   }
 
-  exit() {
+  takeTrip() {
+    const { trip } = this;
+    this.trip = undefined;
+    return trip;
+  }
+
+  /** @param {any} value */
+  return(value) {
+    // A promise with fields of its own, such as `cancel`, cannot be replaced.
+    const trip = this.trip && isPlainPromise(value) && !Object.getOwnPropertyNames(value).length && this.takeTrip();
+    return (this.result = trip ? delayed(value, (result) => trip.make(result)) : value);
+  }
+
+  // Returns a round trip for the function to await.
+  /** @param {boolean} canAwait */
+  exit(canAwait) {
     this.suspend();
     if (this.isFinished) return;
 
     const { result, span } = this;
     if (isPlainPromise(result)) return this.finishWhenSettled(result);
-    const isQuery = typeof result === "object" && followQuery(result, span, (rows) => this.measureResult(rows));
+    const isQuery = typeof result === "object" && followQuery(result, span, (rows) => this.deliver(rows));
     span.isDeferred ||= isQuery;
     this.finish();
-    if (!isQuery) this.measureResult(result);
+    if (isQuery) return;
+    return canAwait ? this.takeTrip()?.make(result) : this.deliver(result);
   }
 
   /** @param {unknown} promise */
@@ -121,7 +144,7 @@ class Call {
     let returned = this.span.operation.time();
     whenSettled(promise, (value) => {
       this.finish(returned);
-      this.measureResult(value);
+      this.deliver(value);
     });
     Promise.resolve().then(() => (returned = undefined));
   }
@@ -132,9 +155,11 @@ class Call {
     this.span.end(time);
   }
 
+  // The value of the result is known. It is too late for a round trip that the caller could await.
   /** @param {unknown} value */
-  measureResult(value) {
+  deliver(value) {
     const { span } = this;
+    this.takeTrip()?.makeBlocking(value);
     if (this.isMeasured) span.operation.untimed(() => (span.resultBytes += measure(span, value)));
   }
 }
@@ -145,6 +170,7 @@ function measure(span, value, parameter) {
   if (value === undefined) return 0;
   const estimate = new Estimate();
   const bytes = estimate.size(value);
+  span.textBytes += Math.min(bytes, estimate.textBytes);
   if (estimate.notData) span.notData ??= `${parameter ? `argument \`${parameter}\`` : "result"} (${estimate.notData})`;
   return bytes;
 }
@@ -169,6 +195,7 @@ function spanFor(parent, definition) {
 
 /** @param {Span} span @param {Definition} definition */
 function isMeasured(span, definition) {
+  if (rehearsal) return false;
   // They get the request, which stays with them in any split.
   if (span.role === "view" || span.role === "middleware") return false;
   if (span.calls > 1) return span.measuredCalls > 0 && span.calls % SIZE_SAMPLING === 1;
@@ -202,6 +229,7 @@ function cross(parent, definition, args) {
     span.measuredCalls++;
     operation.untimed(() => args.forEach((value, at) => (span.argumentBytes += measure(span, value, definition.parameters[at]))));
   }
+  call.trip = rehearsal?.begin(span, parent, args);
   call.resume();
   return call;
 }
@@ -236,11 +264,11 @@ function report(value, event, call) {
       call.resume();
       break;
     case "return":
-      call.result = value;
-      break;
+      return call.return(value);
     case "exit":
+    case "settle":
       try {
-        call.exit();
+        return call.exit(event === "settle");
       } catch (error) {
         failed(error);
       }

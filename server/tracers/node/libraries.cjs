@@ -4,7 +4,7 @@ const { SQLITE_METHODS, hookPool, hookStatements } = require("./clients.cjs");
 const { understood } = require("./connections.cjs");
 const { hookBullMq, hookExpress, hookKoa } = require("./frameworks.cjs");
 const { hookEntityDecorator, hookEntityMetadata, hookSequelize } = require("./models.cjs");
-const { intercept, logOnce } = require("./project.cjs");
+const { intercept, noteLibrary } = require("./project.cjs");
 const { hookJest, hookMocha } = require("./runners.cjs");
 
 const hooked = new WeakSet();
@@ -36,10 +36,14 @@ function hook(file, module) {
   const { exports } = module;
   switch (name) {
     case "express/index":
-      return logOnce({ library: "express" });
+      return noteLibrary("express", file);
+    case "fastify/fastify":
+      return noteLibrary("fastify", file);
+    case "koa/lib/application":
+      return noteLibrary("koa", file);
     case "axios/index":
     case "axios/dist/node/axios":
-      return logOnce({ library: "axios" });
+      return noteLibrary("axios", file);
     case "express/lib/router/layer":
     case "router/lib/layer":
       return hookExpress(module);

@@ -1,95 +1,52 @@
-//! Measures what a call with HTTP and JSON costs here, by size, and prints one line of JSON.
-//! The arguments name the libraries that the application uses.
+//! Times calls to the peer, for the estimates of a recording. `call_costs.rs` reads its line of JSON.
+//! The arguments are the port of the peer, and `NAME=FILE` for the libraries that the recorded program used.
 "use strict";
-const { fork } = require("node:child_process");
-const { once } = require("node:events");
-const http = require("node:http");
-const { createRequire } = require("node:module");
-const { json } = require("node:stream/consumers");
 const { setTimeout: sleep } = require("node:timers/promises");
+const { connect, libraryFiles } = require("./remote.cjs");
 
-const SIZES = [100, 1e3, 1e4, 1e5, 1e6];
-const WARM_UP_MS = 1700;
-const MEASURE_MS = [900, 200];
-const PAUSE_MS = 2;
-// In three seconds, one sees neither fully compiled code nor a busy heap.
-const MARGIN = 0.2;
-const libraries = process.argv.slice(2);
+const WARM_UP_MS = 1500;
+const MEASURE_MS = 1500;
+const MIN_TURNS = 3;
+// Number of calls in a loop, and of calls at the same time.
+const CALLS = 8;
+const PAUSE_MS = 10;
 
-/** @param {string} name */
-function library(name) {
-  try {
-    return createRequire(`${process.cwd()}/`)(name);
-  } catch {
-    return undefined;
-  }
+const SMALL = [{ id: 1, name: "item 1", price: 9.5 }];
+const ROWS = Array.from({ length: 2_000 }, (_, id) => ({ id, name: `item ${id}`, price: id / 4 }));
+const TEXT = ["A line of a long text, with a break after it.\n".repeat(8_000)];
+
+const [port, ...libraries] = process.argv.slice(2);
+const client = connect(Number(port), libraryFiles(libraries).axios);
+
+// Returns the ns for each of some calls at the same time.
+/** @param {unknown} values */
+async function timed(values, calls = 1) {
+  const start = performance.now();
+  await Promise.all(Array.from({ length: calls }, () => client.call(JSON.stringify(values ?? []), !values)));
+  return Math.round(((performance.now() - start) * 1e6) / calls);
 }
-
-function serve() {
-  const express = libraries.includes("express") && library("express");
-  // Before 4.16, `json` is a getter that throws, and the parser is a package of its own.
-  const parser = express && (Object.getOwnPropertyDescriptor(express, "json")?.value ?? library("body-parser")?.json);
-  /** @type {http.RequestListener} */
-  let answer = (request, response) => void json(request).then((body) => response.end(JSON.stringify(body)));
-  if (parser) {
-    const echo = (/** @type {any} */ request, /** @type {any} */ response) => response.json(request.body);
-    answer = express().post("/", parser({ limit: "10mb" }), echo);
-  }
-  const server = http.createServer(answer).listen(0, "127.0.0.1", () => {
-    process.send?.([server.address(), parser ? "Express" : "node:http"]);
-  });
-  process.on("disconnect", () => process.exit());
-}
-
-/** @param {number[]} times @param {number} share */
-const quantile = (times, share) => times.sort((a, b) => a - b)[Math.floor(times.length * share)] * 1e6;
 
 async function measure() {
-  const server = fork(__filename, ["--serve", ...libraries]);
-  const axios = libraries.includes("axios") && library("axios");
-  const [[{ port }, framework]] = await once(server, "message");
-  const url = `http://127.0.0.1:${port}/`;
-  const headers = { "content-type": "application/json" };
-
-  /** @param {object[]} records */
-  async function call(records) {
-    const start = performance.now();
-    if (axios) await axios.post(url, records, { proxy: false });
-    else await (await fetch(url, { method: "POST", headers, body: JSON.stringify(records) })).json();
-    return performance.now() - start;
-  }
-
-  // A record has about 50 bytes, and travels both ways.
-  const samples = SIZES.map((size) => ({
-    records: Array.from({ length: size / 100 }, (_, id) => ({ id, name: `item ${id}`, price: 12.5, sold: true })),
-    hot: /** @type {number[]} */ ([]),
-    paused: /** @type {number[]} */ ([]),
-  }));
   // The compiler needs thousands of calls, and gets more of them if they overlap.
   let end = performance.now() + WARM_UP_MS;
-  while (performance.now() < end) await Promise.all(Array.from({ length: 8 }, () => call(samples[0].records)));
-  // The sizes take turns, so that a busy moment of the machine hits them alike.
-  // The largest comes last, because it takes long and its garbage would slow the others.
-  const groups = [samples.slice(0, -1), samples.slice(-1)];
-  for (const [index, group] of groups.entries()) {
-    end = performance.now() + MEASURE_MS[index];
-    do {
-      for (const { records, hot, paused } of group) {
-        for (let count = records.length > 100 ? 2 : 16; count > 0; count--) hot.push(await call(records));
-        await sleep(PAUSE_MS);
-        paused.push(await call(records));
-      }
-    } while (performance.now() < end);
+  while (performance.now() < end) await Promise.all([timed(SMALL, CALLS), timed(undefined, CALLS)]);
+
+  /** @type {Record<string, number[]>} */
+  const times = { bare: [], warm: [], cold: [], parallel: [], rows: [], text: [] };
+  end = performance.now() + MEASURE_MS;
+  // The kinds take turns, so that a busy moment of the machine hits them alike.
+  while (times.cold.length < MIN_TURNS || performance.now() < end) {
+    await sleep(PAUSE_MS);
+    times.cold.push(await timed(SMALL));
+    for (let call = 0; call < CALLS; call++) times.warm.push(await timed(SMALL));
+    for (let call = 0; call < CALLS; call++) times.bare.push(await timed(undefined));
+    times.parallel.push(await timed(SMALL, CALLS));
+    times.rows.push(await timed(ROWS));
+    times.text.push(await timed(TEXT));
   }
-  server.disconnect();
-  const costs = samples.map(({ records, hot, paused }) => {
-    const low = quantile(hot, 0.02);
-    // On a busy machine, many calls after a pause wait for a core.
-    const high = Math.max(low, quantile(paused, 0.25));
-    return [2 * JSON.stringify(records).length, Math.round(low * (1 - MARGIN)), Math.round(high * (1 + MARGIN))];
-  });
-  console.log(JSON.stringify({ stack: `${framework} and ${axios ? "axios" : "fetch"}`, costs }));
+
+  const sizes = { rows_bytes: JSON.stringify(ROWS).length, text_bytes: JSON.stringify(TEXT).length };
+  process.stdout.write(`${JSON.stringify({ client: client.name, ...sizes, ...times })}\n`, () => process.exit());
 }
 
-if (libraries[0] === "--serve") serve();
-else measure();
+measure();

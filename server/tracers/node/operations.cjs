@@ -3,7 +3,7 @@
 "use strict";
 const { clearTimeout, setImmediate, setTimeout } = require("node:timers");
 const { attribute, write } = require("./output.cjs");
-const { guarded, log } = require("./project.cjs");
+const { guarded, log, settings } = require("./project.cjs");
 const { followPromises } = require("./promises.cjs");
 const { Kind, Span, context } = require("./spans.cjs");
 
@@ -35,6 +35,8 @@ class Operation {
   phase;
   /** @type {Span | undefined} */
   view;
+  /** @type {import("./rehearsal.cjs").Trial | undefined} */
+  trial;
 
   // Milliseconds of the tracer's own work, which the clock leaves out.
   overhead = 0;
@@ -82,6 +84,7 @@ class Operation {
   answer() {
     if (this.isAnswered) return;
     this.root.end();
+    this.trial?.end();
     this.isAnswered = true;
     for (let span = context.getStore(); span; span = span.parent) span.hasAnswered = true;
     unwritten.add(this);
@@ -106,6 +109,8 @@ class Operation {
     if (this.isClosed) return;
     this.answer();
     this.isClosed = true;
+    // Its first call across the boundary may have come after the answer.
+    this.trial?.end();
     clearTimeout(this.deadline);
     unwritten.delete(this);
     tests.delete(this);
@@ -123,12 +128,16 @@ class Operation {
 
     const isFirst = !warmNames.has(root.name) && warmNames.size < MAX_NAMES;
     if (isFirst) warmNames.add(root.name);
+    // Each test runs once.
+    const isCold = this.kind !== "test" && (isFirst || this.isCold);
+    if (settings.rehearsal) return this.trial ? this.trial.report(this, isCold) : log({ dropped: "without_crossing" });
+
     root.attributes +=
       attribute("record.operation", this.kind) +
       attribute("record.module", this.view?.definition?.module) +
+      attribute("record.file", this.view?.definition?.path) +
       attribute("record.function_calls", this.functionCalls) +
-      // Each test runs once.
-      attribute("record.cold", this.kind !== "test" && (isFirst || this.isCold)) +
+      attribute("record.cold", isCold) +
       attribute("record.truncated", this.isTruncated);
 
     this.completeTimes();

@@ -32,6 +32,7 @@ function attributesOf(span) {
   if (span.measuredCalls) {
     text += attribute("record.argument_bytes", span.argumentBytes / span.measuredCalls);
     text += attribute("record.result_bytes", span.resultBytes / span.measuredCalls);
+    text += attribute("record.text_bytes", span.textBytes > 0 && span.textBytes / span.measuredCalls);
     text += attribute("record.not_data", span.notData);
   }
   return text.slice(1);

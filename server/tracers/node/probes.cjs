@@ -47,7 +47,8 @@ function instrument(file, text, format) {
   noteSource(file);
 
   const isTypescript = String(format).endsWith("typescript");
-  const result = guarded(() => ask({ file, text, isTypescript, needsMap: Boolean(process.env.NODE_V8_COVERAGE) }));
+  const options = { needsMap: Boolean(process.env.NODE_V8_COVERAGE), isRehearsal: Boolean(settings.rehearsal) };
+  const result = guarded(() => ask({ file, text, isTypescript, ...options }));
   for (const reason of result?.skipped ?? [result?.error ?? "Cleave did not answer"]) {
     logOnce({ unseen: { file: place.file, reason } });
   }

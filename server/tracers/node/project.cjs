@@ -5,7 +5,8 @@ const path = require("node:path");
 
 const MAX_REPORTS = 10_000;
 
-/** @type {{folder: string, root: string, service: string, node: string[][], skip: string[], probes: string}} */
+/** @typedef {{modules: string[], shared: string[], round_trip_ms: number}} Plan */
+/** @type {{folder: string, root: string, service: string, node: string[][], skip: string[], probes: string, rehearsal?: Plan}} */
 const settings = JSON.parse(readFileSync(process.env.CLEAVE_RECORD ?? "", "utf8"));
 settings.node.sort(([a], [b]) => b.length - a.length);
 const reported = new Set();
@@ -40,6 +41,16 @@ function logOnce(report) {
   log(report);
 }
 
+// The main file of each web framework and HTTP client that the program has loaded.
+/** @type {Record<string, string>} */
+const libraryFiles = {};
+
+/** @param {string} name @param {string} file */
+function noteLibrary(name, file) {
+  libraryFiles[name] = file;
+  logOnce({ library: `${name}=${file}` });
+}
+
 // The message of an error may contain a value of the program.
 /** @param {any} error */
 function failed(error) {
@@ -63,4 +74,4 @@ function intercept(holder, key, around) {
   if (typeof holder[key] === "function") Reflect.set(holder, key, new Proxy(holder[key], { apply: around }));
 }
 
-module.exports = { settings, locate, log, logOnce, failed, guarded, intercept };
+module.exports = { settings, locate, log, logOnce, libraryFiles, noteLibrary, failed, guarded, intercept };

@@ -58,6 +58,20 @@ function whenSettled(result, done) {
   isWatching = false;
 }
 
+// Returns a promise that settles like another one, once `wait` has ended for its value.
+/** @param {Promise<unknown>} promise @param {(value?: unknown) => Promise<void>} wait @returns {Promise<unknown>} */
+function delayed(promise, wait) {
+  const fail = async (/** @type {unknown} */ error) => {
+    await wait();
+    if (Handled.has(promise)) later.catch(() => {});
+    throw error;
+  };
+  isWatching = true;
+  const later = promise.then((value) => wait(value).then(() => value), fail);
+  isWatching = false;
+  return later;
+}
+
 // Makes a call, and reports its end: by the callback in `args`, by its promise, or by its return.
 /** @param {any[]} args @param {() => any} call @param {(value?: unknown, hasFailed?: boolean) => void} done */
 function untilDone(args, call, done) {
@@ -131,4 +145,4 @@ function runQuery(then, query, args) {
   return context.run(calls[0].span, Reflect.apply, then, query, args);
 }
 
-module.exports = { followPromises, isPlainPromise, whenSettled, untilDone, bound, awaitedIn, followQuery };
+module.exports = { followPromises, isPlainPromise, whenSettled, delayed, untilDone, bound, awaitedIn, followQuery };

@@ -58,4 +58,4 @@ function libraryFrames(parent, definition) {
   return frames;
 }
 
-module.exports = { roleOf };
+module.exports = { isFramework, roleOf };

@@ -4,6 +4,8 @@ const { types } = require("node:util");
 
 const SCALAR = /^(Date|Decimal|Big|BigNumber|ObjectI[dD]|UUID|URL|Moment|DateTime|RegExp)$/;
 const MAX_VALUES = 400;
+// A string costs like any other value up to this length. The rest is only copied.
+const SHORT_STRING = 16;
 // The fields of a service or an ORM lead to all of the program.
 const MAX_ENTITY_BYTES = 2000;
 
@@ -24,16 +26,17 @@ class Estimate {
   budget = MAX_VALUES;
   // The type of the first value that cannot be sent as data.
   notData = "";
+  textBytes = 0;
 
   /** @param {any} value @returns {number} */
   size(value, depth = 0) {
     this.budget--;
-    if (typeof value === "string") return value.length + 2;
+    if (typeof value === "string") return this.text(value.length) + 2;
     if (typeof value === "number" || typeof value === "bigint") return String(value).length;
     if (typeof value === "function") return this.refuse("function");
     if (typeof value !== "object" || !value || depth > 8) return 4;
     if (types.isProxy(value)) return this.refuse("Proxy");
-    if (ArrayBuffer.isView(value)) return (value.byteLength * 4) / 3;
+    if (ArrayBuffer.isView(value)) return this.text((value.byteLength * 4) / 3);
     const inner = (/** @type {unknown} */ item) => this.size(item, depth + 1);
     if (Array.isArray(value)) return this.sample(value.length, 4, (index) => inner(own(value, index)));
     if (types.isMap(value) || types.isSet(value)) {
@@ -62,10 +65,20 @@ class Estimate {
   /** @param {number} length @param {number} limit @param {(index: number) => number} sizeAt */
   sample(length, limit, sizeAt) {
     const count = Math.min(length, limit);
+    const textBefore = this.textBytes;
     let bytes = 0;
     let taken = 0;
     while (taken < count && this.budget > 0) bytes += sizeAt(Math.floor((taken++ * length) / count)) + 1;
-    return taken ? 1 + (bytes * length) / taken : 2;
+    if (!taken) return 2;
+
+    this.textBytes = textBefore + ((this.textBytes - textBefore) * length) / taken;
+    return 1 + (bytes * length) / taken;
+  }
+
+  /** @param {number} bytes */
+  text(bytes) {
+    if (bytes > SHORT_STRING) this.textBytes += bytes - SHORT_STRING;
+    return bytes;
   }
 
   /** @param {string} type */
@@ -75,4 +88,4 @@ class Estimate {
   }
 }
 
-module.exports = { Estimate, own };
+module.exports = { Estimate, hasMethods, own };

@@ -23,6 +23,9 @@ class Span {
   definition;
   /** @type {Role | undefined} */
   role;
+  // In a rehearsal, whether it runs in the new service.
+  /** @type {boolean | undefined} */
+  side;
 
   // It stands for so many calls in sequence. Its start and its end are those of the first.
   calls = 0;
@@ -36,6 +39,7 @@ class Span {
   measuredCalls = 0;
   argumentBytes = 0;
   resultBytes = 0;
+  textBytes = 0;
   /** @type {string | undefined} */
   notData;
 

@@ -268,10 +268,10 @@ test("a program that loads no module leaves nothing", () => {
   assert.deepEqual([log, text], ["", ""]);
 });
 
-test("the cost of a call is measured for five sizes", () => {
-  const { stdout } = spawnSync(process.execPath, [`${TRACER}/measure.cjs`, "unknown"], { encoding: "utf8" });
-  const { stack, costs } = JSON.parse(stdout);
-  assert.equal(stack, "node:http and fetch");
-  assert.equal(costs.length, 5);
-  for (const [, low, high] of costs) assert.ok(0 < low && low <= high);
+test("long strings are counted apart", () => {
+  const { spans } = record({
+    "main.js": `require("./serve.cjs")(() => require("./a").rows());`,
+    "a/index.js": `exports.rows = () => Array(50).fill([1, "x".repeat(116)]);`,
+  });
+  assert.deepEqual(column(spans, "record.text_bytes"), ["5000"]);
 });

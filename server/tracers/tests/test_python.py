@@ -372,11 +372,10 @@ class PythonTest(TracerTest):
         result = self.run_python("-c", PRELUDE + "import a; request(a.work)")
         self.assertEqual((result.stdout, result.stderr), ("worked\n", ""))
 
-    def test_measure_prints_rising_costs(self):
-        report = json.loads(self.run_python("-S", str(TRACER / "measure.py"), "flask", recorded=False).stdout)
-        self.assertEqual(report["stack"], "http.server and http.client")
-        self.assertTrue(all(0 < low < high for _, low, high in report["costs"]))
-        self.assertLess(report["costs"][0][1], report["costs"][4][1])
+    def test_long_strings_are_counted_apart(self):
+        a = "import b\ndef work(): b.rows()"
+        (spans,) = self.record("import a; request(a.work)", a=a, b="def rows(): return [[1, 'x' * 116]] * 50")
+        self.assertEqual(spans[2]["record.text_bytes"], 5000)
 
 
 if __name__ == "__main__":

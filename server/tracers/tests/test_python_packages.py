@@ -289,6 +289,32 @@ class OrmTest(TracerTest):
         self.record("import a", a="import b\nclass Offer(b.Price): pass", b=model)
         self.assertEqual(self.reports("model"), [{"table": "prices", "file": "b.py", "module": "b"}])
 
+    def test_sqlalchemy_writes_belong_to_who_changed_the_entity(self):
+        b = """
+            from sqlalchemy import Column, Integer, create_engine, orm
+            class Price(orm.declarative_base()):
+                __tablename__ = "prices"
+                id = Column(Integer, primary_key=True)
+                cents = Column(Integer)
+            session = orm.Session(create_engine("sqlite://"))
+            Price.metadata.create_all(session.bind)
+            def add(): session.add(Price())
+            def remove(price): session.delete(price)
+            """
+        a = """
+            import b
+            def work():
+                b.add()
+                price = b.session.query(b.Price).one()
+                price.cents = 1
+                b.session.flush()
+                b.remove(price)
+                b.session.commit()
+            """
+        (spans,) = self.record("import a; request(a.work)", a=a, b=b)
+        senders = {span["db.query.text"].split()[0]: span["parent"] for span in spans if "db.query.text" in span}
+        self.assertEqual([senders[word] for word in ("INSERT", "UPDATE", "DELETE")], ["add", "work", "remove"])
+
 
 class ToolTest(TracerTest):
     def test_pytest_with_branch_coverage(self):

@@ -13,6 +13,7 @@ pub mod log_lines;
 pub mod next_steps;
 pub mod period_fields;
 pub mod prose;
+pub mod report_frame;
 pub mod step_list;
 pub mod table;
 pub mod text_field;

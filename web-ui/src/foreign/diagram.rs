@@ -390,6 +390,7 @@ pub(super) mod tests {
     #[test]
     fn modules_are_in_their_service_until_they_are_split_off() {
         let module = |(service, name): (&str, &str)| ServiceModule {
+            time_share: 0.0,
             service: service.to_owned(),
             name: name.to_owned(),
         };

@@ -1,28 +1,41 @@
-//! `Outcome`: the recorded and the replayed durations of requests, and the range of their change. Pure.
+//! `Outcome`: the recorded and the replayed durations of requests, and the range of their change.
 //!
-//! Each replay has two results: with the certain cost of calls changed, and with an estimate of all of it. A range spans
-//! both, and the sampling error. That error is the 95 % interval of the same change in eight batches, which take the
-//! requests in turn.
+//! A range spans both bounds of the replays, each with its 95 % confidence interval. That interval comes from the same
+//! change in consecutive batches of requests, because requests in one busy spell resemble each other.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use cleave_common::statistics::{median, percentile, student};
+use cleave_common::statistics::{Estimate, Test, median, percentile};
 use cleave_protocol::TraceId;
 use cleave_protocol::api::predictions::{ChangeRange, LatencyQuantiles, PredictedOperation, RankedBoundary};
 
+use super::Bounds;
+use super::sum::Tally;
 use crate::REQUESTS_MIN;
 
 /// Minimum number of values for a 99th percentile. Of fewer, it would be the largest one.
 pub(crate) const P99_VALUES_MIN: usize = 100;
+/// The name of the row with all requests.
+pub(crate) const ALL_REQUESTS: &str = "all requests";
 const BATCHES: usize = 8;
+
+type Statistic = fn(&mut [u64]) -> u64;
 
 /// One replay. Times are in ns.
 #[derive(Debug, Clone, Copy)]
 struct Sample {
-    batch: u8,
-    /// The recorded duration, and the two results.
-    times: [u64; 3],
+    /// The position of its request in time, from 0.
+    position: usize,
+    baseline: u64,
+    replayed: Bounds<u64>,
+}
+
+/// A request that changes.
+#[derive(Debug, Clone, Copy)]
+struct Affected {
+    baseline: u64,
+    trace: TraceId,
 }
 
 /// The durations of one kind of request or call.
@@ -33,12 +46,14 @@ pub(crate) struct Durations {
     /// The same number for each request.
     samples: Vec<Sample>,
     count: usize,
+    affected: Vec<Affected>,
     /// Number of requests that repeat another one. They say nothing new about a tail.
     pub copies: usize,
-    /// The requests that change, with their recorded durations.
-    affected: Vec<(u64, TraceId)>,
     /// Recorded durations of the requests whose change is unknown.
     pub unknown: Vec<u64>,
+    pub tally: Tally,
+    /// The most likely duration of each replay, if that is not its lower bound.
+    pub expected: Vec<u64>,
 }
 
 impl Default for Durations {
@@ -53,28 +68,31 @@ impl Durations {
             count_min,
             samples: Vec::new(),
             count: 0,
-            copies: 0,
             affected: Vec::new(),
+            copies: 0,
             unknown: Vec::new(),
+            tally: Tally::default(),
+            expected: Vec::new(),
         }
     }
 
-    /// Adds a request with its replays. Consecutive requests have consecutive values of `batch`, and copies the same
-    /// one. `changed` is its trace if the change concerns it.
+    /// Adds the next request in time, with its replays. `changed` is its trace if the change concerns it.
     pub(crate) fn add(
         &mut self,
-        batch: usize,
-        recorded: u64,
+        baseline: u64,
         changed: Option<TraceId>,
-        replays: impl IntoIterator<Item = [u64; 2]>,
+        replays: impl IntoIterator<Item = Bounds<u64>>,
     ) {
-        let batch = (batch % BATCHES) as u8;
-        let sample = |[certain, estimated]: [u64; 2]| Sample {
-            batch,
-            times: [recorded, certain, estimated],
+        let position = self.count;
+        let sample = |replayed| Sample {
+            position,
+            baseline,
+            replayed,
         };
+
         self.samples.extend(replays.into_iter().map(sample));
-        self.affected.extend(changed.map(|trace| (recorded, trace)));
+        self.affected
+            .extend(changed.map(|trace| Affected { baseline, trace }));
         self.count += 1;
     }
 
@@ -87,108 +105,138 @@ impl Durations {
     }
 
     pub(crate) fn median_change(&self) -> Option<ChangeRange> {
-        self.is_enough().then(|| self.change(median))
+        self.has_number().then(|| self.change(median))
     }
 
-    /// A prediction needs enough requests, and most of those that change must be known.
-    fn is_enough(&self) -> bool {
-        self.count >= self.count_min && self.affected.len() >= self.unknown.len()
+    /// A prediction needs enough requests, and the cost and the order of most changed calls.
+    fn has_number(&self) -> bool {
+        self.count >= self.count_min && self.affected.len() >= self.unknown.len() && self.tally.is_explained()
     }
 
-    fn column(&self, index: usize) -> Vec<u64> {
-        self.samples.iter().map(|sample| sample.times[index]).collect()
+    pub(crate) fn baselines(&self) -> Vec<u64> {
+        self.samples.iter().map(|sample| sample.baseline).collect()
     }
 
-    /// Returns p50 and p99 as recorded, and with the certain change.
-    pub(crate) fn latencies(&self) -> [[u64; 2]; 2] {
-        [0, 1].map(|index| {
-            let mut times = self.column(index);
-            [median(&mut times), p99(&mut times)]
-        })
+    pub(crate) fn predicted(&self) -> Vec<u64> {
+        if !self.expected.is_empty() {
+            return self.expected.clone();
+        }
+        self.samples.iter().map(|sample| sample.replayed.lower).collect()
     }
 
     /// Returns the range of the change of a statistic.
-    fn change(&self, statistic: fn(&mut [u64]) -> u64) -> ChangeRange {
-        let changes = |is_used: &dyn Fn(&Sample) -> bool| {
-            let [now, certain, estimated] = [0, 1, 2].map(|index| {
-                let used = self.samples.iter().filter(|sample| is_used(sample));
-                statistic(&mut Vec::from_iter(used.map(|sample| sample.times[index]))) as f64
-            });
-            [certain - now, estimated - now]
+    fn change(&self, statistic: Statistic) -> ChangeRange {
+        let mut batches = vec![Vec::new(); BATCHES];
+        for sample in &self.samples {
+            batches[sample.position * BATCHES / self.count].push(*sample);
+        }
+        batches.retain(|batch| !batch.is_empty());
+
+        let whole = change_in(&self.samples, statistic);
+        let parts = Vec::from_iter(batches.iter().map(|batch| change_in(batch, statistic)));
+        let interval = |bound: fn(&Bounds<f64>) -> f64| {
+            let value = bound(&whole);
+            let estimate = Estimate::of_parts(value, &Vec::from_iter(parts.iter().map(bound)));
+            let error = estimate.map_or(0.0, |estimate| estimate.half_width(Test::new(1).risk()));
+            value - error..value + error
         };
-        let used =
-            (0..BATCHES as u8).filter(|batch| self.samples.iter().any(|sample| sample.batch == *batch));
-        let batches = Vec::from_iter(used.map(|batch| changes(&|sample| sample.batch == batch)));
-        let error = |end: usize| {
-            let count = batches.len().max(2);
-            let mean = batches.iter().map(|batch| batch[end]).sum::<f64>() / count as f64;
-            let squares: f64 = batches.iter().map(|batch| (batch[end] - mean).powi(2)).sum();
-            student::quantile(0.975, count - 1) * (squares / (count * (count - 1)) as f64).sqrt()
-        };
-        let ends = changes(&|_| true);
-        // With its error, a saving could be larger than the request.
-        let lowest = -(statistic(&mut self.column(0)) as f64);
-        let range = ChangeRange {
-            low: (ends[0] - error(0)).min(ends[1] - error(1)).max(lowest).round() as i64,
-            high: (ends[0] + error(0)).max(ends[1] + error(1)).round() as i64,
-        };
-        // If no request gets slower, no sample of requests does, and likewise for faster.
-        let any = |is: fn(&u64, &u64) -> bool| {
-            self.samples.iter().any(
-                |Sample {
-                     times: [now, ends @ ..],
-                     ..
-                 }| ends.iter().any(|end| is(end, now)),
-            )
-        };
+        let (lower, upper) = (interval(|change| change.lower), interval(|change| change.upper));
+
+        // No statistic changes more than every single request does, and no saving is larger than the request.
+        let changes = self.samples.iter().flat_map(|sample| {
+            [sample.replayed.lower, sample.replayed.upper].map(|ns| ns as i64 - sample.baseline as i64)
+        });
+        let least = changes
+            .clone()
+            .min()
+            .unwrap_or(0)
+            .max(-(statistic(&mut self.baselines()) as i64));
+        let most = changes.max().unwrap_or(0);
+        let possible = |ns: f64| (ns.round() as i64).max(least).min(most);
         ChangeRange {
-            low: if any(u64::lt) { range.low } else { range.low.max(0) },
-            high: if any(u64::gt) { range.high } else { range.high.min(0) },
+            low: possible(lower.start.min(upper.start)),
+            high: possible(lower.end.max(upper.end)),
         }
     }
 
     /// Returns the row of the report. It has a prediction only if one is wanted, and if the requests allow it.
-    pub(crate) fn row(&self, name: &str, service: &str, is_wanted: bool) -> PredictedOperation {
-        let is_predicted = is_wanted && self.is_enough();
-        let mut recorded = self.column(0);
+    fn row(&self, operation: Operation<'_>, is_wanted: bool) -> PredictedOperation {
+        let is_predicted = is_wanted && self.has_number();
+        let mut baselines = self.baselines();
         if !is_predicted {
             let repeats = (self.samples.len() / self.count.max(1)).max(1);
-            recorded = recorded
+            baselines = baselines
                 .into_iter()
                 .step_by(repeats)
                 .chain(self.unknown.iter().copied())
                 .collect();
         }
-        let count = if is_predicted { self.count } else { recorded.len() };
+        let count = if is_predicted { self.count } else { baselines.len() };
         let distinct = count.saturating_sub(self.copies);
+
         let mut affected = self.affected.clone();
-        affected.sort_unstable_by_key(|(ns, trace)| (*ns, trace.0));
+        affected.sort_unstable_by_key(|request| (request.baseline, request.trace.0));
+
         PredictedOperation {
-            name: name.to_owned(),
-            service: service.to_owned(),
+            name: operation.name.to_owned(),
+            service: operation.service.to_owned(),
             count: count as u64,
             affected: self.is_affected(),
-            current_ns: quantiles(&mut recorded, distinct),
-            predicted_ns: quantiles(&mut self.column(1), distinct).filter(|_| is_predicted),
+            current_ns: quantiles(&mut baselines, distinct),
+            predicted_ns: quantiles(&mut self.predicted(), distinct).filter(|_| is_predicted),
             change_ns: is_predicted.then(|| self.change(median)),
             p99_change_ns: (is_predicted && distinct >= P99_VALUES_MIN).then(|| self.change(p99)),
+            sum: self
+                .tally
+                .per_request(self.count, change_in(&self.samples, mean).lower),
             measured_ns: None,
-            example: affected.get(affected.len() / 2).map(|(_, trace)| *trace),
+            example: affected.get(affected.len() / 2).map(|request| request.trace),
         }
     }
 }
 
-/// The durations of all requests, by operation and service.
+/// Returns how a statistic of the replays differs from that of the baseline.
+fn change_in(samples: &[Sample], statistic: Statistic) -> Bounds<f64> {
+    let of = |time: fn(&Sample) -> u64| statistic(&mut Vec::from_iter(samples.iter().map(time))) as f64;
+    let baseline = of(|sample| sample.baseline);
+    Bounds {
+        lower: of(|sample| sample.replayed.lower) - baseline,
+        upper: of(|sample| sample.replayed.upper) - baseline,
+    }
+}
+
+/// A kind of request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Operation<'n> {
+    pub name: &'n str,
+    pub service: &'n str,
+}
+
+/// The durations of all requests.
 #[derive(Debug, Default)]
-pub(crate) struct Outcome<'n>(pub BTreeMap<[&'n str; 2], Durations>);
+pub(crate) struct Outcome<'n> {
+    pub operations: BTreeMap<Operation<'n>, Durations>,
+}
 
 impl Outcome<'_> {
+    /// Each batch of the result has the same mix of operations, even if they were sent one after another.
     pub(crate) fn total(&self) -> Durations {
+        let all: usize = self.operations.values().map(Durations::count).sum();
         let mut total = Durations::default();
-        for durations in self.0.values() {
-            total.samples.extend(&durations.samples);
+        for durations in self.operations.values() {
+            // Rare operations begin in different batches.
+            let first = if durations.count < BATCHES { total.count } else { 0 };
+            total
+                .samples
+                .extend(durations.samples.iter().map(|sample| Sample {
+                    position: (first + sample.position * all / durations.count) % all,
+                    ..*sample
+                }));
+
             total.affected.extend(&durations.affected);
             total.unknown.extend(&durations.unknown);
+            total.expected.extend(&durations.expected);
+            total.tally.merge(&durations.tally);
             total.count += durations.count;
             total.copies += durations.copies;
             total.count_min = durations.count_min;
@@ -199,12 +247,17 @@ impl Outcome<'_> {
     /// Returns the row of all requests, and those of the operations with the most frequent first.
     pub(crate) fn rows(&self, is_wanted: bool) -> (PredictedOperation, Vec<PredictedOperation>) {
         let rows = self
-            .0
+            .operations
             .iter()
-            .map(|([name, service], durations)| durations.row(name, service, is_wanted));
+            .map(|(operation, durations)| durations.row(*operation, is_wanted));
         let mut rows = Vec::from_iter(rows);
         rows.sort_by_key(|row| Reverse(row.count));
-        (self.total().row(ALL_REQUESTS, "", is_wanted), rows)
+
+        let all = Operation {
+            name: ALL_REQUESTS,
+            service: "",
+        };
+        (self.total().row(all, is_wanted), rows)
     }
 
     /// Returns the row of a ranking for this change. Without enough calls, it has no number.
@@ -215,37 +268,42 @@ impl Outcome<'_> {
         has_calls: bool,
     ) -> RankedBoundary {
         let total = self.total();
-        let is_enough = has_calls && total.is_enough();
+        let has_number = has_calls && total.has_number();
         let changed = self
-            .0
+            .operations
             .iter()
             .filter(|(_, durations)| !durations.affected.is_empty());
-        let rows = Vec::from_iter(
-            changed.map(|([name, service], durations)| durations.row(name, service, is_enough)),
-        );
-        let [now, then] = [0, 1].map(|index| mean(&mut total.column(index)));
+        let rows =
+            Vec::from_iter(changed.map(|(operation, durations)| durations.row(*operation, has_number)));
+
         RankedBoundary {
             names,
             calls_per_request,
-            mean_change_ns: is_enough.then(|| then as i64 - now as i64),
-            change_ns: is_enough.then(|| total.change(mean)),
-            predicted_ns: quantiles(&mut total.column(1), total.count.saturating_sub(total.copies))
-                .filter(|_| is_enough),
+            mean_change_ns: has_number.then(|| change_in(&total.samples, mean).lower as i64),
+            change_ns: has_number.then(|| total.change(mean)),
+            predicted_ns: quantiles(&mut total.predicted(), total.count.saturating_sub(total.copies))
+                .filter(|_| has_number),
             operation: most_changed(&rows).cloned(),
+            advice: None,
         }
     }
 
     /// Returns the mean of the recorded durations.
     pub(crate) fn mean_ns(&self) -> u64 {
-        mean(&mut self.total().column(0))
+        mean(&mut self.total().baselines())
+    }
+
+    /// Returns the lower bound of the change of that mean, if it is known.
+    pub(crate) fn mean_change_ns(&self) -> Option<i64> {
+        let total = self.total();
+        total
+            .has_number()
+            .then(|| change_in(&total.samples, mean).lower as i64)
     }
 }
 
-/// The name of the row with all requests.
-pub(crate) const ALL_REQUESTS: &str = "all requests";
-
-/// Sorts a ranking by the certain part of each change. The largest gain or the lowest cost comes first, and rows
-/// without a number come last.
+/// Sorts a ranking by the lower bound of each change. The largest gain or the lowest cost comes first, and rows without
+/// a number come last.
 pub(crate) fn sort(ranking: &mut [RankedBoundary]) {
     ranking.sort_by_key(|row| (row.mean_change_ns.is_none(), row.mean_change_ns));
 }

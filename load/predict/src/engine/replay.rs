@@ -1,90 +1,119 @@
-//! `Replay`: the durations of the steps of a request if some of them take more or less time. Pure.
+//! `Replay`: the durations of the steps of a request if some of them take more or less time.
 //!
-//! A step begins as long after the sibling that starts it as it did in the trace. Without a change, each step keeps its
-//! recorded duration.
+//! A step begins as long after its predecessor as it did in the trace. Without a change, each step keeps its recorded
+//! duration.
 
-use crate::engine::steps::{Role, Step};
+use super::steps::{Role, Step, StepId, path_below};
 
 /// Maximum duration, far beyond any real one. Sums and differences of durations then cannot overflow.
 const DURATION_NS_MAX: u64 = 1 << 56;
 
-/// The times of the last replay, in ns. It keeps its memory for the next one.
+/// The replayed times of a step, in ns after the start of its parent.
+#[derive(Debug, Clone, Copy)]
+struct Times {
+    /// Its additional time, which can be negative.
+    extra: f64,
+    start: f64,
+    duration: f64,
+    /// The last end of it and of the steps that join it.
+    joined_end: f64,
+}
+
+/// A step that runs beside another one, and so keeps a request from getting that one's gain.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Hiding {
+    pub label: u32,
+    pub ns: f64,
+}
+
+/// The last replay. It keeps its memory for the next one.
 #[derive(Debug, Default)]
 pub(crate) struct Replay {
     /// True if nobody waits for the steps that may be unawaited.
     pub is_optimistic: bool,
-    /// The additional time of each step, which can be negative.
-    pub extra: Vec<f64>,
-    pub durations: Vec<f64>,
-    /// The end of each step after the start of its parent.
-    ends: Vec<f64>,
-    /// The same for the last of a step and those that join it.
-    joined_ends: Vec<f64>,
+    times: Vec<Times>,
 }
 
 impl Replay {
     /// Begins a request whose steps have no additional time yet.
     pub(crate) fn begin(&mut self, steps: &[Step]) {
-        for times in [
-            &mut self.extra,
-            &mut self.durations,
-            &mut self.ends,
-            &mut self.joined_ends,
-        ] {
-            times.clear();
-            times.resize(steps.len(), 0.0);
-        }
         // A step that loses the time before it can end before its parent begins.
-        self.joined_ends.fill(f64::MIN);
+        let unchanged = Times {
+            extra: 0.0,
+            start: 0.0,
+            duration: 0.0,
+            joined_end: f64::MIN,
+        };
+        self.times.clear();
+        self.times.resize(steps.len(), unchanged);
+    }
+
+    pub(crate) fn lengthen(&mut self, step: StepId, ns: f64) {
+        self.times[step.index()].extra += ns;
     }
 
     /// Returns the duration of the request. `slowdown` multiplies the recorded times, except those of external steps.
     pub(crate) fn run(&mut self, steps: &[Step], slowdown: f64) -> u64 {
         for (position, step) in steps.iter().enumerate().rev() {
+            // The replayed time of a recorded moment, which follows a step below this one or else its start.
+            let time = |times: &[Times], predecessor: Option<StepId>, recorded: u64| {
+                let Some(predecessor) = predecessor else {
+                    return recorded as f64 * slowdown;
+                };
+                let mut replayed_end = times[predecessor.index()].joined_end;
+                let mut recorded_end = steps[predecessor.index()].end();
+                for above in path_below(steps, predecessor, Some(StepId::new(position))).skip(1) {
+                    replayed_end += times[above].start;
+                    recorded_end += steps[above].start;
+                }
+                replayed_end + (recorded as f64 - recorded_end as f64) * slowdown
+            };
+
             for child in step.children() {
-                let Step {
-                    start,
-                    after,
-                    joins,
-                    may_be_unawaited,
-                    ..
-                } = steps[child];
-                let end = self.time(steps, after, start, slowdown) + self.durations[child];
-                self.ends[child] = end;
-                let joins = if may_be_unawaited && self.is_optimistic { 0 } else { joins };
-                for at in [child, joins as usize] {
-                    self.joined_ends[at] = self.joined_ends[at].max(end);
+                let links = steps[child].links;
+                self.times[child].start = time(&self.times, links.predecessor, steps[child].start);
+
+                let end = self.end(child);
+                let joined = links
+                    .joins
+                    .filter(|_| !(links.may_be_unawaited && self.is_optimistic));
+                for at in joined.map(StepId::index).into_iter().chain([child]) {
+                    self.times[at].joined_end = self.times[at].joined_end.max(end);
                 }
             }
-            let recorded = match step.role {
+
+            let unchanged = match step.role {
                 Role::External => step.duration as f64,
-                _ => self.time(steps, step.last, step.duration, slowdown),
+                _ => time(&self.times, step.links.last_child, step.duration),
             };
-            self.durations[position] = recorded + self.extra[position];
+            self.times[position].duration = unchanged + self.times[position].extra;
         }
-        (self.durations[0].round() as u64).min(DURATION_NS_MAX)
+        self.duration(StepId::new(0))
     }
 
-    /// Returns the new time of a recorded one that follows the end of a sibling, or else the start of the parent.
-    fn time(&self, steps: &[Step], after: u32, recorded: u64, slowdown: f64) -> f64 {
-        match after as usize {
-            0 => recorded as f64 * slowdown,
-            after => self.joined_ends[after] + (recorded as f64 - steps[after].end() as f64) * slowdown,
-        }
+    pub(crate) fn duration(&self, step: StepId) -> u64 {
+        (self.times[step.index()].duration.round() as u64).min(DURATION_NS_MAX)
     }
 
-    /// Returns the label of the step that hides most of the gain of another one beside it, and that time.
-    pub(crate) fn hidden(&self, steps: &[Step]) -> Option<(u32, f64)> {
-        let gain = |at: usize| steps[at].end() as f64 - self.ends[at];
-        let pairs = steps.iter().enumerate().filter(|(_, step)| step.joins != 0);
-        let hidden = pairs.map(|(at, step)| {
-            let other = step.joins as usize;
-            let [first, last] = if self.ends[at] < self.ends[other] { [at, other] } else { [other, at] };
-            let of_both = steps[other].end() as f64 - self.ends[last];
-            (steps[last].label, gain(first) - of_both)
+    fn end(&self, at: usize) -> f64 {
+        self.times[at].start + self.times[at].duration
+    }
+
+    /// Returns the step that hides the largest gain.
+    pub(crate) fn hiding(&self, steps: &[Step]) -> Option<Hiding> {
+        let hidings = steps.iter().enumerate().filter_map(|(at, step)| {
+            let joined = step.links.joins?.index();
+            let (first, last) = if self.end(at) < self.end(joined) { (at, joined) } else { (joined, at) };
+
+            let gain_of_first = steps[first].end() as f64 - self.end(first);
+            let gain_of_both = steps[joined].end() as f64 - self.end(last);
+            Some(Hiding {
+                label: steps[last].label,
+                ns: gain_of_first - gain_of_both,
+            })
         });
-        hidden
-            .max_by(|a, b| a.1.total_cmp(&b.1))
-            .filter(|(_, ns)| *ns > 0.0)
+        hidings
+            .filter(|hiding| hiding.ns > 0.0)
+            .max_by(|a, b| a.ns.total_cmp(&b.ns))
     }
 }

@@ -4,17 +4,33 @@
 //! matters. Callees without a client span ran one after another if their durations allow it, and otherwise at once.
 //! Nobody waits for a consumer.
 
+use std::collections::{BTreeSet, HashMap};
+use std::num::NonZeroU32;
 use std::ops::Range;
 
 use cleave_protocol::SpanKind;
 use cleave_traces::service_calls::{COARSE_NS, SpanFacts, TraceCalls};
 
-/// Time by which a span may end after the one that waits for it, besides a hundredth of that one's duration.
-const LATE_NS: u64 = 20_000;
-/// Maximum number of spans above a span that are asked whether they wait for it.
-const ANCESTORS_MAX: usize = 32;
+use crate::assumptions::TOLERANCE;
+
+/// Maximum number of ancestors that are looked at. It keeps the time linear in deep trees.
+pub(crate) const ANCESTORS_MAX: usize = 32;
 /// Maximum time that a replay represents, about three days. It keeps sums from overflowing.
 const TIME_NS_MAX: u64 = 1 << 48;
+
+/// The position of a step in its request. Parents come before their children.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct StepId(NonZeroU32);
+
+impl StepId {
+    pub(crate) fn new(index: usize) -> Self {
+        Self(NonZeroU32::MIN.saturating_add(index as u32))
+    }
+
+    pub(crate) fn index(self) -> usize {
+        self.0.get() as usize - 1
+    }
+}
 
 /// What a step does.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -28,27 +44,51 @@ pub(crate) enum Role {
     External,
 }
 
-/// One span of a request. Times are in ns, and positions are those in the request, whose first step is its root.
+/// How the response waits for a step. A step has at least the value of its parent.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Wait {
+    /// It is on the critical path.
+    #[default]
+    Critical,
+    /// It is awaited, but something beside it took longer.
+    Parallel,
+    /// It ended in time, but too many others of its kind did not.
+    Unordered,
+    /// It ended after its parent.
+    Background,
+}
+
+/// One span of a request. Times are in ns.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Step {
     /// Start after the start of its parent.
     pub start: u64,
     pub duration: u64,
-    /// Positions of its children, by start.
-    pub children: Range<u32>,
+    pub parent: Option<StepId>,
+    /// Indexes of its children, by start.
+    children: Range<u32>,
     /// Equal for the steps of all requests that do the same.
     pub label: u32,
     pub role: Role,
     /// True if it ended after its parent.
     pub is_late: bool,
-    /// The sibling whose end starts it, or 0.
-    pub after: u32,
-    /// The sibling that is awaited together with it, or 0.
-    pub joins: u32,
-    /// True if it joins a sibling, but has always ended before that one. No trace shows whether anybody waits for it.
+    /// If a sibling has spawned it and it outlived that one: the step within that sibling which ended last before it.
+    pub spawned_after: Option<StepId>,
+    pub links: Links,
+}
+
+/// What `order` has learned about a step.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Links {
+    /// The step whose end starts it.
+    pub predecessor: Option<StepId>,
+    /// The sibling that is awaited together with it, and ended later.
+    pub joins: Option<StepId>,
+    /// True if it has always ended before that sibling. No trace shows whether anybody waits for it.
     pub may_be_unawaited: bool,
-    /// The child whose end lets it finish, or 0.
-    pub last: u32,
+    /// The child whose end lets it finish.
+    pub last_child: Option<StepId>,
+    pub wait: Wait,
 }
 
 impl Step {
@@ -56,15 +96,37 @@ impl Step {
         self.start + self.duration
     }
 
+    /// Returns the earliest time at which its work may have ended. A tracer can end a span after the next has begun.
+    pub(crate) fn earliest_end(&self) -> u64 {
+        self.end() - lateness_max(self.duration).min(COARSE_NS)
+    }
+
     pub(crate) fn children(&self) -> Range<usize> {
         self.children.start as usize..self.children.end as usize
     }
 }
 
+/// Returns a step and those above it, as far as they are below `top`.
+pub(crate) fn path_below(steps: &[Step], from: StepId, top: Option<StepId>) -> impl Iterator<Item = usize> {
+    std::iter::successors(Some(from), |at| steps[at.index()].parent)
+        .take_while(move |at| Some(*at) != top)
+        .map(StepId::index)
+}
+
+/// Returns the start of each step after the start of the request.
+pub(crate) fn offsets(steps: &[Step]) -> Vec<u64> {
+    let mut offsets: Vec<u64> = Vec::with_capacity(steps.len());
+    for step in steps {
+        let parent = step.parent.map_or(0, |parent| offsets[parent.index()]);
+        offsets.push((parent + step.start).min(TIME_NS_MAX));
+    }
+    offsets
+}
+
 /// A span below the one that may wait for it.
 #[derive(Debug, Clone, Copy)]
 struct Child {
-    index: usize,
+    span: usize,
     /// Known if both are from one process.
     start: Option<u64>,
     is_late: bool,
@@ -72,36 +134,39 @@ struct Child {
 
 /// Turns the spans of one trace into steps.
 #[derive(Debug)]
-pub(crate) struct Steps<'t> {
+pub(crate) struct StepBuilder<'t> {
     spans: &'t [SpanFacts],
+    parents: &'t [Option<usize>],
     children: Vec<Vec<Child>>,
-    /// For a client span that ends with the head of a streamed answer, the duration of its server span.
+    /// For a client span that ends with the head of a streamed response, the duration of its server span.
     streams: Vec<Option<u64>>,
 }
 
-impl<'t> Steps<'t> {
-    pub(crate) fn new(spans: &'t [SpanFacts], trace: &TraceCalls) -> Self {
+impl<'t> StepBuilder<'t> {
+    pub(crate) fn new(spans: &'t [SpanFacts], trace: &'t TraceCalls) -> Self {
         let mut children = vec![Vec::new(); spans.len()];
-        let mut streams = vec![None; spans.len()];
         for &index in &trace.order {
             if let Some((parent, child)) = waiting_span(spans, &trace.parents, index) {
                 children[parent].push(child);
             }
         }
+
         // The other spans within a client span, such as the lookup of a name, are part of the overhead.
+        let mut streams = vec![None; spans.len()];
         for call in &trace.calls {
-            if let (Some(client), Some(index)) = (call.client, call.server) {
+            if let (Some(client), Some(span)) = (call.client, call.server) {
                 children[client] = vec![Child {
-                    index,
+                    span,
                     start: None,
                     is_late: false,
                 }];
                 streams[client] =
-                    is_streamed(&spans[index], &spans[client]).then_some(spans[index].duration_ns);
+                    is_streamed(&spans[span], &spans[client]).then_some(spans[span].duration_ns);
             }
         }
         Self {
             spans,
+            parents: &trace.parents,
             children,
             streams,
         }
@@ -110,7 +175,7 @@ impl<'t> Steps<'t> {
     /// Leaves out the spans of which it is known that nobody waits for them.
     pub(crate) fn leave_out(&mut self, is_unawaited: impl Fn(usize) -> bool) {
         for children in &mut self.children {
-            children.retain(|child| !is_unawaited(child.index));
+            children.retain(|child| !is_unawaited(child.span));
         }
     }
 
@@ -122,35 +187,72 @@ impl<'t> Steps<'t> {
         all: &mut Vec<Step>,
         mut describe: impl FnMut(usize) -> (u32, Role),
     ) -> Vec<usize> {
-        let mut indexes = vec![root];
+        let mut spans = vec![root];
         let mut steps = vec![Step {
             duration: self.duration(root),
             ..Step::default()
         }];
         let mut position = 0;
-        while let Some(&index) = indexes.get(position) {
+        while let Some(&span) = spans.get(position) {
             let begin = steps.len() as u32;
-            for (child, step) in self.lay_out(index, steps[position].duration) {
-                indexes.push(child);
-                steps.push(step);
+            for (child, step) in self.lay_out(span, steps[position].duration) {
+                spans.push(child);
+                steps.push(Step {
+                    parent: Some(StepId::new(position)),
+                    ..step
+                });
             }
             steps[position].children = begin..steps.len() as u32;
             position += 1;
         }
-        for (position, index) in indexes.iter().enumerate().rev() {
-            let (label, role) = describe(*index);
+
+        for (position, span) in spans.iter().enumerate().rev() {
+            let (label, role) = describe(*span);
             let has_call = steps[steps[position].children()]
                 .iter()
                 .any(|child| child.role != Role::Work);
             steps[position].label = label;
             steps[position].role = if has_call && role == Role::Work { Role::Call } else { role };
         }
+
+        self.find_spawns(&spans, &mut steps);
         all.append(&mut steps);
-        indexes
+        spans
     }
 
-    fn duration(&self, index: usize) -> u64 {
-        self.spans[index].duration_ns.min(TIME_NS_MAX)
+    /// Sets `spawned_after` in the steps that have moved up from the span of their parent.
+    fn find_spawns(&self, spans: &[usize], steps: &mut [Step]) {
+        let has_moved =
+            |at: &usize| steps[*at].parent.map(|parent| spans[parent.index()]) != self.parents[spans[*at]];
+        let moved = Vec::from_iter((1..steps.len()).filter(has_moved));
+        if moved.is_empty() {
+            return;
+        }
+
+        let ids: HashMap<usize, StepId> = spans.iter().copied().zip((0..).map(StepId::new)).collect();
+        let offsets = offsets(steps);
+        for at in moved {
+            let Some(spawner) = self.parents[spans[at]].and_then(|span| ids.get(&span)) else {
+                continue;
+            };
+            let path = Vec::from_iter(path_below(steps, *spawner, steps[at].parent).take(ANCESTORS_MAX));
+            let is_running_sibling = |top: &usize| {
+                steps[*top].parent == steps[at].parent && *top < at && steps[*top].end() > steps[at].start
+            };
+            let ended_before = |above: &usize| {
+                let children = steps[*above].children();
+                let begun = offsets[children.clone()].partition_point(|start| *start < offsets[at]);
+                let last = children.start + begun.checked_sub(1)?;
+                (offsets[last] + steps[last].duration <= offsets[at]).then(|| StepId::new(last))
+            };
+            if path.last().is_some_and(is_running_sibling) {
+                steps[at].spawned_after = path.iter().find_map(ended_before);
+            }
+        }
+    }
+
+    fn duration(&self, span: usize) -> u64 {
+        self.spans[span].duration_ns.min(TIME_NS_MAX)
     }
 
     /// Returns the children of a span that lasts for `length`, in the order of their starts.
@@ -160,36 +262,39 @@ impl<'t> Steps<'t> {
             (
                 child.start.is_none(),
                 child.start,
-                self.duration(child.index),
-                child.index,
+                self.duration(child.span),
+                child.span,
             )
         });
         let sum = children
             .iter()
-            .fold(0u64, |sum, child| sum.saturating_add(self.duration(child.index)));
-        let mut end: u64 = 0;
+            .fold(0u64, |sum, child| sum.saturating_add(self.duration(child.span)));
+
+        let mut ends = BTreeSet::new();
         let mut placed = Vec::with_capacity(children.len());
-        for Child {
-            index,
-            start,
-            is_late,
-        } in children
-        {
-            let is_rounded = has_coarse_start(&self.spans[index]) && has_coarse_start(&self.spans[parent]);
-            // A callee can go on after its caller has stopped waiting.
-            let duration = self.duration(index).min(start.map_or(length, |_| u64::MAX));
-            let start = match start {
-                // JavaScript's SDK rounds starts down to milliseconds, so that serial spans seem to overlap.
-                Some(start) if is_rounded && start < end && end - start < COARSE_NS => end,
+        for child in children {
+            let is_rounded =
+                has_rounded_start(&self.spans[child.span]) && has_rounded_start(&self.spans[parent]);
+            let start = match child.start {
+                // JavaScript's SDK rounds starts down to milliseconds. What ends within that one has come before.
+                Some(start) if is_rounded => *ends
+                    .range(start..start.saturating_add(COARSE_NS))
+                    .next_back()
+                    .unwrap_or(&start),
                 Some(start) => start,
-                None if sum <= length => end,
+                None if sum <= length => *ends.last().unwrap_or(&0),
                 None => 0,
             };
             let start = start.min(TIME_NS_MAX);
-            let is_late = is_late || (length < self.duration(parent) && start + duration > length);
-            end = end.max(start + duration);
+            // A callee can go on after its caller has stopped waiting.
+            let duration = self
+                .duration(child.span)
+                .min(child.start.map_or(length, |_| u64::MAX));
+            let is_late = child.is_late || (length < self.duration(parent) && start + duration > length);
+
+            ends.insert(start + duration);
             placed.push((
-                index,
+                child.span,
                 Step {
                     start,
                     duration,
@@ -199,10 +304,11 @@ impl<'t> Steps<'t> {
             ));
         }
         placed.sort_by_key(|(_, step)| step.start);
-        // A caller that does nothing else until a streamed answer has ended reads all of it.
+
+        // A caller that does nothing else until a streamed response has ended reads all of it.
         let mut next = length;
-        for (index, step) in placed.iter_mut().rev() {
-            let stream = self.streams[*index].filter(|stream| step.start.saturating_add(*stream) <= next);
+        for (span, step) in placed.iter_mut().rev() {
+            let stream = self.streams[*span].filter(|stream| step.start.saturating_add(*stream) <= next);
             step.duration = stream.unwrap_or(step.duration);
             next = step.start;
         }
@@ -218,26 +324,14 @@ fn waiting_span(spans: &[SpanFacts], parents: &[Option<usize>], index: usize) ->
         span.kind == SpanKind::Client && spans[direct].kind != SpanKind::Client && !span.is_foreign;
     if span.is_entered_from(&spans[direct]) && !is_own_call {
         let is_awaited = spans[direct].kind != SpanKind::Producer && !is_streamed(span, &spans[direct]);
-        return is_awaited.then_some((
-            direct,
-            Child {
-                index,
-                start: None,
-                is_late: false,
-            },
-        ));
+        let child = Child {
+            span: index,
+            start: None,
+            is_late: false,
+        };
+        return is_awaited.then_some((direct, child));
     }
-    let below = |parent: usize, is_late| {
-        let start = span.start_unix_ns.saturating_sub(spans[parent].start_unix_ns);
-        (
-            parent,
-            Child {
-                index,
-                start: Some(start),
-                is_late,
-            },
-        )
-    };
+
     // The span of an asynchronous function can end before its work, for which its caller then waits.
     let in_process = |&at: &usize| {
         parents[at]
@@ -245,30 +339,36 @@ fn waiting_span(spans: &[SpanFacts], parents: &[Option<usize>], index: usize) ->
     };
     let mut ancestors = std::iter::successors(Some(direct), in_process).take(ANCESTORS_MAX);
     let waiting = ancestors.find(|above| ends_within(span, &spans[*above]));
-    Some(below(waiting.unwrap_or(direct), waiting.is_none()))
+
+    let parent = waiting.unwrap_or(direct);
+    let child = Child {
+        span: index,
+        start: Some(span.start_unix_ns.saturating_sub(spans[parent].start_unix_ns)),
+        is_late: waiting.is_none(),
+    };
+    Some((parent, child))
 }
 
 fn ends_within(span: &SpanFacts, above: &SpanFacts) -> bool {
     let start = span.start_unix_ns.saturating_sub(above.start_unix_ns);
-    let rounding = if has_coarse_start(span) && has_coarse_start(above) {
+    let slack = if has_rounded_start(span) && has_rounded_start(above) {
         COARSE_NS - 1
     } else {
-        0
+        lateness_max(span.duration_ns).min(COARSE_NS)
     };
-    let latest = above
-        .duration_ns
-        .saturating_add(above.duration_ns / 100 + LATE_NS.max(rounding));
-    start.saturating_add(span.duration_ns) <= latest
+    start.saturating_add(span.duration_ns) <= above.duration_ns.saturating_add(slack)
 }
 
-/// Returns true if a callee went on after its caller's span. The span of any callee can end a moment after its answer.
+/// Returns true if a callee went on after its caller's span.
 pub(crate) fn is_streamed(callee: &SpanFacts, caller: &SpanFacts) -> bool {
-    callee.duration_ns
-        > caller
-            .duration_ns
-            .saturating_add(caller.duration_ns / 10 + LATE_NS)
+    callee.duration_ns - lateness_max(callee.duration_ns) > caller.duration_ns
 }
 
-fn has_coarse_start(span: &SpanFacts) -> bool {
+/// Returns the time by which a span of this duration may end after its work.
+fn lateness_max(duration_ns: u64) -> u64 {
+    (duration_ns as f64 * TOLERANCE) as u64
+}
+
+fn has_rounded_start(span: &SpanFacts) -> bool {
     span.start_unix_ns.is_multiple_of(COARSE_NS)
 }

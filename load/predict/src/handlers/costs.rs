@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use cleave_common::statistics::median;
+use cleave_common::statistics::{median, percentile};
 use cleave_load_model::schedule::splitmix64;
 use cleave_protocol::Transport;
 use cleave_protocol::api::edge_costs::EdgeCosts;
@@ -16,6 +16,7 @@ use serde::Serialize;
 use super::idle::{IdleClass, classify};
 use super::places::Places;
 use super::request::Request;
+use crate::assumptions::UNSEEN_FACTOR;
 
 /// Minimum number of stored calls over a transport. Fewer are not representative.
 const CALLS_MIN: usize = 30;
@@ -38,6 +39,8 @@ pub struct TransportCosts {
     pub basis: Basis,
     /// Time that each call travelled, in ns.
     calls: CallTimes,
+    /// The lower bound for each class.
+    cheap: [u64; IdleClass::COUNT],
 }
 
 /// Times of calls by [`IdleClass`], in the order of the calls.
@@ -71,6 +74,7 @@ impl Costs {
         for (transport, calls) in stored {
             let costs = TransportCosts {
                 basis: Basis::Calls,
+                cheap: calls.clone().map(|mut times| percentile(&mut times, 250)),
                 calls,
             };
             if costs.count() >= CALLS_MIN {
@@ -78,6 +82,20 @@ impl Costs {
             }
         }
         Self { by_transport }
+    }
+
+    /// Adds to each estimate the time to wake a process, which a benchmark never has to.
+    pub fn add_wake_ups(&mut self, in_loop_ns: u64, after_pause_ns: u64) {
+        let remote = self
+            .by_transport
+            .iter_mut()
+            .filter(|(transport, _)| transport.is_between_nodes());
+        for (_, costs) in remote.filter(|(_, costs)| costs.basis == Basis::Estimate) {
+            for (class, (calls, cheap)) in costs.calls.iter_mut().zip(&mut costs.cheap).enumerate() {
+                let ns = if class == IdleClass::IN_USE.index() { in_loop_ns } else { after_pause_ns };
+                calls.iter_mut().chain([cheap]).for_each(|cost| *cost += ns);
+            }
+        }
     }
 
     /// Returns the costs of calls over a transport.
@@ -89,7 +107,7 @@ impl Costs {
 impl TransportCosts {
     /// Returns the cost of a call in ns. `draw` selects the first call of a request, `index` counts its calls.
     pub fn draw(&self, idle: IdleClass, draw: u64, index: usize) -> u64 {
-        let calls = self.similar(idle);
+        let calls = &self.calls[self.similar(idle)];
         // The same share of each class, so that its calls belong to about the same time.
         let start = (u128::from(splitmix64(draw, 0)) * calls.len() as u128) >> 64;
         calls
@@ -104,8 +122,13 @@ impl TransportCosts {
         calls.map(Vec::len).sum::<usize>() >= CLASS_CALLS_MIN
     }
 
-    /// Returns the calls after the most similar pauses of which there are enough.
-    fn similar(&self, idle: IdleClass) -> &[u64] {
+    /// Returns the least that a call costs, in ns.
+    pub fn cheap(&self, idle: IdleClass) -> u64 {
+        self.cheap[self.similar(idle)]
+    }
+
+    /// Returns the class with the most similar pauses that has enough calls.
+    fn similar(&self, idle: IdleClass) -> usize {
         let classes = self.calls.iter().enumerate();
         let nearest = classes
             .filter(|(_, calls)| !calls.is_empty())
@@ -113,10 +136,7 @@ impl TransportCosts {
                 let is_rare = calls.len() < CLASS_CALLS_MIN;
                 (is_rare, index.abs_diff(idle.index()), Reverse(*index))
             });
-        match nearest {
-            Some((_, calls)) => calls,
-            None => &[],
-        }
+        nearest.map_or(0, |(index, _)| index)
     }
 
     /// Returns the number of calls.
@@ -154,13 +174,10 @@ fn estimated_costs(costs: &EdgeCosts) -> BTreeMap<Transport, TransportCosts> {
         let cost = cheapest.entry(estimate.transport.transport()).or_insert(u64::MAX);
         *cost = estimate.overhead_ns.min(*cost);
     }
-    let costs = |round_trip_ns| {
-        let mut calls = CallTimes::default();
-        calls[IdleClass::IN_USE.index()].push(round_trip_ns);
-        TransportCosts {
-            basis: Basis::Estimate,
-            calls,
-        }
+    let costs = |round_trip_ns: u64| TransportCosts {
+        basis: Basis::Estimate,
+        calls: std::array::from_fn(|_| vec![round_trip_ns]),
+        cheap: [round_trip_ns / UNSEEN_FACTOR; IdleClass::COUNT],
     };
     cheapest
         .into_iter()

@@ -8,22 +8,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cleave_common::splitmix64::to_unit_f64;
 use cleave_load_model::schedule::splitmix64;
-use cleave_protocol::{EdgeName, HandlerName, Transport};
+use cleave_protocol::{EdgeName, HandlerName, TraceId, Transport};
 
 use super::costs::{Basis, Costs, TransportCosts};
 use super::idle::{IdleClass, classify};
 use super::places::{Places, Route};
 use super::queueing::Usage;
 use super::report::{EdgeRow, Row};
-use super::request::{Call, Request};
-use crate::engine::outcome::{Durations, Outcome};
+use super::request::{Call, Replayed, Request};
+use crate::REPLAYS_MIN;
+use crate::assumptions::UNSEEN_FACTOR;
+use crate::engine::Bounds;
+use crate::engine::outcome::{Durations, Operation, Outcome};
 use crate::names;
-
-/// Minimum number of replays. With fewer stored requests, each is replayed several times with other costs.
-pub(crate) const REPLAYS_MIN: usize = 10_000;
-/// CPU time of a call between processes, relative to the time that it travels. Both processes also work after the answer.
-/// Measured with the demo shop over QUIC, where it was between 0.9 and 1.9.
-const CPU_SHARE: f64 = 1.3;
 
 /// What a prediction depends on.
 #[derive(Debug, Clone, Copy)]
@@ -58,9 +55,21 @@ pub struct Estimate<'i> {
     pub uncertain: f64,
 }
 
-/// Durations of calls, and their current and predicted route. Several handlers can serve one interface, so an edge is
-/// known by its callee too.
-type Edges<'i> = BTreeMap<(&'i EdgeName, &'i HandlerName), (Durations, Route, Route)>;
+/// The calls of an edge, with their current and their predicted route.
+struct Edge {
+    durations: Durations,
+    from: Route,
+    to: Route,
+}
+
+/// Several handlers can serve one interface, so an edge is known by its callee too.
+type Edges<'i> = BTreeMap<(&'i EdgeName, &'i HandlerName), Edge>;
+
+/// The most likely value, and the bounds around it.
+struct Expectation<T> {
+    likely: T,
+    bounds: Bounds<T>,
+}
 
 /// A call with its routes in both placements.
 struct Change<'i> {
@@ -91,50 +100,62 @@ impl<'i> Input<'i> {
             .map(|usage| usage.with_cpu_per_request(self.extra_cpu_ns()));
         let mut outcome = Outcome::default();
         let mut edges = Edges::new();
-        let mut transports = BTreeSet::new();
         let mut uncertain = 0;
         let classes = classify(self.requests, |call| self.target.nodes_of(call));
+
         for (index, (request, classes)) in self.requests.iter().zip(classes).enumerate() {
-            let calls = request.calls().zip(classes);
-            let changes: Vec<Change<'i>> = calls.map(|(call, idle)| self.change(call, idle)).collect();
+            let changes = Vec::from_iter(
+                request
+                    .calls()
+                    .zip(classes)
+                    .map(|(call, idle)| self.change(call, idle)),
+            );
             uncertain += usize::from(changes.iter().any(Change::is_uncertain));
-            let mut replay = |request: &Request, changes: &[Change<'i>]| {
-                let replays = Vec::from_iter(self.replays(request, index, changes, usage));
-                for (at, change) in changes.iter().enumerate() {
-                    let Change { call, from, to, .. } = *change;
-                    let (durations, ..) = edges
-                        .entry((&call.edge, &call.callee))
-                        .or_insert_with(|| (Durations::default(), from, to));
-                    let changed = change.has_other_route().then_some(request.trace);
-                    durations.add(
-                        durations.count(),
-                        call.duration_ns,
-                        changed,
-                        replays.iter().map(|(_, calls)| [calls[at]; 2]),
-                    );
-                    transports.extend((from.transport != to.transport).then_some(to.transport));
-                }
-                // Cleave's stages show all that a call costs, so no framework widens the range.
-                replays.into_iter().map(|(duration, _)| [duration; 2])
+            let replays = self.replays(request, index, &changes, usage);
+            add_calls(&mut edges, request, &changes, &replays);
+
+            let operation = Operation {
+                name: &self.operations[request.name.as_str()],
+                service: "",
             };
+            let durations = outcome.operations.entry(operation).or_default();
             let changed = changes
                 .iter()
                 .any(Change::has_other_route)
                 .then_some(request.trace);
-            let durations = outcome
-                .0
-                .entry([&self.operations[request.name.as_str()], ""])
-                .or_default();
-            durations.add(index, request.duration_ns(), changed, replay(request, &changes));
+            add_replays(durations, request.duration_ns(), changed, &replays, |replayed| {
+                replayed.request_ns
+            });
+            for (at, change) in changes
+                .iter()
+                .enumerate()
+                .filter(|(_, change)| change.has_other_route())
+            {
+                let extra = change.extra_ns(1.0, splitmix64(self.seed, index as u64), at);
+                durations
+                    .tally
+                    .add(request.wait_for(change.call), 1, extra.bounds);
+            }
+
             for message in &request.messages {
-                let changes = message.calls().map(|call| self.change(call, IdleClass::IN_USE));
-                drop(replay(message, &changes.collect::<Vec<_>>()));
+                let changes =
+                    Vec::from_iter(message.calls().map(|call| self.change(call, IdleClass::IN_USE)));
+                add_calls(
+                    &mut edges,
+                    message,
+                    &changes,
+                    &self.replays(message, index, &changes, usage),
+                );
             }
         }
+
+        let rerouted = edges
+            .values()
+            .filter(|edge| edge.from.transport != edge.to.transport);
         Estimate {
             outcome,
+            transports: rerouted.map(|edge| edge.to.transport).collect(),
             edges: edge_rows(edges, self.requests.len()),
-            transports,
             usage,
             uncertain: uncertain as f64 / self.requests.len().max(1) as f64,
         }
@@ -148,22 +169,34 @@ impl<'i> Input<'i> {
         index: usize,
         changes: &[Change<'_>],
         usage: Option<Usage>,
-    ) -> impl Iterator<Item = (u64, Vec<u64>)> {
+    ) -> Vec<Expectation<Replayed>> {
         let repeats = REPLAYS_MIN.div_ceil(self.requests.len().max(1));
-        (0..repeats).map(move |repeat| {
+        let replays = (0..repeats).map(|repeat| {
             let draw = splitmix64(self.seed, (index * repeats + repeat) as u64);
             let moment = to_unit_f64(splitmix64(draw, 1));
             let slowdown = match (self.usage, usage) {
                 (Some(before), Some(after)) => after.slowdown(moment) / before.slowdown(moment),
                 _ => 1.0,
             };
-            let extra: Vec<f64> = changes
-                .iter()
-                .enumerate()
-                .map(|(index, change)| change.extra_ns(slowdown, draw, index))
-                .collect();
-            request.replay(slowdown, &extra)
-        })
+
+            let extras = Vec::from_iter(
+                changes
+                    .iter()
+                    .enumerate()
+                    .map(|(index, change)| change.extra_ns(slowdown, draw, index)),
+            );
+            let run = |ns: fn(&Expectation<f64>) -> f64| {
+                request.replay(slowdown, &Vec::from_iter(extras.iter().map(ns)))
+            };
+            Expectation {
+                likely: run(|extra| extra.likely),
+                bounds: Bounds {
+                    lower: run(|extra| extra.bounds.lower),
+                    upper: run(|extra| extra.bounds.upper),
+                },
+            }
+        });
+        replays.collect()
     }
 
     fn change(&self, call: &'i Call, idle: IdleClass) -> Change<'i> {
@@ -188,7 +221,7 @@ impl<'i> Input<'i> {
             .collect();
         let cpu = |route: &Route| {
             if route.is_remote() {
-                medians.get(&route.transport).copied().unwrap_or_default() * CPU_SHARE
+                medians.get(&route.transport).copied().unwrap_or_default()
             } else {
                 0.0
             }
@@ -203,9 +236,14 @@ impl<'i> Input<'i> {
 impl Change<'_> {
     /// Returns the additional time of the call, in ns. `draw` has the random number of the request and the index of the
     /// call.
-    fn extra_ns(&self, slowdown: f64, draw: u64, index: usize) -> f64 {
+    fn extra_ns(&self, slowdown: f64, draw: u64, index: usize) -> Expectation<f64> {
         let emulated = self.to.emulated_ns() - self.from.emulated_ns();
-        let Some(costs) = self.costs else { return emulated };
+        let Some(costs) = self.costs else {
+            return Expectation {
+                likely: emulated,
+                bounds: Bounds::exact(emulated),
+            };
+        };
         let old = match self.call.transport {
             // The time to store the message in a queue, which stays.
             Transport::Queue if !self.from.is_remote() => 0,
@@ -214,8 +252,18 @@ impl Change<'_> {
                 .round_trip_ns
                 .saturating_sub(self.from.emulated_ns() as u64),
         };
+
         // The replay slows down the old cost too.
-        (costs.draw(self.idle, draw, index) as f64 - old as f64) * slowdown + emulated
+        let difference = |ns: u64| (ns as f64 - old as f64) * slowdown;
+        let drawn = costs.draw(self.idle, draw, index);
+        let bounds = Bounds {
+            lower: difference(costs.cheap(self.idle).min(drawn)),
+            upper: difference(drawn) * UNSEEN_FACTOR as f64,
+        };
+        Expectation {
+            likely: difference(drawn) + emulated,
+            bounds: bounds + Bounds::exact(emulated),
+        }
     }
 
     fn has_other_route(&self) -> bool {
@@ -229,10 +277,51 @@ impl Change<'_> {
     }
 }
 
+fn add_calls<'i>(
+    edges: &mut Edges<'i>,
+    request: &Request,
+    changes: &[Change<'i>],
+    replays: &[Expectation<Replayed>],
+) {
+    for (at, change) in changes.iter().enumerate() {
+        let Change { call, from, to, .. } = *change;
+        let edge = edges.entry((&call.edge, &call.callee)).or_insert_with(|| Edge {
+            durations: Durations::default(),
+            from,
+            to,
+        });
+        let changed = change.has_other_route().then_some(request.trace);
+        add_replays(
+            &mut edge.durations,
+            call.duration_ns,
+            changed,
+            replays,
+            |replayed| replayed.calls_ns[at],
+        );
+    }
+}
+
+fn add_replays(
+    durations: &mut Durations,
+    baseline: u64,
+    changed: Option<TraceId>,
+    replays: &[Expectation<Replayed>],
+    time: impl Fn(&Replayed) -> u64,
+) {
+    let bounds = replays.iter().map(|Expectation { bounds, .. }| Bounds {
+        lower: time(&bounds.lower),
+        upper: time(&bounds.upper),
+    });
+    durations.add(baseline, changed, bounds);
+    durations
+        .expected
+        .extend(replays.iter().map(|replay| time(&replay.likely)));
+}
+
 fn edge_rows(edges: Edges<'_>, requests: usize) -> Vec<EdgeRow> {
     let mut rows: Vec<EdgeRow> = edges
         .into_iter()
-        .map(|((edge, callee), (durations, from, to))| EdgeRow {
+        .map(|((edge, callee), Edge { durations, from, to })| EdgeRow {
             caller: edge.caller.clone(),
             callee: callee.clone(),
             calls_per_request: durations.count() as f64 / requests.max(1) as f64,

@@ -21,7 +21,8 @@ use super::estimate::{self, Estimate, Input};
 use super::report::common_table;
 use super::source::Source;
 use super::traces::Stored;
-use super::{Places, Predict, check_complete, notes};
+use super::{Places, Predict, assumptions, check_complete, notes};
+use crate::advice::{self, Profile, Side};
 use crate::engine::outcome;
 use crate::headline;
 use crate::systems::{SpanSet, ties};
@@ -68,15 +69,26 @@ pub async fn advise(advice: &Advice, stop: &Stop, sink: &Sink) -> anyhow::Result
         seed: predict.options.seed,
     };
     let advisor = Advisor::new(input, &advice.bound);
-    let mut prediction = without_latencies(&stored, predict.options.seed)?;
+
+    let (mut prediction, profile) = without_latencies(&stored, predict.options.seed)?;
     let mut transports = BTreeSet::new();
     prediction.merges = advisor.rank(advisor.merges(), &mut transports);
     prediction.splits = advisor.rank(advisor.splits(), &mut transports);
+    for row in &mut prediction.splits {
+        row.advice = Some(side(&profile, &row.names).judge(row.mean_change_ns));
+    }
+    advice::sort(&mut prediction.splits);
+    if let Some(best) = prediction.splits.first().filter(|_| advice.processes.is_none()) {
+        prediction.work = side(&profile, &best.names).work();
+        prediction.measure_with = Some(format!("cleave load --split {}", best.names.join(",")));
+    }
+
     let proposal = advice.processes.map(|processes| advisor.propose(processes));
     let (proposal, is_best) = proposal.transpose()?.unzip();
     let target = proposal.as_ref().unwrap_or(&predict.current);
     let mut estimate = advisor.estimate(target);
     estimate.transports.extend(transports);
+    prediction.assumptions = assumptions(&estimate, &costs);
     prediction.notes = notes(&stored, &estimate, &costs, target);
     prediction.notes.extend(advisor.notes(is_best != Some(false)));
     (prediction.total, prediction.operations) = estimate.outcome.rows(proposal.is_some());
@@ -98,21 +110,34 @@ pub async fn advise(advice: &Advice, stop: &Stop, sink: &Sink) -> anyhow::Result
 }
 
 /// Returns edges, loops, cycles and gaps, as for any traces. Latencies need the stages of the calls.
-fn without_latencies(stored: &Stored, seed: u64) -> anyhow::Result<Prediction> {
+fn without_latencies(stored: &Stored, seed: u64) -> anyhow::Result<(Prediction, Profile)> {
     let request = PredictionRequest {
         seed,
         ..PredictionRequest::default()
     };
-    let mut spans = SpanSet::new(&request)?;
+    let mut spans = SpanSet::new(&PredictionRequest {
+        by: Some("service".to_owned()),
+        ..request.clone()
+    })?;
     spans.add(&stored.spans);
-    Ok(Prediction {
+
+    let (facts, mut profile) = spans.facts()?;
+    // A route moves with its handler, so its calls are no part of an interface.
+    profile
+        .functions
+        .retain(|call| call.caller != HandlerName::ingress().as_str());
+    let prediction = Prediction {
         request,
-        no_number: None,
         call_cost: None,
         modules: Vec::new(),
         attributes: Vec::new(),
-        ..spans.predict()?
-    })
+        ..facts
+    };
+    Ok((prediction, profile))
+}
+
+fn side<'p>(profile: &'p Profile, handlers: &[String]) -> Side<'p> {
+    profile.side(|name| handlers.iter().any(|handler| handler == name))
 }
 
 impl<'a> Advisor<'a> {

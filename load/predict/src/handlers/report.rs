@@ -9,7 +9,7 @@ use cleave_load::reports::report::{indented_json, warnings};
 use cleave_load::statistics::statements::SharedTable;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::load_tests::LoadWarning;
-use cleave_protocol::api::predictions::{ChangeRange, CommonTable, LatencyQuantiles, Prediction};
+use cleave_protocol::api::predictions::{Assumption, ChangeRange, CommonTable, LatencyQuantiles, Prediction};
 use serde::Serialize;
 
 use super::Predict;
@@ -17,10 +17,7 @@ use super::costs::{Basis, Costs};
 use super::estimate::{self, Estimate};
 use super::request::Request;
 use crate::engine::outcome::{self, ALL_REQUESTS, Durations};
-use crate::{document, headline, systems};
-
-/// Version of the JSON. New fields do not change it.
-pub const SCHEMA: u32 = 1;
+use crate::{SCHEMA, document, headline, systems};
 
 /// A prediction, and its errors if the placement was measured.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -48,6 +45,8 @@ pub struct Report {
     pub shared_tables: Vec<SharedTable>,
     /// Reasons to distrust the result.
     pub notes: Vec<String>,
+    /// What the numbers rest on besides measurements.
+    pub assumptions: Vec<Assumption>,
     /// True if the user stopped the run, so that the measurement is missing.
     pub interrupted: bool,
     /// The same in the form of all predictions.
@@ -71,7 +70,7 @@ pub struct Row {
     /// Predicted latency in the other placement.
     #[serde(rename = "predicted_ns")]
     pub predicted: Quantiles,
-    /// Predicted change of the median, with its sampling error. It needs 30 requests or calls.
+    /// Predicted change of the median, with its assumptions and its sampling error. It needs 30 requests or calls.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change_ns: Option<ChangeRange>,
     /// Measured latency in the other placement.
@@ -135,9 +134,9 @@ impl Report {
         let mut rows = Vec::from_iter(
             estimate
                 .outcome
-                .0
+                .operations
                 .iter()
-                .map(|([name, _], durations)| Row::new(name, durations)),
+                .map(|(operation, durations)| Row::new(operation.name, durations)),
         );
         rows.sort_by_key(|row| std::cmp::Reverse(row.count));
         let transports = estimate.transports.iter().filter_map(|transport| {
@@ -151,6 +150,7 @@ impl Report {
         });
         Self {
             schema: SCHEMA,
+            assumptions: super::assumptions(&estimate, costs),
             from: predict.current.placement.to_string(),
             to: predict.target.placement.to_string(),
             requests: total.count as usize,
@@ -188,6 +188,7 @@ impl Report {
             });
         }
         prediction.shared_tables = self.shared_tables.iter().map(common_table).collect();
+        prediction.assumptions.clone_from(&self.assumptions);
         prediction.findings = systems::ties(&prediction, false);
         let result =
             headline::of_change(&prediction, &format!("The placement {}", self.to)).unwrap_or_else(|| {
@@ -288,10 +289,10 @@ impl TransportRow {
                 "as in {} stored calls",
                 cleave_load::format::count(self.calls as u64)
             ),
-            Basis::Estimate => "by a rough estimate".to_owned(),
+            Basis::Estimate => "as assumed from a benchmark".to_owned(),
         };
         format!(
-            "A call over {} costs {}, {source}.",
+            "A round trip over {} takes {}, {source}.",
             self.name,
             duration(self.cost_p50_ns)
         )
@@ -325,15 +326,23 @@ impl EdgeRow {
     }
 }
 
+impl Quantiles {
+    fn of(durations: &mut [u64]) -> Self {
+        Self {
+            p50: median(durations),
+            p99: outcome::p99(durations),
+        }
+    }
+}
+
 impl Row {
     pub(super) fn new(name: &str, durations: &Durations) -> Self {
-        let [current, predicted] = durations.latencies().map(|[p50, p99]| Quantiles { p50, p99 });
         Self {
             name: name.to_owned(),
             count: durations.count(),
             is_affected: durations.is_affected(),
-            current,
-            predicted,
+            current: Quantiles::of(&mut durations.baselines()),
+            predicted: Quantiles::of(&mut durations.predicted()),
             change_ns: durations.median_change(),
             measured: None,
         }
@@ -345,10 +354,7 @@ impl Row {
             return;
         };
         let error = |predicted: u64, measured: u64| predicted as f64 / measured.max(1) as f64 - 1.0;
-        let quantiles = Quantiles {
-            p50: median(&mut durations),
-            p99: outcome::p99(&mut durations),
-        };
+        let quantiles = Quantiles::of(&mut durations);
         self.measured = Some(Measured {
             count: durations.len(),
             quantiles,

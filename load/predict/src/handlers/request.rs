@@ -14,7 +14,7 @@ use cleave_traces::service_calls::{Names, SpanFacts, TraceCalls};
 
 use crate::engine::order::Order;
 use crate::engine::replay::Replay;
-use crate::engine::steps::{Role, Step, Steps};
+use crate::engine::steps::{Role, Step, StepBuilder, StepId, Wait};
 
 /// Attribute with the edge of a call.
 const EDGE: &str = "cleave.edge";
@@ -49,8 +49,15 @@ pub struct Call {
     pub duration_ns: u64,
     /// Time on the way to the callee and back, without copying arguments and results. It includes an emulated delay.
     pub round_trip_ns: u64,
-    /// Position of its step, unless a consumer makes it.
-    step: Option<usize>,
+    /// Its step, unless a consumer makes it.
+    step: Option<StepId>,
+}
+
+/// The durations in one replay.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Replayed {
+    pub request_ns: u64,
+    pub calls_ns: Vec<u64>,
 }
 
 /// Reason why a trace is not used.
@@ -143,11 +150,12 @@ impl Request {
             }
         }
         let mut steps = Vec::new();
-        let indexes = Steps::new(&spans, &trace).append(0, &mut steps, |index| describe(&rows[index].span));
+        let indexes =
+            StepBuilder::new(&spans, &trace).append(0, &mut steps, |index| describe(&rows[index].span));
         for (position, index) in indexes.into_iter().enumerate() {
             calls[index]
                 .iter_mut()
-                .for_each(|call| call.step = Some(position));
+                .for_each(|call| call.step = Some(StepId::new(position)));
         }
         let mut request = Self {
             trace: root.span.trace_id,
@@ -185,20 +193,27 @@ impl Request {
         self.calls().chain(self.messages.iter().flat_map(Self::calls))
     }
 
-    /// Returns its duration and those of its calls in a replay. `slowdown` multiplies all recorded times. `extra` has the
+    pub(crate) fn wait_for(&self, call: &Call) -> Wait {
+        call.step
+            .map_or(Wait::Background, |step| self.steps[step.index()].links.wait)
+    }
+
+    /// `slowdown` multiplies all recorded times. `extra` has the
     /// additional ns of each call, which can be negative.
-    pub fn replay(&self, slowdown: f64, extra: &[f64]) -> (u64, Vec<u64>) {
+    pub fn replay(&self, slowdown: f64, extra: &[f64]) -> Replayed {
         let mut replay = Replay::default();
         replay.begin(&self.steps);
         for (call, extra) in self.calls().zip(extra) {
-            call.step.into_iter().for_each(|step| replay.extra[step] = *extra);
+            call.step
+                .into_iter()
+                .for_each(|step| replay.lengthen(step, *extra));
         }
         let duration = replay.run(&self.steps, slowdown);
-        let call = |call: &Call| {
-            call.step
-                .map_or(call.duration_ns, |step| replay.durations[step].round() as u64)
-        };
-        (duration, self.calls().map(call).collect())
+        let call = |call: &Call| call.step.map_or(call.duration_ns, |step| replay.duration(step));
+        Replayed {
+            request_ns: duration,
+            calls_ns: self.calls().map(call).collect(),
+        }
     }
 }
 
@@ -211,8 +226,7 @@ fn describe(span: &Span) -> (u32, Role) {
         SpanKind::Internal => Role::Work,
         _ => Role::Call,
     };
-    // The highest label stands for the end of a parent.
-    (hasher.finish() as u32 >> 1, role)
+    (hasher.finish() as u32, role)
 }
 
 /// Returns true if the span of a callee has not arrived. In tree order, it would follow its call.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use cleave_load::experiments::driver::Driver;
 use cleave_load::node::api::Api;
+use cleave_load::node::floor::{CALLEES, Floor};
 use cleave_load::node::placement::{PlacementSwitch, Side, with_restore_error};
 use cleave_load::reports::report::{PlacementResult, Report};
 use cleave_load::statistics::bottleneck::Generator;
@@ -166,13 +167,26 @@ impl<'p> Source<'p> {
         let past = past.iter().map(|requests| (requests.as_slice(), None));
         let mut sources: Vec<Calls<'_>> = past.chain([(requests, Some(&self.predict.current))]).collect();
         sources.sort_by(|(a, _), (b, _)| distance(a).total_cmp(&distance(b)));
-        Ok(Costs::new(&sources, &estimates))
+
+        let mut costs = Costs::new(&sources, &estimates);
+        if !self.api.is_remote() {
+            costs.add_wake_ups(bare_round_trip_ns(CALLEES).await?, bare_round_trip_ns(1).await?);
+        }
+        Ok(costs)
     }
 
     async fn read(&mut self, times: &Range<u64>, requests_max: usize) -> anyhow::Result<Stored> {
         (self.sink)(&Event::Phase("reading traces".to_owned()));
         traces::read(&self.api, times, &self.spoiled, requests_max, self.stop).await
     }
+}
+
+/// Measures round trips to sleeping threads, of which so many follow each pause.
+async fn bare_round_trip_ns(calls: usize) -> anyhow::Result<u64> {
+    const PAUSE: Duration = Duration::from_millis(10);
+    const LENGTH: Duration = Duration::from_millis(300);
+    let floor = tokio::task::spawn_blocking(move || Floor::measure(calls, PAUSE, LENGTH)).await?;
+    Ok(floor.context("measure a round trip on loopback")?.round_trip_ns)
 }
 
 /// Returns the average number of calls between processes per request.

@@ -8,33 +8,44 @@ use cleave_load_model::schedule::splitmix64;
 use cleave_protocol::api::predictions::{NewCallCost, PricedEdgeKind};
 
 use super::list;
+use super::measured_costs::{MeasuredCosts, Payload};
 use super::modules::Modules;
 use super::prices::CALLS_MIN;
-use super::recorded::CostCurve;
 use super::span_set::SpanSet;
-use super::workload::{Boundary, Crossing, Ends, Request, Workload};
+use super::workload::{Boundary, Call, Ends, Request, Workload};
+use crate::REPLAYS_MIN;
+use crate::assumptions::WAITING_FACTOR;
 use crate::document::precise;
+use crate::engine::Bounds;
 use crate::engine::outcome::quantiles;
-use crate::handlers::estimate::REPLAYS_MIN;
 
 /// Number of replayed steps up to which requests are repeated with other costs.
 const REPEATED_STEPS_MAX: usize = 500_000;
-/// Largest ratio of the transports of two edges at which both can stand for a new one.
-const SPREAD_MAX: u64 = 5;
-/// In a loop, only the first call finds cold caches. The others cost at most this multiple of a cheap one, as fitted to
-/// the recorded shops of `cargo xtask interop`.
-const WARM_PER_CHEAP_MAX: f64 = 1.75;
 
-/// Costs of new calls in ns. Those of one request are neighbours, because a busy moment slows down all of them.
-#[derive(Debug, Default)]
+#[derive(Debug)]
+enum Source {
+    Stated(u64),
+    Measured(MeasuredCosts),
+    /// The costs of remote calls in the order of time, and their edges.
+    Similar {
+        costs: Vec<Bounds<u64>>,
+        edges: Vec<String>,
+    },
+    /// With the reason.
+    Unknown(String),
+}
+
+/// What one new call costs, in ns.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct NewCost {
+    pub alone: Bounds<f64>,
+    /// What each call adds that runs at the same time.
+    pub per_parallel_call: Bounds<f64>,
+}
+
+#[derive(Debug)]
 pub(super) struct CallCosts {
-    /// The transport, and that with the frameworks.
-    costs: Vec<[u64; 2]>,
-    /// The edges that they are from.
-    edges: Vec<String>,
-    curve: Option<CostCurve>,
-    /// Why there are none.
-    pub lack: String,
+    source: Source,
     seed: u64,
     /// Number of replays of a request that gets new calls.
     pub repeats: usize,
@@ -42,122 +53,124 @@ pub(super) struct CallCosts {
 
 impl CallCosts {
     pub(super) fn new(set: &SpanSet, workload: &Workload, modules: &Modules) -> Self {
-        let request = &set.request;
-        let found = match (request.call_cost_ns, &set.cost_curve) {
-            (None, Some(curve)) => Self {
-                costs: vec![curve.at(0)],
-                curve: Some(curve.clone()),
-                ..Self::default()
-            },
-            (Some(cost), _) => Self {
-                costs: vec![[cost; 2]],
-                ..Self::default()
-            },
-            (None, None) => Self::measured(workload, modules),
+        let source = match (set.request.call_cost_ns, &set.measured_costs) {
+            (Some(cost), _) => Source::Stated(cost),
+            (None, Some(measured)) => Source::Measured(measured.clone()),
+            (None, None) => similar_calls(workload, modules),
         };
-        let repeats = REPLAYS_MIN
-            .div_ceil(workload.requests.len().max(1))
-            .min(REPEATED_STEPS_MAX / workload.steps.len().max(1));
+
+        let repeats = match source {
+            Source::Similar { .. } => REPLAYS_MIN
+                .div_ceil(workload.requests.len().max(1))
+                .min(REPEATED_STEPS_MAX / workload.steps.len().max(1)),
+            _ => 1,
+        };
         Self {
-            repeats: if found.costs.len() > 1 { repeats.max(1) } else { 1 },
-            seed: request.seed,
-            ..found
+            source,
+            seed: set.request.seed,
+            repeats: repeats.max(1),
         }
     }
 
-    fn measured(workload: &Workload, modules: &Modules) -> Self {
-        let ends = |crossing: &Crossing| workload.boundaries[crossing.boundary as usize].ends;
-        let is_remote = |crossing: &&Crossing| {
-            let Boundary { ends, is_remote } = workload.boundaries[crossing.boundary as usize];
-            // Services that are split may share a process now, so only calls that certainly leave it count.
-            let is_remote = is_remote.unwrap_or_else(|| !modules.is_by_service());
-            is_remote && ends.kind == PricedEdgeKind::Service && crossing.new_cost_ns[0] > 0
+    /// Returns the cost of a small call, or why it is not known.
+    pub(super) fn summary(&self) -> Result<NewCallCost, &str> {
+        let of = |costs: &[Bounds<u64>]| {
+            let mut lower = Vec::from_iter(costs.iter().map(|cost| cost.lower));
+            let mut rest = Vec::from_iter(costs.iter().map(|cost| cost.upper.saturating_sub(cost.lower)));
+            NewCallCost {
+                calls: 0,
+                cost_ns: quantiles(&mut lower, costs.len()).unwrap_or_default(),
+                frameworks_ns: median(&mut rest),
+                edges: Vec::new(),
+                measured_with: None,
+            }
         };
-        let is_inner = |ends: Ends| workload.edges[&ends].from_outside == 0;
-        // A new call begins in a service with modules, and stays in its network.
-        let choices: [&dyn Fn(Ends) -> bool; 3] = [
-            &|ends| is_inner(ends) && modules.divides(ends.caller),
-            &is_inner,
-            &|_| true,
-        ];
-        let calls = choices.into_iter().map(|is_similar| {
-            Vec::from_iter(
-                workload
-                    .crossings
-                    .iter()
-                    .filter(is_remote)
-                    .filter(|crossing| is_similar(ends(crossing))),
-            )
-        });
-        let Some(calls) = calls.into_iter().find(|calls| calls.len() >= CALLS_MIN) else {
-            let lack = format!(
-                "fewer than {CALLS_MIN} calls with a client and a server span are known to leave their process"
-            );
-            return Self {
-                lack,
-                ..Self::default()
-            };
-        };
-        let used: HashSet<Ends> = calls.iter().map(|crossing| ends(crossing)).collect();
-        let transports = used
-            .iter()
-            .filter_map(|ends| Some((workload.edge_name(*ends), workload.edges[ends].price.transport?)));
-        let transports: BTreeMap<String, u64> = transports.collect();
-        if transports.values().max()
-            > transports
-                .values()
-                .min()
-                .map(|ns| ns.saturating_mul(SPREAD_MAX))
-                .as_ref()
-        {
-            let edges = transports
-                .iter()
-                .map(|(edge, ns)| format!("{edge}: {}", precise(*ns)));
-            let lack = format!("remote calls differ widely ({})", list(edges));
-            return Self {
-                lack,
-                ..Self::default()
-            };
-        }
-        Self {
-            costs: calls.iter().map(|crossing| crossing.new_cost_ns).collect(),
-            edges: transports.into_keys().collect(),
-            ..Self::default()
+        match &self.source {
+            Source::Stated(ns) => Ok(of(&[Bounds::exact(*ns)])),
+            Source::Measured(measured) => Ok(NewCallCost {
+                measured_with: Some(measured.libraries.clone()),
+                ..of(&[measured.of(Payload::default()).alone.map(|ns| ns as u64)])
+            }),
+            Source::Similar { costs, edges } => Ok(NewCallCost {
+                calls: costs.len() as u64,
+                edges: edges.clone(),
+                ..of(costs)
+            }),
+            Source::Unknown(reason) => Err(reason),
         }
     }
 
-    pub(super) fn summary(&self) -> Option<NewCallCost> {
-        let mut frameworks = Vec::from_iter(
-            self.costs
-                .iter()
-                .map(|[transport, all]| all.saturating_sub(*transport)),
-        );
-        let mut transports = Vec::from_iter(self.costs.iter().map(|[transport, _]| *transport));
-        Some(NewCallCost {
-            calls: if self.edges.is_empty() { 0 } else { self.costs.len() as u64 },
-            cost_ns: quantiles(&mut transports, self.costs.len())?,
-            frameworks_ns: median(&mut frameworks),
-            edges: self.edges.clone(),
-            measured_with: self.curve.as_ref().map(|curve| curve.libraries.clone()),
-        })
-    }
-
-    /// Returns a function that gives the cost of each new call of one replay, if that is known.
-    pub(super) fn draw(&self, request: &Request, repeat: usize) -> impl FnMut(&Crossing) -> Option<[u64; 2]> {
-        let first = splitmix64(self.seed ^ request.key, repeat as u64) as usize % self.costs.len().max(1);
-        let mut drawn = self.costs[first..]
-            .iter()
-            .chain(self.costs.iter().cycle())
-            .copied();
-        let mut previous = None;
-        move |crossing| {
-            let Some(curve) = &self.curve else {
-                return drawn.next();
+    /// Returns a function that gives the cost of each new call of one replay, if that is known. Drawn costs are
+    /// neighbours in time, because a busy moment slows down all calls of a request.
+    pub(super) fn draw(&self, request: &Request, repeat: usize) -> impl FnMut(&Call) -> Option<NewCost> {
+        let mut next = splitmix64(self.seed ^ request.key, repeat as u64) as usize;
+        move |call| {
+            let alone = match &self.source {
+                Source::Stated(ns) => Bounds::exact(*ns),
+                Source::Measured(measured) => {
+                    // A recording is of one program, so each concurrent request may have a call before this one.
+                    let mut cost = measured.of(call.payload);
+                    cost.alone.upper += cost.per_parallel_call.upper * f64::from(request.beside);
+                    return Some(cost);
+                }
+                Source::Similar { costs, .. } => {
+                    next = next.wrapping_add(1) % costs.len();
+                    costs[next]
+                }
+                Source::Unknown(_) => return None,
             };
-            let [cheap, slow] = curve.at(crossing.bytes);
-            let warm = slow.min((cheap as f64 * WARM_PER_CHEAP_MAX) as u64);
-            let is_repeated = previous.replace(crossing.label) == Some(crossing.label);
-            Some([cheap, if is_repeated { warm } else { slow }])
+
+            // Such a cost may be all network, which calls can share, or all work of the caller's thread.
+            let alone = alone.map(|ns| ns as f64);
+            Some(NewCost {
+                alone,
+                per_parallel_call: Bounds { lower: 0.0, ..alone },
+            })
         }
+    }
+}
+
+fn similar_calls(workload: &Workload, modules: &Modules) -> Source {
+    let remote = |call: &Call| {
+        let Boundary { ends, is_remote } = workload.boundaries[call.boundary as usize];
+        // Services that are split may share a process now, so only calls that certainly leave it count.
+        let is_remote = is_remote.unwrap_or_else(|| !modules.is_by_service());
+        let cost = call.price?.small;
+        (is_remote && ends.kind == PricedEdgeKind::Service && cost.lower > 0).then_some((ends, cost))
+    };
+    let requests = workload.requests.iter().filter(|request| !request.is_copy);
+    let all = requests
+        .flat_map(|request| workload.calls_of(request))
+        .filter_map(remote);
+
+    // A new call begins in a service with modules, and stays in its network.
+    let is_inner = |ends: Ends| workload.edges[&ends].from_outside == 0;
+    let choices: [&dyn Fn(Ends) -> bool; 3] = [
+        &|ends| is_inner(ends) && modules.divides(ends.caller),
+        &is_inner,
+        &|_| true,
+    ];
+    let mut choices = choices
+        .into_iter()
+        .map(|is_similar| Vec::from_iter(all.clone().filter(|(ends, _)| is_similar(*ends))));
+    let Some(calls) = choices.find(|calls| calls.len() >= CALLS_MIN) else {
+        return Source::Unknown(format!(
+            "fewer than {CALLS_MIN} calls with a client and a server span are known to leave their process"
+        ));
+    };
+
+    let (used, costs): (HashSet<Ends>, Vec<Bounds<u64>>) = calls.into_iter().unzip();
+    let transport = |ends: &Ends| Some((workload.edge_name(*ends), workload.edges[ends].price.transport?));
+    let transports: BTreeMap<String, u64> = used.iter().filter_map(transport).collect();
+    let cheapest = transports.values().copied().min().unwrap_or(0);
+    if transports.values().any(|ns| *ns / WAITING_FACTOR > cheapest) {
+        let edges = transports
+            .iter()
+            .map(|(edge, ns)| format!("{edge}: {}", precise(*ns)));
+        return Source::Unknown(format!("remote calls differ widely ({})", list(edges)));
+    }
+    Source::Similar {
+        costs,
+        edges: transports.into_keys().collect(),
     }
 }

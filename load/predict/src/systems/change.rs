@@ -2,19 +2,22 @@
 //!
 //! A request with a changed call of unknown cost is left out.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cleave_protocol::api::predictions::{PredictionRequest, PricedEdgeKind};
 use cleave_protocol::{InvalidInput, TraceId, invalid, suggest};
 use cleave_traces::service_calls::Name;
 
-use super::call_costs::CallCosts;
+use super::call_costs::{CallCosts, NewCost};
 use super::list;
 use super::modules::Modules;
 use super::span_set::SpanSet;
-use super::workload::{Boundary, Crossing, Request, Workload};
-use crate::engine::outcome::{Durations, Outcome};
-use crate::engine::replay::Replay;
+use super::workload::{Boundary, Call, Request, Workload};
+use crate::engine::Bounds;
+use crate::engine::outcome::{Durations, Operation, Outcome};
+use crate::engine::replay::{Hiding, Replay};
+use crate::engine::steps::{Step, Wait};
+use crate::engine::sum::Tally;
 
 /// What happens to the calls across a boundary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,20 +32,43 @@ enum Effect {
 
 #[derive(Debug)]
 pub(super) struct Change {
-    /// The effect on each boundary of the recording.
+    /// The effect on each boundary of the workload.
     effects: Vec<Effect>,
     /// The new process of each module that is split off.
     sides: HashMap<Name, usize>,
 }
 
+/// What a change adds to the calls of one span. A saving is negative.
+#[derive(Default)]
+struct Difference {
+    count: u32,
+    own_ns: Bounds<f64>,
+    /// The wait for the caller's thread.
+    contention_ns: Bounds<f64>,
+}
+
+/// One replay of a request.
+struct Run {
+    duration_ns: Bounds<u64>,
+    tally: Tally,
+}
+
+/// The part of a gain that an average request does not get, because a kind of step runs at the same time.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct HiddenGain {
+    pub label: u32,
+    pub ns: f64,
+    pub example: TraceId,
+}
+
 /// The result of replaying requests with a change.
-pub(super) struct Replayed<'r> {
-    pub outcome: Outcome<'r>,
-    /// Number of changed calls, and of the requests that have some.
+#[derive(Default)]
+pub(super) struct Replayed<'w> {
+    pub outcome: Outcome<'w>,
+    /// Number of changed calls.
     pub calls: u64,
-    pub requests: usize,
-    /// The step that hides most of a gain: its label, the hidden ns of an average request, and a trace.
-    pub hidden: Option<(u32, u64, TraceId)>,
+    /// The largest one.
+    pub hidden: Option<HiddenGain>,
 }
 
 impl Change {
@@ -69,6 +95,7 @@ impl Change {
             .chain(modules_to_split.clone())
             .map(|name| (workload.names.text(name), name))
             .collect();
+
         let mut groups: HashMap<Name, usize> = HashMap::new();
         for (group, names) in merge.iter().enumerate() {
             for name in names {
@@ -84,6 +111,7 @@ impl Change {
                 }
             }
         }
+
         let side = |(index, module)| {
             (
                 module,
@@ -102,6 +130,7 @@ impl Change {
                 other => other,
             };
         }
+
         let edges = BTreeSet::from_iter(workload.findings.edges().map(|ends| workload.edge_name(ends)));
         match batch.iter().find(|edge| !edges.contains(&super::edge_name(edge))) {
             Some(edge) => Err(invalid!(
@@ -152,110 +181,157 @@ impl Change {
         self.sides.is_empty()
     }
 
-    /// Returns a value that differs between the sides of the split. Without a split, it differs between all modules.
-    pub(super) fn side(&self, module: Name) -> (Option<usize>, Option<Name>) {
-        (
-            self.sides.get(&module).copied(),
-            self.sides.is_empty().then_some(module),
-        )
-    }
-
-    /// Returns the additional ns of the calls of a crossing at both ends of the range, or `None` if that is unknown.
-    fn extra(
-        &self,
-        crossing: &Crossing,
-        cost: &mut impl FnMut(&Crossing) -> Option<[u64; 2]>,
-    ) -> Option<[f64; 2]> {
-        let effect = self.effects[crossing.boundary as usize];
-        match (effect, crossing.repeats == crossing.calls) {
-            _ if crossing.is_background => Some([0.0; 2]),
-            (Effect::Stay, _) | (Effect::Batch, false) | (Effect::SplitAndBatch, true) => Some([0.0; 2]),
-            (Effect::Merge, _) => Some(crossing.cost_ns?.map(|ns| -(ns as f64))),
-            // A call that is no longer made may not wait either.
-            (Effect::Batch, true) => {
-                let [low, high] = crossing.cost_ns?;
-                Some([low, high.saturating_add(crossing.waiting_ns)].map(|ns| -(ns as f64)))
-            }
-            // A call between services of one process already has an overhead.
-            (Effect::Split | Effect::SplitAndBatch, _) => {
-                let first =
-                    cost(crossing)?.map(|ns| ns.saturating_sub(crossing.overhead_ns.unwrap_or(0)) as f64);
-                let batched = if effect == Effect::Split { 0 } else { crossing.repeats };
-                let further = crossing.calls - batched - 1;
-                let each = if further > 0 { cost(crossing)? } else { [0; 2] };
-                Some([0, 1].map(|end| first[end] + each[end] as f64 * f64::from(further)))
+    /// Keeps the calls into these modules within their process, unless they are split off themselves.
+    pub(super) fn copy(&mut self, libraries: &HashSet<Name>, workload: &Workload) {
+        for (effect, Boundary { ends, .. }) in self.effects.iter_mut().zip(&workload.boundaries) {
+            if libraries.contains(&ends.callee) && !self.sides.contains_key(&ends.callee) {
+                *effect = Effect::Stay;
             }
         }
     }
 
-    /// Replays requests.
-    pub(super) fn replay<'r>(
+    /// Returns the new process of a module that is split off.
+    pub(super) fn side(&self, module: Name) -> Option<usize> {
+        self.sides.get(&module).copied()
+    }
+
+    /// Returns what happens to a call, or `None` if that is unknown.
+    fn difference(&self, call: &Call, cost: &mut impl FnMut(&Call) -> Option<NewCost>) -> Option<Difference> {
+        let effect = self.effects[call.boundary as usize];
+        let count = match effect {
+            Effect::Stay => 0,
+            Effect::Merge | Effect::Split => call.count,
+            Effect::Batch => call.repeats,
+            Effect::SplitAndBatch => call.count - call.repeats,
+        };
+        if count == 0 {
+            return Some(Difference::default());
+        }
+        if matches!(effect, Effect::Merge | Effect::Batch) {
+            return Some(Difference {
+                count,
+                own_ns: call.price?.whole.map(|ns| -(ns as f64)),
+                ..Difference::default()
+            });
+        }
+
+        // A call between services of one process already has an overhead.
+        let cost = cost(call)?;
+        let each = cost
+            .alone
+            .map(|ns| (ns - call.overhead_ns.unwrap_or(0) as f64).max(0.0));
+        Some(Difference {
+            count,
+            own_ns: each * f64::from(count),
+            contention_ns: cost.per_parallel_call * f64::from(call.beside),
+        })
+    }
+
+    /// Replays requests, which are in the order of time.
+    pub(super) fn replay<'w>(
         &self,
-        workload: &'r Workload,
+        workload: &'w Workload,
         costs: &CallCosts,
         requests: &[&Request],
-    ) -> Replayed<'r> {
+    ) -> Replayed<'w> {
         let repeats = if self.is_merge() { 1 } else { costs.repeats };
-        let mut calls = 0;
-        let mut changed_requests = 0;
-        let mut outcome = Outcome::default();
-        let mut hidden: BTreeMap<u32, (f64, TraceId)> = BTreeMap::new();
-        let mut replays = [Replay::default(), Replay::default()];
-        // At the end with the larger gain, a call that has never been the last to end does not hide it.
-        replays[1].is_optimistic = self.is_merge();
+        let mut replayed = Replayed::default();
+        let mut hidden: BTreeMap<u32, HiddenGain> = BTreeMap::new();
+        let mut replays = Bounds::<Replay>::default();
+        // At the bound with the larger gain, a call that has never been the last to end does not hide it.
+        replays.upper.is_optimistic = self.is_merge();
+
         for request in requests {
-            let crossings = &workload.crossings[request.crossings.clone()];
             let steps = &workload.steps[request.steps.clone()];
-            let recorded = steps[0].duration;
-            let durations = outcome
-                .0
-                .entry([request.label, request.service].map(|name| workload.names.text(name)))
+            let baseline = steps[0].duration;
+            let operation = Operation {
+                name: workload.names.text(request.label),
+                service: workload.names.text(request.service),
+            };
+            let durations = replayed
+                .outcome
+                .operations
+                .entry(operation)
                 .or_insert_with(|| Durations::needing(workload.requests_min));
             durations.copies += usize::from(request.is_copy);
-            let changed = crossings
-                .iter()
-                .filter(|crossing| self.concerns(crossing.boundary as usize))
-                .map(|crossing| u64::from(crossing.calls))
-                .sum::<u64>();
-            calls += changed;
-            changed_requests += usize::from(changed > 0);
-            if changed == 0 {
+
+            let calls = Vec::from_iter(
+                workload
+                    .calls_of(request)
+                    .iter()
+                    .filter(|call| self.concerns(call.boundary as usize)),
+            );
+            if calls.is_empty() {
                 durations.add(
-                    request.batch,
-                    recorded,
+                    baseline,
                     None,
-                    std::iter::repeat_n([recorded; 2], repeats),
+                    std::iter::repeat_n(Bounds::exact(baseline), repeats),
                 );
                 continue;
             }
-            let replay = |repeat| {
-                replays.iter_mut().for_each(|replay| replay.begin(steps));
-                let mut cost = costs.draw(request, repeat);
-                for crossing in crossings {
-                    for (replay, extra) in replays.iter_mut().zip(self.extra(crossing, &mut cost)?) {
-                        replay.extra[crossing.step as usize] += extra;
-                    }
-                }
-                Some(replays.each_mut().map(|replay| replay.run(steps, 1.0)))
-            };
-            let Some(results) = (0..repeats).map(replay).collect::<Option<Vec<_>>>() else {
-                durations.unknown.push(recorded);
+            replayed.calls += calls.iter().map(|call| u64::from(call.count)).sum::<u64>();
+
+            let run = |repeat| self.run(steps, &calls, &mut replays, costs.draw(request, repeat));
+            let Some(runs) = (0..repeats).map(run).collect::<Option<Vec<_>>>() else {
+                durations.unknown.push(baseline);
                 continue;
             };
-            durations.add(request.batch, recorded, Some(request.trace), results);
-            if let Some((label, ns)) = replays[0].hidden(steps).filter(|_| self.is_merge()) {
-                hidden.entry(label).or_insert((0.0, request.trace)).0 += ns;
+            durations.tally.merge(&runs[0].tally);
+            durations.add(
+                baseline,
+                Some(request.trace),
+                runs.iter().map(|run| run.duration_ns),
+            );
+
+            if self.is_merge()
+                && let Some(Hiding { label, ns }) = replays.lower.hiding(steps)
+            {
+                let gain = hidden.entry(label).or_insert(HiddenGain {
+                    label,
+                    ns: 0.0,
+                    example: request.trace,
+                });
+                gain.ns += ns / requests.len() as f64;
             }
         }
-        let hidden = hidden
-            .into_iter()
-            .map(|(label, (ns, trace))| (label, (ns / requests.len() as f64) as u64, trace));
-        Replayed {
-            outcome,
-            calls,
-            requests: changed_requests,
-            hidden: hidden.max_by_key(|(_, ns, _)| *ns),
+
+        replayed.hidden = hidden.into_values().max_by(|a, b| a.ns.total_cmp(&b.ns));
+        replayed
+    }
+
+    /// Replays one request at both bounds.
+    fn run(
+        &self,
+        steps: &[Step],
+        calls: &[&Call],
+        replays: &mut Bounds<Replay>,
+        mut cost: impl FnMut(&Call) -> Option<NewCost>,
+    ) -> Option<Run> {
+        replays.lower.begin(steps);
+        replays.upper.begin(steps);
+
+        let mut tally = Tally::default();
+        for call in calls {
+            let Difference {
+                count,
+                own_ns,
+                contention_ns,
+            } = self.difference(call, &mut cost)?;
+            let wait = call
+                .step
+                .map_or(Wait::Background, |step| steps[step.index()].links.wait);
+            tally.add(wait, count, own_ns);
+            if let Some(step) = call.step {
+                replays.lower.lengthen(step, own_ns.lower + contention_ns.lower);
+                replays.upper.lengthen(step, own_ns.upper + contention_ns.upper);
+            }
         }
+
+        let duration_ns = Bounds {
+            lower: replays.lower.run(steps, 1.0),
+            upper: replays.upper.run(steps, 1.0),
+        };
+        Some(Run { duration_ns, tally })
     }
 }
 

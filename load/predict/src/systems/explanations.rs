@@ -1,48 +1,47 @@
 //! Puts what a user should know about the boundaries into sentences, each with a trace that shows it.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use cleave_load::format::{count, significant, truncated};
-use cleave_protocol::TraceId;
 use cleave_protocol::api::predictions::{
     CallLoop, CommonTable, Finding, FindingKind, Prediction, PricedEdge, PricedEdgeKind,
 };
 use cleave_protocol::format::shell_word;
 
+use super::change::HiddenGain;
 use super::workload::Workload;
 use super::{edge_name, list};
+use crate::advice::{Profile, Transaction, Writer};
 use crate::document::precise;
 use crate::headline::{WORTHWHILE, names};
 
 /// Share and number of the calls of an edge that must wait. Fewer are outliers.
-const WAITED_MIN: (f64, f64) = (0.1, 10.0);
+const WAITED_SHARE_MIN: f64 = 0.1;
+const WAITED_CALLS_MIN: f64 = 10.0;
 
 /// Number of characters of a statement in a sentence.
 const STATEMENT_WIDTH: usize = 60;
 
-/// Names the step that hides a gain of `ns` per request, if that much is worth having.
-pub(super) fn hidden(
-    workload: &Workload,
-    change: &str,
-    (label, ns, trace): (u32, u64, TraceId),
-    mean_ns: u64,
-) -> Option<Finding> {
-    let [service, span] = workload.step_names[label as usize].map(|name| workload.names.text(name));
-    (ns as f64 >= mean_ns as f64 * WORTHWHILE).then(|| Finding {
+/// Names the step that hides a gain, if that much is worth having.
+pub(super) fn hidden(workload: &Workload, change: &str, gain: HiddenGain, mean_ns: u64) -> Option<Finding> {
+    let step = workload.step_names[gain.label as usize];
+    let [service, span] = [step.service, step.operation].map(|name| workload.names.text(name));
+    (gain.ns >= mean_ns as f64 * WORTHWHILE).then(|| Finding {
         kind: FindingKind::HiddenGain,
         text: format!(
             "`{span}` of {service} runs at the same time, and hides {} of the gain of {change}.",
-            precise(ns)
+            precise(gain.ns.round() as u64)
         ),
         names: vec![service.to_owned()],
-        example: Some(trace),
+        example: Some(gain.example),
     })
 }
 
 /// Returns the callees at which an average request loses much time by waiting, the worst first.
 pub(super) fn waits(workload: &Workload, mean_ns: u64) -> Vec<Finding> {
     let mut edges = Vec::from_iter(workload.edges.iter().filter(|(_, edge)| {
-        edge.price.waited as f64 >= (edge.calls as f64 * WAITED_MIN.0).max(WAITED_MIN.1)
+        edge.price.waited as f64 >= (edge.calls as f64 * WAITED_SHARE_MIN).max(WAITED_CALLS_MIN)
             && workload.per_request(edge.price.waiting) >= mean_ns as f64 * WORTHWHILE
     }));
     edges.sort_by_cached_key(|(ends, edge)| (Reverse(edge.price.waiting), workload.edge_name(**ends)));
@@ -51,8 +50,8 @@ pub(super) fn waits(workload: &Workload, mean_ns: u64) -> Vec<Finding> {
         Finding {
             kind: FindingKind::Waiting,
             text: format!(
-                "Calls wait between {caller} and {callee}: {} of {} lose {} beyond the usual {}. No merge removes that. If {callee} is \
-                 busy, add capacity; otherwise look for new connections or timeouts.",
+                "Calls wait between {caller} and {callee}: {} of {} lose {} beyond the usual {}. A merge saves that if the \
+                 cause is new connections, but not if {callee} is busy.",
                 count(edge.price.waited),
                 count(edge.calls),
                 precise(edge.price.waiting / edge.price.waited.max(1)),
@@ -86,6 +85,54 @@ pub(crate) fn ties(prediction: &Prediction, can_batch: bool) -> Vec<Finding> {
         .chain(tables.into_iter().map(of_table))
         .chain(prediction.cycles.iter().map(cycle))
         .collect()
+}
+
+/// Returns the transactions, and the calls with something that is not serializable, as far as they cross between sides.
+pub(super) fn obstacles<S: Ord>(profile: &Profile, side: impl Fn(&str) -> S) -> Vec<Finding> {
+    let is_shared = |transaction: &&Transaction| {
+        BTreeSet::from_iter(transaction.writers.iter().map(|writer| side(&writer.module))).len() > 1
+    };
+    let place = |writer: &Writer| match &writer.location {
+        Some(location) => format!("{} in {location}", writer.module),
+        None => writer.module.clone(),
+    };
+    let transactions =
+        profile
+            .transactions
+            .iter()
+            .filter(is_shared)
+            .map(|Transaction { writers, example }| Finding {
+                kind: FindingKind::Transaction,
+                text: format!(
+                    "One transaction has writes of {}.",
+                    names(&Vec::from_iter(writers.iter().map(place)))
+                ),
+                names: writers.iter().map(|writer| writer.module.clone()).collect(),
+                example: Some(*example),
+            });
+
+    let crossing = profile
+        .functions
+        .iter()
+        .filter(|call| side(&call.caller) != side(&call.callee));
+    let calls = crossing.filter_map(|call| {
+        let what = call.not_serializable.as_ref()?;
+        let place = call
+            .location
+            .as_ref()
+            .map(|place| format!(" ({place})"))
+            .unwrap_or_default();
+        Some(Finding {
+            kind: FindingKind::NotData,
+            text: format!(
+                "{} calls {} in {}{place} with what is not serializable: {what}.",
+                call.caller, call.callee, call.function
+            ),
+            names: vec![call.caller.clone(), call.callee.clone()],
+            example: Some(call.example),
+        })
+    });
+    transactions.chain(calls).collect()
 }
 
 /// Returns the option that predicts a loop as one call, if that would change the answer.

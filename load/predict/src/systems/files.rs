@@ -39,6 +39,10 @@ pub fn predict_files(
     sink: &Sink,
 ) -> anyhow::Result<Prediction> {
     let mut read = Read::new(request)?;
+    if let Some(summary) = summary::read_all(paths, &mut read.skipped) {
+        read.spans.set_summary(summary);
+    }
+
     let found = paths::find(paths);
     read.skipped.extend(found.errors.iter().map(ToString::to_string));
     let read = Mutex::new(read);
@@ -71,11 +75,12 @@ pub fn predict_files(
         }
         work();
     });
+
     let mut read = read.into_inner();
     read.skipped.sort_unstable();
     if read.count == 0 {
         let reason = read.skipped.first().or(read.rejection.as_ref()).map_or(
-            "pass files of OTLP, Jaeger or Zipkin as JSON, or their folders",
+            "pass files of OTLP, Jaeger or Zipkin, or their folders",
             String::as_str,
         );
         bail!(
@@ -83,8 +88,8 @@ pub fn predict_files(
             plural(found.files.len() as u64, "file", "files")
         );
     }
+
     let mut prediction = read.predict(sink)?;
-    summary::add(&mut prediction, paths);
     if found.ignored > 0 {
         let files = plural(found.ignored as u64, "file", "files");
         prediction

@@ -88,6 +88,13 @@ pub(super) fn location(span: &Span) -> Option<String> {
     Some(format!("{} ({file}{line})", function.unwrap_or(&span.name)))
 }
 
+/// Returns the file and the line of a [`location`].
+pub(crate) fn file_and_line(location: &str) -> &str {
+    location
+        .split_once(" (")
+        .map_or(location, |(_, place)| place.strip_suffix(')').unwrap_or(place))
+}
+
 /// Returns true for a span of a browser or of an app on a phone.
 pub(super) fn is_from_device(span: &Span) -> bool {
     let is_device = |key: &str| key.starts_with("resource.browser.") || key.starts_with("resource.device.");

@@ -18,12 +18,14 @@ use super::workload::Workload;
 
 /// Number of attributes that are kept of each span.
 pub(super) const SLOTS: usize = 4;
-/// Attributes of Spring Modulith, the current one first.
+pub(super) const MODULE_SLOT: usize = 0;
+/// Attributes of Spring Modulith, the current one first, and those of `cleave record`.
 const MODULE_KEYS: &[&str] = &[
     "module.identifier",
     "module.key",
     "org.springframework.modulith.module",
     "module",
+    "record.module",
 ];
 const SEPARATORS: [char; 4] = ['.', '/', ':', '\\'];
 /// Maximum number of modules that the report lists per attribute and service.
@@ -70,7 +72,7 @@ impl By {
     /// Returns the index in the result of [`values`].
     pub(super) fn slot(&self) -> Option<usize> {
         match self {
-            Self::Module => Some(0),
+            Self::Module => Some(MODULE_SLOT),
             Self::Namespace => Some(1),
             Self::Scope => Some(2),
             Self::Key(_) => Some(3),
@@ -145,6 +147,8 @@ pub(super) struct Modules {
     rests: HashMap<Name, Name>,
     /// Modules that belong to whoever calls them.
     shared: HashSet<Name>,
+    /// The layers and utilities of a recorded project, which do so too.
+    layers: HashSet<Name>,
     /// The modules for the report.
     pub reported: Vec<ServiceModule>,
     /// All attributes that could be used.
@@ -222,10 +226,13 @@ impl Modules {
         let by = by.clone();
         let shared = set.request.shared.clone();
         let services = Vec::from_iter(services);
+        let sources = set.summary.iter().flat_map(|summary| &summary.modules);
+        let layers = sources.filter(|module| module.is_layer && !set.request.split.contains(&module.name));
         Ok(Self {
             by: Some(by),
             attributes,
             shared: shared.iter().map(|name| set.names.add(name)).collect(),
+            layers: layers.map(|module| set.names.add(&module.name)).collect(),
             ..Self::new(&mut set.names, &modules, services)
         })
     }
@@ -254,6 +261,7 @@ impl Modules {
                 .extend(modules.into_iter().take(REPORTED_MAX).map(|name| ServiceModule {
                     service: service.clone(),
                     name: name.clone(),
+                    time_share: 0.0,
                 }));
         }
         new
@@ -281,6 +289,10 @@ impl Modules {
                 && *callers * 3 >= others * 2
                 && !is_split
                 && !workload.findings.with_effects.contains(module)
+                && workload
+                    .usage
+                    .get(module)
+                    .is_none_or(|usage| usage.operations.is_empty())
         });
         self.shared.extend(callers.keys());
         !callers.is_empty()
@@ -321,19 +333,21 @@ impl Modules {
     /// Returns the module that a span names itself.
     pub(super) fn of(&self, record: &Record) -> Option<Name> {
         let value = record.modules[self.by.as_ref()?.slot()?]?;
-        self.of_value
-            .get(&value)
-            .copied()
-            .filter(|module| !self.shared.contains(module))
+        self.of_value.get(&value).copied()
+    }
+
+    /// Returns true if each side of a split gets a copy of a module.
+    pub(super) fn is_copied(&self, module: Name) -> bool {
+        self.shared.contains(&module) || self.layers.contains(&module)
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = Name> {
+        self.of_value.values().copied()
     }
 
     /// Returns the name for the spans of a service that are in no module.
     pub(super) fn rest_of(&self, service: Name) -> Name {
         self.rests.get(&service).copied().unwrap_or(service)
-    }
-
-    pub(super) fn is_rest(&self, name: Name) -> bool {
-        self.rests.values().any(|rest| *rest == name)
     }
 
     /// Returns true for a path that is the only one of its services, so that it divides none of them.

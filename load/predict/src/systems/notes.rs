@@ -12,6 +12,7 @@ use super::simplify::Excluded;
 use super::workload::Workload;
 use super::{edge_name, list};
 use crate::P99_REQUESTS_MIN;
+use crate::assumptions::Assumed;
 use crate::engine::outcome::P99_VALUES_MIN;
 use crate::headline::{self, names};
 
@@ -45,26 +46,59 @@ pub(super) fn add(prediction: &mut Prediction, workload: &Workload, no_cost: &st
     let mut findings = Vec::from_iter(std::mem::take(&mut prediction.findings).into_iter().map(rank));
     findings.sort_by_key(|(rank, _)| *rank);
     prediction.findings = findings.into_iter().map(|(_, finding)| finding).collect();
-    match headline {
-        Some(headline) => prediction.headline = headline,
-        None => {
-            let reason = no_number(prediction, workload, no_cost);
-            prediction.headline = format!("No prediction: {reason}.");
-            prediction.no_number = Some(reason);
-        }
-    }
+
+    // A verdict needs no number.
+    let mut rows = prediction.merges.iter().chain(&prediction.splits);
+    let lacks_cost = prediction.request.is_ranking() && rows.all(|row| row.change_ns.is_none());
+    prediction.no_number =
+        (headline.is_none() || lacks_cost).then(|| no_number(prediction, workload, no_cost));
+    prediction.headline = headline.unwrap_or_else(|| {
+        format!(
+            "No prediction: {}.",
+            prediction.no_number.as_deref().unwrap_or_default()
+        )
+    });
+
     prediction.notes = left_out(prediction, workload);
-    prediction.notes.extend(assumptions(prediction, workload));
+    prediction.notes.extend(limits(prediction, workload));
+    if prediction.no_number.is_none() {
+        prediction.assumptions = assumptions(prediction).into_iter().map(Into::into).collect();
+    }
+}
+
+fn assumptions(prediction: &Prediction) -> Vec<Assumed> {
+    let request = &prediction.request;
+    let splits = !request.split.is_empty() || !prediction.splits.is_empty();
+    let cost = prediction.call_cost.as_ref().filter(|_| splits);
+    let is_measured = cost.is_some_and(|cost| cost.measured_with.is_some());
+    let is_drawn = cost.is_some_and(|cost| cost.calls > 0);
+    let merges = !is_measured
+        && (!request.merge.is_empty() || !request.batch.is_empty() || !prediction.merges.is_empty());
+
+    let all = [
+        (is_measured, Assumed::FutureApi),
+        (is_drawn, Assumed::SimilarCalls),
+        (merges || is_drawn, Assumed::Frameworks),
+        (merges, Assumed::Encoding),
+        (merges || is_drawn, Assumed::Waiting),
+        (splits, Assumed::SharedThread),
+        (true, Assumed::Order),
+        (true, Assumed::SameWork),
+    ];
+    all.into_iter()
+        .filter_map(|(applies, assumed)| applies.then_some(assumed))
+        .collect()
 }
 
 /// Names the best changes, after a callee whose calls lose more by waiting than any merge saves.
 fn of_ranking(prediction: &Prediction, workload: &Workload) -> Option<String> {
-    let ranking = headline::of_ranking(prediction)?;
+    let has_requests = prediction.total.count >= workload.requests_min as u64;
+    let ranking = headline::of_ranking(prediction).filter(|_| has_requests)?;
     let gain = prediction
         .merges
         .first()
-        .and_then(|merge| merge.change_ns)
-        .map_or(0, |change| change.low.unsigned_abs());
+        .and_then(|merge| merge.mean_change_ns)
+        .map_or(0, i64::unsigned_abs);
     let waits = Vec::from_iter(workload.edges.values().map(|edge| edge.price.waiting));
     let [most, all] = [
         waits.iter().copied().max().unwrap_or(0),
@@ -82,7 +116,7 @@ fn of_ranking(prediction: &Prediction, workload: &Workload) -> Option<String> {
                 "on several edges".to_owned()
             };
             format!(
-                "Look at the waiting first: calls {place} lose more by it than any merge saves. {ranking}"
+                "Look at the waiting first: calls {place} lose more by it than any merge surely saves. {ranking}"
             )
         }
         _ => ranking,
@@ -132,7 +166,8 @@ fn of_change(prediction: &Prediction, workload: &Workload) -> Option<String> {
         (false, _) => "no request has a call across this boundary",
     };
     prediction.total.predicted_ns?;
-    Some(format!("{change} changes nothing in these traces: {reason}."))
+    let effect = if request.split.is_empty() { "changes nothing" } else { "adds no time" };
+    Some(format!("{change} {effect} in these traces: {reason}."))
 }
 
 /// Returns why there is no number.
@@ -178,6 +213,14 @@ fn no_number(prediction: &Prediction, workload: &Workload, no_cost: &str) -> Str
             "many requests lack the spans of {}, so their calls cannot be counted",
             list(services)
         )
+    } else if prediction
+        .total
+        .sum
+        .is_some_and(|sum| sum.unordered > sum.in_sequence + sum.in_parallel)
+    {
+        "these calls often end after their caller, so it is not known whether a request waits for them; if \
+         those requests were abandoned, leave them out with `--filter`"
+            .to_owned()
     } else if !unknown.is_empty() {
         let edges = match unknown.as_slice() {
             [edge] => edge.clone(),
@@ -230,6 +273,9 @@ fn left_out(prediction: &Prediction, workload: &Workload) -> Vec<String> {
             Excluded::Browser => format!(
                 "Left out: the spans of browsers and apps ({services}). A request begins at its server."
             ),
+            Excluded::Entrance => format!(
+                "Left out: load generators and proxies at the entrance ({services}). A request begins at its application."
+            ),
             Excluded::Proxy => {
                 format!("The time in proxies counts as transport between the services: {services}.")
             }
@@ -238,6 +284,7 @@ fn left_out(prediction: &Prediction, workload: &Workload) -> Vec<String> {
             }
         });
     }
+
     let shared = &prediction.request.shared;
     notes.extend(
         (!shared.is_empty()).then(|| format!("Each side gets a copy of the shared code: {}.", names(shared))),
@@ -245,7 +292,7 @@ fn left_out(prediction: &Prediction, workload: &Workload) -> Vec<String> {
     notes
 }
 
-fn assumptions(prediction: &Prediction, workload: &Workload) -> Vec<String> {
+fn limits(prediction: &Prediction, workload: &Workload) -> Vec<String> {
     let request = &prediction.request;
     let total = &prediction.total;
     let requests_min = workload.requests_min;
@@ -254,21 +301,10 @@ fn assumptions(prediction: &Prediction, workload: &Workload) -> Vec<String> {
         .as_ref()
         .is_some_and(|cost| cost.measured_with.is_some());
     let has_number = prediction.no_number.is_none();
-    let merges = !request.merge.is_empty() || !prediction.merges.is_empty();
     let splits = !request.split.is_empty() || !prediction.splits.is_empty();
     let left_out = workload.requests.len() as u64 - total.count;
     let is_rare = |row: &PredictedOperation| row.affected && row.predicted_ns.is_none();
     let notes = [
-        (
-            has_number && is_recorded,
-            "A range goes from a cheap call to a slow one on the recording machine, and includes the sampling error. A network adds to it.".to_owned(),
-        ),
-        (
-            has_number && (merges || splits) && !is_recorded,
-            "A range goes from the transport, with the frameworks as far as health checks show them, to an estimate of all \
-             frameworks. It includes the sampling error. Waiting and outliers stay as recorded."
-                .to_owned(),
-        ),
         (
             has_number && !request.batch.is_empty(),
             "A batch pays for one call. The work for its items stays as recorded, one after another or at the same time.".to_owned(),
@@ -321,10 +357,9 @@ fn assumptions(prediction: &Prediction, workload: &Workload) -> Vec<String> {
         ),
         (
             prediction.merges.len().max(prediction.splits.len()) >= RANKED_MAX,
-            format!("Only the {RANKED_MAX} boundaries with the most calls are ranked."),
+            format!("Only the {RANKED_MAX} largest boundaries are ranked."),
         ),
-        (has_number, "The work within spans stays as recorded, although caches and locks can change it. CPU time, memory and \
-             throughput are not predicted.".to_owned()),
+        (has_number, "CPU time, memory and throughput are not predicted.".to_owned()),
     ];
     notes
         .into_iter()

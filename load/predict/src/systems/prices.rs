@@ -1,128 +1,39 @@
-//! What each call costs: its transport, and the frameworks on both sides. Waiting is neither. Pure.
+//! What each remote call in the traces costs, and so what a merge saves. Pure.
 //!
-//! The overhead of a call is its client time minus its server time. Up to a multiple of the cheapest calls of its kind,
-//! that is transport. A call beyond that has waited, and its transport is the usual one.
+//! ```text
+//! caller   ..gap..[---------- client span ----------]..gap..
+//! callee                 [--- server span ---]
+//! ```
 //!
-//! Routing, middleware and encoding lie within the server span, and preparing and decoding outside of the client span.
-//! No span shows them, so they are estimated: from the own time of the callee's cheapest requests, and from the shortest
-//! gaps around the caller's calls. The factors are fitted to Flask, Express and FastAPI (`cargo xtask interop`), and to
-//! the random systems of the tests.
+//! The lower bound is what spans measure: the overhead, which is the client time minus the server time, and what a
+//! health check takes in the callee. The upper bound adds waiting, and as much of the gaps and of the callee's self time
+//! as `assumptions` allows for frameworks and encoding.
 
 use std::collections::HashMap;
-use std::hash::Hash;
 
-use cleave_common::statistics::median;
+use cleave_common::statistics::{median, percentile};
 use cleave_protocol::TraceId;
 use cleave_protocol::api::predictions::PricedEdgeKind;
 use cleave_traces::service_calls::Name;
 
-use super::workload::{Ends, Workload};
-use crate::engine::steps::Step;
+use super::workload::{Call, Ends, Workload};
+use crate::assumptions::{TOLERANCE, UNSEEN_FACTOR, WAITING_FACTOR};
+use crate::engine::Bounds;
+use crate::engine::steps::{Step, offsets};
 
-/// Minimum number of calls for a usual overhead.
+/// Minimum number of calls that have a distribution of their own.
 pub(super) const CALLS_MIN: usize = 30;
-/// Minimum number of requests or gaps of one kind for an estimate of a framework.
-const ESTIMATES_MIN: usize = 5;
-/// An overhead is transport up to this multiple of the 5th percentile, and this much more.
-const USUAL: (u64, u64) = (4, 200_000);
-/// The framework of one side takes at most this multiple of the transport. More own time is taken to be work.
-const FRAMEWORK_PER_TRANSPORT_MAX: u64 = 2;
+/// Minimum number of overheads that stand for an unknown one, and of health checks.
+const SAMPLES_MIN: usize = 5;
+const OUTLIERS_PERMILLE: usize = (TOLERANCE * 1e3) as usize;
 
-/// The same if health checks show it, because some of them ask a database that has no spans.
-const CHECKED_PER_TRANSPORT_MAX: u64 = 5;
-/// The shares of the callee's and of the caller's framework that are certain, if health checks show the former.
-const CERTAIN: [f64; 2] = [0.8, 0.5];
-/// A real request takes longer in a framework than the cheapest one does, by up to this factor.
-const REAL_PER_CHEAPEST: f64 = 1.33;
-/// A slow transport stands for slow frameworks up to this factor. More is taken to be the network's delay.
-const SLOWDOWN_MAX: f64 = 1.5;
-/// An answer may be large if the gap after its call exceeds the usual one by this share of the frameworks.
-const LARGE_MIN: f64 = 0.7;
-/// Encoding and decoding a large answer take at most this multiple of the callee's time beyond its framework.
-const BOTH_SIDES_PER_CALLEE: f64 = 1.5;
-
-/// Times in ns by a key.
-#[derive(Debug)]
-pub(super) struct Times<K>(HashMap<K, Vec<u64>>);
-
-impl<K> Default for Times<K> {
-    fn default() -> Self {
-        Self(HashMap::new())
-    }
-}
-
-impl<K: Eq + Hash> Times<K> {
-    pub(super) fn add(&mut self, key: K, ns: u64) {
-        self.0.entry(key).or_default().push(ns);
-    }
-
-    /// Returns for each group of keys the lowest median of one key.
-    fn cheapest<G: Eq + Hash>(&mut self, group: impl Fn(&K) -> G) -> HashMap<G, u64> {
-        let mut cheapest = HashMap::new();
-        for (key, times) in self
-            .0
-            .iter_mut()
-            .filter(|(_, times)| times.len() >= ESTIMATES_MIN)
-        {
-            let known = cheapest.entry(group(key)).or_insert(u64::MAX);
-            *known = median(times).min(*known);
-        }
-        cheapest
-    }
-}
-
-/// A kind of request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Served {
-    pub service: Name,
-    /// The instrumentation that has traced it.
-    pub library: Option<Name>,
-    pub label: Name,
-    pub is_probe: bool,
-}
-
-/// What the framework of a service takes for a small request.
-#[derive(Debug, Clone, Copy, Default)]
-struct Framework {
-    ns: u64,
-    /// True if health checks show it. They do no work, which the cheapest of other requests may do.
-    is_certain: bool,
-}
-
-/// A group of the calls of an edge.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Calls {
-    All,
-    /// Those to one operation of the callee.
-    To(Name),
-    /// Those that the requests of the first operation make to the second.
-    Within(Name, Name),
-}
-
-/// The overhead of calls that did not wait.
+/// What one call costs, in ns.
 #[derive(Debug, Clone, Copy)]
-struct Usual {
-    /// The 5th percentile.
-    cheap: u64,
-    median: u64,
-    limit: u64,
-    calls: usize,
-}
-
-impl Usual {
-    fn of(overheads: &mut [u64]) -> Self {
-        overheads.sort_unstable();
-        let positive = &overheads[overheads.partition_point(|ns| *ns == 0)..];
-        let cheap = positive.get(positive.len() / 20).copied().unwrap_or_default();
-        let limit = cheap.saturating_mul(USUAL.0).saturating_add(USUAL.1);
-        let count = overheads.partition_point(|ns| *ns <= limit);
-        Self {
-            cheap,
-            median: median(&mut overheads[..count]),
-            limit,
-            calls: overheads.len(),
-        }
-    }
+pub(super) struct Price {
+    /// What a merge saves.
+    pub whole: Bounds<u64>,
+    /// What a new call like it would cost, without waiting and without a large response.
+    pub small: Bounds<u64>,
 }
 
 /// What the calls of an edge cost, in ns.
@@ -136,202 +47,237 @@ pub(super) struct EdgePrice {
     pub example: Option<TraceId>,
 }
 
-/// Sets the cost of each crossing, and the price of each edge.
-pub(super) fn assign(workload: &mut Workload) {
-    let usual = usual_overheads(workload);
-    let callers = caller_frameworks(workload);
-    let callees = callee_frameworks(&mut workload.own_times);
-    let mut frameworks = Times::default();
-    let mut prices: HashMap<Ends, EdgePrice> = HashMap::new();
-    for request in &workload.requests {
-        let gaps_after = gaps_after(&workload.steps[request.steps.clone()]);
-        for crossing in &mut workload.crossings[request.crossings.clone()] {
-            let ends = workload.boundaries[crossing.boundary as usize].ends;
-            if workload.undercounted.contains(&ends.caller) || workload.edges[&ends].is_too_coarse() {
-                continue;
-            }
-            let is_known = |usual: &&Usual| crossing.overhead_ns.is_some() || usual.calls >= ESTIMATES_MIN;
-            let Some(of_edge) = usual.get(&(ends, Calls::All)).filter(is_known) else {
-                continue;
-            };
-            let Usual { median, limit, .. } =
-                *usual.get(&(ends, Calls::To(crossing.label))).unwrap_or(of_edge);
-            let overhead = crossing.overhead_ns.unwrap_or(median);
-            if ends.kind == PricedEdgeKind::Database {
-                // A statement is all that its client span shows. The cheapest ones are little more than a round trip.
-                crossing.cost_ns = Some([overhead.min(of_edge.cheap), overhead.min(limit)]);
-                continue;
-            }
-            let price = prices.entry(ends).or_default();
-            price.transport = Some(of_edge.median);
-            if overhead > limit {
-                price.waited += 1;
-                price.waiting = price.waiting.saturating_add(overhead - median);
-                price.example.get_or_insert(request.trace);
-            }
-            let transport = if overhead > limit { median } else { overhead };
-            crossing.waiting_ns = overhead - transport;
-            let sides = Sides {
-                transport: median,
-                callee: callees.get(&ends.callee).copied().unwrap_or_default(),
-                own: crossing.own_ns,
-                caller: callers.get(&ends.caller).copied().unwrap_or_default(),
-                gap_after: gaps_after[crossing.step as usize],
-            };
-            let [certain, cheapest, small, large] = sides.frameworks().map(|ns| ns as u64);
-            frameworks.add(ends, cheapest);
-            // In some operations a call is slower than usual, for example with cold caches outside of a loop. What slows
-            // its transport there may slow its frameworks too.
-            let here = usual.get(&(ends, Calls::Within(request.label, crossing.label)));
-            let slowdown = here.map_or(1.0, |here| here.median as f64 / median.max(1) as f64);
-            let possible = large.max((small as f64 * slowdown.min(SLOWDOWN_MAX)) as u64);
-            crossing.cost_ns = Some([certain, possible].map(|ns| transport.saturating_add(ns)));
-            // Health checks say nothing about a service that does not exist yet.
-            crossing.new_cost_ns = [transport, transport.saturating_add(small)];
-        }
-    }
-    for (ends, mut price) in prices {
-        price.frameworks = frameworks.0.get_mut(&ends).map(|times| median(times));
-        workload.edges.entry(ends).or_default().price = price;
-    }
+/// Calls of an edge that are compared with each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Group {
+    ends: Ends,
+    callee_operation: Option<Name>,
+    request_operation: Option<Name>,
 }
 
-/// What the traces show of the frameworks around one call, in ns.
-struct Sides {
-    /// The usual transport of such calls.
-    transport: u64,
-    callee: Framework,
-    /// The callee's own time in this call.
-    own: Option<u64>,
-    /// The caller's shortest time around a call, and its time after this one.
-    caller: u64,
-    gap_after: u64,
-}
-
-impl Sides {
-    /// Returns the time of both frameworks: what is certain, that of the cheapest request, that of a small real one, and
-    /// that with the encoding of a large answer.
-    fn frameworks(&self) -> [f64; 4] {
-        let most = self.transport.saturating_mul(FRAMEWORK_PER_TRANSPORT_MAX);
-        let own = self.own.unwrap_or(self.callee.ns) as f64;
-        let limit = if self.callee.is_certain {
-            self.transport.saturating_mul(CHECKED_PER_TRANSPORT_MAX)
-        } else {
-            most
+impl Group {
+    /// Returns the groups of a call, the narrowest first.
+    fn all(ends: Ends, call: &Call, request: Name) -> [Self; 3] {
+        let edge = Self {
+            ends,
+            callee_operation: None,
+            request_operation: None,
         };
-        let callee = own.min(self.callee.ns.min(limit) as f64);
-        let caller = (self.caller as f64).min((most as f64).max(callee * 1.5));
-        let cheapest = callee + caller;
-        let small = cheapest * REAL_PER_CHEAPEST;
-        if !self.callee.is_certain {
-            return [0.0, cheapest, small, small];
-        }
-        // A large answer takes time on both sides, which no span tells from work.
-        let decoding = self.gap_after as f64 - caller;
-        let encoding = ((own - callee) * BOTH_SIDES_PER_CALLEE)
-            .min(decoding * 2.0)
-            .min(self.transport as f64 + cheapest);
-        let large = if decoding > cheapest * LARGE_MIN { small + encoding } else { small };
+        let operation = Self {
+            callee_operation: Some(call.label),
+            ..edge
+        };
         [
-            callee * CERTAIN[0] + caller.min(callee) * CERTAIN[1],
-            cheapest,
-            small,
-            large,
+            Self {
+                request_operation: Some(request),
+                ..operation
+            },
+            operation,
+            edge,
         ]
     }
 }
 
-/// Returns the usual overhead of each edge, and of each group of its calls that is large enough.
-fn usual_overheads(workload: &Workload) -> HashMap<(Ends, Calls), Usual> {
-    let mut overheads = Times::default();
-    for request in &workload.requests {
-        for crossing in &workload.crossings[request.crossings.clone()] {
-            let Some(overhead) = crossing.overhead_ns else {
-                continue;
-            };
-            let ends = workload.boundaries[crossing.boundary as usize].ends;
-            overheads.add((ends, Calls::All), overhead);
-            overheads.add((ends, Calls::To(crossing.label)), overhead);
-            overheads.add((ends, Calls::Within(request.label, crossing.label)), overhead);
-        }
-    }
-    overheads
-        .0
-        .retain(|(_, calls), times| *calls == Calls::All || times.len() >= CALLS_MIN);
-    overheads
-        .0
-        .iter_mut()
-        .map(|(key, times)| (*key, Usual::of(times)))
-        .collect()
+/// The distribution of the overheads of a group, in ns.
+#[derive(Debug, Clone, Copy)]
+struct Overheads {
+    count: usize,
+    /// The smallest and the largest one that is no outlier.
+    cheap: u64,
+    slow: u64,
+    /// A call with a larger overhead has waited.
+    waiting_above: u64,
+    /// The median of the calls that did not wait.
+    transport: u64,
 }
 
-/// Returns for each service the shortest time that it needs around a call.
-fn caller_frameworks(workload: &Workload) -> HashMap<Name, u64> {
-    let [mut before, mut after, mut in_loops] = std::array::from_fn(|_| Times::default());
+impl Overheads {
+    fn of(mut times: Vec<u64>) -> Self {
+        let mut positive = Vec::from_iter(times.iter().copied().filter(|ns| *ns > 0));
+        let cheap = percentile(&mut positive, OUTLIERS_PERMILLE);
+        let slow = percentile(&mut times, 1_000 - OUTLIERS_PERMILLE);
+        let count = times.len();
+
+        let waiting_above = cheap.saturating_mul(WAITING_FACTOR);
+        times.retain(|ns| *ns <= waiting_above);
+        Self {
+            count,
+            cheap,
+            slow,
+            waiting_above,
+            transport: median(&mut times),
+        }
+    }
+}
+
+/// The time of a caller around a call that has no span, in ns.
+#[derive(Debug, Clone, Copy, Default)]
+struct Gaps {
+    before: u64,
+    after: u64,
+}
+
+/// Sets the price of each call and of each edge.
+pub(super) fn assign(workload: &mut Workload) {
+    let groups = overheads(workload);
+    let checks = workload
+        .health_checks
+        .iter_mut()
+        .filter(|(_, times)| times.len() >= SAMPLES_MIN);
+    let checks: HashMap<Name, u64> = checks
+        .map(|(service, times)| (*service, percentile(times, OUTLIERS_PERMILLE)))
+        .collect();
+
+    let mut frameworks: HashMap<Ends, Vec<u64>> = HashMap::new();
     for request in &workload.requests {
-        let steps = &workload.steps[request.steps.clone()];
-        let gaps_after = gaps_after(steps);
-        for crossing in workload.crossings[request.crossings.clone()]
-            .iter()
-            .filter(|crossing| crossing.step != 0)
-        {
-            let ends = workload.boundaries[crossing.boundary as usize].ends;
-            if ends.kind == PricedEdgeKind::Service && crossing.overhead_ns.is_some() {
-                let step = &steps[crossing.step as usize];
-                let previous = (step.after != 0).then(|| &steps[step.after as usize]);
-                let gaps = if previous.is_some_and(|previous| previous.label == step.label) {
-                    &mut in_loops
-                } else {
-                    &mut before
-                };
-                gaps.add(
-                    (ends.caller, step.label),
-                    step.start.saturating_sub(previous.map_or(0, Step::end)),
-                );
-                after.add((ends.caller, step.label), gaps_after[crossing.step as usize]);
+        let gaps = gaps(&workload.steps[request.steps.clone()]);
+        for call in &mut workload.calls[request.calls.clone()] {
+            let ends = workload.boundaries[call.boundary as usize].ends;
+            let edge = workload.edges.entry(ends).or_default();
+            let [narrow, wide, of_edge] =
+                Group::all(ends, call, request.label).map(|group| groups.get(&group));
+            let Some(of_edge) = of_edge else { continue };
+            let is_unknown = call.overhead_ns.is_none() && of_edge.count < SAMPLES_MIN;
+            if is_unknown || edge.is_too_coarse() || workload.undercounted.contains(&ends.caller) {
+                continue;
+            }
+
+            let similar = narrow.or(wide).unwrap_or(of_edge);
+            let overhead = call.overhead_ns.unwrap_or(similar.transport);
+            if ends.kind == PricedEdgeKind::Database {
+                // A statement is all that its client span shows. The cheapest ones are little more than a round trip.
+                let whole = Bounds {
+                    lower: of_edge.cheap,
+                    upper: similar.waiting_above,
+                }
+                .map(|ns| ns.min(overhead));
+                call.price = Some(Price { whole, small: whole });
+                continue;
+            }
+
+            let gaps = call.step.map(|step| gaps[step.index()]).unwrap_or_default();
+            let price = price(call, similar, gaps, checks.get(&ends.callee).copied());
+            call.price = Some(price);
+            frameworks
+                .entry(ends)
+                .or_default()
+                .push(price.small.upper - price.small.lower);
+
+            edge.price.transport = Some(of_edge.transport);
+            if overhead > similar.waiting_above {
+                edge.price.waited += 1;
+                edge.price.waiting = edge.price.waiting.saturating_add(overhead - similar.transport);
+                edge.price.example.get_or_insert(request.trace);
             }
         }
     }
-    let [mut callers, after, in_loops] =
-        [before, after, in_loops].map(|mut gaps| gaps.cheapest(|(caller, _)| *caller));
-    for (caller, before) in &mut callers {
-        *before += after.get(caller).map_or(0, |after| (*after).min(*before * 2));
+
+    limit_outliers(workload);
+    for (ends, mut times) in frameworks {
+        workload.edges.entry(ends).or_default().price.frameworks = Some(median(&mut times));
     }
-    // A gap in a loop has exactly the end of one call and the start of the next.
-    callers.extend(in_loops);
-    callers
 }
 
-/// Returns for each step the time from its end to whatever it starts.
-fn gaps_after(steps: &[Step]) -> Vec<u64> {
-    let mut gaps = vec![0; steps.len()];
-    for step in steps.iter().rev() {
-        for (after, at) in [(step.last, step.duration), (step.after, step.start)] {
-            gaps[after as usize] = at.saturating_sub(steps[after as usize].end());
+/// Lowers the few upper bounds that are far above those of similar calls. A trace that has lost spans has such gaps.
+fn limit_outliers(workload: &mut Workload) {
+    let mut groups: HashMap<Group, Vec<usize>> = HashMap::new();
+    for request in workload.requests.iter().filter(|request| !request.is_copy) {
+        for (index, call) in request.calls.clone().zip(workload.calls_of(request)) {
+            let [narrowest, ..] = Group::all(workload.ends(call), call, request.label);
+            groups.entry(narrowest).or_default().push(index);
+        }
+    }
+
+    for indexes in groups.into_values() {
+        let prices = indexes.iter().filter_map(|index| workload.calls[*index].price);
+        let mut assumed =
+            Vec::from_iter(prices.map(|price| price.whole.upper.saturating_sub(price.whole.lower)));
+        let assumed_max = percentile(&mut assumed, 1_000 - OUTLIERS_PERMILLE);
+        for index in indexes {
+            if let Some(Price { whole, .. }) = &mut workload.calls[index].price {
+                whole.upper = whole.upper.min(whole.lower.saturating_add(assumed_max));
+            }
+        }
+    }
+}
+
+/// `health_check` is the time that the callee needs for a request without work.
+fn price(call: &Call, similar: &Overheads, gaps: Gaps, health_check: Option<u64>) -> Price {
+    let at_most = |seen: u64| seen.saturating_mul(UNSEEN_FACTOR);
+    let sum = |parts: &[u64]| parts.iter().fold(0, |sum: u64, ns| sum.saturating_add(*ns));
+
+    let overhead = call.overhead_ns.unwrap_or(similar.transport);
+    let transport = if overhead > similar.waiting_above { similar.transport } else { overhead };
+    let waiting = overhead.min(similar.slow).saturating_sub(transport);
+
+    // Some health checks ask a database that has no spans.
+    let checked = health_check.unwrap_or(0).min(at_most(similar.transport));
+    let framework_max = at_most(similar.transport.max(checked));
+    let self_time = call.callee_self_ns.unwrap_or(checked);
+    let in_callee = self_time.min(framework_max);
+
+    // Before a parallel call, the caller has also prepared the others.
+    let around = gaps.before + gaps.after;
+    let in_caller = around.min(framework_max.saturating_mul(1 + u64::from(call.beside)));
+
+    let encoding = (self_time - in_callee).min(at_most(gaps.after));
+    let decoding = (around - in_caller).min(gaps.after).min(self_time);
+    Price {
+        whole: Bounds {
+            lower: sum(&[transport, checked.min(self_time)]),
+            upper: sum(&[transport, waiting, in_callee, in_caller, encoding, decoding]),
+        },
+        small: Bounds {
+            lower: transport,
+            upper: sum(&[transport, in_callee, in_caller.min(framework_max)]),
+        },
+    }
+}
+
+/// Returns the distribution of each edge, and of each smaller group that has enough calls.
+fn overheads(workload: &Workload) -> HashMap<Group, Overheads> {
+    let mut groups: HashMap<Group, Vec<u64>> = HashMap::new();
+    for request in &workload.requests {
+        for call in workload.calls_of(request) {
+            let Some(overhead) = call.overhead_ns else {
+                continue;
+            };
+            for group in Group::all(workload.ends(call), call, request.label) {
+                groups.entry(group).or_default().push(overhead);
+            }
+        }
+    }
+
+    groups.retain(|group, times| group.callee_operation.is_none() || times.len() >= CALLS_MIN);
+    groups
+        .into_iter()
+        .map(|(group, times)| (group, Overheads::of(times)))
+        .collect()
+}
+
+/// Returns the gaps of each step. The one between two calls of a loop belongs to the first.
+fn gaps(steps: &[Step]) -> Vec<Gaps> {
+    let starts = offsets(steps);
+    let end = |at: usize| starts[at] + steps[at].duration;
+
+    let mut gaps = vec![Gaps::default(); steps.len()];
+    for (at, step) in steps.iter().enumerate().rev() {
+        if let Some(last) = step.links.last_child {
+            gaps[last.index()].after = end(at).saturating_sub(end(last.index()));
+        }
+
+        gaps[at].before = step.start;
+        if let Some(predecessor) = step.links.predecessor {
+            let gap = starts[at].saturating_sub(end(predecessor.index()));
+            gaps[predecessor.index()].after = gap;
+            gaps[at].before = if steps[predecessor.index()].label == step.label { 0 } else { gap };
+        }
+    }
+
+    for (at, step) in steps.iter().enumerate() {
+        if let Some(joined) = step.links.joins {
+            gaps[at].after = gaps[joined.index()].after;
         }
     }
     gaps
-}
-
-/// Returns the own time of the health checks of each service, or else that of its cheapest requests. Services with the
-/// same library have a similar framework, so the latter is at most twice the median of theirs.
-fn callee_frameworks(own_times: &mut Times<Served>) -> HashMap<Name, Framework> {
-    let cheapest = own_times.cheapest(|served| (served.service, served.library, served.is_probe));
-    let mut cheapest = Vec::from_iter(cheapest);
-    cheapest.sort_unstable_by_key(|((service, _, is_probe), ns)| (*service, !is_probe, *ns));
-    cheapest.dedup_by_key(|((service, ..), _)| *service);
-    let mut libraries = Times::default();
-    cheapest
-        .iter()
-        .for_each(|((_, library, _), ns)| libraries.add(*library, *ns));
-    let usual: HashMap<_, u64> = libraries
-        .0
-        .into_iter()
-        .map(|(library, mut times)| (library, median(&mut times)))
-        .collect();
-    let framework = |((service, library, is_certain), ns): ((Name, Option<Name>, bool), u64)| {
-        let ns = if is_certain { ns } else { ns.min(usual[&library].saturating_mul(2)) };
-        (service, Framework { ns, is_certain })
-    };
-    cheapest.into_iter().map(framework).collect()
 }

@@ -1,21 +1,20 @@
 //! Ranks the boundaries: each pair of services that call each other, and each module. Each is replayed on its own.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use cleave_protocol::TraceId;
 use cleave_protocol::api::predictions::{PricedEdgeKind, RankedBoundary};
 use cleave_traces::service_calls::Name;
 
-use super::call_costs::CallCosts;
-use super::change::Change;
-use super::findings;
-use super::modules::Modules;
-use super::workload::{Ends, Workload};
+use super::Analysis;
+use super::change::{Change, HiddenGain};
+use super::cycles::cycles;
+use super::workload::{Ends, Request, Workload};
+use crate::advice::{self, Side};
 use crate::engine::outcome;
 use crate::headline;
 
-/// Maximum number of merges, and of splits. Those with the most calls are ranked.
+/// Maximum number of merges, and of splits. Those with the most calls or the most time are ranked.
 pub(super) const RANKED_MAX: usize = 200;
 /// Numbers of replayed steps, and of replays in all, from which on the ranking uses only some of the requests.
 const STEPS_MAX: usize = 100_000_000;
@@ -24,61 +23,103 @@ const REPLAYS_MAX: usize = 10_000_000;
 /// Minimum number of the calls of a ranked merge whose overhead is known.
 const MEASURED_MIN: usize = 10;
 
+#[derive(Default)]
 pub(super) struct Ranking {
     /// The largest gain first.
     pub merges: Vec<RankedBoundary>,
-    /// The lowest cost first.
+    /// By their verdicts.
     pub splits: Vec<RankedBoundary>,
-    /// The merge whose gain is hidden most, with the step that hides it.
-    pub hidden: Option<(String, (u32, u64, TraceId))>,
+    /// The merge whose gain is hidden most.
+    pub hidden: Option<(String, HiddenGain)>,
 }
 
-pub(super) fn rank(workload: &Workload, modules: &Modules, costs: &CallCosts) -> Ranking {
-    let merges = merges(workload);
-    let splits = splits(workload, modules);
+pub(super) fn rank(analysis: &Analysis) -> Ranking {
+    let Analysis { workload, costs, .. } = analysis;
+    let (merges, splits) = (merges(workload), splits(analysis));
     let replays = merges.len() + splits.len() * costs.repeats;
     let stride = (workload.steps.len() * replays)
         .div_ceil(STEPS_MAX)
         .max((workload.requests.len() * replays).div_ceil(REPLAYS_MAX));
-    let requests = Vec::from_iter(workload.requests.iter().step_by(stride.max(1)));
-    let mut hidden = Vec::new();
-    let mut rank = |candidates: Vec<(Vec<&str>, Change)>| {
-        let mut rows = Vec::new();
-        for (names, change) in candidates {
-            let boundaries = workload.boundaries.iter().enumerate();
-            let changed: HashMap<Ends, u64> = boundaries
-                .filter(|(index, _)| change.concerns(*index))
-                .map(|(_, boundary)| (boundary.ends, workload.edges[&boundary.ends].calls))
-                .collect();
-            if changed.is_empty() {
-                continue;
-            }
-            let names = Vec::from_iter(names.into_iter().map(str::to_owned));
-            let replayed = change.replay(workload, costs, &requests);
-            hidden.extend(
-                replayed
-                    .hidden
-                    .map(|step| (format!("merging {}", headline::names(&names)), step)),
-            );
-            let is_measured = |ends: &Ends| workload.edges[ends].overheads.len() >= MEASURED_MIN;
-            // A module that few requests have used is not known to be cheap.
-            let has_calls = if change.is_merge() {
-                changed.values().sum::<u64>() >= workload.requests_min as u64
-                    && changed.keys().any(is_measured)
-            } else {
-                replayed.requests * stride.max(1) >= workload.requests_min
-            };
-            let calls = replayed.calls as f64 / requests.len().max(1) as f64;
-            rows.push(replayed.outcome.ranked(names, calls, has_calls));
+    // By their hash, because operations can take turns.
+    let requests = Vec::from_iter(
+        workload
+            .requests
+            .iter()
+            .filter(|request| (request.key >> 32).is_multiple_of(stride.max(1) as u64)),
+    );
+
+    let mut ranking = Ranking::default();
+    for (names, change) in merges {
+        let boundaries = workload.boundaries.iter().enumerate();
+        let changed: HashSet<Ends> = boundaries
+            .filter(|(index, _)| change.concerns(*index))
+            .map(|(_, boundary)| boundary.ends)
+            .collect();
+        let edges = || changed.iter().map(|ends| &workload.edges[ends]);
+        let has_calls = edges().map(|edge| edge.calls).sum::<u64>() >= workload.requests_min as u64
+            && edges().any(|edge| edge.overheads.len() >= MEASURED_MIN);
+
+        let names = Vec::from_iter(names.into_iter().map(str::to_owned));
+        let replayed = change.replay(workload, costs, &requests);
+        if let Some(gain) = replayed.hidden
+            && ranking
+                .hidden
+                .as_ref()
+                .is_none_or(|(_, largest)| gain.ns > largest.ns)
+        {
+            ranking.hidden = Some((format!("merging {}", headline::names(&names)), gain));
         }
-        outcome::sort(&mut rows);
-        rows
-    };
-    Ranking {
-        merges: rank(merges),
-        splits: rank(splits),
-        hidden: hidden.into_iter().max_by_key(|(_, (_, ns, _))| *ns),
+
+        let calls = replayed.calls as f64 / requests.len().max(1) as f64;
+        ranking
+            .merges
+            .push(replayed.outcome.ranked(names, calls, has_calls));
     }
+    outcome::sort(&mut ranking.merges);
+
+    ranking.splits = splits
+        .into_iter()
+        .map(|names| split_row(analysis, names, &requests))
+        .collect();
+    advice::sort(&mut ranking.splits);
+    ranking
+}
+
+fn split_row(analysis: &Analysis, names: Vec<String>, requests: &[&Request]) -> RankedBoundary {
+    let Analysis {
+        workload,
+        modules,
+        costs,
+        profile,
+        ..
+    } = analysis;
+    let side = analysis.side(&names);
+    let members = side
+        .members
+        .iter()
+        .filter_map(|member| workload.names.find(member));
+    let sides: HashMap<Name, usize> = members
+        .filter(|module| !modules.is_copied(*module))
+        .map(|module| (module, 0))
+        .collect();
+
+    let mut row = RankedBoundary {
+        names,
+        ..RankedBoundary::default()
+    };
+    if !sides.is_empty() {
+        let mut change = Change::new(workload, &HashMap::new(), sides, modules.is_by_service());
+        change.copy(&analysis.libraries, workload);
+        let replayed = change.replay(workload, costs, requests);
+
+        // A module that few requests have used is not known to be cheap.
+        let calls = replayed.calls as f64 / requests.len().max(1) as f64;
+        row = replayed
+            .outcome
+            .ranked(row.names, calls, side.requests() >= profile.requests_min);
+    }
+    row.advice = Some(side.judge(row.mean_change_ns));
+    row
 }
 
 /// Returns the pairs of services in different processes, those with the most calls first.
@@ -109,56 +150,46 @@ fn merges(workload: &Workload) -> Vec<(Vec<&str>, Change)> {
     candidates.collect()
 }
 
-/// Returns the modules and their cycles, those with the fewest calls first.
-fn splits<'r>(workload: &'r Workload, modules: &Modules) -> Vec<(Vec<&'r str>, Change)> {
-    let is_by_service = modules.is_by_service();
-    let kind = if is_by_service { PricedEdgeKind::Service } else { PricedEdgeKind::Module };
-    let mut calls: BTreeMap<(&str, Name), u64> = BTreeMap::new();
-    for (ends, edge) in workload.edges.iter().filter(|(ends, _)| ends.kind == kind) {
-        // The rest of a service is no module, and neither is a service that only receives the requests.
-        let caller = Some(ends.caller).filter(|caller| !is_by_service && !modules.is_rest(*caller));
-        for name in caller.into_iter().chain([ends.callee]) {
-            *calls.entry((workload.names.text(name), name)).or_default() += edge.calls;
-        }
-    }
-    let mut calls = Vec::from_iter(calls);
-    calls.sort_by_key(|(_, calls)| Reverse(*calls));
-    let names: BTreeSet<&str> = calls
+/// Returns what could be split off: each module, each package of several, and groups that are tied to each other.
+fn splits(analysis: &Analysis) -> BTreeSet<Vec<String>> {
+    let Analysis {
+        workload,
+        modules,
+        profile,
+        ..
+    } = analysis;
+    let mut parts = Vec::from_iter(
+        profile
+            .parts
+            .iter()
+            .filter(|(name, part)| part.is_module && !modules.is_whole_service(name)),
+    );
+    parts.sort_by(|(_, a), (_, b)| b.time_ns.total_cmp(&a.time_ns));
+    let names: BTreeSet<&str> = parts
         .iter()
         .take(RANKED_MAX)
-        .map(|((text, _), _)| *text)
-        .filter(|text| !modules.is_whole_service(text))
+        .map(|(name, _)| name.as_str())
         .collect();
-    let mut candidates = Vec::from_iter(modules.with_parents(&names).into_iter().map(|name| {
-        let selected = Vec::from_iter(calls.iter().filter(|((text, _), _)| modules.selects(name, text)));
-        let sides = selected.iter().map(|((_, module), _)| (*module, 0)).collect();
-        let count: u64 = selected.iter().map(|(_, calls)| *calls).sum();
-        (
-            count,
-            vec![name],
-            Change::new(workload, &HashMap::new(), sides, is_by_service),
-        )
-    }));
-    // Modules that call each other can be cheaper to split off together, unless they are all there is.
-    for cycle in findings::cycles(workload).into_iter().take(RANKED_MAX) {
-        let members = Vec::from_iter(
-            calls
-                .iter()
-                .filter(|((text, _), _)| cycle.binary_search_by(|name| name.as_str().cmp(text)).is_ok()),
-        );
-        if members.len() == cycle.len() && members.len() < calls.len() && !is_by_service {
-            let sides = members.iter().map(|((_, module), _)| (*module, 0)).collect();
-            let names = BTreeSet::from_iter(members.iter().map(|((text, _), _)| *text));
-            candidates.push((
-                u64::MAX,
-                Vec::from_iter(names),
-                Change::new(workload, &HashMap::new(), sides, false),
-            ));
-        }
-    }
-    candidates.sort_by_key(|(count, ..)| *count);
-    candidates
+
+    let is_possible = |group: &Vec<String>| {
+        let is_movable = |name: &String| names.contains(name.as_str()) && !profile.parts[name].is_copied;
+        !modules.is_by_service() && group.iter().all(is_movable)
+    };
+    let groups = cycles(workload)
         .into_iter()
-        .map(|(_, names, change)| (names, change))
-        .collect()
+        .chain(profile.joint_writers())
+        .filter(is_possible);
+    let single = modules
+        .with_parents(&names)
+        .into_iter()
+        .map(|name| vec![name.to_owned()]);
+    single.chain(groups.take(RANKED_MAX)).collect()
+}
+
+impl Analysis {
+    /// Returns the modules that the names of a row or of a request select.
+    pub(super) fn side(&self, names: &[String]) -> Side<'_> {
+        self.profile
+            .side(|part| names.iter().any(|name| self.modules.selects(name, part)))
+    }
 }

@@ -1,11 +1,11 @@
-//! What `cleave record` adds to spans: the number, the role and the data of calls, transactions, and the cost of a call.
+//! What `cleave record` adds to spans: the number, the role and the data of calls, and transactions.
 //! `docs/internals/tracers.md` lists the attributes.
 
-use cleave_protocol::Span;
 use cleave_protocol::span::Value;
+use cleave_protocol::{Span, SpanKind};
 
-use super::CALL_COST_NS_MAX;
 use super::labels::first_text;
+use super::measured_costs::Payload;
 
 /// Minimum number of requests of an operation. A recording has every call and a measured cost, so few are enough.
 pub(super) const REQUESTS_MIN: usize = 8;
@@ -13,23 +13,45 @@ pub(super) const REQUESTS_MIN: usize = 8;
 /// The instrumentation scope of the tracers.
 pub(super) const SCOPE: &str = "cleave.record";
 
-/// Who calls a function, as far as its role tells.
+/// Why a span exists, as far as its tracer tells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Caller {
-    /// The function of the span above it.
-    Parent,
-    /// The framework. Middleware above it only passes the request on.
+pub(super) enum Role {
+    /// The function above it has called it. All spans of other tracers have this role.
+    Called,
+    /// The root of a request or a job, or the framework between middleware and what follows it.
     Framework,
-    /// Its own file, which has handed it to the function above.
-    Itself,
+    /// The root of a test.
+    Test,
+    View,
+    Middleware,
+    Decorator,
+    Callback,
+    /// Its own file has handed it to the function above.
+    Closure,
 }
 
-pub(super) fn caller(span: &Span) -> Caller {
-    match first_text(span, &["record.role"]) {
-        Some("framework" | "middleware") => Caller::Framework,
-        Some("closure") => Caller::Itself,
-        _ => Caller::Parent,
+pub(super) fn role(span: &Span) -> Role {
+    match first_text(span, &["record.role", "record.operation"]) {
+        Some("framework" | "request" | "job") => Role::Framework,
+        Some("test") => Role::Test,
+        Some("view") => Role::View,
+        Some("middleware") => Role::Middleware,
+        Some("decorator") => Role::Decorator,
+        Some("callback") => Role::Callback,
+        Some("closure") => Role::Closure,
+        _ => Role::Called,
     }
+}
+
+/// Returns the file of a function, or that of the view of a request.
+pub(super) fn file(span: &Span) -> Option<&str> {
+    first_text(span, &["record.file", "code.file.path"]).filter(|_| span.kind != SpanKind::Client)
+}
+
+/// Returns the time of all calls that a span stands for.
+pub(super) fn total_ns(span: &Span) -> u64 {
+    span.int_attribute("record.total_ns")
+        .map_or(span.duration_ns, |ns| ns.max(0) as u64)
 }
 
 /// Returns the number of calls in sequence that a span stands for. Its times are those of the first.
@@ -61,15 +83,20 @@ pub(super) fn is_cold(span: &Span) -> bool {
     has(span, "record.cold")
 }
 
-/// Returns the size of the arguments and of the result of a call.
-pub(super) fn bytes(span: &Span) -> u32 {
-    let sizes = ["record.argument_bytes", "record.result_bytes"]
-        .map(|key| span.int_attribute(key).unwrap_or_default());
-    sizes[0].saturating_add(sizes[1]).clamp(0, u32::MAX.into()) as u32
+/// Returns the size of a call, if it is among those that were measured.
+pub(super) fn payload(span: &Span) -> Option<Payload> {
+    let size = |key| {
+        span.int_attribute(key)
+            .map(|bytes| bytes.clamp(0, u32::MAX.into()) as u32)
+    };
+    Some(Payload {
+        bytes: size("record.result_bytes")?.saturating_add(size("record.argument_bytes").unwrap_or(0)),
+        text_bytes: size("record.text_bytes").unwrap_or(0),
+    })
 }
 
-/// Returns the argument or the result that could not be sent as data.
-pub(super) fn not_data(span: &Span) -> Option<&str> {
+/// Returns the argument or the result that is not serializable.
+pub(super) fn not_serializable(span: &Span) -> Option<&str> {
     first_text(span, &["record.not_data"])
 }
 
@@ -85,49 +112,4 @@ pub(super) fn is_truncated(span: &Span) -> bool {
 
 fn has(span: &Span, flag: &str) -> bool {
     span.attributes.iter().any(|(key, _)| key == flag)
-}
-
-/// The measured cost of a call by its size.
-#[derive(Debug, Clone)]
-pub(super) struct CostCurve {
-    /// The libraries that made and served the calls.
-    pub libraries: String,
-    /// Bytes, and the ns of a cheap and of a slow call. There is at least one, and the sizes ascend.
-    points: Vec<[u64; 3]>,
-}
-
-impl CostCurve {
-    /// Reads `BYTES:LOW:HIGH,…` from the resource of a span.
-    pub(super) fn of(span: &Span) -> Option<Self> {
-        let point = |text: &str| {
-            Vec::from_iter(text.split(':').map_while(|number| number.parse().ok()))
-                .try_into()
-                .ok()
-        };
-        let mut points: Vec<[u64; 3]> = first_text(span, &["resource.record.call_costs"])?
-            .split(',')
-            .map(point)
-            .collect::<Option<_>>()?;
-        points.sort_unstable();
-        points.dedup_by_key(|[bytes, ..]| *bytes);
-        let libraries = first_text(span, &["resource.record.call_stack"])
-            .unwrap_or("HTTP and JSON")
-            .to_owned();
-        Some(Self { libraries, points })
-    }
-
-    /// Returns the cost of a cheap and of a slow call. Beyond the largest measured size, it grows as it does before.
-    pub(super) fn at(&self, bytes: u32) -> [u64; 2] {
-        let bytes = u64::from(bytes);
-        let next = self
-            .points
-            .partition_point(|[size, ..]| *size < bytes)
-            .min(self.points.len() - 1);
-        let [from, to] =
-            [next.saturating_sub(1), next].map(|index| self.points[index].map(|number| number as f64));
-        let share = if next == 0 { 0.0 } else { (bytes as f64 - from[0]) / (to[0] - from[0]) };
-        [1, 2].map(|end| {
-            (from[end] + (to[end] - from[end]).max(0.0) * share).min(CALL_COST_NS_MAX as f64) as u64
-        })
-    }
 }

@@ -12,12 +12,11 @@ const CONDITIONS_MAX: usize = u8::BITS as usize;
 /// The key that stands for the name of the request.
 const OPERATION: &str = "operation";
 /// Last segments of the paths that orchestrators and monitors call.
-const PROBES: [&str; 12] = [
+const PROBES: [&str; 11] = [
     "health",
     "healthz",
     "healthcheck",
     "health-check",
-    "_health",
     "ready",
     "readyz",
     "readiness",
@@ -108,9 +107,17 @@ impl Selection {
 /// Returns true for a request of an orchestrator or a monitor.
 pub(super) fn is_probe(span: &Span, operation: &str) -> bool {
     let agent = first_text(span, &["user_agent.original", "http.user_agent"]).unwrap_or_default();
-    let segments = Vec::from_iter(operation.trim_end_matches('/').split('/').skip(1));
+    // The routes of Django begin without a slash.
+    let path = operation.split_once([' ', '/']).map_or("", |(_, path)| path);
+    let segments = Vec::from_iter(
+        path.trim_matches('/')
+            .split('/')
+            .map(|part| part.trim_start_matches('_')),
+    );
+    let is_path = operation.contains('/') || first_text(span, &["http.route"]).is_some();
     // Deeper in an API, these words are resources.
-    let is_probe_path = segments.len() <= 2 && segments.last().is_some_and(|last| PROBES.contains(last));
+    let is_probe_path =
+        is_path && segments.len() <= 2 && segments.last().is_some_and(|last| PROBES.contains(last));
     is_probe_path
         || ["/actuator/", "/health/", "grpc.health.v1"]
             .iter()

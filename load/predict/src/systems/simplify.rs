@@ -3,6 +3,7 @@
 //! | in the trace | afterwards |
 //! |---|---|
 //! | spans of a browser or an app | gone; the spans below them are requests |
+//! | a load generator, or a proxy before the first application | the same |
 //! | a proxy that a traced service calls | gone; its time is overhead of the call |
 //! | a client span with a service name of its own, such as `mysql` | a statement of its caller |
 //! | a message whose answer arrives while its sender's request lasts | a call |
@@ -18,6 +19,7 @@ use super::span_set::Record;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Excluded {
     Browser,
+    Entrance,
     Proxy,
     Database,
 }
@@ -36,8 +38,15 @@ pub(super) fn simplify(records: &[Record], trace: &TraceCalls, excluded: &mut Ex
     let mut parents = Vec::with_capacity(records.len());
     // The new position of each span, or of the span above it if it is gone.
     let mut positions: Vec<Option<usize>> = vec![None; records.len()];
+    // The parent of the current tree. The id of a missing one must differ from all positions.
+    let mut missing_parent = 0;
     for &index in &trace.order {
         let mut record = records[index];
+        if trace.parents[index].is_none() {
+            let is_root = record.facts.parent_id == 0 || record.is_browser;
+            missing_parent = if is_root { 0 } else { record.facts.parent_id | 1 << 63 };
+        }
+
         let parent = trace.parents[index].and_then(|parent| positions[parent]);
         let above = parent.map(|parent| kept[parent]);
         let is_called = above.is_some_and(|above| above.facts.kind == SpanKind::Client && !above.is_proxy);
@@ -45,6 +54,8 @@ pub(super) fn simplify(records: &[Record], trace: &TraceCalls, excluded: &mut Ex
             && above.is_some_and(|above| above.facts.service != record.facts.service && !above.is_proxy);
         let reason = if record.is_browser {
             Some(Excluded::Browser)
+        } else if record.is_before_entrance && parent.is_none() {
+            Some(Excluded::Entrance)
         } else if record.is_proxy && is_called {
             Some(Excluded::Proxy)
         } else {
@@ -70,12 +81,7 @@ pub(super) fn simplify(records: &[Record], trace: &TraceCalls, excluded: &mut Ex
             (None, _) => {}
         }
         record.facts.id = SpanId(kept.len() as u64 + 1);
-        record.facts.parent_id = match (parent, trace.parents[index]) {
-            (Some(parent), _) => parent as u64 + 1,
-            // The id of a missing parent must differ from all positions.
-            (None, None) if record.facts.parent_id != 0 => record.facts.parent_id | 1 << 63,
-            (None, _) => 0,
-        };
+        record.facts.parent_id = parent.map_or(missing_parent, |parent| parent as u64 + 1);
         positions[index] = Some(kept.len());
         kept.push(record);
         parents.push(parent);

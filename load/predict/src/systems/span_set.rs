@@ -1,4 +1,4 @@
-//! `SpanSet`: the spans behind a prediction, in about 140 bytes each.
+//! `SpanSet`: the spans behind a prediction, in about 170 bytes each.
 //!
 //! The spans of a trace can arrive at any time, for example from one file per service. At the limit, every second trace
 //! is dropped, selected by a hash of its id. So the traces that remain are complete.
@@ -9,15 +9,17 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cleave_call::telemetry::fields;
 use cleave_common::splitmix64::mix;
-use cleave_protocol::api::predictions::PredictionRequest;
+use cleave_protocol::api::predictions::{PredictionRequest, RecordingSummary};
 use cleave_protocol::span::Value;
 use cleave_protocol::{InvalidInput, Span, SpanKind, TraceId};
 use cleave_traces::service_calls::{Name, Names, PartyKind, SpanFacts};
 
 use super::labels::{self, TableUse, first_text};
+use super::measured_costs::{MeasuredCosts, Payload};
 use super::modules::{self, By};
-use super::recorded::{self, Caller, CostCurve};
+use super::recorded::{self, Role};
 use super::selection::{Selection, is_probe};
+use super::summary::FileModules;
 use super::validate;
 
 /// Maximum number of spans. With their requests, they take less than 1 GiB.
@@ -76,7 +78,10 @@ pub struct SpanSet {
     /// True if a recorded request lacks its last spans.
     pub(super) is_truncated: bool,
     /// The cost of a call that `cleave record` has measured.
-    pub(super) cost_curve: Option<CostCurve>,
+    pub(super) measured_costs: Option<MeasuredCosts>,
+    /// What `cleave record` has stored beside the spans.
+    pub(super) summary: Option<RecordingSummary>,
+    file_modules: Option<FileModules>,
     /// How often the traces were halved.
     pub(super) halvings: u32,
     pub(super) spans_max: usize,
@@ -96,17 +101,16 @@ pub(super) struct Record {
     namespace: Option<Name>,
     /// The host and the port that it calls.
     pub server: Option<Name>,
-    /// For a server span, the library that has recorded it.
-    pub scope: Option<Name>,
     /// Its function, with file and line.
     pub location: Option<Name>,
-    /// The size of its arguments and its result, and what of these is not data.
-    pub bytes: u32,
-    pub not_data: Option<Name>,
+    /// The size of its arguments and its result, and what of these is not serializable.
+    pub payload: Option<Payload>,
+    pub not_serializable: Option<Name>,
     pub transaction: Option<u32>,
-    /// Number of calls that it stands for.
+    /// Number and time of the calls that it stands for.
     pub calls: u32,
-    pub caller: Caller,
+    pub total_ns: u64,
+    pub role: Role,
     /// The library of a connection that its tracer did not understand.
     pub unknown_protocol: Option<Name>,
     pub is_background: bool,
@@ -120,6 +124,8 @@ pub(super) struct Record {
     pub is_probe: bool,
     pub is_proxy: bool,
     pub is_browser: bool,
+    /// True if its service only sends or forwards requests to the applications.
+    pub is_before_entrance: bool,
 }
 
 impl SpanSet {
@@ -141,10 +147,18 @@ impl SpanSet {
             is_recorded: false,
             warnings: BTreeSet::new(),
             is_truncated: false,
-            cost_curve: None,
+            measured_costs: None,
+            summary: None,
+            file_modules: None,
             halvings: 0,
             spans_max: SPANS_MAX,
         })
+    }
+
+    /// Takes what `cleave record` knows about the spans that will be added.
+    pub(super) fn set_summary(&mut self, summary: RecordingSummary) {
+        self.file_modules = (!summary.modules.is_empty()).then(|| FileModules::new(&summary.modules));
+        self.summary = Some(summary);
     }
 
     /// Adds spans of any traces.
@@ -181,16 +195,21 @@ impl SpanSet {
         } else {
             self.name(&labels::operation(span))
         };
-        let modules = modules::values(span, self.by.as_ref());
+
         let scope = first_text(span, &[fields::SCOPE_NAME]);
+        let mut modules = modules::values(span, self.by.as_ref());
+        if let Some((files, file)) = self.file_modules.as_ref().zip(recorded::file(span)) {
+            modules[modules::MODULE_SLOT] = files.module_of(file).map(|module| module.to_owned().into());
+        }
+
         if span.kind == SpanKind::Internal
             && span.parent_id.is_some()
             && !scope.is_some_and(modules::is_library)
         {
             self.offer_attributes(span, facts.service);
         }
-        if self.cost_curve.is_none() && span.parent_id.is_none() {
-            self.cost_curve = CostCurve::of(span);
+        if self.measured_costs.is_none() && span.parent_id.is_none() {
+            self.measured_costs = MeasuredCosts::read(span);
         }
         self.is_recorded |= scope == Some(recorded::SCOPE);
         self.is_truncated |= span.parent_id.is_none() && recorded::is_truncated(span);
@@ -206,15 +225,13 @@ impl SpanSet {
                 .target
                 .and_then(|_| labels::server(span))
                 .map(|server| self.name(&server)),
-            scope: scope
-                .filter(|_| span.kind == SpanKind::Server)
-                .map(|scope| self.name(scope)),
             location: labels::location(span).map(|location| self.name(&location)),
-            bytes: recorded::bytes(span),
-            not_data: recorded::not_data(span).map(|what| self.name(what)),
+            payload: recorded::payload(span),
+            not_serializable: recorded::not_serializable(span).map(|what| self.name(what)),
             transaction: recorded::transaction(span),
             calls: recorded::calls(span),
-            caller: recorded::caller(span),
+            total_ns: recorded::total_ns(span),
+            role: recorded::role(span),
             unknown_protocol: recorded::unknown_protocol(span).map(|library| self.name(library)),
             is_background: recorded::is_background(span),
             is_cold: recorded::is_cold(span),
@@ -229,6 +246,7 @@ impl SpanSet {
                     .iter()
                     .any(|proxy| proxy == self.names.text(facts.service)),
             is_browser: labels::is_from_device(span),
+            is_before_entrance: false,
         }
     }
 

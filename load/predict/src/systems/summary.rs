@@ -1,37 +1,68 @@
-//! Adds to a prediction what the tracers of `cleave record` have said about themselves.
+//! What `cleave record` has stored beside the spans: its counts, the modules of the project, and the models of tables.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 
 use cleave_load::format::plural;
-use cleave_protocol::api::predictions::{Prediction, RecordingSummary};
+use cleave_protocol::api::advice::SourceModule;
+use cleave_protocol::api::predictions::RecordingSummary;
+use cleave_protocol::format::shell_word;
 
-use super::list;
+use super::{SpanSet, list};
+use crate::advice::Side;
 
 /// The file of a recording that has its [`RecordingSummary`]. It is hidden, so that readers of traces skip it.
 pub const SUMMARY_FILE: &str = ".summary.json";
 
-/// Reads the summaries of those paths that have one.
-pub(super) fn add(prediction: &mut Prediction, paths: &[PathBuf]) {
-    let files = paths.iter().map(|path| path.join(SUMMARY_FILE));
-    for file in files.filter(|file| file.is_file()) {
-        match read(&file) {
-            Ok(summary) => merge(prediction.recording.get_or_insert_default(), summary),
-            Err(error) => prediction
-                .skipped_files
-                .push(format!("`{}`: {error}", file.display())),
+/// The module of each file of a project.
+#[derive(Debug)]
+pub struct FileModules(HashMap<PathBuf, String>);
+
+impl FileModules {
+    pub fn new(modules: &[SourceModule]) -> Self {
+        let paths = modules
+            .iter()
+            .flat_map(|module| module.paths.iter().map(|path| (path.into(), module.name.clone())));
+        Self(paths.collect())
+    }
+
+    /// `file` is a path in the project.
+    pub fn module_of(&self, file: impl AsRef<Path>) -> Option<&str> {
+        file.as_ref()
+            .ancestors()
+            .find_map(|path| self.0.get(path))
+            .map(String::as_str)
+    }
+}
+
+/// Reads the summary of a folder, if it has one.
+pub fn read_summary(folder: &Path) -> Result<Option<RecordingSummary>, String> {
+    let file = folder.join(SUMMARY_FILE);
+    let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(&file)?)?);
+    file.is_file()
+        .then(read)
+        .transpose()
+        .map_err(|error| format!("`{}`: {error}", file.display()))
+}
+
+/// Returns the sum of the summaries of some paths. A damaged one is added to `skipped`.
+pub(super) fn read_all(paths: &[PathBuf], skipped: &mut Vec<String>) -> Option<RecordingSummary> {
+    let mut sum: Option<RecordingSummary> = None;
+    for path in paths {
+        match read_summary(path) {
+            Ok(Some(summary)) => merge(sum.get_or_insert_default(), summary),
+            Ok(None) => {}
+            Err(reason) => skipped.push(reason),
         }
     }
-    let Some(summary) = &prediction.recording else {
-        return;
-    };
+    sum
+}
 
+/// Says what the recording lacks.
+pub(super) fn notes(summary: &RecordingSummary) -> Vec<String> {
     let files = BTreeSet::from_iter(summary.not_instrumented.iter().map(|unseen| &unseen.file));
-    if !files.is_empty() {
-        prediction
-            .notes
-            .push(format!("Not instrumented: {}.", list(files)));
-    }
+    let mut notes =
+        Vec::from_iter((!files.is_empty()).then(|| format!("Not instrumented: {}.", list(files))));
 
     for (requests, reason) in [
         (summary.without_route, "that matched no route"),
@@ -39,12 +70,24 @@ pub(super) fn add(prediction: &mut Prediction, paths: &[PathBuf]) {
         (summary.deleted, "beyond the maximum size of a recording"),
     ] {
         let note = || format!("Not kept: {} {reason}.", plural(requests, "request", "requests"));
-        prediction.notes.extend((requests > 0).then(note));
+        notes.extend((requests > 0).then(note));
     }
+    notes
 }
 
-fn read(file: &Path) -> anyhow::Result<RecordingSummary> {
-    Ok(serde_json::from_slice(&std::fs::read(file)?)?)
+/// Returns the command that rehearses a split with the same modules and the same copies.
+pub(super) fn rehearsal_command(set: &SpanSet, side: &Side<'_>) -> String {
+    let patterns = set.summary.iter().flat_map(|summary| &summary.patterns);
+    let options = [
+        ("split", Vec::from_iter(side.members.iter().copied())),
+        ("shared", side.libraries()),
+        ("modules", patterns.map(String::as_str).collect()),
+    ];
+
+    let options = options.iter().filter(|(_, values)| !values.is_empty());
+    let options =
+        Vec::from_iter(options.map(|(name, values)| format!("--{name} {}", shell_word(&values.join(",")))));
+    format!("cleave record {} -- COMMAND", options.join(" "))
 }
 
 fn merge(sum: &mut RecordingSummary, other: RecordingSummary) {
@@ -60,4 +103,7 @@ fn merge(sum: &mut RecordingSummary, other: RecordingSummary) {
     sum.not_instrumented.extend(other.not_instrumented);
     sum.tables.extend(other.tables);
     sum.warnings.extend(other.warnings);
+    sum.modules.extend(other.modules);
+    sum.layers = other.layers;
+    sum.patterns = other.patterns;
 }

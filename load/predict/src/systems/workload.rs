@@ -6,6 +6,9 @@
 mod cold;
 mod incomplete;
 mod marks;
+mod parallel;
+mod self_time;
+mod usage;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -16,20 +19,19 @@ use cleave_protocol::{SpanKind, TraceId};
 use cleave_traces::service_calls::{COARSE_NS, Name, Names, SpanFacts, TraceCalls};
 
 use self::marks::Mark;
+use self::usage::{PartTime, Usage};
 use super::findings::Findings;
+use super::measured_costs::Payload;
 use super::modules::Modules;
-use super::prices::{self, EdgePrice, Served, Times};
+use super::prices::{self, EdgePrice, Price};
 use super::recorded;
-use super::selection;
 use super::simplify::{Exclusions, simplify};
 use super::span_set::{Record, SpanSet};
+use super::tables::Statements;
 use crate::REQUESTS_MIN;
 use crate::engine::order::Order;
 use crate::engine::outcome::quantiles;
-use crate::engine::steps::{Role, Step, Steps};
-
-/// Maximum number of spans below one of a framework that explain its time. It keeps the time linear in deep trees.
-const EXPLAINED_MAX: usize = 256;
+use crate::engine::steps::{Role, Step, StepBuilder, StepId};
 
 /// Caller and callee of an edge. A span without a module has the name of its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -46,34 +48,28 @@ pub(super) struct Boundary {
     pub is_remote: Option<bool>,
 }
 
-/// A call of a request. Times are in ns.
+/// A call of a request across a boundary.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Crossing {
-    /// Position of its step in the request.
-    pub step: u32,
+pub(super) struct Call {
+    /// `None` if its tracer says that the response does not wait for it.
+    pub step: Option<StepId>,
     /// Index in [`Workload::boundaries`].
     pub boundary: u32,
     /// The operation of the callee.
     pub label: Name,
     /// Number of calls in sequence that it stands for.
-    pub calls: u32,
+    pub count: u32,
     /// Number of those that were made before, since their caller was entered.
     pub repeats: u32,
-    /// True if the response does not wait for it. It then has no step.
-    pub is_background: bool,
-    /// The size of its arguments and its result, if that is known.
-    pub bytes: u32,
+    /// Number of other calls across its boundary that are running when it begins.
+    pub beside: u32,
+    pub payload: Payload,
     /// True if the callee has no span.
     pub is_unserved: bool,
     pub overhead_ns: Option<u64>,
     /// The time of the callee that no span of its application explains.
-    pub own_ns: Option<u64>,
-    /// The part of its overhead that is not transport.
-    pub waiting_ns: u64,
-    /// What a small call like it would cost, at both ends of the range.
-    pub new_cost_ns: [u64; 2],
-    /// What a merge removes of it, at both ends of the range.
-    pub cost_ns: Option<[u64; 2]>,
+    pub callee_self_ns: Option<u64>,
+    pub price: Option<Price>,
 }
 
 #[derive(Debug, Clone)]
@@ -83,16 +79,25 @@ pub(super) struct Request {
     pub label: Name,
     /// Hash of its trace and position, for drawing costs.
     pub key: u64,
-    /// Its number among the requests of its operation, or that of the request that it is a copy of.
-    pub batch: usize,
+    start_unix_ns: u64,
+    /// Number of other requests that are running when it begins.
+    pub beside: u32,
     /// True if it stands for a request that lacks spans.
     pub is_copy: bool,
     /// True if it filled caches or imported code.
     pub is_cold: bool,
     pub steps: Range<usize>,
-    pub crossings: Range<usize>,
+    pub calls: Range<usize>,
+    pub times: Box<[PartTime]>,
     /// If its trace has missing parents: the number of its spans that lack nothing else.
     incomplete_spans: Option<u64>,
+}
+
+/// What a step does. For a call, the service is the callee.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct StepName {
+    pub service: Name,
+    pub operation: Name,
 }
 
 /// The times of the calls of an edge, in ns.
@@ -120,17 +125,21 @@ impl Edge {
 #[derive(Debug, Default)]
 pub(super) struct Workload {
     pub names: Names,
+    /// In the order of time.
     pub requests: Vec<Request>,
     pub steps: Vec<Step>,
-    /// The service or callee and the operation for each label of a step.
-    pub step_names: Vec<[Name; 2]>,
-    step_labels: HashMap<[Name; 2], u32>,
-    pub crossings: Vec<Crossing>,
+    /// By the label of a step.
+    pub step_names: Vec<StepName>,
+    step_labels: HashMap<StepName, u32>,
+    pub calls: Vec<Call>,
     pub boundaries: Vec<Boundary>,
     boundary_indexes: HashMap<Boundary, u32>,
     pub edges: HashMap<Ends, Edge>,
-    /// The time of served requests that no span of the application explains.
-    pub own_times: Times<Served>,
+    /// The self times of the health checks of each service.
+    pub health_checks: HashMap<Name, Vec<u64>>,
+    /// By module or service.
+    pub usage: HashMap<Name, Usage>,
+    pub statements: Statements,
     pub findings: Findings,
     pub services: HashSet<Name>,
     pub excluded: Exclusions,
@@ -178,7 +187,7 @@ impl Workload {
             names: set.names.clone(),
             is_sampled: set.is_sampled,
             is_truncated: set.is_truncated,
-            requests_min: if set.is_recorded || set.cost_curve.is_some() {
+            requests_min: if set.is_recorded || set.measured_costs.is_some() {
                 recorded::REQUESTS_MIN
             } else {
                 REQUESTS_MIN
@@ -194,11 +203,17 @@ impl Workload {
             let overhead = quantiles(&mut edge.overheads, count);
             edge.overhead = overhead.filter(|overhead| edge.coarse * 2 <= count || overhead.p50 >= COARSE_NS);
         }
+
         workload.set_cold_requests_apart();
         workload.replace_partial_requests();
         workload.drop_incomplete();
+        workload
+            .requests
+            .sort_by_key(|request| (request.start_unix_ns, request.key));
+        parallel::count_requests(&workload.steps, &mut workload.requests);
+
         let mut order = Order::default();
-        for request in &workload.requests {
+        for request in workload.requests.iter().filter(|request| !request.is_copy) {
             order.learn(&workload.steps[request.steps.clone()]);
         }
         for request in &workload.requests {
@@ -221,7 +236,8 @@ impl Workload {
             spans: &spans,
             calls: &TraceCalls::find(&spans),
         };
-        let own_times = self.add_own_times(&trace);
+
+        let self_times = self.self_times(&trace);
         let Some(main) = trace.main() else { return };
         if records[main].is_probe && !set.selection.names_operations() {
             self.probes += 1;
@@ -234,6 +250,7 @@ impl Workload {
             self.unselected += 1;
             return;
         }
+
         self.traces += 1;
         self.spans += original.len() as u64;
         self.coarse_spans += original
@@ -244,50 +261,8 @@ impl Workload {
             TraceGapKind::RepeatedSpans,
             (original.len() - recorded.order.len()) as u64,
         );
-        let marks = self.mark(&trace, &own_times, set, modules);
+        let marks = self.mark(&trace, &self_times, set, modules);
         self.add_requests(&trace, main, &marks);
-    }
-
-    /// Returns the time of each server span in which it neither called anything nor ran a span of the application.
-    fn add_own_times(&mut self, trace: &Trace<'_>) -> Vec<Option<u64>> {
-        // The times of such spans below each span.
-        let mut explained: Vec<Vec<Range<u64>>> = vec![Vec::new(); trace.spans.len()];
-        let mut own_times = vec![None; trace.spans.len()];
-        for &index in trace.calls.order.iter().rev() {
-            let Record {
-                facts,
-                scope,
-                label,
-                is_library,
-                is_probe,
-                ..
-            } = trace.records[index];
-            let mut times = std::mem::take(&mut explained[index]);
-            let end = facts.start_unix_ns.saturating_add(facts.duration_ns);
-            // A call that nobody awaits hides the own time beside it.
-            let has_late_call = times.iter().any(|time| time.end > end.saturating_add(COARSE_NS));
-            if facts.kind == SpanKind::Server && !facts.is_failed && !has_late_call {
-                let own = facts.duration_ns.saturating_sub(covered(&mut times));
-                own_times[index] = Some(own);
-                let is_probe = is_probe && !selection::is_scrape(self.names.text(label));
-                self.own_times.add(
-                    Served {
-                        service: facts.service,
-                        library: scope,
-                        label,
-                        is_probe,
-                    },
-                    own,
-                );
-            }
-            if !(is_library && facts.kind == SpanKind::Internal && facts.target.is_none()) {
-                times = vec![facts.start_unix_ns..end; 1];
-            }
-            if let Some(parent) = trace.calls.parents[index].filter(|_| facts.kind != SpanKind::Consumer) {
-                explained[parent].extend(times.into_iter().take(EXPLAINED_MAX));
-            }
-        }
-        own_times
     }
 
     fn add_gap(&mut self, kind: TraceGapKind, spans: u64) {
@@ -303,8 +278,9 @@ impl Workload {
         let is_complete = trace
             .trees()
             .all(|tree| spans[tree[0]].parent_id == spans[main].parent_id);
-        let mut steps = Steps::new(spans, trace.calls);
-        steps.leave_out(|index| marks[index].is_background);
+        let mut builder = StepBuilder::new(spans, trace.calls);
+        builder.leave_out(|index| marks[index].is_background);
+
         for tree in trace.trees() {
             let top = tree[0];
             let root = &spans[top];
@@ -328,40 +304,75 @@ impl Workload {
             if !is_request {
                 continue;
             }
-            let first_step = self.steps.len();
-            let first_crossing = self.crossings.len();
-            let describe = |index: usize| {
-                let mark = &marks[index];
-                let name = mark.call.unwrap_or([spans[index].service, records[index].label]);
-                let label = self.step_labels.entry(name).or_insert_with(|| {
-                    self.step_names.push(name);
-                    self.step_names.len() as u32 - 1
-                });
-                let is_call = mark.call.is_some() || mark.is_entry || mark.crossings[1].is_some();
-                (*label, if is_call { Role::Call } else { Role::Work })
-            };
-            for (step, index) in (0..).zip(steps.append(top, &mut self.steps, describe)) {
-                let crossings = marks[index].crossings.into_iter().flatten();
-                self.crossings
-                    .extend(crossings.map(|crossing| Crossing { step, ..crossing }));
-            }
-            let crossings = tree.iter().flat_map(|index| marks[*index].crossings).flatten();
-            self.crossings
-                .extend(crossings.filter(|crossing| crossing.is_background));
 
+            let (first_step, first_call) = (self.steps.len(), self.calls.len());
+            self.add_steps(trace, tree, marks, &mut builder);
+            parallel::count_calls(&self.steps[first_step..], &mut self.calls[first_call..]);
+            let times = self.add_usage(trace, tree, marks);
             self.requests.push(Request {
                 trace: trace.id,
                 service: root.service,
                 label: records[top].label,
                 key: records[top].trace ^ top as u64,
-                batch: 0,
+                start_unix_ns: root.start_unix_ns,
+                beside: 0,
                 is_copy: false,
                 is_cold: records[top].is_cold,
                 steps: first_step..self.steps.len(),
-                crossings: first_crossing..self.crossings.len(),
+                calls: first_call..self.calls.len(),
+                times,
                 incomplete_spans: (!is_complete).then(|| (tree.len() - gaps.len()) as u64),
             });
         }
+    }
+
+    /// Adds the steps and the calls of one request.
+    fn add_steps(
+        &mut self,
+        trace: &Trace<'_>,
+        tree: &[usize],
+        marks: &[Mark],
+        builder: &mut StepBuilder<'_>,
+    ) {
+        let describe = |span: usize| {
+            let mark = &marks[span];
+            let own = StepName {
+                service: trace.spans[span].service,
+                operation: trace.records[span].label,
+            };
+            let label = self
+                .step_labels
+                .entry(mark.callee.unwrap_or(own))
+                .or_insert_with_key(|name| {
+                    self.step_names.push(*name);
+                    self.step_names.len() as u32 - 1
+                });
+            let is_call = mark.callee.is_some() || mark.is_entry || mark.module_call.is_some();
+            (*label, if is_call { Role::Call } else { Role::Work })
+        };
+
+        for (position, span) in builder
+            .append(tree[0], &mut self.steps, describe)
+            .into_iter()
+            .enumerate()
+        {
+            let step = Some(StepId::new(position));
+            self.calls
+                .extend(marks[span].calls().map(|call| Call { step, ..call }));
+        }
+        let background = tree
+            .iter()
+            .map(|span| &marks[*span])
+            .filter(|mark| mark.is_background);
+        self.calls.extend(background.flat_map(Mark::calls));
+    }
+
+    pub(super) fn calls_of(&self, request: &Request) -> &[Call] {
+        &self.calls[request.calls.clone()]
+    }
+
+    pub(super) fn ends(&self, call: &Call) -> Ends {
+        self.boundaries[call.boundary as usize].ends
     }
 
     /// Returns the name of an edge for people.
@@ -412,20 +423,6 @@ impl Workload {
         });
         edges
     }
-}
-
-/// Returns the length of the union of times. Rounded starts make serial spans overlap a little, so those count fully.
-fn covered(times: &mut [Range<u64>]) -> u64 {
-    times.sort_unstable_by_key(|time| time.start);
-    let mut end: u64 = 0;
-    let mut sum: u64 = 0;
-    for time in times {
-        let is_serial = time.start.is_multiple_of(COARSE_NS) && end.saturating_sub(time.start) < COARSE_NS;
-        let start = if is_serial { time.start } else { time.start.max(end) };
-        sum = sum.saturating_add(time.end.saturating_sub(start));
-        end = end.max(time.end);
-    }
-    sum
 }
 
 impl Trace<'_> {

@@ -42,8 +42,14 @@ pub(super) fn render(document: &Document) -> String {
         "<p class=\"soft\">{}</p>\n</div>",
         with_code(&document.details)
     );
-    for section in &document.sections {
-        section_html(section, &mut out);
+    if let Some(map) = &document.map {
+        map.render(&mut out);
+    }
+    for (section, is_folded) in document.all_sections() {
+        section_html(section, is_folded, &mut out);
+    }
+    if let Some(next) = &document.next {
+        let _ = writeln!(out, "<p><code>{}</code></p>", escape(next));
     }
     out.push_str("</main>\n</body>\n</html>\n");
     out
@@ -63,8 +69,8 @@ fn with_code(text: &str) -> String {
     out
 }
 
-fn section_html(section: &Section, out: &mut String) {
-    let (card, heading) = if section.is_detail { ("details", "summary") } else { ("section", "h2") };
+fn section_html(section: &Section, is_folded: bool, out: &mut String) {
+    let (card, heading) = if is_folded { ("details", "summary") } else { ("section", "h2") };
     let _ = writeln!(
         out,
         "<{card} class=\"card\">\n<{heading}>{}</{heading}>",
@@ -109,7 +115,7 @@ fn table_html(table: &Table, out: &mut String) {
     out.push_str("</tbody></table></div>\n");
 }
 
-fn class(tone: Tone) -> &'static str {
+pub(super) fn class(tone: Tone) -> &'static str {
     match tone {
         Tone::Plain => "",
         Tone::Soft => "soft",

@@ -1,14 +1,14 @@
 //! The most important parts of a document for a terminal with 24 lines and 80 columns.
 //!
-//! The title, the warnings and the last line come first. Bars, tables and sentences then take turns until the screen is
-//! full. So each of them shows its most important item, and a last line names what was left out.
+//! The title, the warnings and the last line come first. Work, bars, tables and sentences then take turns until the screen
+//! is full. So each of them shows its most important item, and a last line names what was left out.
 
 use super::text::{self, wrap};
 use super::{Document, Section, bars};
 use crate::format;
 
 const WIDTH: usize = 80;
-/// The command prints one more line, about the stored run.
+/// One more line follows, about the stored run or the next command.
 const HEIGHT: usize = 23;
 /// Most lines of the title together with the warnings.
 const HEAD_MAX: usize = 14;
@@ -16,48 +16,106 @@ const HEAD_MAX: usize = 14;
 /// Lines that are shown together or not at all.
 type Item = Vec<String>;
 
+/// The items of one kind, of which the first are shown.
+struct List {
+    items: Vec<Item>,
+    shown: usize,
+    /// True if an empty line precedes it.
+    has_gap: bool,
+}
+
+impl List {
+    fn new(items: Vec<Item>) -> Self {
+        Self {
+            items,
+            shown: 0,
+            has_gap: true,
+        }
+    }
+}
+
 pub(super) fn render(document: &Document) -> String {
     let mut head = text::head(document, WIDTH);
     head.truncate(HEAD_MAX);
     let sections = document.sections.iter().filter(|section| !section.is_detail);
-    let lists: [Vec<Item>; 3] = [
-        bars::lines(&document.bars, WIDTH),
-        sections.flat_map(section_items).collect(),
-        document
-            .summary
-            .iter()
-            .map(|sentence| wrap(sentence, WIDTH))
-            .collect(),
+    let work = document.work_list.iter().filter(|section| !section.is_detail);
+    let mut lists = vec![
+        List::new(bars::lines(&document.bars, WIDTH)),
+        List::new(sections.flat_map(section_items).collect()),
+        List::new(
+            document
+                .summary
+                .iter()
+                .map(|sentence| wrap(sentence, WIDTH))
+                .collect(),
+        ),
     ];
-    // An empty line precedes each list.
-    let gaps = lists.iter().filter(|list| !list.is_empty()).count();
-    let mut room = HEIGHT - head.len() - gaps - 1;
-    let mut shown = [0; 3];
+    let others = lists.len();
+    lists.extend(work.enumerate().map(|(index, section)| List {
+        has_gap: index == 0,
+        ..List::new(work_items(section))
+    }));
+
+    // A command must stay one line, which the terminal wraps.
+    let wrapped = document
+        .next
+        .as_ref()
+        .map_or(0, |next| next.chars().count().saturating_sub(1) / WIDTH);
+    let gaps = lists
+        .iter()
+        .filter(|list| list.has_gap && !list.items.is_empty())
+        .count();
+    let mut room = HEIGHT.saturating_sub(head.len() + gaps + 1 + wrapped);
     for turn in 0..HEIGHT {
-        let mut order = Vec::from_iter(lists.iter().zip(&mut shown));
+        let mut order = Vec::from_iter(&mut lists);
         // Memory and capacity, which the second sentence usually has, matter more than a second operation.
         if turn == 1 {
-            order.reverse();
+            order[..others].reverse();
         }
-        for (list, count) in order {
-            if let Some(item) = list.get(*count).filter(|item| item.len() <= room) {
+        order.rotate_left(others);
+        for list in order {
+            if let Some(item) = list.items.get(list.shown).filter(|item| item.len() <= room) {
                 room -= item.len();
-                *count += 1;
+                list.shown += 1;
             }
         }
     }
+
     let mut lines = head;
-    for (list, count) in lists.iter().zip(shown).filter(|(_, count)| *count > 0) {
-        lines.push(String::new());
-        lines.extend(list[..count].concat());
+    for list in lists.iter().filter(|list| list.shown > 0) {
+        lines.extend(list.has_gap.then(String::new));
+        lines.extend(list.items[..list.shown].concat());
     }
-    let rest = match lists[0].len() - shown[0] {
-        0 => "more".to_owned(),
-        groups => format::plural(groups as u64, "more operation", "more operations"),
+    let rest = match lists[0].items.len() - lists[0].shown {
+        groups if groups > 0 && document.work_list.is_empty() => {
+            format::plural(groups as u64, "more operation", "more operations")
+        }
+        _ => "more".to_owned(),
     };
     let hint = format!(" · --details shows {rest}");
     lines.push(format::truncated(&document.details, WIDTH - hint.chars().count()) + &hint);
-    text::joined(lines.iter().map(|line| format::truncated(line.trim_end(), WIDTH)))
+
+    let lines = lines.iter().map(|line| format::truncated(line.trim_end(), WIDTH));
+    text::joined(lines.chain(document.next.clone()))
+}
+
+/// Returns the heading, and each row as a sentence. Paths would make the columns of a table too wide.
+fn work_items(section: &Section) -> Vec<Item> {
+    const INDENT: &str = "  ";
+    let rows = section.table.iter().flat_map(|table| &table.rows).map(|cells| {
+        let texts = cells
+            .iter()
+            .map(|cell| cell.text.as_str())
+            .filter(|text| !text.is_empty());
+        let lines = wrap(&Vec::from_iter(texts).join(" · "), WIDTH - 2 * INDENT.len());
+        let indents = [1].into_iter().chain(std::iter::repeat(2));
+        lines
+            .iter()
+            .zip(indents)
+            .map(|(line, indent)| INDENT.repeat(indent) + line)
+            .collect()
+    });
+    [vec![section.heading.clone()]].into_iter().chain(rows).collect()
 }
 
 /// Returns the heading with the first rows of a table, and each further row. A few rows stay together, because they may

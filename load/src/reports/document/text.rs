@@ -20,7 +20,7 @@ pub(super) fn render(document: &Document) -> String {
     lines.extend(bars::lines(&document.bars, WIDTH).concat());
     lines.extend(paragraphs(&document.summary));
     lines.extend(paragraphs(std::slice::from_ref(&document.details)));
-    let sections = document.sections.iter();
+    let sections = document.all_sections().map(|(section, _)| section);
     for section in sections.filter(|section| section.table.is_some() || !section.paragraphs.is_empty()) {
         let heading = format!("── {} ", section.heading);
         let rule = "─".repeat(WIDTH.saturating_sub(heading.width()));
@@ -33,6 +33,12 @@ pub(super) fn render(document: &Document) -> String {
                 .flat_map(|table| table_rows(table, WIDTH).concat()),
         );
     }
+    lines.extend(
+        document
+            .next
+            .iter()
+            .flat_map(|next| [String::new(), next.clone()]),
+    );
     joined(lines.into_iter())
 }
 

@@ -53,7 +53,7 @@ fn answer(comparison: &Comparison, operation: &str) -> OperationAnswer {
 }
 
 /// Says how the time of `subject` changes: both times, their ratio, and the difference with its interval.
-pub(super) fn clause(subject: &str, metric: &ComparedMetric) -> String {
+pub(crate) fn clause(subject: &str, metric: &ComparedMetric) -> String {
     let verdict = match metric.verdict {
         Verdict::Longer => format!("{subject} takes longer"),
         Verdict::Shorter => format!("{subject} takes less time"),
@@ -78,7 +78,7 @@ pub(super) fn clause(subject: &str, metric: &ComparedMetric) -> String {
 }
 
 /// Says the same as [`clause`] in a few words.
-pub(super) fn change(metric: &ComparedMetric) -> String {
+pub(crate) fn change(metric: &ComparedMetric) -> String {
     match measured(metric) {
         Some(measured) if metric.verdict.has_winner() => measured.difference(),
         _ if is_withdrawn(metric) => "not valid".to_owned(),

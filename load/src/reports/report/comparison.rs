@@ -191,7 +191,7 @@ impl Comparison {
         operations
     }
 
-    fn metric_of(&self, quantity: &str, difference: Difference, rounds: usize) -> ComparedMetric {
+    pub(crate) fn metric_of(&self, quantity: &str, difference: Difference, rounds: usize) -> ComparedMetric {
         let Difference {
             base,
             other,

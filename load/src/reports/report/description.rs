@@ -81,6 +81,7 @@ impl Report {
             summary: summary.sentences,
             details: self.details(),
             sections: self.leading_section().into_iter().chain(details).collect(),
+            ..Document::default()
         }
     }
 

@@ -211,6 +211,7 @@ fn measurement_routes() -> Router<AppState> {
         .serve(endpoints::STEPS, traces::steps)
         .serve(endpoints::LAY_OUT_GRAPH, map::lay_out)
         .serve(endpoints::PREDICTIONS, predictions::predict)
+        .serve(endpoints::PREDICTION_REPORT, predictions::report)
         .serve(endpoints::TRACE, traces::show)
         .serve(endpoints::TRACE_ROWS, trace_view::rows)
         .serve(endpoints::TRACE_OVERVIEW, trace_view::overview)

@@ -99,6 +99,8 @@ pub struct Context {
     pub traces: Traces,
     /// Load tests of this node.
     pub load_tests: LoadTests,
+    /// A recording of `cleave record`. If this folder exists, predictions are about it.
+    pub recording: std::path::PathBuf,
     /// The log store.
     pub logs: Logs,
     /// Metrics of all edges.

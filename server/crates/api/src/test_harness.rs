@@ -513,6 +513,7 @@ impl Harness {
             sampler,
             policies: Arc::new(NoPolicies),
             traces: traces.clone(),
+            recording: folder.path().join("recording"),
             load_tests: load_tests(folder.path(), [&ingress, &ui], &clock, &tasks),
             logs,
             edges,

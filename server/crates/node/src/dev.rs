@@ -16,6 +16,9 @@ use super::home::{HomeConfig, initial_placement};
 use super::listen::listen_near;
 use crate::config::Config;
 
+/// The link in a data directory to the recording that `cleave record --open` shows.
+pub const RECORDING_LINK: &str = "shown-recording";
+
 /// Input for starting the node.
 #[derive(Debug)]
 pub struct DevNode {

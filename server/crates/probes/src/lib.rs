@@ -4,7 +4,7 @@
 //! wrote.
 //!
 //! Invariants: text is only inserted, and never a line break. A function keeps its identity, its name, its kind and its
-//! frame, and awaits as often as before. Without the tracer, the result behaves like the input.
+//! frame, and awaits as often as before, except in a rehearsal. Without the tracer, the result behaves like the input.
 //!
 //! Not here: what a probe does (`server/tracers/node/calls.cjs`).
 
@@ -41,6 +41,8 @@ pub struct Source {
     pub is_typescript: bool,
     /// True if the result needs a source map even if the text has none, as V8's coverage does.
     pub needs_map: bool,
+    /// True if the tracer may delay the end of an asynchronous function, to rehearse a remote call.
+    pub is_rehearsal: bool,
 }
 
 /// A source with probes.
@@ -77,7 +79,7 @@ pub fn instrument(source: &Source) -> Result<Instrumented, Error> {
     let program = parse(&allocator, source)?;
     let lines = Lines::new(&source.text);
     let origins = Origins::new(source, &program, &lines);
-    let found = visitor::find(&program, &origins);
+    let found = visitor::find(&program, &origins, source.is_rehearsal);
 
     let mut text = insert(&source.text, &found.insertions);
     if let Some(url) = origins.shifted_map(&found.insertions) {

@@ -18,6 +18,10 @@ const IDENTITY: &str = "[].reduce.bind([],[].map)";
 /// Begins a probe around an expression.
 pub(crate) const BEFORE_VALUE: &str = " __cleave((";
 
+/// Ends the `try` block of an asynchronous function that waits for its rehearsed round trip, if it has one.
+pub(crate) const AWAITING_EXIT: &str =
+    "}finally{const __cleaveTrip=__cleave(0,\"settle\",__cleaveCall);if(__cleaveTrip)await __cleaveTrip}";
+
 /// What a function tells the tracer.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Event {

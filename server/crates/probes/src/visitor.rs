@@ -12,7 +12,7 @@ use oxc_ast_visit::{Visit, walk};
 use oxc_span::{GetSpan, Span};
 use oxc_syntax::scope::ScopeFlags;
 
-use crate::probe::{BEFORE_VALUE, Definition, Event, Form};
+use crate::probe::{AWAITING_EXIT, BEFORE_VALUE, Definition, Event, Form};
 use crate::source_map::Origins;
 use crate::{Insertion, shapes};
 
@@ -26,7 +26,7 @@ pub(crate) struct Found {
     pub skipped: Vec<String>,
 }
 
-pub(crate) fn find(program: &Program<'_>, origins: &Origins<'_>) -> Found {
+pub(crate) fn find(program: &Program<'_>, origins: &Origins<'_>, is_rehearsal: bool) -> Found {
     let mut visitor = Visitor {
         origins,
         source: program.source_text,
@@ -35,6 +35,7 @@ pub(crate) fn find(program: &Program<'_>, origins: &Origins<'_>) -> Found {
         uses: HashMap::new(),
         labels: HashMap::new(),
         class: None,
+        is_rehearsal,
     };
     visitor.visit_program(program);
 
@@ -54,6 +55,7 @@ struct Visitor<'a, 'o> {
     /// The offset of the first label of each labelled statement.
     labels: HashMap<Span, u32>,
     class: Option<String>,
+    is_rehearsal: bool,
 }
 
 struct Scope<'a> {
@@ -190,19 +192,26 @@ impl<'a> Visitor<'a, '_> {
 
     /// Returns the index of the insertion that awaits the prologue, which depends on the body.
     fn body(&mut self, body: Body<'_, 'a>) -> usize {
+        let can_wait = |scope: &Scope<'_>| scope.suspension.is_async && !scope.suspension.is_generator;
+        let exit = if self.is_rehearsal && self.scopes.last().is_some_and(can_wait) {
+            AWAITING_EXIT.to_owned()
+        } else {
+            Event::Exit.finally()
+        };
+
         let prologue = self.found.insertions.len();
         match body {
             Body::Block(block) => {
                 let directive = block.directives.last();
                 self.insert(directive.map_or(block.span.start + 1, |last| last.span.end), "");
                 self.visit_function_body(block);
-                self.insert(block.span.end - 1, Event::Exit.finally());
+                self.insert(block.span.end - 1, exit);
             }
             Body::Value(value) => {
                 self.insert(value.span().start, "{");
                 self.insert(value.span().start, "return");
                 self.returned(value);
-                self.insert(value.span().end, Event::Exit.finally() + "}");
+                self.insert(value.span().end, exit + "}");
             }
         }
         prologue

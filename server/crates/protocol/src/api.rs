@@ -4,6 +4,7 @@
 //! 2^53, so JavaScript must parse them as `BigInt`.
 
 pub mod access;
+pub mod advice;
 pub mod attention;
 pub mod calls;
 pub mod canaries;

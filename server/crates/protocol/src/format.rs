@@ -9,6 +9,16 @@ pub fn duration(ns: u64) -> String {
     duration_f64(ns as f64)
 }
 
+/// Formats an estimated duration with two significant digits: `240 µs`, `1.3 ms`.
+pub fn rough_duration(ns: u64) -> String {
+    let step = 10u64.pow(ns.max(10).ilog10() - 1);
+    let text = duration(ns.saturating_add(step / 2) / step * step);
+    match text.split_once("0 ") {
+        Some((number, unit)) if number.contains('.') => format!("{} {unit}", number.trim_end_matches('.')),
+        _ => text,
+    }
+}
+
 /// Formats an average or a difference of durations like [`duration`].
 pub fn duration_f64(ns: f64) -> String {
     /// From two minutes on, minutes are easier to read than seconds.
@@ -111,6 +121,12 @@ pub fn short_name(name: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rough_durations_have_two_digits() {
+        let texts = [0, 243_900, 996_000, 1_349_000, 20_400_000].map(rough_duration);
+        assert_eq!(texts, ["0 ns", "240 µs", "1.0 ms", "1.3 ms", "20 ms"]);
+    }
 
     #[test]
     fn durations_choose_their_unit() {

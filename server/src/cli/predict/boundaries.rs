@@ -7,7 +7,7 @@ use cleave_common::clock::Clock;
 use cleave_load_generator::recorder::nanos;
 use cleave_load_predict::document::describe;
 use cleave_load_predict::handlers::ranking::{Advice, advise};
-use cleave_load_predict::systems::{SpanSet, TOKEN_VARIABLE, predict_files, predict_url};
+use cleave_load_predict::systems::{Credentials, SpanSet, predict_files, predict_url};
 use cleave_protocol::InvalidInput;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
@@ -51,26 +51,27 @@ pub(super) fn check(args: &PredictArgs) -> Result<(), Error> {
 }
 
 /// Predicts from the files or the URL of `--traces`.
-pub(crate) async fn from_files(args: &PredictArgs) -> Result<Prediction, Error> {
+pub(super) async fn from_files(args: &PredictArgs) -> Result<Prediction, Error> {
     let sink = progress_sink(args.remote.json);
     let mut texts = args.traces.iter().filter_map(|path| path.to_str());
     let predicted = match texts.find(|text| text.starts_with("http://") || text.starts_with("https://")) {
         None => predict_files(&args.traces, &request(args), &sink),
         Some(url) if args.traces.len() == 1 => {
-            let token = std::env::var(TOKEN_VARIABLE)
-                .unwrap_or_default()
-                .trim()
-                .to_owned();
-            predict_url(url, (!token.is_empty()).then_some(token), &request(args), &sink).await
+            let credentials = Credentials::read(|name| std::env::var(name).ok())?;
+            predict_url(url, &credentials, &request(args), &sink).await
         }
         Some(_) => {
             return Err(usage!("`--traces` takes either one URL or files"));
         }
     };
-    predicted.map_err(|error| match error.downcast::<InvalidInput>() {
+    predicted.map_err(usage_or_failure)
+}
+
+pub(crate) fn usage_or_failure(error: anyhow::Error) -> Error {
+    match error.downcast::<InvalidInput>() {
         Ok(invalid) => Error::Usage(invalid.reason),
         Err(error) => error.into(),
-    })
+    }
 }
 
 /// Lets the node predict from the traces of other systems that it stores.

@@ -135,16 +135,6 @@ impl Folder {
         }
     }
 
-    /// Returns the number of requests that it has.
-    pub(super) fn requests(&self) -> u64 {
-        files(&self.path).iter().map(|(file, _)| count_lines(file)).sum()
-    }
-
-    pub(super) fn add_summary(&self, summary: &RecordingSummary) -> Result<(), Error> {
-        let file = self.path.join(SUMMARY_FILE);
-        fs::write(&file, format!("{:#}\n", json!(summary))).map_err(Error::writing(&file))
-    }
-
     /// Gives each line the resource attributes of its language, and the first of each file the warnings. Drops lines
     /// that are cut off.
     pub(super) fn add_attributes(
@@ -174,6 +164,16 @@ impl Drop for Folder {
             say(&format!("`{}` keeps its earlier recording", earlier.display()));
         }
     }
+}
+
+/// Returns the number of requests in a recording.
+pub(super) fn requests(folder: &Path) -> u64 {
+    files(folder).iter().map(|(file, _)| count_lines(file)).sum()
+}
+
+pub(super) fn write_summary(folder: &Path, summary: &RecordingSummary) -> Result<(), Error> {
+    let file = folder.join(SUMMARY_FILE);
+    fs::write(&file, format!("{:#}\n", json!(summary))).map_err(Error::writing(&file))
 }
 
 /// Returns a resource attribute as JSON, with a comma after it.
@@ -262,7 +262,7 @@ mod tests {
         folder.limit_size();
         let left = Vec::from_iter(files(&folder.path).into_iter().map(|(file, _)| file));
         assert_eq!(left, ["c.jsonl", "a.jsonl"].map(|name| folder.path.join(name)));
-        assert_eq!((folder.requests(), folder.deleted), (4, 2));
+        assert_eq!((requests(&folder.path), folder.deleted), (4, 2));
         assert!(Folder::open(path.path()).is_err(), "it is in use");
     }
 
@@ -274,7 +274,7 @@ mod tests {
             for name in names {
                 fs::write(folder.path.join(name), text).unwrap();
             }
-            folder.add_summary(&RecordingSummary::default()).unwrap();
+            write_summary(&folder.path, &RecordingSummary::default()).unwrap();
             folder
         };
         let texts = || {

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use cleave_load::reports::rehearsal::{Rehearsal, RehearsedRequest};
 use cleave_load_predict::systems::list;
 use cleave_protocol::api::predictions::{ModelTable, RecordingSummary, UnseenFile};
 use cleave_protocol::format::plural;
@@ -12,9 +13,10 @@ use serde::Deserialize;
 
 use super::folder::LOG;
 use super::modules::Project;
+use super::peer::Runtime;
 use super::say;
 use super::tracers::Language;
-use crate::cli::error::Error;
+use crate::cli::error::{Error, failed};
 
 /// Maximum number of different warnings.
 const WARNINGS_MAX: usize = 10;
@@ -33,6 +35,11 @@ pub(super) struct Log {
     late_modules: BTreeSet<String>,
     tables: BTreeSet<ModelTable>,
     warnings: BTreeSet<String>,
+    /// In a rehearsal: the languages that wait for a peer, the requests with a call across the boundary, and the number
+    /// of the others.
+    pub wanted_peers: BTreeSet<Language>,
+    pub rehearsal: Rehearsal,
+    pub without_crossing: u64,
 }
 
 #[derive(Deserialize)]
@@ -50,20 +57,26 @@ enum Report {
     /// The program uses this web framework or HTTP client.
     Library(String),
     /// One request was not kept.
-    Dropped(Dropped),
+    Dropped(Lacking),
     Unseen(UnseenFile),
     /// This module has worked for a request that was already written.
     Late(String),
     Model(ModelTable),
+    /// This interpreter needs a peer.
+    Peer(PathBuf),
+    Rehearsed(RehearsedRequest),
     Warning(String),
     Failed(String),
 }
 
 #[derive(Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Dropped {
-    WithoutRoute,
-    WithoutModule,
+enum Lacking {
+    #[serde(rename = "without_route")]
+    Route,
+    #[serde(rename = "without_module")]
+    Module,
+    #[serde(rename = "without_crossing")]
+    Crossing,
 }
 
 impl Log {
@@ -84,6 +97,9 @@ impl Log {
             late_modules: BTreeSet::new(),
             tables: BTreeSet::new(),
             warnings: BTreeSet::new(),
+            wanted_peers: BTreeSet::new(),
+            rehearsal: Rehearsal::default(),
+            without_crossing: 0,
         })
     }
 
@@ -115,8 +131,14 @@ impl Log {
                 }
             }
             Report::Library(library) => _ = self.libraries.insert((language, library)),
-            Report::Dropped(Dropped::WithoutRoute) => self.without_route += 1,
-            Report::Dropped(Dropped::WithoutModule) => self.without_module += 1,
+            Report::Dropped(Lacking::Route) => self.without_route += 1,
+            Report::Dropped(Lacking::Module) => self.without_module += 1,
+            Report::Dropped(Lacking::Crossing) => self.without_crossing += 1,
+            Report::Peer(interpreter) => {
+                self.interpreters.insert(language, interpreter);
+                self.wanted_peers.insert(language);
+            }
+            Report::Rehearsed(request) => self.rehearsal.add(request),
             Report::Unseen(unseen) => {
                 if self.unseen.is_empty() {
                     say(&format!("cannot instrument `{}`: {}", unseen.file, unseen.reason));
@@ -140,12 +162,39 @@ impl Log {
         }
     }
 
-    /// Returns the web frameworks and HTTP clients that the program has used.
-    pub(super) fn libraries(&self, language: Language) -> impl Iterator<Item = &String> {
-        self.libraries
-            .iter()
-            .filter(move |(own, _)| *own == language)
-            .map(|(_, library)| library)
+    /// `language` must be among the interpreters.
+    pub(super) fn runtime(&self, language: Language) -> Runtime {
+        let libraries = self.libraries.iter().filter(|(own, _)| *own == language);
+        Runtime {
+            language,
+            interpreter: self.interpreters[&language].clone(),
+            libraries: libraries.map(|(_, library)| library.clone()).collect(),
+        }
+    }
+
+    /// Fails unless a tracer has seen some requests of the program, which has ended with `code`.
+    pub(super) fn check_seen(&self, project: &Project, requests: u64, code: u8) -> Result<(), Error> {
+        // Above that are the codes of signals.
+        let failure = if (1..128).contains(&code) {
+            format!(", and the command failed with exit code {code}")
+        } else {
+            String::new()
+        };
+        if self.interpreters.is_empty() {
+            return Err(failed!(
+                "no Python or Node.js process loaded a module of `{}`{failure}; run the command in the program's project, \
+                 or name its folders with --modules. The program must inherit PYTHONPATH or NODE_OPTIONS, which \
+                 containers and `python -I` prevent",
+                project.root.display()
+            ));
+        }
+        if requests == 0 {
+            return Err(failed!(
+                "the program ended before any request, job or test was seen{failure}; send it requests before you stop \
+                 it, or record its tests. If you did, the tracer does not know its server, queue or test runner"
+            ));
+        }
+        Ok(())
     }
 
     /// Returns the summary of a recording with so many requests.
@@ -170,6 +219,7 @@ impl Log {
             not_instrumented: self.unseen.iter().cloned().collect(),
             tables: self.tables.iter().cloned().collect(),
             warnings: self.warnings.iter().cloned().chain(unseen).chain(late).collect(),
+            ..RecordingSummary::default()
         }
     }
 }

@@ -1,11 +1,16 @@
 //! `Project`: which folders and files of a program are its modules.
 //!
-//! Without `--modules`, they are the parts of the source tree where it branches. Each language has its own.
+//! Without `--modules`, they are the `features` in the parts of the source `tree`. Each language has its own.
+
+mod features;
+mod tree;
+mod vocabulary;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use glob::{MatchOptions, Pattern};
 use walkdir::{DirEntry, WalkDir};
 
 use super::tracers::Language;
@@ -49,14 +54,31 @@ const OUTPUTS: [&str; 4] = ["dist", "build", "out", "lib"];
 /// Maximum number of files and folders that are looked at.
 const ENTRIES_MAX: usize = 100_000;
 
-/// The real path of a folder or a file, and the name of its module.
-type Module = (PathBuf, String);
+/// A folder or a file of a module.
+#[derive(Debug, Clone)]
+pub(super) struct Module {
+    /// Its real path, in UTF-8. A file belongs to the longest one that contains it.
+    pub path: PathBuf,
+    pub name: String,
+    /// True if it is no feature, but a layer or a utility.
+    pub is_layer: bool,
+}
+
+/// The modules of one language.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Choice {
+    pub modules: Vec<Module>,
+    /// The layers, if the project consists of such.
+    pub layers: BTreeSet<String>,
+}
 
 /// The source tree of a program.
 pub(super) struct Project {
     pub root: PathBuf,
-    /// Paths are UTF-8. Several can have one name.
-    pub modules: BTreeMap<Language, Vec<Module>>,
+    pub choices: BTreeMap<Language, Choice>,
+    pub files: BTreeMap<Language, Vec<PathBuf>>,
+    /// The values of `--modules`.
+    pub patterns: Vec<String>,
     /// What the user should know about the choice, as the end of a sentence.
     pub remark: &'static str,
 }
@@ -104,47 +126,82 @@ impl Project {
         let built = outputs(root, &typescript);
         javascript.retain(|file| !built.iter().any(|output| file.starts_with(output)));
 
-        let (python, mut node, remark) = if given.is_empty() {
-            let remark = match entries.next() {
-                None => " (--modules chooses others)",
-                Some(_) => " (the project is too large to search all of it; --modules chooses others)",
-            };
-            (
-                choose(root, &ending_with(&["py"])),
-                choose(root, &[&typescript[..], &javascript].concat()),
-                remark,
-            )
-        } else {
-            let modules = parse(current, given)?;
-            (modules.clone(), modules, "")
+        let python = ending_with(&["py"]);
+        let node = [&typescript[..], &javascript].concat();
+        let remark = match entries.next() {
+            Some(_) => " (the project is too large to search all of it; --modules chooses others)",
+            None if given.is_empty() => " (--modules chooses others)",
+            None => "",
         };
-        let mut packages = BTreeMap::new();
-        for module in node.clone() {
-            let package = module
-                .0
-                .ancestors()
-                .skip(1)
-                .take_while(|folder| folder.starts_with(root))
-                .find(|folder| folder.join("tsconfig.json").exists())
-                .unwrap_or(root);
-            let outputs = packages
-                .entry(package.to_owned())
-                .or_insert_with(|| outputs(package, &typescript));
-            node.extend(compiled(&module, package, outputs));
-        }
-        let modules = [(Language::Python, python), (Language::Node, node)].into();
-        Ok(Self {
+        let chosen = (!given.is_empty())
+            .then(|| parse(current, given, &[&python[..], &node].concat()))
+            .transpose()?;
+
+        let mut project = Self {
             root: root.to_owned(),
-            modules,
+            choices: BTreeMap::new(),
+            files: BTreeMap::new(),
+            patterns: given.to_vec(),
             remark,
-        })
+        };
+        for (language, files) in [(Language::Python, python), (Language::Node, node)] {
+            let mut choice = chosen
+                .clone()
+                .unwrap_or_else(|| features::choose(&tree::parts(root, &files)));
+            if language == Language::Node {
+                add_compiled(&mut choice.modules, root, &typescript);
+            }
+            project.choices.insert(language, choice);
+            project
+                .files
+                .insert(language, files.into_iter().map(Path::to_owned).collect());
+        }
+        Ok(project)
     }
 
+    /// Returns the names of the features.
     pub(super) fn names(&self, language: Language) -> BTreeSet<&str> {
-        self.modules[&language]
+        let features = self.choices[&language]
+            .modules
             .iter()
-            .map(|(_, name)| name.as_str())
-            .collect()
+            .filter(|module| !module.is_layer);
+        features.map(|module| module.name.as_str()).collect()
+    }
+
+    /// Returns the languages in which its modules are written.
+    pub(super) fn languages(&self) -> Vec<Language> {
+        let is_used = |language: &Language| {
+            let paths = BTreeSet::from_iter(
+                self.choices[language]
+                    .modules
+                    .iter()
+                    .map(|module| module.path.as_path()),
+            );
+            self.files[language]
+                .iter()
+                .flat_map(|file| file.ancestors())
+                .any(|path| paths.contains(path))
+        };
+        let (used, others): (Vec<_>, Vec<_>) = self.files.keys().copied().partition(is_used);
+        if used.is_empty() { others } else { used }
+    }
+}
+
+fn add_compiled(modules: &mut Vec<Module>, root: &Path, typescript: &[&Path]) {
+    let mut packages = BTreeMap::new();
+    for module in modules.clone() {
+        let mut folders = module
+            .path
+            .ancestors()
+            .skip(1)
+            .take_while(|folder| folder.starts_with(root));
+        let package = folders
+            .find(|folder| folder.join("tsconfig.json").exists())
+            .unwrap_or(root);
+        let outputs = packages
+            .entry(package.to_owned())
+            .or_insert_with(|| outputs(package, typescript));
+        modules.extend(compiled(&module, package, outputs));
     }
 }
 
@@ -163,56 +220,69 @@ fn is_source(entry: &DirEntry) -> bool {
     !is_other
 }
 
-/// Replaces the folder that has most files by its children, until there is none.
-fn choose(root: &Path, files: &[&Path]) -> Vec<Module> {
-    let mut paths = Vec::new();
-    let mut next = Some(root.to_owned());
-    while let Some(folder) = next.take() {
-        let mut children: BTreeMap<PathBuf, Vec<&Path>> = BTreeMap::new();
-        for file in files {
-            if let Some(child) = file
-                .strip_prefix(&folder)
-                .ok()
-                .and_then(|below| below.iter().next())
-            {
-                children.entry(folder.join(child)).or_default().push(file);
-            }
+/// Parses the values of `--modules`.
+fn parse(current: &Path, given: &[String], files: &[&Path]) -> Result<Choice, Error> {
+    // Of two values with the same path, the later one counts.
+    let mut named = BTreeMap::new();
+    for text in given {
+        let (name, pattern) = text.split_once('=').unwrap_or(("", text));
+        let paths = matches(current, pattern, files)?;
+        if paths.is_empty() || pattern.is_empty() {
+            return Err(usage!(
+                "--modules: there is no folder or file `{pattern}`; write paths from the current folder"
+            ));
         }
-        for (child, own) in children {
-            // A folder without folders is more likely one large module than the whole program.
-            let is_flat = own.iter().all(|file| file.parent() == Some(&child));
-            let quarters = if is_flat { 3 } else { 2 };
-            if own[0] != child && own.len() * 4 > files.len() * quarters {
-                next = Some(child);
-            } else {
-                paths.push(child);
-            }
-        }
+        named.extend(paths.into_iter().map(|path| (path, name)));
     }
-    paths.iter().cloned().zip(shortest_names(&paths)).collect()
+
+    let unnamed = Vec::from_iter(
+        named
+            .iter()
+            .filter(|(_, name)| name.is_empty())
+            .map(|(path, _)| path.clone()),
+    );
+    let mut shortest = shortest_names(&unnamed).into_iter();
+    let modules = named.into_iter().map(|(path, name)| Module {
+        path,
+        name: if name.is_empty() {
+            shortest.next().unwrap_or_default()
+        } else {
+            name.to_owned()
+        },
+        is_layer: false,
+    });
+    Ok(Choice {
+        modules: modules.collect(),
+        ..Choice::default()
+    })
 }
 
-/// Parses the values of `--modules`.
-fn parse(current: &Path, given: &[String]) -> Result<Vec<Module>, Error> {
-    let mut names = Vec::new();
-    let mut paths = Vec::new();
-    for text in given {
-        let (name, path) = text.split_once('=').unwrap_or(("", text));
-        let real = current
-            .join(path)
-            .canonicalize()
-            .ok()
-            .filter(|real| !path.is_empty() && real.to_str().is_some());
-        paths.push(real.ok_or_else(|| {
-            usage!("--modules: there is no folder or file `{path}`; write paths from the current folder")
-        })?);
-        names.push((!name.is_empty()).then(|| name.to_owned()));
+/// Returns the folder or the file with this path, or else the outermost ones with source that match it.
+fn matches(current: &Path, pattern: &str, files: &[&Path]) -> Result<BTreeSet<PathBuf>, Error> {
+    if let Ok(real) = current.join(pattern).canonicalize() {
+        return Ok(BTreeSet::from_iter(real.to_str().map(PathBuf::from)));
     }
-    let names = names
-        .into_iter()
-        .zip(shortest_names(&paths))
-        .map(|(given, shortest)| given.unwrap_or(shortest));
-    Ok(paths.into_iter().zip(names).collect())
+
+    let whole = PathBuf::from_iter(
+        Path::new(&Pattern::escape(&current.to_string_lossy()))
+            .join(pattern)
+            .components(),
+    );
+    let whole = Pattern::new(&whole.to_string_lossy())
+        .map_err(|error| usage!("--modules: `{pattern}` is no pattern: {}", error.msg))?;
+    let options = MatchOptions {
+        require_literal_separator: true,
+        ..MatchOptions::new()
+    };
+    let outermost = |file: &&Path| {
+        Some(
+            file.ancestors()
+                .filter(|path| whole.matches_path_with(path, options))
+                .last()?
+                .to_owned(),
+        )
+    };
+    Ok(files.iter().filter_map(outermost).collect())
 }
 
 /// Returns for each path its shortest end that no other one has.
@@ -256,8 +326,8 @@ fn outputs(package: &Path, typescript: &[&Path]) -> BTreeSet<PathBuf> {
 }
 
 /// Returns the paths that a module has after compilation. They need not exist yet.
-fn compiled((path, name): &Module, package: &Path, outputs: &BTreeSet<PathBuf>) -> Vec<Module> {
-    let Ok(below) = path.strip_prefix(package) else {
+fn compiled(module: &Module, package: &Path, outputs: &BTreeSet<PathBuf>) -> Vec<Module> {
+    let Ok(below) = module.path.strip_prefix(package) else {
         return Vec::new();
     };
     let below = match below.extension().and_then(|ending| ending.to_str()) {
@@ -273,7 +343,10 @@ fn compiled((path, name): &Module, package: &Path, outputs: &BTreeSet<PathBuf>) 
     outputs
         .iter()
         .flat_map(|output| forms.iter().map(move |form| output.iter().chain(form).collect()))
-        .map(|path| (path, name.clone()))
+        .map(|path| Module {
+            path,
+            ..module.clone()
+        })
         .collect()
 }
 

@@ -19,7 +19,7 @@ use tokio::time::{interval, sleep, timeout};
 use super::say;
 use crate::cli::error::Error;
 
-const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 /// Time within which the witness ends, if it got a signal too.
 const WITNESS_TIME: Duration = Duration::from_millis(100);
 

@@ -4,6 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::{env, fmt};
 
+use cleave_load::reports::rehearsal::RehearsalPlan;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -32,6 +33,7 @@ pub(super) fn install(
     project: &Project,
     output: &Path,
     probes: &ProbeService,
+    rehearsal: Option<&RehearsalPlan>,
 ) -> Result<[(&'static str, OsString); 3], Error> {
     for (name, files) in [
         ("python", cleave_embedded::python_tracer()),
@@ -46,17 +48,31 @@ pub(super) fn install(
             .map(str::to_owned)
             .ok_or_else(|| failed!("`{}` is not UTF-8; rename it", path.display()))
     };
+
+    let modules = |language| {
+        Vec::from_iter(
+            project.choices[&language]
+                .modules
+                .iter()
+                .map(|module| (&module.path, &module.name)),
+        )
+    };
+    let rehearsal = rehearsal.map(|plan| {
+        json!({"modules": plan.split, "shared": plan.shared, "round_trip_ms": 2.0 * plan.delay_ns as f64 / 1e6})
+    });
     let settings = json!({
         "folder": text(output)?,
         "root": text(&project.root)?,
         "service": project.root.file_name().and_then(|name| name.to_str()).unwrap_or("program"),
-        "python": project.modules[&Language::Python],
-        "node": project.modules[&Language::Node],
+        "python": modules(Language::Python),
+        "node": modules(Language::Node),
         "probes": text(&probes.folder)?,
+        "rehearsal": rehearsal,
         "skip": SKIPPED,
     });
     let path = folder.join("settings.json");
     write_with_folders(&path, settings.to_string())?;
+
     let before_own = |name, first: String, separator| {
         let own = env::var_os(name).filter(|own| !own.is_empty());
         (

@@ -160,11 +160,11 @@ async fn wait_prediction(page: &mut Page, change: &str) {
 }
 
 async fn merge(page: &mut Page) {
-    // Each call has 3 ms of transport. The callees have 2 and 3 ms of their own, and the caller has 2 ms around a call.
+    // Each call has 3 ms of transport. The callees have 2 and 3 ms of their own, and the caller 3 and 2 ms around them.
     let [cart, stock, tax] = [
-        ("1.00", "−3.00 to −8.32 ms"),
-        ("1.00", "−3.00 to −9.65 ms"),
-        ("2.00", "+6.00 to +18.0 ms"),
+        ("1.00", "−3.0 to −8.0 ms"),
+        ("1.00", "−3.0 to −8.0 ms"),
+        ("2.00", "+6.0 to +16 ms"),
     ]
     .map(|(calls, change)| json!([calls, change, "GET /cart"]));
     wait_rows(
@@ -181,7 +181,7 @@ async fn merge(page: &mut Page) {
         "!!document.querySelector('.map-node.target')",
     )
     .await;
-    wait_prediction(page, "−3.00 to −8.32 ms").await;
+    wait_prediction(page, "−3.0 to −8.0 ms").await;
     assert!(
         page.text("[data-prediction] p")
             .await
@@ -190,7 +190,7 @@ async fn merge(page: &mut Page) {
 
     page.press_by_keyboard(&format!("[data-part='{STOCK}']")).await;
     page.press_by_keyboard("[data-move='Merge with web']:focus").await;
-    wait_prediction(page, "−6.00 to −18.0 ms").await;
+    wait_prediction(page, "−6.0 to −16 ms").await;
     page.click("[data-action='reset-plan']").await;
     page.wait_until("no prediction", "!document.querySelector('[data-prediction]')")
         .await;
@@ -207,7 +207,7 @@ async fn split(page: &mut Page) {
         "!!document.querySelector('.map.splitting')",
     )
     .await;
-    wait_prediction(page, "+6.00 to +18.0 ms").await;
+    wait_prediction(page, "+6.0 to +16 ms").await;
     page.type_into("[data-action='call-cost']", "500").await;
     page.send_key("Enter").await;
     wait_prediction(page, "+1.00 ms").await;

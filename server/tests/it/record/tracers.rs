@@ -11,7 +11,7 @@ use super::project;
 use crate::support::{Slot, wait_for};
 
 /// Returns a path below what `cargo xtask test` has installed.
-fn installed(path: &str) -> PathBuf {
+pub(super) fn installed(path: &str) -> PathBuf {
     Path::new(&std::env::var_os("CLEAVE_TRACER_PACKAGES").expect("the need `tracer-packages`")).join(path)
 }
 

@@ -8,6 +8,7 @@ from . import OWN_FILE, orms
 from .functions import Function
 from .gaps import report_late
 from .output import failed
+from .rehearsal import PLAN, RoundTrip, begin
 from .roles import is_framework, role_of
 from .sizes import estimate
 from .spans import CURRENT, INTERNAL, Span, clock
@@ -33,6 +34,9 @@ def enter(parent: Span, function: Function, frame: FrameType) -> None:
             span = new_span(parent, function, frame, span, now)
         elif span.measured_calls:
             span.is_measuring = span.calls % SIZE_SAMPLING == 0
+        if PLAN:
+            span.is_measuring = False
+            begin(span, frame)
         if span.is_measuring:
             measure_arguments(span, function, frame)
 
@@ -82,8 +86,9 @@ def measure_arguments(span: Span, function: Function, frame: FrameType) -> None:
     span.measured_calls += 1
     values = frame.f_locals if function.parameters else {}
     for name in function.parameters:
-        size, type_name = estimate(values.get(name))
+        size, text_bytes, type_name = estimate(values.get(name))
         span.argument_bytes += size
+        span.text_bytes += text_bytes
         if type_name:
             note_not_data(span, f"argument `{name}`", type_name)
 
@@ -95,6 +100,7 @@ def note_not_data(span: Span, what: str, type_name: str) -> None:
 
 def leave(span: Span, result: object) -> None:
     """The function of the current span returns or raises."""
+    trip = None if span.arguments is None else RoundTrip(span, result)
     now = clock()
     operation = span.operation
     CURRENT.set(span.outer)
@@ -107,14 +113,17 @@ def leave(span: Span, result: object) -> None:
 
         if span.is_measuring:
             span.is_measuring = False
-            size, type_name = estimate(result)
+            size, text_bytes, type_name = estimate(result)
             span.result_bytes += size
+            span.text_bytes += text_bytes
             if type_name:
                 note_not_data(span, "result", type_name)
     except Exception as error:
         failed("record a result", error)
     span.result = span.frame = None
     operation.overhead += clock() - now
+    if trip:
+        trip.make()
 
 
 def suspend(frame: FrameType) -> None:

@@ -95,6 +95,11 @@ def django_route(pattern: str) -> str:
     return "/" + PATTERN_SYNTAX.sub("", NAMED_GROUP.sub(r"\1", pattern))
 
 
+def begin_django(operation: Operation, incoming: Any) -> None:
+    begin_middleware()
+    operation.find_view = lambda: incoming.resolver_match and incoming.resolver_match.func
+
+
 def describe_django(operation: Operation, incoming: Any, response: Any) -> Any:
     if match := incoming.resolver_match:
         operation.route = django_route(match.route or "")
@@ -107,14 +112,14 @@ def describe_django(operation: Operation, incoming: Any, response: Any) -> Any:
 @around("django.core.handlers.base:BaseHandler.get_response")
 def django(original: Call, handler: Any, incoming: Any) -> Any:
     with request() as operation:
-        begin_middleware()
+        begin_django(operation, incoming)
         return describe_django(operation, incoming, original(handler, incoming))
 
 
 @around("django.core.handlers.base:BaseHandler.get_response_async")
 async def django_async(original: Call, handler: Any, incoming: Any) -> Any:
     with request() as operation:
-        begin_middleware()
+        begin_django(operation, incoming)
         return describe_django(operation, incoming, await original(handler, incoming))
 
 
@@ -144,7 +149,8 @@ def starlette_route(scope: Any, route: str) -> str:
 
 @around("starlette.routing:Router.__call__")
 async def starlette_dispatch(original: Call, router: Any, scope: Any, receive: Call, send: Call) -> Any:
-    operation = running_request()
+    if operation := running_request():
+        operation.find_view = lambda: scope.get("endpoint")
     try:
         with Dispatch():
             return await original(router, scope, receive, send)

@@ -10,8 +10,9 @@ from typing import Any
 from . import clients, connections, frameworks, jobs, launchers, runners, statements  # noqa: F401 (they fill HOOKS)
 from .hooks import HOOKS
 from .output import failed, log_once
+from .rehearsal import PLAN
 
-LIBRARIES = {"flask", "django", "fastapi", "starlette", "requests", "httpx"}
+LIBRARIES = {"flask", "django", "fastapi", "starlette", "gunicorn", "uvicorn", "waitress", "requests", "httpx"}
 
 
 def loaded(name: str, module: ModuleType) -> None:
@@ -42,10 +43,13 @@ class LibraryFinder:
 
 def install() -> None:
     if hasattr(sys, "monitoring"):
-        from .monitoring import install as follow_calls
-    else:
-        from .rewrite import install as follow_calls
-    follow_calls()
+        from . import monitoring
+
+        monitoring.install()
+    if PLAN or not hasattr(sys, "monitoring"):
+        from . import rewrite
+
+        rewrite.install()
 
     sys.meta_path.insert(sys.meta_path.index(PathFinder), LibraryFinder())
     for name in sys.modules.keys() & {*HOOKS, *LIBRARIES}:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 from os import getpid
 from typing import Any
 
 from .gaps import check_modules
 from .output import FILES, attributes, failed, log, quote
 from .project import without_values
+from .rehearsal import PLAN, Trial
 from .roles import mark_view
 from .spans import CONSUMER, CURRENT, SERVER, Span, clock, current
 
@@ -35,12 +37,18 @@ class Operation(Span):
         # What the framework is about to call: "middleware" or "view". And that view, as the framework has it.
         self.phase: str | None = None
         self.view: Any = None
+        # A rehearsal needs the view before the framework has finished.
+        self.find_view: Callable[[], Any] | None = None
+        self.trial: Trial | None = None
 
         self.numbers = iter(range(1, SPANS_MAX + 1))
         self.spans: list[Span] = []
         self.transactions: dict[int, int | None] = {}
         # The span of each suspended generator, by the id of its frame.
         self.generators: dict[int, Span] = {}
+        # The span that has changed each entity of SQLAlchemy, by the id of its state: since the last flush, and in it.
+        self.changers: dict[int, Span] = {}
+        self.flushed: dict[int, Span] = {}
         # All calls of the project's functions, also those within a file.
         self.function_calls = 0
         self.overhead = self.latest = 0
@@ -68,6 +76,8 @@ class Operation(Span):
             return
         self.end = self.time(clock())
         self.is_answered = True
+        if self.trial:
+            self.trial.end()
 
         for span in [span for span in self.spans if not span.end]:
             if span.role in ("middleware", "framework") or span in (CURRENT.get() or self).with_ancestors():
@@ -88,6 +98,9 @@ class Operation(Span):
         self.answer()
         self.running = False
         CURRENT.set(self.outer)
+        # Its first call across the boundary may have come after the answer.
+        if self.trial:
+            self.trial.end()
 
         # A connection may end without a request, and a forked process has a copy of its parent's operation.
         if (self.title or self.method) and not self.is_replaced and self.process == getpid():
@@ -99,7 +112,8 @@ class Operation(Span):
         # A pooled connection keeps the context in which it was opened.
         for span in self.spans:
             span.children = {}
-        self.spans, self.children, self.generators, self.outer = [], {}, {}, None
+        self.spans, self.children, self.generators, self.changers = [], {}, {}, {}
+        self.outer = self.find_view = None
 
     def keep_or_drop(self) -> None:
         check_modules()
@@ -109,19 +123,26 @@ class Operation(Span):
             return log(dropped="without_module")
 
         method = self.method and (self.method if self.method in METHODS else "HTTP")
-        self.name = quote(self.title or f"{method} {self.route or without_values(self.path)}")
+        name = self.title or f"{method} {self.route or without_values(self.path)}"
+        self.name = quote(name)
         is_first = (self.process, self.name) not in warm_names and len(warm_names) < NAMES_MAX
         if is_first:
             warm_names.add((self.process, self.name))
 
+        # Each test runs once.
+        is_cold = self.category != "test" and (is_first or self.has_imported())
+        if PLAN:
+            return self.trial.report(self, name, is_cold) if self.trial else log(dropped="without_crossing")
+
+        view = mark_view(self)
         self.attributes = attributes({
             "http.request.method": method,
             "http.route": self.route,
             "record.operation": self.category,
-            "record.module": mark_view(self),
+            "record.module": view.module if view else None,
+            "record.file": view.file if view else None,
             "record.function_calls": self.function_calls,
-            # Each test runs once.
-            "record.cold": self.category != "test" and (is_first or self.has_imported()),
+            "record.cold": is_cold,
             "record.truncated": self.is_truncated,
         })  # fmt: skip
         FILES.write([self, *self.spans], self.time(clock()), self.status >= 500)

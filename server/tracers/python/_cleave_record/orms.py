@@ -1,4 +1,4 @@
-"""Reports the file of each table's model, and lets a lazy query of Django run in the span that has returned it."""
+"""Reports the file of each table's model, and lets statements that an ORM defers run in the span that caused them."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ def report(table: object, model: type) -> None:
     source = source_of(file_of_module(model.__module__))
     if source and isinstance(table, str):
         log_once(model={"table": table, "file": source.file, "module": source.module})
+    elif "site-packages" in file_of_module(model.__module__) and isinstance(table, str):
+        log_once(model={"table": table, "file": "(library)"})
 
 
 @around("django.apps.registry:Apps.register_model")
@@ -28,11 +30,62 @@ def django_model(original: Call, apps: Any, app_label: str, model: Any) -> Any:
     return original(apps, app_label, model)
 
 
-@around("sqlalchemy.orm.mapper:Mapper.__init__")
+# Not the constructor, whose signature version 1.4 inspects.
+@around("sqlalchemy.orm.mapper:Mapper._configure_pks")
 def sqlalchemy_model(original: Call, mapper: Any, /, *args: Any, **kwargs: Any) -> None:
     original(mapper, *args, **kwargs)
     if not mapper.single:  # It shares the table of its base class.
         report(getattr(mapper.local_table, "name", None), mapper.class_)
+
+
+@around("sqlalchemy.orm.state:InstanceState._modified_event")
+def note_change(original: Call, state: Any, /, *args: Any, **kwargs: Any) -> Any:
+    if span := current():
+        span.operation.changers[id(state)] = span
+    return original(state, *args, **kwargs)
+
+
+@around("sqlalchemy.orm.session:Session._save_impl", "sqlalchemy.orm.session:Session._delete_impl")
+def note_addition(original: Call, session: Any, state: Any, /, *args: Any, **kwargs: Any) -> Any:
+    if span := current():
+        span.operation.changers.setdefault(id(state), span)
+    return original(session, state, *args, **kwargs)
+
+
+@around("sqlalchemy.orm.session:Session._flush")
+def flush(original: Call, /, *args: Any, **kwargs: Any) -> Any:
+    """A flush changes entities itself, for example their foreign keys."""
+    if span := current():
+        span.operation.flushed, span.operation.changers = span.operation.changers, {}
+    try:
+        return original(*args, **kwargs)
+    finally:
+        if span:
+            span.operation.flushed, span.operation.changers = {}, {}
+
+
+def write(original: Call, mapper: Any, states: Any, /, *args: Any, **kwargs: Any) -> Any:
+    """A write belongs to the code that has changed the entity, and not to the commit or the query that flushes it."""
+    span = current()
+    if not span:
+        return original(mapper, states, *args, **kwargs)
+
+    states = list(states)
+    changer = min(filter(None, map(span.operation.flushed.get, map(id, states))), key=position, default=span)
+    return run_in(changer, original, mapper, states, *args, **kwargs)
+
+
+def position(span: Span) -> int:
+    return span.number
+
+
+def hook_writes(module: Any) -> None:
+    # Version 2.1 has made these names private.
+    for name in "save_obj", "delete_obj":
+        patch(module, name if hasattr(module, name) else f"_{name}", write)
+
+
+HOOKS["sqlalchemy.orm.persistence"] = [hook_writes]
 
 
 def has_identity(query: Any) -> bool:

@@ -73,6 +73,8 @@ def attributes_of(span: Span) -> str:
             f',{{"key":"record.argument_bytes","value":{{"intValue":"{span.argument_bytes // span.measured_calls}"}}}}'
             f',{{"key":"record.result_bytes","value":{{"intValue":"{span.result_bytes // span.measured_calls}"}}}}'
         )
+        if span.text_bytes:
+            text += attributes({"record.text_bytes": span.text_bytes // span.measured_calls})
         if span.not_data:
             text += attributes({"record.not_data": span.not_data})
     return text[1:]

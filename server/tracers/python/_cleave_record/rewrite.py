@@ -9,6 +9,8 @@
 
 The added statements have no line, so coverage and debuggers do not see them. A probe is looked up among the builtins.
 Without the tracer, `{}.get` takes its place and returns the value. So the code can be pickled, and runs anywhere.
+
+A rehearsal needs probes in the coroutines of any version, because only code within one can await a round trip.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ from typing import Any
 from .crossings import enter, leave, resume, suspend
 from .functions import FUNCTIONS, Function
 from .project import Source, source_of
+from .rehearsal import PLAN, RoundTrip
 from .spans import CURRENT
 
 # No program gives another meaning to `__build_class__`, and pickling copies no builtins.
@@ -31,6 +34,7 @@ LOOKUP = "__build_class__.__self__.__dict__.get({name!r}, {{}}.get)"
 NO_LINE = -1 if sys.hexversion >= 0x030A0000 else 0
 # These decorators translate the bytecode, and would not understand ours. Or they compile the source again.
 COMPILERS = {"jit", "njit", "vectorize", "guvectorize", "cfunc", "stencil", "compile", "typechecked"}
+IS_MONITORED = hasattr(sys, "monitoring")
 
 plain_code = SourceFileLoader.get_code
 
@@ -66,6 +70,26 @@ def on_exit(_: None, _value: None) -> None:
         leave(span, span.result)
 
 
+def has_trip(_: None, _value: None) -> bool:
+    """Ends a coroutine in a rehearsal, unless it must await its round trip. A cancelled one has none."""
+    span = CURRENT.get()
+    if span is None or span.frame is not _getframe(1):
+        return False
+    if span.arguments is not None and issubclass(sys.exc_info()[0] or Exception, Exception):
+        return True
+
+    span.arguments = None
+    leave(span, span.result)
+    return False
+
+
+async def make_trip(_: None, _value: None) -> None:
+    if span := CURRENT.get():
+        trip = RoundTrip(span, span.result)
+        leave(span, span.result)
+        await trip.make_async()
+
+
 def on_yield(_: None, value: object) -> object:
     suspend(_getframe(1))
     return value
@@ -94,7 +118,7 @@ def lookup(probe: Any, line: int = NO_LINE) -> ast.expr:
     return tree
 
 
-LOOKUPS = {probe: lookup(probe) for probe in (on_enter, on_return, on_exit, on_yield, on_resume)}
+LOOKUPS = {probe: lookup(probe) for probe in (on_enter, on_return, on_exit, has_trip, make_trip, on_yield, on_resume)}
 NONE = without_line(ast.Constant(None))
 
 
@@ -106,12 +130,14 @@ class Rewriter(ast.NodeTransformer):
     def __init__(self, source: Source) -> None:
         self.source = source
         self.scope = ""
+        self.has_probes = False
 
     def is_compiled(self, node: ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
         for decorator in node.decorator_list:
             name = ast.unparse(decorator).partition("(")[0].rpartition(".")[2]
             if name in COMPILERS:
-                self.source.report_unseen(f"`@{name}` compiles functions itself")
+                if not IS_MONITORED:
+                    self.source.report_unseen(f"`@{name}` compiles functions itself")
                 return True
         return False
 
@@ -131,13 +157,23 @@ class Rewriter(ast.NodeTransformer):
             return node
 
         start = 0 if ast.get_docstring(node, clean=False) is None else 1
+        awaits_trip = bool(PLAN) and isinstance(node, ast.AsyncFunctionDef)
+        outer, self.has_probes = self.has_probes, awaits_trip or not IS_MONITORED
         body = self.visit_body(node.body[start:], f"{node.name}.<locals>.")
+        has_probes, self.has_probes = self.has_probes, outer
+        if not has_probes:
+            return node
+
         first = without_line(ast.Expr(call(on_enter, without_line(ast.Constant(self.scope + node.name)))))
         # Code without a line continues the one before it, which here would be that of `def`.
         lines = (statement.lineno for statement in body if not isinstance(statement, (ast.Global, ast.Nonlocal)))
         first.value.func = lookup(on_enter, next(lines, NO_LINE))
         last = without_line(ast.Expr(call(on_exit, NONE)))
-        node.body[start:] = [first, without_line(ast.Try(body, [], [], [last])) if body else last]
+        if awaits_trip:
+            wait = without_line(ast.Expr(without_line(ast.Await(call(make_trip, NONE)))))
+            last = without_line(ast.If(call(has_trip, NONE), [wait], []))
+        guarded = without_line(ast.Try(body, [], [], [last])) if body else last
+        node.body[start:] = [guarded] if IS_MONITORED else [first, guarded]
         return node
 
     visit_AsyncFunctionDef = visit_FunctionDef
@@ -146,11 +182,13 @@ class Rewriter(ast.NodeTransformer):
         return node
 
     def visit_Return(self, node: ast.Return) -> ast.AST:
-        if node.value:
+        if node.value and self.has_probes:
             node.value = call(on_return, self.visit(node.value))
         return node
 
     def visit_Yield(self, node: ast.Yield | ast.YieldFrom) -> Any:
+        if IS_MONITORED:
+            return node
         node.value = call(on_yield, self.visit(node.value or NONE))
         return call(on_resume, node)
 
@@ -161,7 +199,7 @@ def get_code(loader: SourceFileLoader, name: str) -> Any:
     # This reports errors and writes the .pyc file as usual. Rewritten code is never cached.
     code = plain_code(loader, name)
     source = source_of(str(loader.path))
-    if not source:
+    if not source or (IS_MONITORED and b"async" not in source.read()):
         return code
 
     try:

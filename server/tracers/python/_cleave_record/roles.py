@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from . import OWN_FILE
 from .functions import Function
-from .project import SOURCES, file_of_module, source_of
+from .project import SOURCES, Source, file_of_module, source_of
 from .spans import Span
 
 if TYPE_CHECKING:
@@ -72,8 +72,14 @@ def unwrapped(view: Any) -> Any:
     return view
 
 
-def mark_view(operation: Operation) -> str | None:
-    """Give the span of the view its role, and return the module to which the operation belongs."""
+def source_of_view(view: Any) -> Source | None:
+    view = unwrapped(view)
+    code = getattr(view, "__code__", None)
+    return source_of(code.co_filename if code else file_of_module(view.__module__))
+
+
+def mark_view(operation: Operation) -> Source | None:
+    """Give the span of the view its role, and return the file to which the operation belongs."""
     if not operation.phase:
         return None
     called = [span for span in operation.spans if span.role in ("callback", "decorator") and is_framework(span.parent)]
@@ -82,13 +88,12 @@ def mark_view(operation: Operation) -> str | None:
         code = None
         source = next((span.source for span in called if span.role == "callback"), None)
     else:
-        view = unwrapped(operation.view)
-        code = getattr(view, "__code__", None)
-        source = source_of(code.co_filename if code else file_of_module(view.__module__))
+        code = getattr(unwrapped(operation.view), "__code__", None)
+        source = source_of_view(operation.view)
 
     # A dependency or a decorator may be in the file of the view.
     own = [span for span in called if span.source is source]
     own.sort(key=lambda span: not span.function or span.function.code is not code)
     if own:
         own[0].role = "view"
-    return source.module if source else None
+    return source

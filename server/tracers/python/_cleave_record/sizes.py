@@ -13,6 +13,8 @@ VALUES_MAX = 150
 ITEMS_MAX = 4
 FIELDS_MAX = 32
 NUMBER_BYTES = 4
+# A string costs like any other value up to this length. The rest is only copied.
+SHORT_STRING = 16
 
 BUILT_IN: dict[type, tuple[str, Any]] = {
     **{cls: ("scalar", NUMBER_BYTES) for cls in (type(None), int, float)},
@@ -57,17 +59,20 @@ class Estimate:
     """Looks at a bounded sample of one value."""
 
     budget = VALUES_MAX
+    text_bytes = 0
     not_data: str | None = None
 
     def size(self, value: Any, depth: int = 0) -> int:
         cls: Any = type(value)
-        if cls is str:
+        if cls is str and len(value) <= SHORT_STRING:
             return len(value) + 2
         form, reader = classify(cls)
         if form == "scalar":
             return int(reader)
         if form == "text":
-            return int(reader.__len__(value)) + 2
+            length: int = reader.__len__(value)
+            self.text_bytes += max(length - SHORT_STRING, 0)
+            return length + 2
         if form == "opaque":
             self.not_data = cls.__name__
             return 0
@@ -93,6 +98,7 @@ class Estimate:
 
     def collection(self, value: Any, base: Any, depth: int) -> int:
         count: int = base.__len__(value)
+        text_before = self.text_bytes
         if base is dict:
             pairs = list(islice(dict.items(value), FIELDS_MAX if count <= FIELDS_MAX else ITEMS_MAX))
             sizes = [self.size(key, depth + 1) + 1 + self.size(item, depth + 1) for key, item in pairs]
@@ -100,6 +106,8 @@ class Estimate:
             # Each place of a short tuple may have another type.
             limit = FIELDS_MAX if base is tuple and count <= FIELDS_MAX else ITEMS_MAX
             sizes = [self.size(item, depth + 1) for item in list(islice(base.__iter__(value), limit))]
+
+        self.text_bytes = text_before + (self.text_bytes - text_before) * count // (len(sizes) or 1)
         return 2 + count + sum(sizes) * count // (len(sizes) or 1)
 
 
@@ -113,13 +121,13 @@ def filled_slots(value: object, slots: dict[str, Any]) -> dict[str, object]:
     return fields
 
 
-def estimate(value: object) -> tuple[int, str | None]:
-    """The bytes of a value, and the name of a type in it that is not data."""
+def estimate(value: object) -> tuple[int, int, str | None]:
+    """The bytes of a value, those of them in long strings, and the name of a type in it that is not data."""
     if value is None or type(value) is int:
-        return NUMBER_BYTES, None
+        return NUMBER_BYTES, 0, None
 
     sample = Estimate()
     try:
-        return sample.size(value), sample.not_data
+        return sample.size(value), sample.text_bytes, sample.not_data
     except Exception:  # Another thread changed it, or the stack is nearly full.
-        return 0, sample.not_data
+        return 0, 0, sample.not_data

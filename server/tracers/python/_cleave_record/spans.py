@@ -33,7 +33,8 @@ class Span:
     __slots__ = (
         "operation", "parent", "number", "kind", "name", "attributes", "start", "end", "is_background", "children",
         "function", "source", "role", "frame", "outer", "result", "calls", "call_start", "total_time", "is_foldable",
-        "is_measuring", "measured_calls", "argument_bytes", "result_bytes", "not_data",
+        "is_measuring", "measured_calls", "argument_bytes", "result_bytes", "text_bytes", "not_data",
+        "side", "arguments",
     )  # fmt: skip
 
     def __init__(self, operation: Operation, kind: int, name: str, attributes: str, now: int) -> None:
@@ -65,8 +66,12 @@ class Span:
         self.is_foldable = True
 
         self.is_measuring = False
-        self.measured_calls = self.argument_bytes = self.result_bytes = 0
+        self.measured_calls = self.argument_bytes = self.result_bytes = self.text_bytes = 0
         self.not_data = ""
+
+        # In a rehearsal: whether it runs in the new service, and the arguments that are to travel.
+        self.side: bool | None = None
+        self.arguments: list[object] | None = None
 
     def child(self, kind: int, name: str, attributes: str, now: int) -> Span:
         span = Span(self.operation, kind, name, attributes, now)

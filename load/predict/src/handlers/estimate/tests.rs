@@ -72,7 +72,7 @@ fn rows(requests: &[Request], [current, target]: [&Places; 2], costs: &Costs, us
     .estimate();
     Rows {
         total: Row::new("", &estimate.outcome.total()),
-        operation: Row::new("", estimate.outcome.0.values().next().unwrap()),
+        operation: Row::new("", estimate.outcome.operations.values().next().unwrap()),
         edges: estimate.edges,
         transports: estimate.transports,
         uncertain: estimate.uncertain,

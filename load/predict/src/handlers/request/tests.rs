@@ -106,8 +106,8 @@ fn row(
 fn replay_without_changes_equals_the_record() {
     let request = request(1_000, Transport::Direct, &[("cart", 100, 200), ("ad", 350, 100)]);
     let replay = request.replay(1.0, &[]);
-    assert_eq!(replay, (1_000, vec![200, 100]));
-    assert_eq!(request.replay(2.0, &[]).0, 2_000);
+    assert_eq!((replay.request_ns, replay.calls_ns), (1_000, vec![200, 100]));
+    assert_eq!(request.replay(2.0, &[]).request_ns, 2_000);
 }
 
 #[test]
@@ -115,13 +115,13 @@ fn calls_in_sequence_add_up_and_overlapping_calls_do_not() {
     let sequence = request(1_000, Transport::Direct, &[("cart", 100, 200), ("ad", 350, 100)]);
     let slower = [500.0, 500.0];
     let replay = sequence.replay(1.0, &slower);
-    assert_eq!(replay, (2_000, vec![700, 600]));
+    assert_eq!((replay.request_ns, replay.calls_ns), (2_000, vec![700, 600]));
     let overlapping = request(1_000, Transport::Direct, &[("cart", 100, 200), ("ad", 100, 200)]);
-    assert_eq!(overlapping.replay(1.0, &slower).0, 1_500);
+    assert_eq!(overlapping.replay(1.0, &slower).request_ns, 1_500);
     // A faster call does not move the end if another one still runs.
     let faster = [-100.0, 0.0];
-    assert_eq!(overlapping.replay(1.0, &faster).0, 1_000);
-    assert_eq!(sequence.replay(1.0, &faster).0, 900);
+    assert_eq!(overlapping.replay(1.0, &faster).request_ns, 1_000);
+    assert_eq!(sequence.replay(1.0, &faster).request_ns, 900);
 }
 
 #[test]
@@ -224,6 +224,6 @@ fn external_calls_need_no_callee_span_and_keep_their_time() {
     }
     let request = Request::all_of(&trace).remove(0).unwrap();
     assert_eq!(request.calls().count(), 1);
-    assert_eq!(request.replay(1.0, &[50.0]).0, 1_050);
-    assert_eq!(request.replay(2.0, &[0.0]).0, 1_500);
+    assert_eq!(request.replay(1.0, &[50.0]).request_ns, 1_050);
+    assert_eq!(request.replay(2.0, &[0.0]).request_ns, 1_500);
 }

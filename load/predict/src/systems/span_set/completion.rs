@@ -2,11 +2,12 @@
 
 use std::collections::{HashMap, HashSet};
 
-use cleave_protocol::{InvalidInput, invalid};
+use cleave_protocol::{InvalidInput, SpanKind, invalid};
 use cleave_traces::service_calls::{Name, Party, PartyKind, TraceCalls};
 
 use super::{Record, SpanSet};
 use crate::names;
+use crate::systems::modules::MODULE_SLOT;
 use crate::systems::simplify::{Exclusions, simplify};
 
 impl SpanSet {
@@ -31,7 +32,10 @@ impl SpanSet {
                 "the traces have no service `{proxy}`, which `--proxy` names"
             ));
         }
+
         self.qualify_services();
+        self.find_entrances();
+        self.fill_in_payloads();
         self.fold_paths();
         self.resolve_addresses();
         let edges = self
@@ -66,6 +70,70 @@ impl SpanSet {
                 .get(&(facts.service, *namespace))
                 .copied()
                 .unwrap_or(facts.service);
+        }
+    }
+
+    /// Marks the load generators and proxies that may stand before the applications. One that the user asks about stays.
+    fn find_entrances(&mut self) {
+        let serves = |record: &Record| matches!(record.facts.kind, SpanKind::Server | SpanKind::Consumer);
+        let mut generators = HashSet::new();
+        let mut applications = HashSet::new();
+        let mut proxied_applications = 0;
+        for records in self.traces() {
+            let has_server = records.iter().any(serves);
+            for record in records {
+                let has_data = record
+                    .facts
+                    .target
+                    .is_some_and(|target| matches!(target.kind, PartyKind::Database | PartyKind::Broker));
+                if serves(record) || has_data || record.modules[MODULE_SLOT].is_some() {
+                    applications.insert(record.facts.service);
+                } else if has_server && record.facts.kind == SpanKind::Client {
+                    generators.insert(record.facts.service);
+                }
+            }
+
+            if records.iter().any(|record| record.is_proxy) {
+                let has_application = records.iter().any(|record| serves(record) && !record.is_proxy);
+                proxied_applications += if has_application { 1_i64 } else { -1 };
+            }
+        }
+
+        let request = &self.request;
+        let batched = request
+            .batch
+            .iter()
+            .filter_map(|edge| cleave_protocol::edge_ends(edge))
+            .flatten();
+        let asked = request
+            .merge
+            .iter()
+            .flatten()
+            .chain(&request.split)
+            .map(String::as_str)
+            .chain(batched);
+        let asked: HashSet<Name> = asked.filter_map(|name| self.names.find(name)).collect();
+        // In a mesh whose applications have no spans, the proxies stand for them.
+        let drops_proxies = proxied_applications > 0 || !request.proxies.is_empty();
+        for record in &mut self.records {
+            let service = &record.facts.service;
+            let is_generator = generators.contains(service) && !applications.contains(service);
+            record.is_before_entrance =
+                (is_generator || (record.is_proxy && drops_proxies)) && !asked.contains(service);
+        }
+    }
+
+    /// Gives a call whose size was not measured that of the last measured call of its function.
+    fn fill_in_payloads(&mut self) {
+        let measured = self
+            .records
+            .iter()
+            .filter_map(|record| record.location.zip(record.payload));
+        let mut last: HashMap<_, _> = measured.collect();
+        for record in &mut self.records {
+            if let Some(last) = record.location.and_then(|function| last.get_mut(&function)) {
+                *last = *record.payload.get_or_insert(*last);
+            }
         }
     }
 

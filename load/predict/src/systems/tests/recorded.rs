@@ -5,7 +5,7 @@ use super::*;
 const ROOT: &str = "1 0 server shop 1 5001 otel.scope.name=cleave.record";
 const ORDERS: &str = "2 1 internal shop 101 4001 module=orders";
 
-fn recorded(ids: std::ops::Range<u128>, lines: &[&str]) -> Vec<Span> {
+pub(super) fn recorded(ids: std::ops::Range<u128>, lines: &[&str]) -> Vec<Span> {
     let mut spans = traces(ids, lines);
     for (_, value) in spans.iter_mut().flat_map(|span| &mut span.attributes) {
         if let Value::Text(text) = value
@@ -17,7 +17,7 @@ fn recorded(ids: std::ops::Range<u128>, lines: &[&str]) -> Vec<Span> {
     spans
 }
 
-fn ask(spans: &[Span], mut request: serde_json::Value) -> Prediction {
+pub(super) fn ask(spans: &[Span], mut request: serde_json::Value) -> Prediction {
     request["call_cost_ns"] = 1_000_000.into();
     let mut set = SpanSet::new(&serde_json::from_value(request).unwrap()).unwrap();
     set.add(spans);
@@ -65,8 +65,13 @@ fn folded_calls_count_and_cost_like_single_ones() {
     );
     assert_eq!(loops, [("prices", 20.0)]);
 
-    assert_eq!(added_ms(&lines, serde_json::json!({"split": ["prices"]})), 39.0);
-    let batch = serde_json::json!({"split": ["prices"], "batch": ["orders->prices"]});
+    assert_eq!(
+        added_ms(&lines, serde_json::json!({"split": ["prices", "tax"]})),
+        39.0
+    );
+    // It gets a copy of `tax`, which is a library.
+    assert_eq!(added_ms(&lines, serde_json::json!({"split": ["prices"]})), 20.0);
+    let batch = serde_json::json!({"split": ["prices", "tax"], "batch": ["orders->prices"]});
     assert_eq!(added_ms(&lines, batch), 20.0);
 }
 
@@ -93,16 +98,7 @@ fn neither_middleware_nor_the_holder_of_a_closure_is_a_caller() {
         "7 6 internal shop 61 4401 module=orders record.role=closure",
         "8 7 internal shop 71 4301 module=tax",
     ]);
-    assert_eq!(
-        edges(&ranking),
-        [
-            "orders > db 1",
-            "orders > tax 1",
-            "shop > auth 1",
-            "shop > log 1",
-            "shop > orders 1"
-        ]
-    );
+    assert_eq!(edges(&ranking), ["orders > db 1", "orders > tax 1",]);
 }
 
 #[test]

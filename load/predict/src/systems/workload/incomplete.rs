@@ -10,22 +10,34 @@ use cleave_traces::service_calls::Name;
 
 use super::{Request, Workload};
 use crate::REQUESTS_MIN;
+use crate::assumptions::TOLERANCE;
 
 /// Minimum number of complete requests that can stand for others.
 const STAND_INS_MIN: usize = 5;
 /// Maximum number of steps in the copies for one operation and callee, each of which is replayed.
 const COPIED_STEPS_MAX: usize = 5_000_000;
 
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct GroupKey {
+    service: Name,
+    operation: Name,
+    callee: Name,
+}
+
+/// The requests of an operation that call one callee: those that lack its spans, and the others.
+#[derive(Default)]
+struct Group {
+    partial: Vec<usize>,
+    complete: Vec<usize>,
+}
+
 impl Workload {
-    /// Also numbers the requests of each operation.
     pub(super) fn replace_partial_requests(&mut self) {
         let callees = |request: &Request, is_unserved: bool| {
-            let crossings = self.crossings[request.crossings.clone()]
+            let calls = self.calls[request.calls.clone()]
                 .iter()
-                .filter(move |crossing| crossing.is_unserved == is_unserved);
-            BTreeSet::from_iter(
-                crossings.map(|crossing| self.boundaries[crossing.boundary as usize].ends.callee),
-            )
+                .filter(move |call| call.is_unserved == is_unserved);
+            BTreeSet::from_iter(calls.map(|call| self.boundaries[call.boundary as usize].ends.callee))
         };
         let traced: HashSet<Name> = self
             .requests
@@ -38,27 +50,44 @@ impl Workload {
                 .filter(|callee| traced.contains(callee));
             lacking.min_by_key(|callee| self.names.text(*callee))
         };
-        // By operation and callee: the requests that lack its spans, and the complete ones that call it.
-        let mut groups: BTreeMap<[Name; 3], [Vec<usize>; 2]> = BTreeMap::new();
-        let mut numbers: BTreeMap<[Name; 2], usize> = BTreeMap::new();
-        let mut requests = self.requests.clone();
-        for (index, request) in requests.iter_mut().enumerate() {
-            let key = |callee| [request.service, request.label, callee];
+
+        let mut groups: BTreeMap<GroupKey, Group> = BTreeMap::new();
+        for (index, request) in self.requests.iter().enumerate() {
+            let key = |callee| GroupKey {
+                service: request.service,
+                operation: request.label,
+                callee,
+            };
             if let Some(callee) = lacking(request) {
-                groups.entry(key(callee)).or_default()[0].push(index);
-                request.batch = index;
+                groups.entry(key(callee)).or_default().partial.push(index);
                 continue;
             }
-            callees(request, false)
-                .into_iter()
-                .for_each(|callee| groups.entry(key(callee)).or_default()[1].push(index));
-            // Rare operations begin in different batches.
-            let first = numbers.len();
-            let number = numbers.entry([request.service, request.label]).or_insert(first);
-            request.batch = *number;
-            *number += 1;
+            for callee in callees(request, false) {
+                groups.entry(key(callee)).or_default().complete.push(index);
+            }
         }
-        for ([.., callee], [partial, complete]) in groups {
+
+        let requests = &mut self.requests;
+        for (
+            GroupKey { callee, .. },
+            Group {
+                partial,
+                mut complete,
+            },
+        ) in groups
+        {
+            // An abandoned request must not count many times.
+            let is_ordinary = |index: &usize| {
+                self.steps[requests[*index].steps.clone()]
+                    .iter()
+                    .all(|step| !step.is_late)
+            };
+            if complete.iter().filter(|index| is_ordinary(index)).count()
+                >= STAND_INS_MIN.max(complete.len() * 3 / 4)
+            {
+                complete.retain(is_ordinary);
+            }
+
             let largest = complete
                 .iter()
                 .map(|index| requests[*index].steps.len())
@@ -72,11 +101,10 @@ impl Workload {
                         ..requests[*stand_in].clone()
                     };
                 }
-            } else if partial.len() * 20 > requests.len() {
+            } else if partial.len() as f64 > requests.len() as f64 * TOLERANCE {
                 self.undercounted.insert(callee);
             }
         }
-        self.requests = requests;
     }
 
     /// Leaves out the requests of traces with missing parents, unless too few others remain.

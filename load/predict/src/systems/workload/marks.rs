@@ -1,20 +1,25 @@
-//! `Mark`: the module of each span of a trace, and the calls that it makes or serves. Counts these on their edges.
+//! `Mark`: the module in which each span of a trace runs, and the calls that it makes or serves.
+//!
+//! A request begins in the module of its view. Copied code runs in the module of its caller: decorators, callbacks of
+//! libraries, shared modules, and middleware with all that it calls. `rehearsal.py` and `rehearsal.cjs` have the same rules.
 
 use cleave_protocol::api::predictions::{PricedEdgeKind, TraceGapKind};
 use cleave_traces::service_calls::{Lack, Name, PartyKind, ServiceCall};
 
-use super::{Boundary, Crossing, Edge, Ends, Trace, Workload};
+use super::{Boundary, Call, Edge, Ends, StepName, Trace, Workload};
+use crate::advice::MIDDLEWARE;
 use crate::engine::steps::is_streamed;
 use crate::systems::findings::Entry;
 use crate::systems::modules::Modules;
-use crate::systems::recorded::Caller;
-use crate::systems::span_set::SpanSet;
+use crate::systems::recorded::Role;
+use crate::systems::span_set::{Record, SpanSet};
 
 /// What is known of a span besides its facts.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Mark {
-    /// Its module, or that of the span above it in its process.
     module: Option<Name>,
+    /// Its module, or else the rest of its service.
+    pub part: Option<Name>,
     /// The span with which its service or its module was entered.
     entry: usize,
     pub gap: Option<TraceGapKind>,
@@ -22,17 +27,28 @@ pub(super) struct Mark {
     pub is_entry: bool,
     /// True if the response does not wait for it.
     pub is_background: bool,
-    /// The callee and the operation of the call that it makes.
-    pub call: Option<[Name; 2]>,
-    /// The call that it makes or serves, and its entry into a module.
-    pub crossings: [Option<Crossing>; 2],
+    /// True if what it calls is called by the framework or by a test, and not by a module.
+    is_framework: bool,
+    is_middleware: bool,
+    /// True for a function with which the application's part of a request begins.
+    pub is_view: bool,
+    /// What it calls outside of its process.
+    pub callee: Option<StepName>,
+    remote_call: Option<Call>,
+    pub module_call: Option<Call>,
+}
+
+impl Mark {
+    pub(super) fn calls(&self) -> impl Iterator<Item = Call> + use<> {
+        self.remote_call.into_iter().chain(self.module_call)
+    }
 }
 
 impl Workload {
     pub(super) fn mark(
         &mut self,
         trace: &Trace<'_>,
-        own_times: &[Option<u64>],
+        self_times: &[Option<u64>],
         set: &SpanSet,
         modules: &Modules,
     ) -> Vec<Mark> {
@@ -45,13 +61,16 @@ impl Workload {
                 marks[callee].gap = call.lack.filter(|_| is_understood).map(gap_of);
             }
         }
+
         for &index in &trace.calls.order {
             self.mark_module(trace, index, &mut marks, modules);
         }
         for call in &trace.calls.calls {
-            self.add_call(trace, call, &mut marks, own_times, set, modules);
+            self.add_remote_call(trace, call, &mut marks, self_times, set);
         }
+
         self.findings.end_trace(trace.id);
+        self.statements.end_trace(trace.id);
         marks
     }
 
@@ -60,25 +79,42 @@ impl Workload {
         let record = &trace.records[index];
         let parent = trace.calls.parents[index].filter(|_| !marks[index].is_entry);
         let above = parent.map_or_else(Mark::default, |parent| marks[parent]);
-        let caller = above.module.filter(|_| record.caller != Caller::Framework);
+        let own = modules.of(record);
 
         let mark = &mut marks[index];
         mark.gap = mark.gap.or(above.gap);
         mark.is_background = parent.is_some() && (record.is_background || above.is_background);
-        mark.module = modules.of(record).or(caller);
+        mark.is_framework = matches!(record.role, Role::Framework | Role::Test)
+            || (record.role == Role::Decorator && above.is_framework);
+        mark.is_view =
+            record.role == Role::View || (record.role == Role::Called && above.is_framework && own.is_some());
+        mark.is_middleware =
+            record.role == Role::Middleware || (above.is_middleware && !mark.is_framework && !mark.is_view);
+
+        let is_copied = mark.is_middleware
+            || matches!(record.role, Role::Decorator | Role::Callback)
+            || (parent.is_some() && !mark.is_view && own.is_some_and(|own| modules.is_copied(own)));
+        mark.module = own.filter(|_| !is_copied).or(above.module);
+        mark.part = Some(
+            mark.module
+                .unwrap_or_else(|| modules.rest_of(record.facts.service)),
+        );
         mark.entry = if parent.is_some() && mark.module == above.module {
             above.entry
         } else {
             index
         };
-        if parent.is_none() || mark.module == caller || record.caller == Caller::Itself {
+
+        let Some((caller, callee)) = above.part.zip(mark.module) else {
+            return;
+        };
+        if mark.module == above.module || mark.is_view || record.role == Role::Closure {
             return;
         }
-
         let ends = Ends {
             kind: PricedEdgeKind::Module,
-            caller: caller.unwrap_or_else(|| modules.rest_of(record.facts.service)),
-            callee: mark.module.unwrap_or(record.facts.service),
+            caller,
+            callee,
         };
         self.count_calls(ends, record.calls)
             .servers
@@ -86,22 +122,23 @@ impl Workload {
         let repeats = self
             .findings
             .add_calls(trace.entry(above.entry), ends, record, trace.id);
-        mark.crossings[1] = Some(Crossing {
-            bytes: record.bytes,
-            calls: record.calls,
-            is_background: mark.is_background,
-            ..self.crossing(ends, None, record.label, repeats)
-        });
+        mark.module_call = Some(self.call(
+            Boundary {
+                ends,
+                is_remote: None,
+            },
+            record,
+            repeats,
+        ));
     }
 
-    fn add_call(
+    fn add_remote_call(
         &mut self,
         trace: &Trace<'_>,
         call: &ServiceCall,
         marks: &mut [Mark],
-        own_times: &[Option<u64>],
+        self_times: &[Option<u64>],
         set: &SpanSet,
-        modules: &Modules,
     ) {
         let Some(first) = call.client.or(call.server) else {
             return;
@@ -109,6 +146,7 @@ impl Workload {
         let parent = trace.calls.parents[first];
         let callee = &trace.records[call.server.unwrap_or(first)];
         let ends = ends(call);
+
         let edge = self.count_calls(ends, 1);
         edge.clients.extend(call.client_ns);
         edge.servers.extend(call.server_ns);
@@ -118,28 +156,36 @@ impl Workload {
         if call.caller.kind != PartyKind::Service {
             return;
         }
+
         let mut repeats = 0;
-        let mut caller = modules.rest_of(call.caller.name);
-        if let Some(parent) = parent {
-            caller = marks[call.client.unwrap_or(parent)].module.unwrap_or(caller);
-            let entry = marks[parent].entry;
-            // A statement without a function of its own is in the one with which its module was entered.
-            let mut callee = *callee;
-            if ends.kind == PricedEdgeKind::Database && callee.location.is_none() {
-                callee.location = trace.records[entry].location;
+        let mut caller = ends.caller;
+        // What a test itself sends prepares or checks its data.
+        if let Some(parent) = parent.filter(|parent| trace.records[*parent].role != Role::Test) {
+            let sender = &marks[call.client.unwrap_or(parent)];
+            caller = sender.part.unwrap_or(caller);
+
+            let (entry, mut span) = (marks[parent].entry, *callee);
+            if ends.kind == PricedEdgeKind::Database {
+                // A statement without a function of its own is in the one with which its module was entered.
+                span.location = span.location.or(trace.records[entry].location);
+                self.statements.add(
+                    Ends { caller, ..ends },
+                    sender.is_middleware,
+                    &span,
+                    trace.id,
+                    &set.tables,
+                );
             }
+            let caller = if sender.is_middleware { self.names.add(MIDDLEWARE) } else { caller };
             repeats = self
                 .findings
-                .add_calls(trace.entry(entry), Ends { caller, ..ends }, &callee, trace.id);
-            if set
-                .tables
-                .get(&callee.label)
-                .is_some_and(|tables| tables.iter().any(|table| table.is_written))
-            {
-                self.findings.add_write(caller, &callee);
-            }
+                .add_calls(trace.entry(entry), Ends { caller, ..ends }, &span, trace.id);
         }
-        marks[first].call = Some([ends.callee, callee.label]);
+
+        marks[first].callee = Some(StepName {
+            service: ends.callee,
+            operation: callee.label,
+        });
         let overhead_ns = match ends.kind {
             // The overhead of a call whose server span outlasts its client span is not 0, but unknown.
             PricedEdgeKind::Service => call
@@ -149,16 +195,23 @@ impl Workload {
             _ => return,
         };
         self.unplaced_calls += u64::from(call.client.is_none());
-        let crossing = Crossing {
+
+        let remote_call = Call {
             is_unserved: call.lack == Some(Lack::NoServerSpan),
-            is_background: marks[first].is_background,
             overhead_ns,
-            own_ns: call.server.and_then(|server| own_times[server]),
-            ..self.crossing(ends, call.is_remote, callee.label, repeats)
+            callee_self_ns: call.server.and_then(|server| self_times[server]),
+            ..self.call(
+                Boundary {
+                    ends,
+                    is_remote: call.is_remote,
+                },
+                callee,
+                repeats,
+            )
         };
         // A span that is the callee of one call and the client of the next keeps the one with an overhead.
-        if overhead_ns.is_some() || marks[first].crossings[0].is_none() {
-            marks[first].crossings[0] = Some(crossing);
+        if overhead_ns.is_some() || marks[first].remote_call.is_none() {
+            marks[first].remote_call = Some(remote_call);
         }
     }
 
@@ -168,27 +221,24 @@ impl Workload {
         edge
     }
 
-    /// Returns a crossing without a step and without times.
-    fn crossing(&mut self, ends: Ends, is_remote: Option<bool>, label: Name, repeats: u32) -> Crossing {
-        let boundary = Boundary { ends, is_remote };
+    /// Returns a call without a step and without times.
+    fn call(&mut self, boundary: Boundary, callee: &Record, repeats: u32) -> Call {
         let index = self.boundary_indexes.entry(boundary).or_insert_with(|| {
             self.boundaries.push(boundary);
             self.boundaries.len() as u32 - 1
         });
-        Crossing {
-            step: 0,
+        Call {
+            step: None,
             boundary: *index,
-            label,
-            calls: 1,
+            label: callee.label,
+            count: callee.calls,
             repeats,
-            is_background: false,
-            overhead_ns: None,
-            bytes: 0,
+            beside: 0,
+            payload: callee.payload.unwrap_or_default(),
             is_unserved: false,
-            own_ns: None,
-            waiting_ns: 0,
-            new_cost_ns: [0; 2],
-            cost_ns: None,
+            overhead_ns: None,
+            callee_self_ns: None,
+            price: None,
         }
     }
 }

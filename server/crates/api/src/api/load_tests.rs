@@ -86,7 +86,7 @@ pub(super) async fn last_report(app: AppState) -> Result<Response, ApiError> {
     })
 }
 
-fn report_page(page: String) -> Response {
+pub(super) fn report_page(page: String) -> Response {
     ([(CONTENT_SECURITY_POLICY, REPORT_CONTENT_SECURITY)], Html(page)).into_response()
 }
 

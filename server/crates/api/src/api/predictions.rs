@@ -3,12 +3,15 @@
 use std::sync::Arc;
 
 use axum::Json;
+use axum::response::Response;
 use cleave_ingress::blocking::run_blocking;
-use cleave_load_predict::systems::SpanSet;
-use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
+use cleave_load_predict::document::describe;
+use cleave_load_predict::systems::{SpanSet, predict_files};
+use cleave_protocol::api::predictions::{Prediction, PredictionReportQuery, PredictionRequest};
 use cleave_protocol::format::count;
 
-use super::extract::JsonBody;
+use super::extract::{JsonBody, QueryParams};
+use super::load_tests::report_page;
 use super::{AppState, JsonResult};
 use crate::ApiError;
 
@@ -20,9 +23,37 @@ pub(super) async fn predict(
     app: AppState,
     JsonBody(request): JsonBody<PredictionRequest>,
 ) -> JsonResult<Prediction> {
+    answer(app, request).await.map(Json)
+}
+
+pub(super) async fn report(
+    app: AppState,
+    QueryParams(query): QueryParams<PredictionReportQuery>,
+) -> Result<Response, ApiError> {
+    let request = serde_json::from_str(query.request.as_deref().unwrap_or("{}"));
+    let request = request
+        .map_err(|error| ApiError::invalid(format!("`request` is no request for a prediction: {error}")))?;
+    Ok(report_page(describe(&answer(app, request).await?).to_html()))
+}
+
+async fn answer(app: AppState, request: PredictionRequest) -> Result<Prediction, ApiError> {
     let PredictionRequest { since, until, .. } = request;
     let mut spans = SpanSet::new(&request).map_err(ApiError::invalid)?;
     let turn = Arc::clone(&app.predicting).lock_owned().await;
+
+    // Its folder has more than its spans: the modules, their commits and the models of tables.
+    if app.recording.is_dir() {
+        let predicted = run_blocking(move || {
+            let _turn = turn;
+            predict_files(
+                std::slice::from_ref(&app.recording),
+                &request,
+                &(Arc::new(|_: &_| {}) as _),
+            )
+        });
+        return predicted.await?.map_err(ApiError::invalid);
+    }
+
     let found = app
         .traces
         .foreign_traces(since, until, TRACES_MAX, SPANS_MAX)
@@ -45,5 +76,5 @@ pub(super) async fn predict(
             count(stored)
         ));
     }
-    Ok(Json(prediction))
+    Ok(prediction)
 }

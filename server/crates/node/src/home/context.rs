@@ -52,6 +52,7 @@ impl Home {
                 self.clock.clone(),
                 self.listener_tasks.clone(),
             ),
+            recording: self.data.join(crate::dev::RECORDING_LINK),
             logs: self.stores.logs.clone(),
             edges: Arc::clone(&self.edges),
             placement: self.placement.clone(),

@@ -151,6 +151,8 @@ endpoints! {
     LAY_OUT_GRAPH: POST "/map/layout", View, body map::MapGraph => map::MapLayout;
     /// Predicts the latency after merging or splitting foreign services, from their stored traces. It changes nothing.
     PREDICTIONS: POST "/predictions", View, body predictions::PredictionRequest => predictions::Prediction;
+    /// Returns a prediction as the page that `cleave predict --html` writes.
+    PREDICTION_REPORT: GET "/predictions/report", View, query predictions::PredictionReportQuery => Html;
 
     ["Placement"]
     /// Returns the desired and the actual placement.

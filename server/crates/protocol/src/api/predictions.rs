@@ -7,9 +7,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::advice::{CalledFunction, SourceModule, SplitAdvice, UsedTable, WorkItem};
 use super::placement::Placement;
 use crate::TraceId;
-use crate::format::{count, duration};
+use crate::format::{count, duration, rough_duration};
 
 /// What to predict. Without `merge`, `split` and `batch`, the report ranks the boundaries.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +57,14 @@ impl PredictionRequest {
     }
 }
 
+/// Query parameters of `predictions/report`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PredictionReportQuery {
+    /// The body of `predictions`, as JSON. Without it, the report ranks the boundaries.
+    pub request: Option<String>,
+}
+
 /// The answer to a [`PredictionRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Prediction {
@@ -88,7 +97,7 @@ pub struct Prediction {
     pub edges: Vec<PricedEdge>,
     /// Without a requested change: pairs to merge, the largest gain first.
     pub merges: Vec<RankedBoundary>,
-    /// Without a requested change: modules or handlers to split off, the cheapest first.
+    /// Without a requested change: modules or handlers to split off, by their verdict and then by their time.
     pub splits: Vec<RankedBoundary>,
     /// The proposal of `cleave predict --processes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -119,6 +128,49 @@ pub struct Prediction {
     /// What the tracers have reported, if the traces are a folder of `cleave record`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recording: Option<RecordingSummary>,
+    /// What the numbers rest on besides measurements.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub assumptions: Vec<Assumption>,
+    /// The verdict on the requested split.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub advice: Option<SplitAdvice>,
+    /// What to do before the requested split, or before the first of a ranking.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkItem>,
+    /// All functions that one module calls in another.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub functions: Vec<CalledFunction>,
+    /// All tables that requests have used.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<UsedTable>,
+    /// The command that measures the change, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub measure_with: Option<String>,
+}
+
+/// Something that an estimate takes for granted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Assumption {
+    pub name: String,
+    /// What is assumed, and why.
+    pub text: String,
+}
+
+/// The calls that a change concerns in an average request.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub struct CallSum {
+    /// Number of those on the critical path.
+    pub in_sequence: f64,
+    /// Number of those that run beside it.
+    pub in_parallel: f64,
+    /// Number of those that the response does not wait for.
+    pub in_background: f64,
+    /// Number of those of which the traces do not tell whether it waits for them.
+    pub unordered: f64,
+    /// The change of an average call.
+    pub each_ns: ChangeRange,
+    /// True if the replay has less than half of the plain sum, because other work runs at the same time.
+    pub is_hidden: bool,
 }
 
 /// What the tracers of `cleave record` saw and missed. Jobs and tests count as requests.
@@ -141,6 +193,12 @@ pub struct RecordingSummary {
     pub tables: Vec<ModelTable>,
     /// Further reasons to distrust the recording.
     pub warnings: Vec<String>,
+    /// The modules. They replace those that the spans name.
+    pub modules: Vec<SourceModule>,
+    /// The layers of a project whose folders are no features.
+    pub layers: Vec<String>,
+    /// The values of `--modules`, if it has chosen the modules.
+    pub patterns: Vec<String>,
 }
 
 /// A file that a tracer could not instrument.
@@ -176,7 +234,7 @@ pub struct PredictedOperation {
     /// Measured latency.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current_ns: Option<LatencyQuantiles>,
-    /// Predicted latency. It needs 30 requests. It has only what is certain, like the smaller end of the range.
+    /// Predicted latency. It needs 30 requests. It has the smaller end of the range.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub predicted_ns: Option<LatencyQuantiles>,
     /// Predicted change of the median.
@@ -185,6 +243,9 @@ pub struct PredictedOperation {
     /// Predicted change of the 99th percentile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p99_change_ns: Option<ChangeRange>,
+    /// The calls behind that change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sum: Option<CallSum>,
     /// Latency after the change, if that was made and measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub measured_ns: Option<LatencyQuantiles>,
@@ -193,9 +254,8 @@ pub struct PredictedOperation {
     pub example: Option<TraceId>,
 }
 
-/// A predicted change in ns; a gain is negative. The smaller end has what is certain: the transport of calls, and the
-/// frameworks as far as health checks show them. The larger one has an estimate of all frameworks. Both include the
-/// sampling error.
+/// An estimated change in ns; a gain is negative. The smaller end has what was measured of the calls, and the larger one
+/// adds what is assumed. Both include the sampling error.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeRange {
     pub low: i64,
@@ -211,7 +271,7 @@ impl ChangeRange {
         self.low.midpoint(self.high)
     }
 
-    /// Returns the range without signs: `1.20 to 2.00 ms`.
+    /// Returns the range without signs: `1.2 to 2.0 ms`.
     pub fn size(self) -> String {
         self.text(|_| "")
     }
@@ -219,7 +279,11 @@ impl ChangeRange {
     /// Writes the end that is nearer to 0 first.
     fn text(self, sign: fn(i64) -> &'static str) -> String {
         let ends = if self.high <= 0 { [self.high, self.low] } else { [self.low, self.high] };
-        let [first, second] = ends.map(|ns| format!("{}{}", sign(ns), duration(ns.unsigned_abs())));
+        // A third digit means nothing unless the ends agree in the first.
+        let is_narrow = self.low.abs_diff(self.high) <= self.middle().unsigned_abs() / 20;
+        let size = if is_narrow { duration } else { rough_duration };
+
+        let [first, second] = ends.map(|ns| format!("{}{}", sign(ns), size(ns.unsigned_abs())));
         match first.rsplit_once(' ') {
             _ if first == second => first,
             Some((number, unit)) if number == "0" || second.ends_with(&format!(" {unit}")) => {
@@ -297,19 +361,19 @@ impl fmt::Display for NewCallCost {
         }
         .size();
         if let Some(libraries) = &self.measured_with {
-            return write!(f, "A small call costs {cost}, as measured with {libraries}.");
+            return write!(f, "A small call took {cost} with {libraries}.");
         }
         match &self.edges[..] {
             [] => write!(f, "A new call costs {cost}, as stated."),
             edges if edges.len() > 3 => write!(
                 f,
-                "A new call costs {cost}, like {} calls on {} edges.",
+                "A new call is assumed to cost {cost}, like {} calls on {} edges.",
                 count(self.calls),
                 edges.len()
             ),
             edges => write!(
                 f,
-                "A new call costs {cost}, like {} calls of {}.",
+                "A new call is assumed to cost {cost}, like {} calls of {}.",
                 count(self.calls),
                 edges.join(", ")
             ),
@@ -364,13 +428,13 @@ pub enum PricedEdgeKind {
 }
 
 /// One possible change, and its effect.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct RankedBoundary {
     /// What to merge or to split off.
     pub names: Vec<String>,
     /// Average number of calls per request that cross the boundary.
     pub calls_per_request: f64,
-    /// Change of the mean latency of all requests. A gain is negative. It decides the rank, and has only what is certain.
+    /// Change of the mean latency of all requests. A gain is negative. It has the smaller end of the range, and ranks the merges.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mean_change_ns: Option<i64>,
     /// The range of that change.
@@ -382,13 +446,19 @@ pub struct RankedBoundary {
     /// Predicted latency of all requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub predicted_ns: Option<LatencyQuantiles>,
+    /// The verdict on a split.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub advice: Option<SplitAdvice>,
 }
 
 /// A module, with a service whose spans have it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ServiceModule {
     pub service: String,
     pub name: String,
+    /// Its share of the time of all requests, from 0 to 1.
+    #[serde(default)]
+    pub time_share: f64,
 }
 
 /// An attribute that divides the spans of a service.

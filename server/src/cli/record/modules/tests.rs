@@ -27,40 +27,40 @@ fn names(files: &str, language: Language) -> String {
 }
 
 fn module_of<'p>(project: &'p Project, file: &str) -> Option<&'p str> {
-    let modules = project.modules[&Language::Node].iter();
-    let matching = modules.filter(|(path, _)| project.root.join(file).starts_with(path));
+    let modules = project.choices[&Language::Node].modules.iter();
+    let matching = modules.filter(|module| project.root.join(file).starts_with(&module.path));
     matching
-        .max_by_key(|(path, _)| path.iter().count())
-        .map(|(_, name)| name.as_str())
+        .max_by_key(|module| module.path.iter().count())
+        .map(|module| module.name.as_str())
 }
 
 #[test]
-fn folder_with_most_files_is_replaced_and_its_siblings_stay() {
+fn folder_with_most_files_is_replaced() {
     let files = "setup.py docs/conf.py sandbox/urls.py tests/a.py src/oscar/__init__.py src/oscar/core/loading.py
         src/oscar/static/a.js src/oscar/apps/basket/models.py src/oscar/apps/basket/views.py src/oscar/apps/order/models.py
         src/oscar/apps/order/migrations/a.py src/oscar/apps/order/migrations/b.py src/oscar/apps/offer/models.py";
-    assert_eq!(names(files, Language::Python), "basket core offer order sandbox");
+    assert_eq!(names(files, Language::Python), "basket offer order");
     assert_eq!(names(files, Language::Node), "");
 }
 
 #[test]
-fn layers_of_one_package_are_modules() {
+fn layers_and_settings_are_no_features() {
     let files = ".git/HEAD src/setup.py src/allocation/config.py src/allocation/adapters/orm.py src/allocation/domain/a.py
         src/allocation/domain/b.py src/allocation/domain/c.py env/pyvenv.cfg env/bin/a.py .tox/a.py build/lib/a.py";
-    assert_eq!(names(files, Language::Python), "adapters config domain");
+    assert_eq!(names(files, Language::Python), "");
 }
 
 #[test]
 fn files_of_a_flat_project_are_modules() {
     let files = "package.json app.py cart.py test_cart.py cart_test.py lib/a.js lib/b.js lib/a.test.js node_modules/x/a.js";
-    assert_eq!(names(files, Language::Python), "app cart");
+    assert_eq!(names(files, Language::Python), "cart");
     assert_eq!(names(files, Language::Node), "a b");
 }
 
 #[test]
 fn names_are_the_shortest_unique_ones() {
-    let files = "setup.py shop/util/a.py shop/apps/util/a.py shop/apps/cart/a.py shop/apps/pay/a.py";
-    assert_eq!(names(files, Language::Python), "apps/util cart pay shop/util");
+    let files = "setup.py shop/mail/a.py shop/apps/mail/a.py shop/apps/cart/a.py shop/apps/pay/a.py";
+    assert_eq!(names(files, Language::Python), "apps/mail cart pay shop/mail");
 }
 
 #[test]
@@ -68,10 +68,7 @@ fn compiled_typescript_belongs_to_the_module_of_its_source() {
     let files = "package.json tsconfig.json jest.config.js src/main.ts src/types.d.ts src/user/a.ts src/user/a.spec.ts
         src/article/a.ts dist/main.js lib/main.js compiled/main.js";
     let project = project(files, "src/user", &[]).unwrap();
-    assert_eq!(
-        Vec::from_iter(project.names(Language::Node)),
-        ["article", "main", "user"]
-    );
+    assert_eq!(Vec::from_iter(project.names(Language::Node)), ["article", "user"]);
     for file in [
         "src/user/a.ts",
         "dist/user/a.js",
@@ -92,4 +89,71 @@ fn given_modules_replace_the_choice() {
     assert_eq!(Vec::from_iter(found.names(Language::Node)), ["cart", "pay"]);
     assert_eq!(module_of(&found, "dist/tax.js"), Some("pay"));
     assert!(matches!(project(files, "", &["cart"]), Err(Error::Usage(_))));
+}
+
+#[test]
+fn features_are_found_in_their_containers_and_in_workspaces() {
+    let rest = "package.json knexfile.js scripts/a.js common/a.js common/b.js common/c.js database/pool.js database/retry.js";
+    for container in ["modules", "services", "apps", "src/features", "packages"] {
+        let files = format!("{rest} {container}/cart/a.js {container}/billing/a.js");
+        assert_eq!(names(&files, Language::Node), "billing cart", "{container}");
+    }
+    let workspace =
+        format!("{rest} ours/cart/package.json ours/cart/a.js ours/tax/package.json ours/tax/a.js");
+    assert_eq!(names(&workspace, Language::Node), "cart tax");
+}
+
+#[test]
+fn layers_are_cut_by_the_names_that_repeat() {
+    let expected = [
+        ("routes/v1/orders.js", "orders"),
+        ("services/OrderService.js", "orders"),
+        ("models/order_item.js", "orders"),
+        ("routes/v1/users/profile.js", "users"),
+        ("routes/v1/users/wish-lists.controller.js", "wish-lists"),
+        ("services/wishListService.js", "wish-lists"),
+        ("models/users/repository_wish_list.js", "wish-lists"),
+        ("routes/v1/export.js", "export"),
+        ("utils/ExportCsv.js", "export"),
+        ("services/scraper/html.js", "scraper"),
+        ("services/clock.js", "services"),
+        ("services/base.js", "services"),
+        ("models/base.js", "models"),
+        ("utils/text.js", "utils"),
+    ];
+    let project = project(
+        &format!("package.json {}", expected.map(|(file, _)| file).join(" ")),
+        "",
+        &[],
+    )
+    .unwrap();
+
+    assert_eq!(
+        expected.map(|(file, _)| (file, module_of(&project, file).unwrap())),
+        expected
+    );
+    assert_eq!(
+        Vec::from_iter(&project.choices[&Language::Node].layers),
+        ["models", "routes", "services"]
+    );
+}
+
+#[test]
+fn patterns_make_one_module_with_a_name_and_several_without() {
+    let files =
+        "package.json app/routes/cart.js app/db/sql/carts/a.js app/db/tax.js jobs/mail/a.js jobs/[id]/a.js";
+    let found = project(files, "", &["cart=app/**/cart*", "./jobs/*/", "page=jobs/[id]"]).unwrap();
+
+    let modules = Vec::from_iter(
+        files
+            .split(' ')
+            .map(|file| module_of(&found, file).unwrap_or("-")),
+    );
+    assert_eq!(modules, ["-", "cart", "cart", "-", "mail", "page"]);
+    for pattern in ["app/*.js", "app/***"] {
+        assert!(
+            matches!(project(files, "", &[pattern]), Err(Error::Usage(_))),
+            "{pattern}"
+        );
+    }
 }

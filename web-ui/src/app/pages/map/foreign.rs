@@ -42,6 +42,8 @@ pub struct ForeignState {
     has_services: Memo<bool>,
     /// Prediction without changes, which has the ranking and the modules.
     ranking: RwSignal<FetchState<Prediction>>,
+    /// The program's name, if the traces are from `cleave record`. It stays while another ranking is fetched.
+    recorded: Memo<Option<String>>,
     /// Prediction of the plan.
     prediction: RwSignal<FetchState<Prediction>>,
     /// Incremented to request everything again, also by each import.
@@ -59,6 +61,12 @@ impl ForeignState {
         let fetched: RwSignal<FetchState<ForeignEdges>> = RwSignal::new(FetchState::Loading);
         let edges = Memo::new(move |_| fetched.map(Clone::clone));
         let reloads = files().imports();
+        let ranking: RwSignal<FetchState<Prediction>> = RwSignal::new(FetchState::Loading);
+        let recorded = Memo::new(move |previous: Option<&Option<String>>| {
+            ranking
+                .map(foreign::recorded_program)
+                .unwrap_or_else(|| previous.cloned().flatten())
+        });
         let state = Self {
             navigation,
             address,
@@ -69,7 +77,8 @@ impl ForeignState {
             has_services: Memo::new(move |_| {
                 edges.with(|edges| edges.iter().any(|edges| !edges.services.is_empty()))
             }),
-            ranking: RwSignal::new(FetchState::Loading),
+            ranking,
+            recorded,
             prediction: RwSignal::new(FetchState::Loading),
             reloads,
         };
@@ -170,7 +179,10 @@ impl ForeignState {
     }
 
     fn title(self) -> String {
-        self.edges.map_or("Foreign services".to_owned(), foreign::title)
+        match self.recorded.get() {
+            Some(program) => format!("Recording of {program}"),
+            None => self.edges.map_or("Foreign services".to_owned(), foreign::title),
+        }
     }
 
     fn source(self) -> Option<String> {
@@ -259,6 +271,7 @@ fn map_and_predictions(state: ForeignState) -> AnyView {
         format::plural(count as u64, "edge as a table", "edges as a table")
     };
     view! {
+        {prediction::report(state)}
         <div>
             <section class="card map-card foreign-card">
                 {drawing::drawing(state)}

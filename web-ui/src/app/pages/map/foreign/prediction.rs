@@ -3,12 +3,16 @@
 use std::collections::BTreeSet;
 
 use cleave_protocol::TraceId;
-use cleave_protocol::api::predictions::{PredictedOperation, Prediction, RankedBoundary};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::predictions::{
+    PredictedOperation, Prediction, PredictionReportQuery, RankedBoundary,
+};
 use leptos::prelude::*;
 
 use super::ForeignState;
 use crate::app::api;
-use crate::app::components::async_state;
+use crate::app::components::report_frame::report_frame;
+use crate::app::components::{async_state, prose};
 use crate::app::live::FetchState;
 use crate::app::optional::OptionalSignal;
 use crate::foreign::plan::Plan;
@@ -42,6 +46,30 @@ pub fn headline(state: ForeignState) -> AnyView {
     (move || has_changes.get().then(panel)).into_any()
 }
 
+/// Returns the page of `--html` for a recording: for the plan if there is one, and otherwise for the ranking.
+pub fn report(state: ForeignState) -> AnyView {
+    let frame = move |_| {
+        let request = state
+            .plan
+            .get()
+            .request(state.period.get().range(js_sys::Date::now() as u64));
+        let query = PredictionReportQuery {
+            request: serde_json::to_string(&request).ok(),
+        };
+        let source = endpoints::PREDICTION_REPORT.query(&query).url().to_owned();
+        view! {
+            <div class="recording-report">
+                {report_frame("Advice for the recording".to_owned(), source.clone())}
+                <div class="card-head">
+                    <h2>"Try another split"</h2>
+                    <a class="btn small" href=source download="advice.html" target="_blank">"Save the report"</a>
+                </div>
+            </div>
+        }
+    };
+    (move || state.recorded.get().map(frame)).into_any()
+}
+
 /// Returns the cards below the map.
 pub fn cards(state: ForeignState) -> AnyView {
     let of =
@@ -49,6 +77,8 @@ pub fn cards(state: ForeignState) -> AnyView {
     let rankings = move || state.ranking.map(|ranking| rankings(state, ranking));
     // The notes of a plan are about its changes, so they replace those of the ranking.
     let caveats = move || of(state.prediction, caveats)().or_else(of(state.ranking, caveats));
+    // The report of a recording has them.
+    let caveats = move || state.recorded.with(Option::is_none).then(caveats);
     view! {
         <div class="stack foreign-cards">
             {of(state.prediction, operations)}
@@ -74,7 +104,7 @@ fn operations(prediction: &Prediction) -> AnyView {
     let request = &prediction.request;
     let notes = [
         prediction.no_number.as_ref().map(|_| prediction.headline.clone()),
-        Some("A range goes from the certain cost of calls to an estimate of all of it.".to_owned()),
+        Some("A range goes from what was measured of the calls to what is assumed in addition.".to_owned()),
         prediction
             .call_cost
             .as_ref()
@@ -97,7 +127,7 @@ fn operations(prediction: &Prediction) -> AnyView {
     view! {
         <section class="card" data-prediction="">
             <div class="card-head"><h2>"Prediction"</h2></div>
-            <p class="soft small">{notes}</p>
+            <p class="soft small">{prose::with_code(&notes)}</p>
             <table class="foreign-table">
                 <thead><tr><th>"operation"</th><th class="num wide">"requests"</th>{heads}</tr></thead>
                 <tbody>{rows}</tbody>
@@ -223,7 +253,7 @@ fn rankings(state: ForeignState, ranking: &Prediction) -> AnyView {
     .collect::<Vec<_>>()
     .join(" ");
     view! {
-        <p class="soft small">{notes}</p>
+        <p class="soft small">{prose::with_code(&notes)}</p>
         {ranking_table(state, "merge", &ranking.merges, merge)}
         {ranking_table(state, "split off", &ranking.splits, split)}
     }
@@ -246,9 +276,12 @@ fn ranking_table(
                 .path()
         };
         let operation = boundary.operation.as_ref();
+        let verdict = boundary.advice.as_ref().map(|advice| {
+            view! { <p class="small soft">{format!("{}: {}", advice.verdict, advice.reason)}</p> }
+        });
         view! {
             <tr data-boundary=text.clone()>
-                <td><a class="strong" data-row="" data-in-place="" href=href>{text.clone()}</a></td>
+                <td><a class="strong" data-row="" data-in-place="" href=href>{text.clone()}</a>{verdict}</td>
                 <td class="num wide">{format!("{:.2}", boundary.calls_per_request)}</td>
                 <td class="num strong">{foreign::change(boundary.change_ns)}</td>
                 <td class="wide"><bdi>{operation.map(|row| row.name.clone())}</bdi></td>
@@ -285,7 +318,7 @@ fn ranking_table(
 fn caveats(prediction: &Prediction) -> AnyView {
     let card = |title: &'static str, texts: Vec<(String, Option<TraceId>)>| {
         (!texts.is_empty()).then(|| {
-            let items = texts.into_iter().map(|(text, trace)| view! { <li>{text}{example(trace)}</li> }).collect_view();
+            let items = texts.into_iter().map(|(text, trace)| view! { <li>{prose::with_code(&text)}{example(trace)}</li> }).collect_view();
             view! { <section class="card" data-notes=title><h2>{title}</h2><ul class="foreign-notes">{items}</ul></section> }
         })
     };

@@ -1,0 +1,293 @@
+//! The rules of a verdict. The first one that applies decides, and `docs/measure/record.md` states them all.
+
+use std::collections::{BTreeSet, HashMap};
+
+use cleave_load::format::{count, list, plural};
+use cleave_load::statistics::statements::LOOP_MIN;
+use cleave_protocol::api::advice::{CalledFunction, SplitAdvice, SplitVerdict};
+
+use super::{MIDDLEWARE, Part, Profile, Side};
+
+/// Share of the time below which a module moves nearly nothing, unless there are so many that each has less.
+const NEARLY_NOTHING: f64 = 0.05;
+/// A module with this share of the requests, or with that of the code, is nearly the whole application.
+const NEARLY_ALL_REQUESTS: f64 = 0.9;
+const NEARLY_ALL_CODE: f64 = 2.0 / 3.0;
+/// Number of own tables that justify the work for one table with writes from both sides.
+const TABLES_PER_TANGLE: usize = 4;
+/// Number of other modules from which on its tables are everybody's.
+const READERS_MAX: usize = 3;
+/// Maximum number of functions in an interface, in both directions.
+const FUNCTIONS_MAX: u64 = 20;
+/// Minimum number of commits for a share of them.
+const COMMITS_MIN: u64 = 10;
+/// Maximum number of names in a reason.
+const NAMED_MAX: usize = 2;
+
+impl Profile {
+    fn time_share_min(&self) -> f64 {
+        let used = self.parts.values().filter(|part| part.requests > 0);
+        NEARLY_NOTHING.min(1.0 / used.count() as f64)
+    }
+
+    /// Marks the modules that only compute for others, and too little for remote calls of this cost.
+    pub(crate) fn find_libraries(&mut self, call_ns: u64) {
+        let mut calls: HashMap<&str, u64> = HashMap::new();
+        for function in &self.functions {
+            *calls.entry(&function.callee).or_default() += function.calls;
+        }
+        let owners = BTreeSet::from_iter(self.tables.iter().filter_map(|table| table.owner.as_ref()));
+        let time_ns_min = self.time_share_min() * self.parts.values().map(|part| part.time_ns).sum::<f64>();
+
+        for (name, part) in &mut self.parts {
+            let Some(calls) = calls.get(name.as_str()) else {
+                continue;
+            };
+            let remote_ns = *calls as f64 * call_ns as f64 / self.requests as f64;
+            let has_data = part.has_connections || owners.contains(name);
+            part.is_library =
+                part.operations.is_empty() && !has_data && part.time_ns < time_ns_min.max(remote_ns);
+        }
+
+        // A library calls only libraries.
+        let calls_module = |call: &&CalledFunction, profile: &Self| {
+            profile
+                .parts
+                .get(&call.caller)
+                .is_some_and(|part| part.is_library)
+                && !profile.is_library(&call.callee)
+        };
+        loop {
+            let callers = self.functions.iter().filter(|call| calls_module(call, self));
+            let callers = Vec::from_iter(callers.map(|call| call.caller.clone()));
+            if callers.is_empty() {
+                return;
+            }
+            for caller in callers {
+                self.parts.entry(caller).or_default().is_library = false;
+            }
+        }
+    }
+}
+
+impl Side<'_> {
+    /// `added_ns` is the least that the split adds to an average request, if that is known.
+    pub(crate) fn judge(&self, added_ns: Option<i64>) -> SplitAdvice {
+        let facts = self.facts();
+        let objections = [
+            (SplitVerdict::Library, self.why_copied()),
+            (SplitVerdict::TooLittleRecorded, self.why_unknown(&facts)),
+            (SplitVerdict::Library, self.why_library()),
+            (SplitVerdict::Entangled, self.tangle_of_data(&facts)),
+            (SplitVerdict::Entangled, self.tangle_of_calls(&facts, added_ns)),
+            (SplitVerdict::Candidate, self.why_pointless(&facts)),
+        ];
+
+        match objections
+            .into_iter()
+            .find_map(|(verdict, reason)| Some((verdict, reason?)))
+        {
+            Some((verdict, reason)) => SplitAdvice {
+                verdict,
+                reason,
+                ..facts
+            },
+            None => SplitAdvice {
+                verdict: SplitVerdict::Candidate,
+                reason: what_moves(&facts),
+                is_worthwhile: true,
+                ..facts
+            },
+        }
+    }
+
+    fn facts(&self) -> SplitAdvice {
+        let functions = |is_inward: bool| {
+            let calls = self
+                .interface()
+                .filter(|call| self.has(&call.callee) == is_inward);
+            BTreeSet::from_iter(calls.map(|call| (&call.callee, &call.function, &call.location))).len() as u64
+        };
+        let uses = || {
+            self.foreign_uses()
+                .filter(|used| !self.profile.library_tables.contains(&used.table.table))
+        };
+        let written = uses().filter(|used| used.user.writes > 0);
+        let written = BTreeSet::from_iter(written.map(|used| &used.table.table));
+        let read = uses().filter(|used| !self.owns(used.table));
+        let read = BTreeSet::from_iter(read.map(|used| &used.table.table));
+
+        let source = self.parts().next().and_then(|part| part.source.as_ref());
+        let history = source.filter(|source| self.members.len() == 1 && source.commits >= COMMITS_MIN);
+        let tables = self.profile.tables.iter().filter(|table| self.owns(table));
+        SplitAdvice {
+            operations: self
+                .parts()
+                .flat_map(|part| part.operations.keys())
+                .cloned()
+                .collect(),
+            requests: self.requests(),
+            time_share: self.time_share(),
+            code_share: self.share_of(|part| part.source.as_ref().map_or(0.0, |source| source.lines as f64)),
+            own_commit_share: history.map(|source| source.own_commits as f64 / source.commits as f64),
+            tables: tables.map(|table| table.table.clone()).collect(),
+            functions_in: functions(true),
+            functions_out: functions(false),
+            foreign_tables_read: read.difference(&written).copied().cloned().collect(),
+            tables_written_across: written.into_iter().cloned().collect(),
+            shared_transactions: self.shared_transactions().count() as u64,
+            ..SplitAdvice::default()
+        }
+    }
+
+    fn all(&self, is: fn(&Part) -> bool) -> bool {
+        !self.members.is_empty() && self.parts().all(is)
+    }
+
+    fn why_copied(&self) -> Option<String> {
+        if self.all(|part| part.source.as_ref().is_some_and(|source| source.is_layer)) {
+            return Some("its name is that of a layer or a utility".to_owned());
+        }
+        self.all(|part| part.is_copied)
+            .then(|| "it is shared code".to_owned())
+    }
+
+    fn why_unknown(&self, facts: &SplitAdvice) -> Option<String> {
+        let needed = self.profile.requests_min;
+        if facts.requests < needed {
+            return Some(format!(
+                "{} ran it, and {needed} are needed",
+                plural(facts.requests, "request", "requests")
+            ));
+        }
+
+        let store = self.parts().flat_map(|part| &part.unknown_stores).next()?;
+        facts
+            .tables
+            .is_empty()
+            .then(|| format!("the data that it shares at {store} was not understood"))
+    }
+
+    fn why_library(&self) -> Option<String> {
+        self.all(|part| part.is_library)
+            .then(|| "it has no route and no stored data, and too little work for a service".to_owned())
+    }
+
+    fn tangle_of_data(&self, facts: &SplitAdvice) -> Option<String> {
+        let own = facts.tables.len();
+        let foreign = facts.foreign_tables_read.len();
+        if foreign > own {
+            return Some(format!(
+                "it reads {} of others, and owns {own}",
+                plural(foreign as u64, "table", "tables")
+            ));
+        }
+
+        let writers = self
+            .shared_transactions()
+            .flat_map(|transaction| &transaction.writers);
+        let partners = Vec::from_iter(writers.filter(|writer| !self.has(&writer.module)));
+        let tangled = partners
+            .iter()
+            .flat_map(|writer| &writer.tables)
+            .chain(&facts.tables_written_across);
+        if BTreeSet::from_iter(tangled).len() * TABLES_PER_TANGLE > own {
+            let partners = BTreeSet::from_iter(partners.iter().map(|writer| &writer.module));
+            let without_schema = facts
+                .tables_written_across
+                .iter()
+                .filter_map(|table| table.rsplit('.').next());
+            return Some(match &Vec::from_iter(without_schema)[..] {
+                [] => format!("it shares transactions with {}", some_of(partners)),
+                [table] if partners.is_empty() => format!("the table {table} is written across its boundary"),
+                tables if partners.is_empty() => {
+                    format!("the tables {} are written across its boundary", some_of(tables))
+                }
+                tables => format!(
+                    "it shares transactions with {}, and {} written across",
+                    some_of(partners),
+                    plural(tables.len() as u64, "table is", "tables are")
+                ),
+            });
+        }
+
+        let uses = self.foreign_uses().filter(|used| self.owns(used.table));
+        let readers = BTreeSet::from_iter(uses.map(|used| used.user.module.as_str()));
+        if readers.contains(MIDDLEWARE) {
+            return Some("the middleware of other routes uses its tables".to_owned());
+        }
+        (readers.len() >= READERS_MAX).then(|| format!("{} use its tables", some_of(readers)))
+    }
+
+    fn tangle_of_calls(&self, facts: &SplitAdvice, added_ns: Option<i64>) -> Option<String> {
+        let functions = facts.functions_in + facts.functions_out;
+        if functions > FUNCTIONS_MAX {
+            return Some(format!("its interface would have {functions} functions"));
+        }
+
+        let calls = self.interface().map(|call| call.calls).sum::<u64>() / facts.requests.max(1);
+        let work_ns: f64 = self.parts().map(|part| part.time_ns).sum();
+        (calls >= LOOP_MIN as u64 && added_ns.is_none_or(|ns| ns as f64 > work_ns)).then(|| {
+            format!(
+                "each request that uses it would make {} remote calls",
+                count(calls)
+            )
+        })
+    }
+
+    fn why_pointless(&self, facts: &SplitAdvice) -> Option<String> {
+        if facts.time_share < self.profile.time_share_min() {
+            return Some(format!("it would move {} of the time", share(facts.time_share)));
+        }
+
+        let requests = self.share_of(|part| part.operations.values().sum::<u64>() as f64);
+        // One hot module is a good service. But of a group, or without the code, only the time tells the size.
+        let size = facts
+            .code_share
+            .filter(|_| self.members.len() == 1)
+            .unwrap_or(facts.time_share);
+        (requests >= Some(NEARLY_ALL_REQUESTS) || size >= NEARLY_ALL_CODE)
+            .then(|| "it is nearly the whole application".to_owned())
+    }
+}
+
+fn what_moves(facts: &SplitAdvice) -> String {
+    let jobs = facts
+        .operations
+        .iter()
+        .filter(|name| name.starts_with("job "))
+        .count();
+    let counts = [
+        (facts.operations.len() - jobs, "route", "routes"),
+        (jobs, "job", "jobs"),
+        (facts.tables.len(), "table", "tables"),
+    ];
+
+    let mut moved = vec![format!("{} of the time", share(facts.time_share))];
+    moved.extend(
+        counts
+            .into_iter()
+            .filter(|(count, ..)| *count > 0)
+            .map(|(count, one, many)| plural(count as u64, one, many)),
+    );
+    format!("it moves {}", list(&moved))
+}
+
+/// Lists the first names, and counts the others.
+fn some_of(names: impl IntoIterator<Item = impl ToString>) -> String {
+    let mut names = Vec::from_iter(names.into_iter().map(|name| name.to_string()));
+    if names.len() > NAMED_MAX + 1 {
+        let others = names.split_off(NAMED_MAX);
+        names.push(format!("{} more", others.len()));
+    }
+    list(&names)
+}
+
+/// Formats a share in whole percent.
+pub(crate) fn share(share: f64) -> String {
+    if share > 0.0 && share < 0.005 {
+        "<1 %".to_owned()
+    } else {
+        format!("{:.0} %", share.abs() * 100.0)
+    }
+}

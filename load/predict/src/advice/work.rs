@@ -1,0 +1,160 @@
+//! The work list of a split: what has to change in the code, by cause.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use cleave_load::format::{count, list, plural, size};
+use cleave_protocol::api::advice::{CalledFunction, WorkCause, WorkItem};
+
+use super::{ForeignUse, Side};
+use crate::systems::file_and_line;
+
+impl Side<'_> {
+    pub(crate) fn work(&self) -> Vec<WorkItem> {
+        let mut items = [
+            self.api(),
+            self.loops(),
+            self.tables(),
+            self.transactions(),
+            self.types(),
+        ]
+        .concat();
+        items.sort_by_key(|item| item.cause);
+        items
+    }
+
+    /// Returns each function once, the most frequent first.
+    fn api(&self) -> Vec<WorkItem> {
+        let mut functions: BTreeMap<_, Vec<&CalledFunction>> = BTreeMap::new();
+        for call in self.interface() {
+            functions
+                .entry((&call.callee, &call.function, &call.location))
+                .or_default()
+                .push(call);
+        }
+        let total = |calls: &[&CalledFunction]| calls.iter().map(|call| call.calls).sum::<u64>();
+        let mut functions = Vec::from_iter(functions.into_values());
+        functions.sort_by_key(|calls| Reverse(total(calls)));
+
+        let item = |calls: Vec<&CalledFunction>| {
+            let callers = list(&Vec::from_iter(calls.iter().map(|call| &call.caller)));
+            let bytes: Option<f64> = calls
+                .iter()
+                .map(|call| Some(call.bytes? as f64 * call.calls as f64))
+                .sum();
+            let each = bytes
+                .map(|bytes| format!(" of {}", size(bytes as u64 / total(&calls))))
+                .unwrap_or_default();
+            WorkItem {
+                cause: WorkCause::Api,
+                subject: calls[0].function.clone(),
+                text: format!(
+                    "{callers} → {}, {}{each}",
+                    calls[0].callee,
+                    plural(total(&calls), "call", "calls")
+                ),
+                location: calls[0].location.clone(),
+                example: Some(calls[0].example),
+            }
+        };
+        functions.into_iter().map(item).collect()
+    }
+
+    fn loops(&self) -> Vec<WorkItem> {
+        let edges = BTreeSet::from_iter(self.interface().map(|call| (&call.caller, &call.callee)));
+        let loops = self
+            .profile
+            .loops
+            .iter()
+            .filter(|found| edges.contains(&(&found.caller, &found.callee)));
+        let items = loops.map(|found| WorkItem {
+            cause: WorkCause::Loop,
+            subject: found.operation.clone(),
+            text: format!(
+                "{} calls it {} times in a loop",
+                found.caller,
+                count(found.repeats.round() as u64)
+            ),
+            location: place(found.location.as_deref()),
+            example: found.example,
+        });
+        items.collect()
+    }
+
+    fn tables(&self) -> Vec<WorkItem> {
+        let items = self.foreign_uses().map(|ForeignUse { table, user }| {
+            let (cause, verb) = if user.writes > 0 {
+                (WorkCause::ForeignWrite, "written")
+            } else {
+                (WorkCause::ForeignRead, "read")
+            };
+            let owner = table
+                .owner
+                .as_ref()
+                .map(|owner| format!(", owned by {owner}"))
+                .unwrap_or_default();
+            WorkItem {
+                cause,
+                subject: table.table.clone(),
+                text: format!("{verb} by {}{owner}", user.module),
+                location: place(user.location.as_deref()),
+                example: Some(user.example),
+            }
+        });
+        items.collect()
+    }
+
+    fn transactions(&self) -> Vec<WorkItem> {
+        let items = self.shared_transactions().map(|transaction| {
+            let writers = || transaction.writers.iter();
+            let tables = BTreeSet::from_iter(writers().flat_map(|writer| &writer.tables));
+            let own = writers().find(|writer| self.has(&writer.module));
+            WorkItem {
+                cause: WorkCause::Transaction,
+                subject: list(&Vec::from_iter(writers().map(|writer| &writer.module))),
+                text: format!("writes to {}", list(&Vec::from_iter(tables))),
+                location: place(own.and_then(|writer| writer.location.as_deref())),
+                example: Some(transaction.example),
+            }
+        });
+        items.collect()
+    }
+
+    /// Returns each type that is not serializable once, because one change usually replaces it in all functions.
+    fn types(&self) -> Vec<WorkItem> {
+        let mut types: BTreeMap<&str, BTreeMap<_, (&str, &CalledFunction)>> = BTreeMap::new();
+        for call in self.interface() {
+            // As in "argument `user` (User), result (QuerySet)".
+            for value in call.not_serializable.iter().flat_map(|values| values.split(", ")) {
+                let (what, name) = value
+                    .trim_end_matches(')')
+                    .rsplit_once(" (")
+                    .unwrap_or(("a value", value));
+                types
+                    .entry(name)
+                    .or_default()
+                    .entry((&call.location, &call.function))
+                    .or_insert((what, call));
+            }
+        }
+        let mut types = Vec::from_iter(types);
+        types.sort_by_key(|(_, functions)| Reverse(functions.len()));
+
+        let items = types.into_iter().filter_map(|(name, functions)| {
+            let (what, call) = functions.values().next()?;
+            let others = (functions.len() > 1).then(|| format!(", and in {} more", functions.len() - 1));
+            Some(WorkItem {
+                cause: WorkCause::NotSerializable,
+                subject: name.to_owned(),
+                text: format!("{what} of {}{}", call.function, others.unwrap_or_default()),
+                location: call.location.clone(),
+                example: Some(call.example),
+            })
+        });
+        items.collect()
+    }
+}
+
+fn place(function: Option<&str>) -> Option<String> {
+    function.map(|function| file_and_line(function).to_owned())
+}

@@ -1,0 +1,277 @@
+//! The advice in a document: the verdicts with their facts, the map of modules and tables, and the work list.
+
+use std::collections::BTreeMap;
+
+use cleave_load::format::{count, plural, ratio, truncated};
+use cleave_load::reports::document::{Cell, MapModule, ModuleMap, Section, Table, Tone};
+use cleave_protocol::api::advice::{SplitAdvice, SplitVerdict, WorkCause, WorkItem};
+use cleave_protocol::api::predictions::{Prediction, RankedBoundary};
+
+use super::{UNKNOWN, range};
+use crate::advice::share;
+use crate::headline::{names, verdict};
+use crate::systems::list;
+
+/// Number of splits on the first screen, and the width of their names there.
+const FIRST_MAX: usize = 6;
+const NAME_WIDTH: usize = 20;
+/// Maximum number of items of one cause. JSON has all.
+const ITEMS_MAX: usize = 200;
+
+#[derive(Clone, Copy)]
+struct Split<'p> {
+    row: &'p RankedBoundary,
+    advice: &'p SplitAdvice,
+}
+
+/// A heading, and the function that fills its cells. A column without any cell is left out.
+type Column = (&'static str, fn(Split<'_>) -> Option<Cell>);
+
+const NAME: Column = ("module", |split| Some(split.row.names.join(", ").into()));
+const SHORT_NAME: Column = ("module", |split| {
+    Some(truncated(&split.row.names.join(", "), NAME_WIDTH).into())
+});
+const VERDICT: Column = ("verdict", |split| {
+    Some(Cell::new(split.advice.verdict.to_string(), tone(split.advice)))
+});
+const SHORT_VERDICT: Column = ("verdict", |split| {
+    Some(Cell::new(
+        split.advice.verdict.to_string().trim_end_matches(" to copy"),
+        tone(split.advice),
+    ))
+});
+const REASON: Column = ("reason", |split| Some(split.advice.reason.as_str().into()));
+const TIME: Column = ("#time", |split| {
+    (split.advice.requests > 0).then(|| share(split.advice.time_share).into())
+});
+const CODE: Column = ("#code", |split| Some(share(split.advice.code_share?).into()));
+const COMMITS: Column = ("#own commits", |split| {
+    Some(share(split.advice.own_commit_share?).into())
+});
+const ROUTES: Column = ("#routes", |split| number(split.advice.operations.len()));
+const TABLES: Column = ("#tables", |split| number(split.advice.tables.len()));
+const ROUTE_NAMES: Column = ("routes and jobs", |split| listed(&split.advice.operations));
+const TABLE_NAMES: Column = ("own tables", |split| listed(&split.advice.tables));
+const CALLS: Column = ("#calls", |split| Some(ratio(split.row.calls_per_request).into()));
+const ADDED: Column = ("#adds", |split| Some(split.row.change_ns?.size().into()));
+const FUNCTIONS: Column = ("#functions in/out", |split| {
+    Some(format!("{}/{}", split.advice.functions_in, split.advice.functions_out).into())
+});
+const WRITTEN: Column = ("#tables written across", |split| {
+    number(split.advice.tables_written_across.len())
+});
+const READ: Column = ("#foreign tables read", |split| {
+    number(split.advice.foreign_tables_read.len())
+});
+const TRANSACTIONS: Column = ("#shared transactions", |split| {
+    number(split.advice.shared_transactions as usize)
+});
+const OPERATION: Column = ("changes most", |split| {
+    Some(split.row.operation.as_ref()?.name.as_str().into())
+});
+const OPERATION_CHANGE: Column = ("#its p50", |split| {
+    Some(range(split.row.operation.as_ref()?.change_ns))
+});
+
+fn number(number: usize) -> Option<Cell> {
+    (number > 0).then(|| count(number as u64).into())
+}
+
+fn listed(names: &[String]) -> Option<Cell> {
+    (!names.is_empty()).then(|| list(names).into())
+}
+
+fn tone(advice: &SplitAdvice) -> Tone {
+    match advice.verdict {
+        SplitVerdict::Candidate if advice.is_worthwhile => Tone::Good,
+        SplitVerdict::Candidate => Tone::Plain,
+        SplitVerdict::Entangled => Tone::Bad,
+        SplitVerdict::Library | SplitVerdict::TooLittleRecorded => Tone::Soft,
+    }
+}
+
+fn splits(prediction: &Prediction) -> impl Iterator<Item = Split<'_>> {
+    prediction.splits.iter().filter_map(|row| {
+        Some(Split {
+            row,
+            advice: row.advice.as_ref()?,
+        })
+    })
+}
+
+/// Returns the splits for the first screen: those that are worthwhile, and then the modules with the most time.
+fn first(prediction: &Prediction) -> Vec<Split<'_>> {
+    let mut first = Vec::from_iter(splits(prediction).filter(|Split { row, advice }| {
+        let is_judged = advice.requests > 0 && advice.verdict != SplitVerdict::TooLittleRecorded;
+        advice.is_worthwhile || (is_judged && row.names.len() == 1)
+    }));
+    let worthwhile = first.partition_point(|split| split.advice.is_worthwhile);
+    first[worthwhile..].sort_by(|a, b| b.advice.time_share.total_cmp(&a.advice.time_share));
+    first.truncate(FIRST_MAX);
+    first
+}
+
+fn section(heading: &str, columns: &[Column], splits: &[Split<'_>]) -> Option<Section> {
+    let columns = Vec::from_iter(
+        columns
+            .iter()
+            .filter(|(_, cell)| splits.iter().any(|split| cell(*split).is_some())),
+    );
+    let mut table = Table::new(&Vec::from_iter(columns.iter().map(|(name, _)| name)));
+    for split in splits {
+        table.row(
+            columns
+                .iter()
+                .map(|(_, cell)| cell(*split).unwrap_or_else(|| Cell::new(UNKNOWN, Tone::Soft))),
+        );
+    }
+    (columns.len() > 1).then(|| Section::with_table(heading, table))
+}
+
+/// Returns the table of the first screen, and then those of the details.
+pub(super) fn sections(prediction: &Prediction) -> Vec<Section> {
+    let requested = RankedBoundary {
+        names: prediction.request.split.clone(),
+        ..RankedBoundary::default()
+    };
+    let requested = prediction.advice.iter().map(|advice| Split {
+        row: &requested,
+        advice,
+    });
+    let all = Vec::from_iter(splits(prediction));
+    let ranked = Vec::from_iter(all.iter().copied().filter(|split| split.advice.requests > 0));
+    let used = Vec::from_iter(ranked.iter().copied().chain(requested));
+
+    let overview = section(
+        "What moves, and the estimated cost for an average request",
+        &[SHORT_NAME, SHORT_VERDICT, TIME, ROUTES, TABLES, CALLS, ADDED],
+        &first(prediction),
+    );
+    let details = [
+        section("All verdicts", &[NAME, VERDICT, REASON], &all),
+        section("What moves", &[NAME, TIME, CODE, ROUTE_NAMES, TABLE_NAMES], &used),
+        section(
+            "What it costs",
+            &[NAME, CALLS, ADDED, OPERATION, OPERATION_CHANGE],
+            &ranked,
+        ),
+        section(
+            "What must be untangled",
+            &[NAME, FUNCTIONS, WRITTEN, READ, TRANSACTIONS, COMMITS],
+            &used,
+        ),
+    ];
+    overview
+        .into_iter()
+        .chain(details.into_iter().flatten().map(Section::into_detail))
+        .collect()
+}
+
+/// Returns the reasons behind the first screen.
+pub(super) fn sentences(prediction: &Prediction) -> Vec<String> {
+    let layers = prediction.recording.iter().map(|summary| &summary.layers);
+    let layers = layers
+        .filter(|layers| !layers.is_empty() && prediction.request.is_ranking())
+        .map(|layers| {
+            format!(
+                "The folders are layers ({}), so the modules are the names that repeat in them.",
+                truncated(&list(layers), 50)
+            )
+        });
+
+    let unknown = splits(prediction).filter(|split| {
+        split.row.names.len() == 1 && split.advice.verdict == SplitVerdict::TooLittleRecorded
+    });
+    let unknown = Vec::from_iter(unknown.flat_map(|split| &split.row.names));
+    let unknown = (!unknown.is_empty()).then(|| {
+        let modules = plural(unknown.len() as u64, "module", "modules");
+        truncated(
+            &format!("Too little recorded of {modules}: {}.", list(unknown)),
+            80,
+        )
+    });
+
+    let others = first(prediction)
+        .into_iter()
+        .filter(|split| !split.advice.is_worthwhile);
+    layers
+        .chain(unknown)
+        .chain(others.map(|split| verdict(&split.row.names, split.advice)))
+        .collect()
+}
+
+/// Returns a section for each cause.
+pub(super) fn work_list(prediction: &Prediction) -> Vec<Section> {
+    let ranked = prediction
+        .splits
+        .first()
+        .map(|row| format!(", to split off {}", names(&row.names)));
+    let section = |items: &[WorkItem]| {
+        let (heading, subject) = match items[0].cause {
+            WorkCause::Api => ("The future API", "function"),
+            WorkCause::Loop => ("N+1 loops", "function"),
+            WorkCause::ForeignWrite => ("Foreign writes", "table"),
+            WorkCause::Transaction => ("Shared transactions", "modules"),
+            WorkCause::NotSerializable => ("Values that are not serializable", "type"),
+            WorkCause::ForeignRead => ("Foreign reads", "table"),
+        };
+        let mut table = Table::new(&[subject, "use", "place"]);
+        for item in items.iter().take(ITEMS_MAX) {
+            let place = Cell::new(item.location.clone().unwrap_or_default(), Tone::Soft);
+            table.row([
+                Cell::new(&item.subject, Tone::Strong),
+                item.text.as_str().into(),
+                place,
+            ]);
+        }
+
+        let of = ranked.as_deref().unwrap_or_default();
+        Section {
+            is_detail: ranked.is_some(),
+            ..Section::with_table(&format!("{heading} ({}){of}", items.len()), table)
+        }
+    };
+    prediction
+        .work
+        .chunk_by(|a, b| a.cause == b.cause)
+        .map(section)
+        .collect()
+}
+
+pub(super) fn map(prediction: &Prediction) -> Option<ModuleMap> {
+    let mut modules = BTreeMap::new();
+    let mut add = |name: &String, time_share: f64, advice: Option<&SplitAdvice>| {
+        let verdict = advice
+            .map(|advice| format!(" · {}", advice.verdict))
+            .unwrap_or_default();
+        let module = MapModule {
+            name: name.clone(),
+            caption: format!("{}{verdict}", share(time_share)),
+            size: time_share,
+            tone: advice.map_or(Tone::Plain, tone),
+        };
+        modules.insert(name.clone(), module);
+    };
+    for module in &prediction.modules {
+        let advice = prediction
+            .advice
+            .as_ref()
+            .filter(|_| prediction.request.split.contains(&module.name));
+        add(&module.name, module.time_share, advice);
+    }
+    for Split { row, advice } in splits(prediction).filter(|split| split.row.names.len() == 1) {
+        add(&row.names[0], advice.time_share, Some(advice));
+    }
+
+    let modules = Vec::from_iter(modules.into_values().filter(|module| module.size > 0.0));
+    let has_advice = prediction.advice.is_some() || !prediction.splits.is_empty();
+    (has_advice && !modules.is_empty()).then(|| ModuleMap {
+        modules,
+        calls: prediction
+            .functions
+            .iter()
+            .map(|call| (call.caller.clone(), call.callee.clone()))
+            .collect(),
+        tables: prediction.tables.clone(),
+    })
+}

@@ -1,0 +1,110 @@
+//! Collects the facts on which `advice` decides.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use cleave_protocol::api::predictions::PricedEdgeKind;
+
+use super::modules::Modules;
+use super::span_set::SpanSet;
+use super::workload::Workload;
+use crate::advice::{Part, Profile};
+
+/// What the tracer reports as the file of a model that is not in the project.
+const LIBRARY_FILE: &str = "(library)";
+
+pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> Profile {
+    let names = &workload.names;
+    let parts = parts(set, workload, modules);
+
+    // A model in a layer says nothing about its feature.
+    let models = set
+        .summary
+        .iter()
+        .flat_map(|summary| &summary.tables)
+        .filter_map(|model| {
+            let module = model.module.as_deref()?;
+            (!parts.get(module)?.is_copied).then(|| (model.table.to_lowercase(), module))
+        });
+    let models: HashMap<String, &str> = models.collect();
+
+    let kind = if modules.is_by_service() {
+        PricedEdgeKind::Service
+    } else {
+        PricedEdgeKind::Module
+    };
+    let of_libraries = set
+        .summary
+        .iter()
+        .flat_map(|summary| &summary.tables)
+        .filter(|model| model.file == LIBRARY_FILE);
+    let library_tables: BTreeSet<String> = of_libraries.map(|model| model.table.to_lowercase()).collect();
+    let mut tables = workload.statements.tables(names, &set.tables, &models);
+    for table in tables
+        .iter_mut()
+        .filter(|table| table.users.len() > 1 && library_tables.contains(&table.table))
+    {
+        table.owner = None;
+    }
+
+    Profile {
+        functions: workload.findings.functions(kind, names),
+        loops: workload.findings.loops(names),
+        tables,
+        library_tables,
+        transactions: workload.statements.transactions(names, &set.tables),
+        requests: workload.all_requests,
+        requests_min: workload.requests_min as u64,
+        parts,
+    }
+}
+
+fn parts(set: &SpanSet, workload: &Workload, modules: &Modules) -> BTreeMap<String, Part> {
+    let text = |name| workload.names.text(name).to_owned();
+    let mut parts: HashMap<_, Part> = HashMap::new();
+    for module in modules.all() {
+        let part = parts.entry(module).or_default();
+        part.is_module = true;
+        part.is_copied = modules.is_copied(module);
+    }
+    // A service can be split off if it may share the process of its caller.
+    for boundary in workload.boundaries.iter().filter(|_| modules.is_by_service()) {
+        parts.entry(boundary.ends.callee).or_default().is_module |=
+            boundary.ends.kind == PricedEdgeKind::Service && boundary.is_remote != Some(true);
+    }
+
+    for (name, usage) in &workload.usage {
+        let part = parts.entry(*name).or_default();
+        part.requests = usage.requests;
+        part.operations = usage
+            .operations
+            .iter()
+            .map(|(label, count)| (text(*label), *count))
+            .collect();
+        part.has_connections = workload.findings.with_effects.contains(name);
+    }
+    for time in workload.requests.iter().flat_map(|request| &request.times) {
+        parts.entry(time.part).or_default().time_ns += f64::from(time.ns) / workload.requests.len() as f64;
+    }
+    for (server, users) in workload.findings.shared_connections() {
+        for user in users {
+            parts
+                .entry(*user)
+                .or_default()
+                .unknown_stores
+                .insert(text(server));
+        }
+    }
+
+    let mut parts: BTreeMap<String, Part> =
+        parts.into_iter().map(|(name, part)| (text(name), part)).collect();
+    let summary = set.summary.iter().filter(|_| modules.by() == Some("module"));
+    for source in summary.flat_map(|summary| &summary.modules) {
+        let unused = Part {
+            is_module: !source.is_layer,
+            is_copied: source.is_layer,
+            ..Part::default()
+        };
+        parts.entry(source.name.clone()).or_insert(unused).source = Some(source.clone());
+    }
+    parts
+}

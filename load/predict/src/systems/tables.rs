@@ -1,0 +1,266 @@
+//! `Statements`: who uses which table, who owns it, and who writes in one transaction.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use cleave_protocol::TraceId;
+use cleave_protocol::api::advice::{TableAccess, UsedTable};
+use cleave_protocol::api::predictions::CommonTable;
+use cleave_traces::service_calls::{Name, Names};
+
+use super::labels::TableUse;
+use super::span_set::Record;
+use super::workload::Ends;
+use crate::advice::{MIDDLEWARE, Transaction, Writer};
+use crate::names::words;
+
+/// The tables of each statement.
+type TablesOf = HashMap<Name, Vec<TableUse>>;
+
+/// Who runs which statement in which database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Statement {
+    ends: Ends,
+    label: Name,
+    server: Option<Name>,
+    /// True if middleware runs it, for a route of the caller.
+    is_middleware: bool,
+}
+
+#[derive(Debug)]
+struct Runs {
+    count: u64,
+    /// Of the first run.
+    location: Option<Name>,
+    example: TraceId,
+}
+
+/// The writes of one module in a transaction.
+#[derive(Debug)]
+struct Writes {
+    statements: BTreeSet<Name>,
+    location: Option<Name>,
+}
+
+/// The transactions in which the same modules write.
+#[derive(Debug)]
+struct Shared {
+    writers: BTreeMap<Name, Writes>,
+    example: TraceId,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Statements {
+    runs: HashMap<Statement, Runs>,
+    /// The transactions of the current trace.
+    open: BTreeMap<u32, BTreeMap<Name, Writes>>,
+    shared: HashMap<Vec<Name>, Shared>,
+}
+
+impl Statements {
+    pub(super) fn add(
+        &mut self,
+        ends: Ends,
+        is_middleware: bool,
+        span: &Record,
+        example: TraceId,
+        tables: &TablesOf,
+    ) {
+        let Record {
+            label,
+            server,
+            location,
+            ..
+        } = *span;
+        self.runs
+            .entry(Statement {
+                ends,
+                label,
+                server,
+                is_middleware,
+            })
+            .or_insert(Runs {
+                count: 0,
+                location,
+                example,
+            })
+            .count += 1;
+
+        // Middleware is on both sides of a split, so its writes tie nothing together.
+        if let Some(id) = span
+            .transaction
+            .filter(|_| !is_middleware && written(tables, label).next().is_some())
+        {
+            let writer = self.open.entry(id).or_default().entry(ends.caller);
+            writer
+                .or_insert(Writes {
+                    statements: BTreeSet::new(),
+                    location,
+                })
+                .statements
+                .insert(label);
+        }
+    }
+
+    pub(super) fn end_trace(&mut self, example: TraceId) {
+        for writers in std::mem::take(&mut self.open)
+            .into_values()
+            .filter(|writers| writers.len() > 1)
+        {
+            let modules = writers.keys().copied().collect();
+            let shared = self.shared.entry(modules).or_insert(Shared {
+                writers: BTreeMap::new(),
+                example,
+            });
+            for (module, writes) in writers {
+                let known = shared.writers.entry(module).or_insert(Writes {
+                    statements: BTreeSet::new(),
+                    ..writes
+                });
+                known.statements.extend(writes.statements);
+            }
+        }
+    }
+
+    /// Returns the transactions with several writers.
+    pub(super) fn transactions(&self, names: &Names, tables: &TablesOf) -> Vec<Transaction> {
+        let writer = |(module, writes): (&Name, &Writes)| Writer {
+            module: names.text(*module).to_owned(),
+            tables: writes
+                .statements
+                .iter()
+                .flat_map(|label| written(tables, *label))
+                .cloned()
+                .collect(),
+            location: writes.location.map(|location| names.text(location).to_owned()),
+        };
+        let mut transactions = Vec::from_iter(self.shared.values().map(|shared| Transaction {
+            writers: shared.writers.iter().map(writer).collect(),
+            example: shared.example,
+        }));
+        transactions.sort_by(|a, b| a.writers.cmp(&b.writers));
+        transactions
+    }
+
+    /// Returns all tables by name. `models` has the module of each known model, by its table in lower case.
+    pub(super) fn tables(
+        &self,
+        names: &Names,
+        tables: &TablesOf,
+        models: &HashMap<String, &str>,
+    ) -> Vec<UsedTable> {
+        let mut servers: HashMap<Name, HashSet<Name>> = HashMap::new();
+        for statement in self.runs.keys() {
+            servers
+                .entry(statement.ends.callee)
+                .or_default()
+                .extend(statement.server);
+        }
+        let mut behind_middleware: HashMap<&String, HashSet<Name>> = HashMap::new();
+        for statement in self.runs.keys().filter(|statement| statement.is_middleware) {
+            for used in tables.get(&statement.label).into_iter().flatten() {
+                behind_middleware
+                    .entry(&used.table)
+                    .or_default()
+                    .insert(statement.ends.caller);
+            }
+        }
+
+        let mut statements = Vec::from_iter(&self.runs);
+        statements.sort_unstable_by_key(|(statement, runs)| (runs.example.0, names.text(statement.label)));
+
+        let mut users: BTreeMap<(String, &str), BTreeMap<&str, TableAccess>> = BTreeMap::new();
+        for (
+            Statement {
+                ends,
+                label,
+                server,
+                is_middleware,
+            },
+            runs,
+        ) in statements
+        {
+            let database = match server.filter(|_| servers[&ends.callee].len() > 1) {
+                Some(server) => format!("{} at {}", names.text(ends.callee), names.text(server)),
+                None => names.text(ends.callee).to_owned(),
+            };
+            let access = |module: &str| TableAccess {
+                module: module.to_owned(),
+                writes: 0,
+                location: runs.location.map(|location| names.text(location).to_owned()),
+                example: runs.example,
+            };
+
+            for TableUse { table, is_written } in tables.get(label).into_iter().flatten() {
+                // Middleware for the routes of only one module is a part of that.
+                let is_common = *is_middleware && behind_middleware[table].len() > 1;
+                let module = if is_common { MIDDLEWARE } else { names.text(ends.caller) };
+                let known = users
+                    .entry((database.clone(), table))
+                    .or_default()
+                    .entry(module)
+                    .or_insert_with(|| access(module));
+                if *is_written && known.writes == 0 {
+                    *known = access(module);
+                }
+                known.writes += if *is_written { runs.count } else { 0 };
+            }
+        }
+
+        let table = |((database, table), users): ((String, &str), BTreeMap<&str, TableAccess>)| {
+            let users = Vec::from_iter(users.into_values());
+            UsedTable {
+                database,
+                table: table.to_owned(),
+                owner: owner(table, &users, models).map(str::to_owned),
+                users,
+            }
+        };
+        users.into_iter().map(table).collect()
+    }
+}
+
+fn written(tables: &TablesOf, statement: Name) -> impl Iterator<Item = &String> {
+    let used = tables.get(&statement).into_iter().flatten();
+    used.filter(|used| used.is_written).map(|used| &used.table)
+}
+
+/// Returns the module of a table's model, or else the user with its name, its main writer, or its only reader.
+fn owner<'t>(table: &str, users: &'t [TableAccess], models: &HashMap<String, &'t str>) -> Option<&'t str> {
+    let table = table.rsplit('.').next().unwrap_or(table);
+    let modules = || users.iter().filter(|user| user.module != MIDDLEWARE);
+
+    let namesakes = modules().filter(|user| words(table).starts_with(&words(&user.module)));
+    let user = namesakes
+        .max_by_key(|user| user.module.len())
+        .or_else(|| {
+            modules()
+                .filter(|user| user.writes > 0)
+                .min_by_key(|user| Reverse(user.writes))
+        })
+        .or_else(|| modules().next().filter(|_| users.len() == 1));
+    models
+        .get(&table.to_lowercase())
+        .copied()
+        .or(user.map(|user| user.module.as_str()))
+}
+
+/// Returns the tables whose users are on different sides.
+pub(super) fn shared<S: Ord>(tables: &[UsedTable], side: impl Fn(&str) -> S) -> Vec<CommonTable> {
+    let is_shared =
+        |table: &&UsedTable| BTreeSet::from_iter(table.users.iter().map(|user| side(&user.module))).len() > 1;
+    let common = tables.iter().filter(is_shared).map(|table| {
+        let (writers, readers): (Vec<_>, Vec<_>) = table.users.iter().partition(|user| user.writes > 0);
+        let names = |users: &[&TableAccess]| users.iter().map(|user| user.module.clone()).collect();
+        let users = || writers.iter().chain(&readers);
+        CommonTable {
+            database: table.database.clone(),
+            table: table.table.clone(),
+            readers: names(&readers),
+            writers: names(&writers),
+            locations: users().filter_map(|user| user.location.clone()).collect(),
+            example: users().next().map(|user| user.example),
+        }
+    });
+    common.collect()
+}

@@ -1,0 +1,123 @@
+//! `cleave record --split MODULE -- COMMAND`: runs a program whose calls across one boundary make round trips to a peer.
+//!
+//! It stores nothing, and leaves the last recording as it is.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use cleave_load::reports::rehearsal::RehearsalPlan;
+use cleave_load_generator::recorder::nanos;
+use cleave_load_predict::systems::list;
+use cleave_protocol::format::plural;
+use cleave_protocol::suggest;
+
+use super::folder::Folder;
+use super::log::Log;
+use super::modules::Project;
+use super::peer::{Peer, Runtime};
+use super::probes::ProbeService;
+use super::program::Program;
+use super::tracers::Language;
+use super::{RecordArgs, is_machine_busy, report, say, tracers};
+use crate::cli::error::{Error, failed, usage};
+
+/// Returns the exit code of the program.
+pub(super) async fn run(args: &RecordArgs, project: &Project, temporary: &Path) -> Result<u8, Error> {
+    let plan = plan(args, project)?;
+    let folder = Folder::open(&temporary.join("rehearsal"))?;
+    let mut log = Log::create(&folder.path)?;
+    let probes = ProbeService::start(&temporary.join("probes"))?;
+    let variables = tracers::install(temporary, project, &folder.path, &probes, Some(&plan))?;
+
+    let was_busy = is_machine_busy().await;
+    let program = Program::start(&args.command, variables, args.json)?;
+    say(&format!(
+        "rehearsing the split of {}; send requests that use it, until there are enough",
+        list(&plan.split)
+    ));
+    let mut peers = BTreeMap::new();
+    let code = program.wait(|| {
+        log.read(project);
+        for language in &log.wanted_peers {
+            let start = || {
+                tokio::spawn(start_peer(
+                    log.runtime(*language),
+                    temporary.to_owned(),
+                    folder.path.clone(),
+                ))
+            };
+            peers.entry(*language).or_insert_with(start);
+        }
+        log.rehearsal.progress().iter().for_each(|sentence| say(sentence));
+    });
+    let code = code.await?;
+
+    let mut servers = Vec::new();
+    for peer in peers.into_values() {
+        servers.extend(peer.await.ok().flatten().map(|peer| peer.address.name));
+    }
+    let mut summary = log.summary(log.without_crossing, 0);
+    if was_busy || is_machine_busy().await {
+        summary
+            .warnings
+            .push("Other programs kept the machine busy, so calls took longer than usual.".to_owned());
+    }
+
+    let shown = match log.rehearsal.report(plan, servers, summary.warnings) {
+        Some(result) => report::show(args, &result.to_document(), &result),
+        None => log.check_seen(project, summary.seen, code).and(Err(failed!(
+            "none of {} had a call across this boundary, so the split adds nothing to them; a route moves with its \
+             module, and middleware is copied",
+            plural(summary.seen, "request", "requests")
+        ))),
+    };
+    if let Err(error) = shown {
+        say(&error.to_string());
+    }
+    Ok(code)
+}
+
+fn plan(args: &RecordArgs, project: &Project) -> Result<RehearsalPlan, Error> {
+    if let Some(name) = args.split.iter().find(|name| args.shared.contains(name)) {
+        return Err(usage!("`{name}` cannot be both shared and split off"));
+    }
+
+    let modules = || project.choices.values().flat_map(|choice| &choice.modules);
+    let known = BTreeSet::from_iter(modules().map(|module| module.name.as_str()));
+    if let Some(name) = args
+        .split
+        .iter()
+        .chain(&args.shared)
+        .find(|name| !known.contains(name.as_str()))
+    {
+        let near = suggest(name, known.iter().copied()).map(|near| format!(" (did you mean `{near}`?)"));
+        return Err(usage!(
+            "the project has no module `{name}`{}; it has {}, and --modules names others",
+            near.unwrap_or_default(),
+            if known.is_empty() { "none".to_owned() } else { list(known) }
+        ));
+    }
+
+    let layers = modules().filter(|module| module.is_layer && !args.split.contains(&module.name));
+    let shared = BTreeSet::from_iter(layers.map(|module| &module.name).chain(&args.shared));
+    Ok(RehearsalPlan {
+        split: args.split.clone(),
+        shared: shared.into_iter().cloned().collect(),
+        delay_ns: args.delay.map_or(0, nanos),
+    })
+}
+
+/// Tells the waiting tracers its port, which is 0 after a failure.
+async fn start_peer(runtime: Runtime, tracers: PathBuf, folder: PathBuf) -> Option<Peer> {
+    let peer = runtime.start_peer(&tracers).await;
+    let port = peer.as_ref().map_or(0, |peer| peer.address.port);
+
+    let file = folder.join(if runtime.language == Language::Python { "python.port" } else { "node.port" });
+    let unfinished = file.with_extension("new");
+    let written = fs::write(&unfinished, port.to_string()).and_then(|()| fs::rename(&unfinished, &file));
+
+    let peer = written.map_err(|error| error.to_string()).and(peer);
+    peer.map_err(|reason| say(&format!("cannot start the server for rehearsed calls: {reason}")))
+        .ok()
+}

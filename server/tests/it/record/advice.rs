@@ -1,0 +1,238 @@
+//! The advice for a generated application, in which each verdict is planted.
+//!
+//! `reviews` has its own route and table. `orders` writes the table of `stock` in one transaction with it, and calls it in
+//! a loop. `money` only formats numbers. Each route waits for 5 ms, so that all take a large share of the time.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::{assert_has, project, record};
+use crate::support::{Slot, finish};
+
+/// A feature, and the body of its service.
+const FEATURES: [(&str, &str); 3] = [
+    ("reviews", "save(); money(1)"),
+    (
+        "orders",
+        "save(); [stock(DB) for _ in range(6)]; DB.execute('DELETE FROM stock'); money(2)",
+    ),
+    ("stock", "save()"),
+];
+
+type Layout = fn(&str, &str) -> String;
+const BY_FEATURE: Layout = |feature, layer| format!("shop.{feature}.{layer}");
+const BY_LAYER: Layout = |feature, layer| format!("shop.{layer}.{feature}");
+
+fn application(module: Layout) -> TempDir {
+    let mut files = vec![
+        (
+            "shop.money.amounts".to_owned(),
+            "def money(cents): return str(cents / 100)".to_owned(),
+        ),
+        (
+            "settings".to_owned(),
+            "import sqlite3\nDB = sqlite3.connect(':memory:')".to_owned(),
+        ),
+    ];
+    let mut main = "import io, sys, wsgiref.handlers\nfrom settings import DB\n".to_owned();
+    for (feature, body) in FEATURES {
+        let [routes, services, models] = ["routes", "services", "models"].map(|layer| module(feature, layer));
+        let stock = if feature == "orders" {
+            format!("from {} import run as stock", module("stock", "services"))
+        } else {
+            String::new()
+        };
+        main += &format!(
+            "from {routes} import PATH, page
+DB.execute('CREATE TABLE {feature} (id)')
+PAGES = [*globals().get('PAGES', []), (PATH, page)]
+"
+        );
+        files.extend([
+            (routes, format!(
+                "import time
+from {services} import DB, run
+PATH = '/{feature}'
+def page(_, start): time.sleep(0.005); run(DB); DB.commit(); start('200 OK', []); return []"
+            )),
+            (services, format!("from {models} import DB, save\nfrom shop.money.amounts import money\n{stock}\ndef run(db): {body}")),
+            (models, format!("from settings import DB\ndef save(): DB.execute('INSERT INTO {feature} VALUES (1)')")),
+        ]);
+    }
+    main += "for path, page in PAGES * 20:
+    environ = {'REQUEST_METHOD': 'GET', 'PATH_INFO': path, 'SERVER_PROTOCOL': 'HTTP/1.0'}
+    wsgiref.handlers.SimpleHandler(io.BytesIO(), io.BytesIO(), sys.stderr, environ).run(page)";
+    files.push(("test_shop".to_owned(), main));
+
+    let files = Vec::from_iter(
+        files
+            .into_iter()
+            .map(|(name, text)| (name.replace('.', "/") + ".py", text)),
+    );
+    let files = files.iter().map(|(name, text)| (name.as_str(), text.as_str()));
+    project(&Vec::from_iter(files.chain([("pyproject.toml", "")])))
+}
+
+const TESTS: [&str; 4] = ["--", "python3", "-B", "test_shop.py"];
+
+fn advice<'r>(report: &'r Value, module: &str) -> &'r Value {
+    let mut splits = report["splits"].as_array().into_iter().flatten();
+    &splits
+        .find(|row| row["names"] == json!([module]))
+        .unwrap_or(&Value::Null)["advice"]
+}
+
+#[track_caller]
+fn assert_fits_a_screen(text: &str) {
+    assert!(
+        text.lines().count() <= 24 && text.lines().all(|line| line.chars().count() <= 80),
+        "{text}"
+    );
+}
+
+fn append(project: &TempDir, file: &str, text: &str) {
+    let file = project.path().join(file);
+    fs::write(&file, fs::read_to_string(&file).expect("the file") + text).expect("the file");
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn planted_verdicts_are_found_in_folders_by_feature_and_by_layer() {
+    let _slot = Slot::take();
+    for (layout, has_layers) in [(BY_FEATURE, false), (BY_LAYER, true)] {
+        let project = application(layout);
+        let screen = record(&project, &TESTS).ok().stdout;
+        assert_fits_a_screen(&screen);
+        assert!(
+            screen.starts_with("The best candidate to split off is reviews:"),
+            "{screen}"
+        );
+        assert_eq!(screen.contains("The folders are layers"), has_layers, "{screen}");
+
+        let report = record(&project, &["--json"]).ok().json();
+        let verdicts = ["reviews", "orders", "money"].map(|module| &advice(&report, module)["verdict"]);
+        assert_eq!(verdicts, ["candidate", "entangled", "library"], "{report}");
+        assert_eq!(advice(&report, "reviews")["operations"], json!(["GET /reviews"]));
+        assert_eq!(
+            advice(&report, "orders")["tables_written_across"],
+            json!(["stock"])
+        );
+        assert_eq!(report["splits"][0]["calls_per_request"], 0.0);
+
+        let screen = record(&project, &["--split", "orders"]).ok().stdout;
+        assert_fits_a_screen(&screen);
+        assert!(
+            screen.ends_with("cleave record --split orders --shared money -- COMMAND\n"),
+            "{screen}"
+        );
+
+        let report = record(&project, &["--split", "orders", "--json"]).ok().json();
+        let work = report["work"].as_array().into_iter().flatten();
+        let place = |feature, layer, line| format!("{}.py:{line}", layout(feature, layer).replace('.', "/"));
+        assert_eq!(
+            Value::from_iter(work.map(|item| json!([item["cause"], item["subject"], item["location"]]))),
+            json!([
+                ["api", "run", place("stock", "services", 4)],
+                ["loop", "run", place("stock", "services", 4)],
+                ["foreign-write", "stock", place("orders", "services", 4)],
+                ["transaction", "orders and stock", place("orders", "models", 2)],
+                ["not-serializable", "Connection", place("stock", "services", 4)],
+            ])
+        );
+        assert_has(&report["work"][0]["text"].to_string(), "120 calls");
+
+        record(
+            &project,
+            &["--modules", "sales=shop/**/orders*,sales=shop/**/stock*"],
+        )
+        .ok();
+        let report = record(&project, &["--json"]).ok().json();
+        assert_eq!(advice(&report, "sales")["tables"], json!(["orders", "stock"]));
+        assert_eq!(advice(&report, "sales")["shared_transactions"], 0);
+    }
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn shares_of_code_and_commits_are_counted() {
+    let project = application(BY_FEATURE);
+    let git = |arguments: &[&str]| {
+        let mut command = Command::new("git");
+        command
+            .env("GIT_CONFIG_GLOBAL", "/dev/null")
+            .current_dir(&project);
+        finish(
+            command
+                .args(["-c", "user.name=test", "-c", "user.email=test@example.com"])
+                .args(arguments),
+        )
+        .ok();
+    };
+    git(&["init"]);
+    git(&["add", "."]);
+    for commit in 0..10 {
+        append(&project, "shop/reviews/models.py", "\n");
+        append(
+            &project,
+            if commit < 3 { "shop/stock/models.py" } else { "test_shop.py" },
+            "\n",
+        );
+        git(&["commit", "--all", "--message=change"]);
+    }
+
+    let report = record(&project, &[&["--json"][..], &TESTS].concat()).ok().json();
+    assert_eq!(advice(&report, "reviews")["own_commit_share"], 0.7);
+    assert_eq!(advice(&report, "stock")["own_commit_share"], Value::Null);
+    // It has 9 of 31 lines.
+    let share = advice(&report, "reviews")["code_share"].as_f64().unwrap();
+    assert!((share * 31.0 - 9.0).abs() < 1e-9, "{share}");
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn baseline_fails_only_for_a_new_write_or_too_few_tests() {
+    let _slot = Slot::take();
+    let project = application(BY_FEATURE);
+    let with = |option| record(&project, &[&[option, "boundaries.txt"][..], &TESTS].concat());
+    assert_has(
+        &with("--baseline").failed(1).stderr,
+        "write it with --save-baseline",
+    );
+    with("--save-baseline").ok();
+
+    // An editor on Windows has saved the file, and the lines of the code move.
+    let file = project.path().join("boundaries.txt");
+    fs::write(
+        &file,
+        format!(
+            "\u{feff}{}",
+            fs::read_to_string(&file).unwrap().replace('\n', "\r\n")
+        ),
+    )
+    .unwrap();
+    let edit = |file: &str, old: &str, new: &str| {
+        let file = project.path().join(file);
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace(old, new)).unwrap();
+    };
+    for _ in 0..10 {
+        edit("shop/stock/services.py", "def run", "\ndef run");
+        assert_has(&with("--baseline").ok().stderr, "the boundaries hold");
+    }
+
+    append(
+        &project,
+        "shop/reviews/services.py",
+        "; DB.execute('DELETE FROM orders')",
+    );
+    assert_has(
+        &with("--baseline").failed(5).stderr,
+        "new: write reviews -> orders, in run (shop/reviews/services.py:4)",
+    );
+
+    edit("test_shop.py", "PAGES * 20", "PAGES[1:] * 20");
+    assert_has(&with("--baseline").failed(5).stderr, "saw too little");
+    record(&project, &["--baseline", "boundaries.txt", "--", "true"]).failed(5);
+}

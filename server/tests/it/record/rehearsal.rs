@@ -1,0 +1,188 @@
+//! `cleave record --split MODULE -- COMMAND` with programs that check their own results.
+//!
+//! Each round trip waits for 200 ms, so that one call more or less in sequence is far outside of the noise.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::tracers::installed;
+use super::{SECRET, assert_has, project, record};
+use crate::support::{Slot, finish};
+
+const ROUND_TRIP_NS: f64 = 200e6;
+
+const PYTHON: [(&str, &str); 5] = [
+    ("pyproject.toml", ""),
+    ("utils/text.py", "def same(value):\n    return value\n"),
+    (
+        "prices/price.py",
+        "import asyncio, os
+from utils.text import same
+class Lazy(dict):
+    def items(self): os._exit(9)
+    def __iter__(self): os._exit(9)
+class Entity:
+    def __init__(self): self.name, self.itself, self.lazy = 'x' * 1000, self, Lazy(a=1)
+    def __call__(self): os._exit(9)
+    @property
+    def related(self): os._exit(9)
+ENTITY, runs = Entity(), []
+def load(user):
+    runs.append(user)
+    return same(ENTITY)
+def refuse(): raise KeyError
+async def quote(item):
+    await asyncio.sleep(0)
+    return item * 2
+",
+    ),
+    (
+        "orders/pages.py",
+        "import asyncio
+from prices import price
+def sequence():
+    assert price.load('hunter-two') is price.ENTITY
+    try: price.refuse()
+    except KeyError: return True
+def parallel():
+    async def quotes(): return await asyncio.gather(*map(price.quote, range(4)))
+    return asyncio.run(quotes()) == [0, 2, 4, 6]
+",
+    ),
+    (
+        "test_shop.py",
+        "import sys, unittest
+from orders import pages
+from prices import price
+class Shop(unittest.TestCase):
+    def id(self): return self._testMethodName
+    def sequence(self): assert pages.sequence()
+    def parallel(self): assert pages.parallel()
+tests = unittest.TestSuite(Shop(name) for name in ('sequence', 'parallel') for _ in range(24))
+sys.exit(not unittest.TextTestRunner().run(tests).wasSuccessful() or len(price.runs) != 24)
+",
+    ),
+];
+
+const NODE: [(&str, &str); 5] = [
+    ("package.json", "{}"),
+    ("utils/text.js", "exports.same = (value) => value;"),
+    (
+        "prices/price.js",
+        "const { same } = require('../utils/text');
+class Entity {
+  name = 'x'.repeat(1000); itself = this; lazy = { get rows() { process.exit(9); }, toJSON() { process.exit(9); } };
+  toJSON() { process.exit(9); }
+}
+exports.entity = new Entity();
+exports.runs = [];
+exports.load = (user) => exports.runs.push(user) && same(exports.entity);
+exports.refuse = () => Promise.reject('no');
+exports.quote = async (item) => { await null; if (item) return item * 2; };",
+    ),
+    (
+        "orders/pages.js",
+        "const price = require('../prices/price');
+exports.sequence = async () => price.load('hunter-two') === price.entity && price.refuse().catch((error) => error === 'no');
+exports.parallel = async () => String(await Promise.all([0, 1, 2, 3].map((item) => price.quote(item)))) === ',2,4,6';
+exports.paths = ['/sequence', '/parallel'];",
+    ),
+    (
+        "test/main.js",
+        "const pages = require('../orders/pages');
+const server = require('node:http').createServer(async ({ url }, response) => response.end(String(await pages[url.slice(1)]())));
+server.listen(0, '127.0.0.1', async () => {
+  for (const path of pages.paths) for (let i = 0; i < 24; i++) {
+    if (await (await fetch(`http://127.0.0.1:${server.address().port}${path}`)).text() !== 'true') process.exit(8);
+  }
+  process.exit(require('../prices/price').runs.length - 24);
+});",
+    ),
+];
+
+/// Rehearses the split of `prices`, and checks the counts and the times.
+fn check(files: &[(&str, &str)], interpreter: &Path) {
+    let _slot = Slot::take();
+    let project = project(files);
+    // It never answers, so a call through it would fail.
+    let proxy = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cleave"));
+    command.args([
+        "record",
+        "--split",
+        "prices",
+        "--delay",
+        "100ms",
+        "--json",
+        "--html",
+        "page.html",
+        "--",
+    ]);
+    command.arg(interpreter).arg(files[4].0).current_dir(&project);
+    command.env(
+        "http_proxy",
+        format!("http://{}", proxy.local_addr().expect("an address")),
+    );
+    let ran = finish(command.env_remove("no_proxy").env_remove("NO_PROXY")).ok();
+
+    let report = ran.json();
+    assert_eq!(report["requests"]["failed"], 0, "{ran:?}");
+    assert_eq!(report["shared"], json!(["utils"]));
+    for (name, calls, partial, in_sequence) in [("sequence", 2.0, 1.0, 2.0), ("parallel", 4.0, 0.0, 1.0)] {
+        let mut operations = report["operations"].as_array().into_iter().flatten();
+        let operation = operations
+            .find(|row| row["name"].to_string().contains(name))
+            .unwrap_or(&Value::Null);
+        let number = |key: &str| {
+            operation[key]
+                .as_f64()
+                .unwrap_or_else(|| panic!("{key}: {ran:?}"))
+        };
+        let each = |key: &str| number(key) / number("split_requests");
+
+        assert_eq!(
+            [each("calls"), each("partial_calls")],
+            [calls, partial],
+            "{operation}"
+        );
+        assert_eq!((each("bytes") / 1e3).floor(), partial, "{operation}");
+        let round_trips = (number("other") - number("base")) / ROUND_TRIP_NS;
+        assert!(
+            (in_sequence - 0.2..in_sequence + 1.0).contains(&round_trips),
+            "{operation}"
+        );
+    }
+
+    let page = std::fs::read_to_string(project.path().join("page.html")).expect("the page");
+    assert_has(&page, "not serializable");
+    assert!(!format!("{ran:?}{page}").contains(SECRET));
+    assert!(!project.path().join("cleave-recording").exists());
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn python_of_the_system_is_rehearsed() {
+    check(&PYTHON, Path::new("python3"));
+}
+
+#[test]
+#[ignore = "needs tracer-packages"]
+fn recent_python_with_http_libraries_is_rehearsed() {
+    check(&PYTHON, &installed("venv/bin/python"));
+}
+
+#[test]
+#[ignore = "needs node"]
+fn node_is_rehearsed() {
+    check(&NODE, Path::new("node"));
+}
+
+#[test]
+fn unknown_module_is_refused_before_the_start() {
+    let project = project(&NODE);
+    let ran = record(&project, &["--split", "price", "--", "touch", "started"]).failed(2);
+    assert_has(&ran.stderr, "did you mean `prices`?");
+    assert!(!project.path().join("started").exists());
+}

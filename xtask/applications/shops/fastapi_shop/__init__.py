@@ -1,1 +1,0 @@
-"""A bookshop with FastAPI and httpx, served by Uvicorn."""

@@ -1,1 +1,0 @@
-"""A bookshop with Flask, SQLAlchemy and requests, served by Waitress."""

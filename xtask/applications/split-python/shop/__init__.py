@@ -1,1 +1,0 @@
-"""A small shop whose module `pricing` runs in the same process, or behind HTTP."""
