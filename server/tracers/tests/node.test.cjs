@@ -1,7 +1,6 @@
 //! Tests of the Node.js tracer that need no package.
 "use strict";
 const assert = require("node:assert/strict");
-const { spawnSync } = require("node:child_process");
 const fs = require("node:fs");
 const { test } = require("node:test");
 const { TRACER, calls, column, record } = require("./harness.cjs");

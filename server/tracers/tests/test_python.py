@@ -1,11 +1,10 @@
 """Tests of the Python tracer, with small programs that run on the interpreter of the tests."""
 
-import json
 import sys
 import textwrap
 import unittest
 
-from harness import PRELUDE, TRACER, TracerTest, calls
+from harness import PRELUDE, TracerTest, calls
 
 
 class PythonTest(TracerTest):
