@@ -124,25 +124,25 @@ def meets_limits(kind: str, results: list[Result]) -> bool:
 
 
 def save(folder: Path, target: Path) -> None:
-    """Keep a third of the traces, and the medians, for the tests of `cleave-load-predict`."""
+    """Keep the traces and the medians for the tests of `cleave-load-predict`."""
     target.mkdir(parents=True, exist_ok=True)
     (target / "p50_ns.json").write_bytes((folder / "p50_ns.json").read_bytes())
     for question in ESTIMATES:
         files = (folder / question.traces).rglob("[!.]*.json*")
         lines = [line for file in files for line in file.read_text().splitlines()]
         resources = [resource for line in lines for resource in json.loads(line)["resourceSpans"]]
-        scopes = [scope for resource in resources for scope in resource["scopeSpans"]]
+        spans = [span for resource in resources for scope in resource["scopeSpans"] for span in scope["spans"]]
 
-        traces = defaultdict(list)
-        for span in (span for scope in scopes for span in scope["spans"] if not span.get("parentSpanId")):
-            traces[span["name"]].append(span["traceId"])
-        # Whole turns, so that concurrent requests stay concurrent.
-        kept = {trace for ids in traces.values() for at, trace in enumerate(ids) if at * TURNS // len(ids) % 3 == 1}
-        for scope in scopes:
-            scope["spans"] = [span for span in scope["spans"] if span["traceId"] in kept]
+        # Random ids cannot be compressed. Those of spans need to be unique only within a trace.
+        traces: dict[str, int] = {}
+        ids: dict[str, dict[str, int]] = defaultdict(dict)
+        for span in spans:
+            known = ids[span["traceId"]]
+            for key in filter(span.get, ["spanId", "parentSpanId"]):
+                span[key] = f"{known.setdefault(span[key], len(known) + 1):016x}"
+            span["traceId"] = f"{traces.setdefault(span['traceId'], len(traces) + 1):032x}"
 
-        used = [resource for resource in resources if any(scope["spans"] for scope in resource["scopeSpans"])]
-        text = json.dumps({"resourceSpans": used}, separators=(",", ":"))
+        text = json.dumps({"resourceSpans": resources}, separators=(",", ":"))
         (target / f"{question.traces}.json.gz").write_bytes(gzip.compress(text.encode(), mtime=0))
 
 

@@ -190,7 +190,8 @@ impl Page {
         let deadline = Instant::now() + WATCHDOG;
         while Instant::now() < deadline {
             let at = self.aim(selector).await;
-            self.evaluate(&format!("({WATCH_CLICK})({})", json!(selector))).await;
+            self.evaluate(&format!("({WATCH_CLICK})({})", json!(selector)))
+                .await;
             self.mouse("mousePressed", at, 1).await;
             self.release(at).await;
 
@@ -199,7 +200,8 @@ impl Page {
                 return;
             }
         }
-        self.fail_wait(&format!("a click on `{selector}`"), "it moves away").await
+        self.fail_wait(&format!("a click on `{selector}`"), "it moves away")
+            .await
     }
 
     /// Presses the mouse button on the first matching element, as soon as it is visible, not moving and not covered.
