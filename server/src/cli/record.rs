@@ -209,6 +209,7 @@ fn last_recording(args: &RecordArgs) -> Result<Prediction, Error> {
             });
         sources::describe(&mut summary, &project, &project.languages());
         folder::write_summary(recording, &summary)?;
+        say("the recording keeps these modules, until --modules names others or you record again");
     }
     report::predict(args, recording)
 }

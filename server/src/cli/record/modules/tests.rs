@@ -44,6 +44,13 @@ fn folder_with_most_files_is_replaced() {
 }
 
 #[test]
+fn only_app_of_a_django_project_stays_whole() {
+    let files = "requirements.txt manage.py site/settings.py site/wsgi.py books/admin.py books/apps.py books/models.py
+        books/views.py";
+    assert_eq!(names(files, Language::Python), "books");
+}
+
+#[test]
 fn layers_and_settings_are_no_features() {
     let files = ".git/HEAD src/setup.py src/allocation/config.py src/allocation/adapters/orm.py src/allocation/domain/a.py
         src/allocation/domain/b.py src/allocation/domain/c.py env/pyvenv.cfg env/bin/a.py .tox/a.py build/lib/a.py";

@@ -66,6 +66,13 @@ impl<'f> Part<'f> {
         self.is_folder() && self.files.len() * 4 > all * if is_flat { 3 } else { 2 }
     }
 
+    /// Returns true for an app of Django whose views are in one file, so that its files cannot be cut into features.
+    fn is_django_app(&self) -> bool {
+        ["apps.py", "views.py"]
+            .iter()
+            .all(|name| self.files.contains(&self.path.join(name).as_path()))
+    }
+
     fn holds_features(&self) -> bool {
         let children = self.children();
         let is_package = |child: &&Self| MANIFESTS.iter().any(|name| child.path.join(name).exists());
@@ -102,7 +109,8 @@ pub(super) fn parts<'f>(root: &Path, files: &[&'f Path]) -> Vec<Part<'f>> {
         let is_one_of_layers = |child: &Part<'_>| child.kind.is_layer() && layers > 1;
         // The largest of some features is still a feature, unless it is a whole application of a workspace.
         let is_feature = |child: &Part<'_>| {
-            is_container(&folder.path) && !MANIFESTS.iter().any(|name| child.path.join(name).exists())
+            let is_package = MANIFESTS.iter().any(|name| child.path.join(name).exists());
+            (is_container(&folder.path) && !is_package) || child.is_django_app()
         };
         let is_program =
             |child: &Part<'_>| child.has_most_of(all) && !is_one_of_layers(child) && !is_feature(child);
