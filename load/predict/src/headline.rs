@@ -6,6 +6,7 @@ use cleave_protocol::api::advice::{SplitAdvice, SplitVerdict};
 use cleave_protocol::api::predictions::{
     CallSum, ChangeRange, PredictedOperation, Prediction, RankedBoundary,
 };
+use cleave_protocol::format::rough_duration;
 
 use crate::engine::outcome::most_changed;
 use crate::systems::list;
@@ -28,9 +29,17 @@ fn effect(change: ChangeRange, now_ns: u64, subject: &str) -> String {
     match (change.low.signum(), change.high.signum()) {
         (0, 0) => format!("does not change {latency}"),
         (-1, 1) => format!("changes {latency} by {change}"),
-        (-1, _) => format!("saves {} of {latency}", change.size()),
+        (-1, _) => format!("saves {} of {latency}", gain(change, now_ns)),
         _ => format!("adds {} to {latency}", change.size()),
     }
+}
+
+/// Leaves out a larger end that is nearly the whole latency, because that holds for every gain.
+fn gain(change: ChangeRange, now_ns: u64) -> String {
+    if change.high < 0 && -change.low as f64 >= now_ns as f64 * (1.0 - MARGIN) {
+        return format!("at least {}", rough_duration(change.high.unsigned_abs()));
+    }
+    change.size()
 }
 
 /// Returns true if a merge may save a noticeable part of an average request, or of one operation.
@@ -78,7 +87,10 @@ fn of_merges(prediction: &Prediction, mean_ns: u64) -> Option<String> {
         .and_then(|row| {
             Some(format!(
                 ", and {} of {}",
-                row.change_ns.filter(|change| change.high < 0)?.size(),
+                gain(
+                    row.change_ns.filter(|change| change.high < 0)?,
+                    row.current_ns?.p50
+                ),
                 row.name
             ))
         });
@@ -246,4 +258,19 @@ pub(crate) fn sum(sum: &CallSum) -> String {
         format::list(&Vec::from_iter(counts)),
         sum.each_ns.size()
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gain_of_the_whole_latency_is_not_claimed() {
+        let change = ChangeRange {
+            low: -40_900_000,
+            high: -27_000_000,
+        };
+        assert_eq!(gain(change, 40_900_000), "at least 27 ms");
+        assert_eq!(gain(change, 50_000_000), "27 to 41 ms");
+    }
 }

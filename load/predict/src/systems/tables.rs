@@ -156,14 +156,12 @@ impl Statements {
                 .or_default()
                 .extend(statement.server);
         }
-        let mut behind_middleware: HashMap<&String, HashSet<Name>> = HashMap::new();
+        let mut behind_middleware: HashMap<Name, HashSet<Name>> = HashMap::new();
         for statement in self.runs.keys().filter(|statement| statement.is_middleware) {
-            for used in tables.get(&statement.label).into_iter().flatten() {
-                behind_middleware
-                    .entry(&used.table)
-                    .or_default()
-                    .insert(statement.ends.caller);
-            }
+            behind_middleware
+                .entry(statement.label)
+                .or_default()
+                .insert(statement.ends.caller);
         }
 
         let mut statements = Vec::from_iter(&self.runs);
@@ -191,10 +189,10 @@ impl Statements {
                 example: runs.example,
             };
 
+            // Middleware for the routes of only one module is a part of that.
+            let is_common = *is_middleware && behind_middleware[label].len() > 1;
+            let module = if is_common { MIDDLEWARE } else { names.text(ends.caller) };
             for TableUse { table, is_written } in tables.get(label).into_iter().flatten() {
-                // Middleware for the routes of only one module is a part of that.
-                let is_common = *is_middleware && behind_middleware[table].len() > 1;
-                let module = if is_common { MIDDLEWARE } else { names.text(ends.caller) };
                 let known = users
                     .entry((database.clone(), table))
                     .or_default()

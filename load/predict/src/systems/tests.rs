@@ -281,7 +281,7 @@ fn medians_are_exact_and_a_p99_needs_enough_requests() {
     assert_eq!(p99, [None, Some(101_000)]);
     let text = describe(&many).to_text();
     assert!(
-        text.contains("2,303.5 µs") && text.contains("saves 2.30"),
+        text.contains("2,303.5 µs") && text.contains("saves at least 2.3 ms"),
         "{text}"
     );
 }
@@ -339,7 +339,7 @@ fn order_repetitions_and_broken_traces_do_not_change_the_answer() {
         32..33,
         &[
             "1 0 server web 1 9",
-            "2 3 client a 1 18446744073709551",
+            "2 3 client web 1 18446744073709551",
             "3 2 server b 1 7",
         ],
     ));

@@ -107,6 +107,25 @@ fn tables_that_everybody_reads_entangle_their_owner() {
 }
 
 #[test]
+fn own_middleware_reads_a_table_that_common_middleware_reads_too() {
+    let middleware = [
+        "9 1 internal shop 91 51 module=blog record.role=middleware".to_owned(),
+        statement(10, 9, "SELECT 1 FROM blog_3"),
+        statement(11, 9, "SELECT name FROM blog_3"),
+    ];
+    let read_with = |own| {
+        of_cart(&[
+            (10, route("cart", 5_001, own)),
+            (10, route("blog", 5_001, &middleware[..2])),
+        ])
+        .foreign_tables_read
+    };
+
+    assert!(read_with(&middleware[..2]).is_empty());
+    assert_eq!(read_with(&middleware), ["blog_3"]);
+}
+
+#[test]
 fn nearly_nothing_and_nearly_everything_are_no_headline() {
     let ranking = rank(&[(10, route("cart", 401, &[])), (10, route("blog", 9_601, &[]))]);
     assert!(
