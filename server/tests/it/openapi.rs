@@ -98,8 +98,15 @@ impl Checker<'_> {
             assert_eq!(response.text(), "", "{route:?}");
             return Value::Null;
         }
-        let schema = &success["content"][response.header("content-type")]["schema"];
-        let value = response.expect();
+        let media_type = response
+            .header("content-type")
+            .trim_end_matches("; charset=utf-8");
+        let schema = &success["content"][media_type]["schema"];
+        let value = if media_type == "text/html" {
+            json!(response.text())
+        } else {
+            response.expect()
+        };
         assert_eq!(self.fits(schema, &value), Ok(()), "{route:?}");
         value
     }

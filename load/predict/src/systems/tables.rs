@@ -240,7 +240,7 @@ fn owner<'t>(table: &str, users: &'t [TableAccess], models: &HashMap<String, &'t
     models
         .get(&table.to_lowercase())
         .copied()
-        .or(user.map(|user| user.module.as_str()))
+        .or_else(|| user.map(|user| user.module.as_str()))
 }
 
 /// Returns the tables whose users are on different sides.
