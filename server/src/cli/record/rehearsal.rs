@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use cleave_common::shutdown::Tasks;
 use cleave_load::reports::rehearsal::RehearsalPlan;
 use cleave_load_generator::recorder::nanos;
 use cleave_load_predict::systems::list;
@@ -36,16 +37,14 @@ pub(super) async fn run(args: &RecordArgs, project: &Project, temporary: &Path) 
         "rehearsing the split of {}; send requests that use it, until there are enough",
         list(&plan.split)
     ));
+    let tasks = Tasks::default();
     let mut peers = BTreeMap::new();
     let code = program.wait(|| {
         log.read(project);
         for language in &log.wanted_peers {
             let start = || {
-                tokio::spawn(start_peer(
-                    log.runtime(*language),
-                    temporary.to_owned(),
-                    folder.path.clone(),
-                ))
+                let peer = start_peer(log.runtime(*language), temporary.to_owned(), folder.path.clone());
+                tasks.spawn("rehearsal peer", peer)
             };
             peers.entry(*language).or_insert_with(start);
         }
@@ -55,7 +54,9 @@ pub(super) async fn run(args: &RecordArgs, project: &Project, temporary: &Path) 
 
     let mut servers = Vec::new();
     for peer in peers.into_values() {
-        servers.extend(peer.await.ok().flatten().map(|peer| peer.address.name));
+        if let Ok(Some(Some(peer))) = peer.await {
+            servers.push(peer.address.name);
+        }
     }
     let mut summary = log.summary(log.without_crossing, 0);
     if was_busy || is_machine_busy().await {
@@ -66,11 +67,13 @@ pub(super) async fn run(args: &RecordArgs, project: &Project, temporary: &Path) 
 
     let shown = match log.rehearsal.report(plan, servers, summary.warnings) {
         Some(result) => report::show(args, &result.to_document(), &result),
-        None => log.check_seen(project, summary.seen, code).and(Err(failed!(
-            "none of {} had a call across this boundary, so the split adds nothing to them; a route moves with its \
-             module, and middleware is copied",
-            plural(summary.seen, "request", "requests")
-        ))),
+        None => log.check_seen(project, summary.seen, code).and_then(|()| {
+            Err(failed!(
+                "none of {} had a call across this boundary, so the split adds nothing to them; a route moves with \
+                 its module, and middleware is copied",
+                plural(summary.seen, "request", "requests")
+            ))
+        }),
     };
     if let Err(error) = shown {
         say(&error.to_string());
