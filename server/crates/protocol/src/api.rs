@@ -79,7 +79,7 @@ pub struct Status {
     /// URL of the ingress for other machines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ingress_url: Option<String>,
-    /// Address of home for the other machines; absent without a cluster.
+    /// Address of the home node for the other machines; absent without a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
     /// Sampling mode: `100/s`, `all` or `off`.
@@ -89,7 +89,7 @@ pub struct Status {
     /// Random id of this start of the home node. Unlike the start time, the ingress may show it to everybody.
     #[serde(default)]
     pub start_id: String,
-    /// Requests per second that the ingress has answered in the last ten seconds.
+    /// Requests per second that the ingress has served in the last ten seconds.
     #[serde(default)]
     pub requests_per_s: f64,
     /// Those of them that got a status of 500 or more, or whose call by gRPC failed.

@@ -208,7 +208,7 @@ pub struct HandlerRoute {
     pub node: NodeName,
     /// BLAKE3 hash of the component, which is the key of its compiled code in the cache.
     pub artifact: String,
-    /// True if the handler answers HTTP requests.
+    /// True if the handler serves HTTP requests.
     pub http: bool,
     #[serde(with = "with_names")]
     pub limits: Limits,

@@ -28,7 +28,8 @@ pub struct Grants {
     pub topics: Vec<QueueName>,
     /// Hosts to which it may send HTTP requests.
     pub hosts: Vec<HostGrant>,
-    /// True if home has settings, secrets, root certificates or the addresses of storage for it, which its nodes load.
+    /// True if the home node has settings, secrets, root certificates or the addresses of storage for it, which its
+    /// nodes load.
     pub settings: bool,
     /// Hosts and ports to which it may open TCP connections.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -196,7 +196,7 @@ pub struct MachineStatus {
     pub wire: (u32, u32),
     /// Processor architecture, such as `x86_64`.
     pub architecture: String,
-    /// Wall time of the machine when it answered.
+    /// Wall time of the machine when it responded.
     pub unix_ns: u64,
     /// Number of processor cores.
     pub cpus: u32,

@@ -24,7 +24,7 @@ pub struct Policies {
     pub ingress_timeout_ms: u64,
 }
 
-/// The policies that need no settings.
+/// The built-in resilience policies, which need no settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DefaultPolicies {
@@ -118,7 +118,7 @@ pub struct RateLimit {
     pub burst: u32,
 }
 
-/// What answers a call that has failed.
+/// Source of the response to a call that has failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fallback {
@@ -174,7 +174,7 @@ pub struct EdgeDecisions {
 #[serde(default)]
 pub struct PolicyStatus {
     pub decisions: Decisions,
-    /// State of the breaker, if there is one. Of several nodes, it is the worst one.
+    /// State of the circuit breaker, if there is one. Of several nodes, it is the worst one.
     pub breaker: Option<BreakerState>,
     /// Nodes whose replica of the callee is ejected.
     pub ejected: Vec<NodeName>,
@@ -200,9 +200,9 @@ pub struct Decisions {
     pub shed: u64,
     /// Calls that a rate limit refused.
     pub rate_limited: u64,
-    /// Calls that an open breaker refused.
+    /// Calls that an open circuit breaker refused.
     pub breaker_refused: u64,
-    /// Times that the breaker opened.
+    /// Times that the circuit breaker opened.
     pub breaker_opened: u64,
     /// Further attempts.
     pub retried: u64,

@@ -150,8 +150,8 @@ pub struct Span {
     /// Parent span, `None` for a root.
     pub parent_id: Option<SpanId>,
     pub kind: SpanKind,
-    /// Handler that did the work, a foreign service, or a platform name such as `ingress`. It is the `service.name` of
-    /// OpenTelemetry.
+    /// Handler that did the work, an external service, or a platform name such as `ingress`. It is the `service.name`
+    /// of OpenTelemetry.
     #[serde(deserialize_with = "crate::name::traced::one")]
     pub handler: HandlerName,
     /// Node that recorded the span.

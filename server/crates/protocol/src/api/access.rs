@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Name in all certificates of the built-in CA for home's UI, whatever its address is. Certificates of nodes do not have
-/// it, so no other machine can pretend to be home.
+/// Name in all certificates of the built-in CA for the home node's UI, whatever its address is. Certificates of nodes
+/// do not have it, so no other machine can pretend to be the home node.
 pub const HOME_NAME: &str = "home.cleave.internal";
 
 /// What a user may do. Each role includes those before it, except that `view` cannot send spans.
@@ -46,7 +46,7 @@ pub struct NewAccessToken {
     pub expires_in_ms: u64,
 }
 
-/// Answer to `POST tokens`. Only this answer contains the token.
+/// Response to `POST tokens`. Only this response contains the token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreatedAccessToken {
     pub id: String,

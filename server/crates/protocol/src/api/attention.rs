@@ -30,7 +30,7 @@ impl std::fmt::Display for Concern {
     }
 }
 
-/// A lost store without whose data the node goes on.
+/// A store whose loss is accepted: the node continues without its data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AcceptedLoss {

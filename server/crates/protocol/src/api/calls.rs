@@ -53,7 +53,7 @@ pub struct RecordedCall {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum CallProtocol {
-    /// Cleave's binary RPC, from home to the callee in another process.
+    /// Cleave's binary RPC, from the home node to the callee in another process.
     Rpc,
     /// gRPC over HTTP/2 without TLS, to the ingress.
     Grpc,

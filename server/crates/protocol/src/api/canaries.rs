@@ -62,7 +62,7 @@ pub struct VersionStats {
     /// The first 12 characters of the content hash.
     pub version: String,
     pub calls: u64,
-    /// Calls without an answer, also those whose caller stopped waiting.
+    /// Calls without a response, also those whose caller stopped waiting.
     pub failed: u64,
     /// Calls that returned `err`, or an HTTP status from 500 on.
     pub returned_errors: u64,

@@ -9,7 +9,7 @@ use crate::name::{MachineName, NodeName};
 pub struct TestedConnection {
     /// Machine that opened the connection.
     pub from: MachineName,
-    /// Node that should answer.
+    /// Node that should respond.
     pub to: NodeName,
     /// Address of that node.
     pub address: String,

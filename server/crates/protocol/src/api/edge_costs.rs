@@ -36,7 +36,7 @@ pub struct EdgeCosts {
     /// Handlers that called others or were called in the analysed requests, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub handlers: Vec<HandlerRequests>,
-    /// Edges of foreign services in the stored traces of the period. Absent if there are no such traces.
+    /// Edges of external services in the stored traces of the period. Absent if there are no such traces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub foreign: Option<ForeignEdges>,
 }

@@ -88,7 +88,7 @@ pub struct Edge {
     /// Latency in each kind of placement in which the edge had calls, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub placements: Vec<PlacementLatency>,
-    /// Queue of a queued edge. Missing while its engine does not answer.
+    /// Queue of a queued edge. Missing while its engine does not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<EdgeQueue>,
     /// The policy that applies to the edge, if it has one of its own.
@@ -103,7 +103,7 @@ pub struct Edge {
 }
 
 impl Edge {
-    /// Returns true if a breaker of any node lets only probes through.
+    /// Returns true if a circuit breaker of any node lets only probes through.
     pub fn has_open_breaker(&self) -> bool {
         let state = self.policy_status.as_ref().and_then(|status| status.breaker);
         state > Some(BreakerState::Closed)

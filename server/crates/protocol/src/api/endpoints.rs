@@ -95,7 +95,7 @@ endpoints! {
     STOP_HANDLER: POST "/handlers/{name}/stop", Operate => ();
     /// Returns a stopped handler to service.
     START_HANDLER: POST "/handlers/{name}/start", Operate => ();
-    /// Lists the labs that this node can run. Only `cleave demo` has some.
+    /// Lists the labs that this node can run. Only `cleave demo` has labs.
     LABS: GET "/labs", View => Page<handlers::Lab>;
     /// Deploys the participants of a lab. Responds before they serve.
     DEPLOY_LAB: PUT "/labs/{name}", Admin => ();
@@ -135,10 +135,10 @@ endpoints! {
     ["Edges"]
     /// Lists the edges with the counters of their calls.
     EDGES: GET "/edges", View => Page<edges::Edge>;
-    /// Returns the foreign services in stored traces, with their edges and overheads.
+    /// Returns the external services in stored traces, with their edges and overheads.
     FOREIGN_EDGES: GET "/edges/foreign", View, query foreign_edges::ForeignEdgesQuery
         => foreign_edges::ForeignEdges;
-    /// Makes the calls of an edge direct or queued, until home restarts.
+    /// Makes the calls of an edge direct or queued, until the home node restarts.
     SET_DELIVERY: PUT "/edges/delivery", Operate, body edges::DeliveryChange => ();
     /// Returns what the calls of each edge cost.
     EDGE_COSTS: GET "/edges/costs" or "/edges/bill", View, query edge_costs::EdgeCostsQuery
@@ -147,9 +147,9 @@ endpoints! {
     EDGE_HISTORY: GET "/edges/history", View, query history::HistoryQuery => history::History;
     /// Returns the layout of the map of handlers.
     MAP: GET "/map", View, query map::MapQuery => map::MapLayout;
-    /// Arranges any boxes and lines like the map. The web UI draws foreign services with it.
+    /// Arranges any boxes and lines like the map. The web UI draws external services with it.
     LAY_OUT_GRAPH: POST "/map/layout", View, body map::MapGraph => map::MapLayout;
-    /// Predicts the latency after merging or splitting foreign services, from their stored traces. It changes nothing.
+    /// Predicts the latency after merging or splitting external services, from their stored traces. It changes nothing.
     PREDICTIONS: POST "/predictions", View, body predictions::PredictionRequest => predictions::Prediction;
     /// Returns a prediction as the page that `cleave predict --html` writes.
     PREDICTION_REPORT: GET "/predictions/report", View, query predictions::PredictionReportQuery => Html;
@@ -171,13 +171,13 @@ endpoints! {
     KILL_NODE: POST "/nodes/{name}/kill", Operate => ();
 
     ["Policies"]
-    /// Returns the policies against overload and failures.
+    /// Returns the resilience policies, which protect against overload and failures.
     POLICIES: GET "/policies", View => policies::PolicySettings;
-    /// Turns policies on or off until home restarts, and responds when all nodes apply that.
+    /// Turns policies on or off until the home node restarts, and responds when all nodes apply that.
     SET_POLICIES: PUT "/policies", Operate, body policies::PolicyChange => policies::PolicySettings;
-    /// Replaces the policy of an edge until home restarts, and responds when all nodes apply it.
+    /// Replaces the policy of an edge until the home node restarts, and responds when all nodes apply it.
     SET_EDGE_POLICY: PUT "/policies/edge", Operate, body policies::EdgePolicyChange => policies::PolicySettings;
-    /// Replaces the rate limit of a route of the ingress until home restarts.
+    /// Replaces the rate limit of a route of the ingress until the home node restarts.
     SET_ROUTE_LIMIT: PUT "/policies/route", Operate, body policies::RouteLimit => policies::PolicySettings;
 
     ["Faults"]
@@ -185,12 +185,12 @@ endpoints! {
     FAULTS: GET "/faults", View => Page<faults::HandlerFault>;
     /// Injects several faults at once.
     SET_FAULTS: POST "/faults", Operate, body Page<faults::HandlerFault> => Page<faults::HandlerFault>;
-    /// Ends all faults.
+    /// Ends all injected faults.
     CLEAR_FAULTS: DELETE "/faults", Operate => ();
     /// Injects a fault into a handler, one of its replicas, or its calls from one caller.
     SET_FAULT: PUT "/faults/{name}", Operate, query faults::FaultQuery, body faults::Fault
         => faults::HandlerFault;
-    /// Ends faults of a handler.
+    /// Ends injected faults of a handler.
     CLEAR_FAULT: DELETE "/faults/{name}", Operate, query faults::FaultSelection => ();
     /// Ends the instances of a handler, as a crash would.
     KILL_HANDLER: POST "/faults/{name}/kill", Operate => ();
@@ -204,9 +204,9 @@ endpoints! {
     PAUSE_QUEUE: PUT "/queues/{name}/paused", Operate, body queues::Paused => queues::Paused;
     /// Delivers messages of the queue's topic again.
     REPLAY_QUEUE: POST "/queues/{name}/replay", Operate, body queues::ReplayRequest => queues::MessageCount;
-    /// Returns the last move of a queue to another engine.
+    /// Returns the last move of a queue to another queue engine.
     QUEUE_MOVE: GET "/queues/{name}/move", View => queues::QueueMove;
-    /// Moves a queue to another engine. Home connects to any server that the request names.
+    /// Moves a queue to another queue engine. The home node connects to any server that the request names.
     MOVE_QUEUE: POST "/queues/{name}/move", Admin, body queues::MoveRequest => queues::QueueMove;
     /// Runs a foreground consumer and streams its events. `Location` has its path.
     START_CONSUMER: POST "/queues/{name}/consumers", Operate, body queues::WorkRequest
@@ -233,7 +233,7 @@ endpoints! {
     /// Counts the selected messages.
     COUNT_MESSAGES: POST "/queues/{name}/messages/count", View, body queues::MessageSelector
         => queues::MessageCount;
-    /// Makes the selected dead messages ready again.
+    /// Moves the selected messages out of the dead-letter queue, so that they are delivered again.
     RETRY_MESSAGES: POST "/queues/{name}/messages/retry", Operate, body queues::MessageSelector
         => queues::RetryResult;
     /// Deletes the selected messages.
@@ -290,7 +290,7 @@ endpoints! {
         => load_tests::LoadTest as 202;
     /// Stops the running load test.
     STOP_LOAD_TEST: DELETE "/load-tests", Operate => () as 202;
-    /// Returns the report of the last load test as a page, if that test is no stored run.
+    /// Returns the report of the last load test as a page, if that test was not stored as a run.
     LOAD_TEST_REPORT: GET "/load-tests/report", View => Html;
     /// Lists the stored runs.
     LOAD_RUNS: GET "/load-runs", View => Page<load_runs::LoadRun>;

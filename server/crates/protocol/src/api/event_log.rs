@@ -47,9 +47,9 @@ pub enum EventKind {
     CanaryPromoted,
     /// A canary has ended without a promotion.
     CanaryRolledBack,
-    /// The breaker of an edge has opened on some node.
+    /// The circuit breaker of an edge has opened on some node.
     BreakerOpened,
-    /// The breaker of an edge is closed again on all nodes.
+    /// The circuit breaker of an edge is closed again on all nodes.
     BreakerClosed,
     /// A replica that keeps failing gets no more calls from some node.
     ReplicaEjected,

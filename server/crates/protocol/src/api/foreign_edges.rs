@@ -44,25 +44,25 @@ impl TimeRange {
     }
 }
 
-/// Foreign services and their edges, according to received and imported spans.
+/// External services and their edges, according to received and imported spans.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ForeignEdges {
-    /// Number of stored traces of the period that have foreign spans.
+    /// Number of stored traces of the period that have external spans.
     pub traces_stored: u64,
     /// Number of those that were read. If they are not all, they are an even sample of the period.
     pub traces_read: u64,
     /// Period of the stored traces. Absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub range: Option<TimeRange>,
-    /// Foreign services, also those without calls, and all other ends of the edges. Sorted by name.
+    /// External services, also those without calls, and all other ends of the edges. Sorted by name.
     pub services: Vec<EdgeEnd>,
-    /// Edges with at least one foreign end, sorted by caller and callee.
+    /// Edges with at least one external end, sorted by caller and callee.
     pub edges: Vec<ForeignEdge>,
     /// Number of edges that were left out because there are too many. They are those with the fewest calls.
     pub edges_omitted: u64,
 }
 
-/// Caller or callee of a foreign edge. A foreign service and a handler can have the same name.
+/// Caller or callee of an external edge. An external service and a handler can have the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EdgeEnd {
     /// Name in any script, without control characters.

@@ -212,12 +212,12 @@ pub struct Handler {
     /// Time at which this version started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_unix_ms: Option<u64>,
-    /// True if the handler answers HTTP requests.
+    /// True if the handler serves HTTP requests.
     pub http: bool,
     /// Lifetime of its instances, absent while no version is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<InstancePolicy>,
-    /// Engine that runs it.
+    /// Wasmtime engine that runs it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine: Option<Engine>,
     /// Exported interfaces.
@@ -243,7 +243,7 @@ pub struct Handler {
     pub stats: HandlerStats,
     /// Problems: failed calls that would trap, a shadowed interface, a rejected newer file.
     pub warnings: Vec<String>,
-    /// Ways to reach it, and what it lacks. Only the answer to a deployment and `handlers/{name}` have them.
+    /// Ways to reach it, and what it lacks. Only the response to a deployment and `handlers/{name}` have them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub next_steps: Vec<NextStep>,
 }
@@ -299,13 +299,13 @@ impl Handler {
     }
 }
 
-/// Engine that runs a handler.
+/// Wasmtime engine that runs a handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Engine {
-    /// Engine for components without async functions.
+    /// Wasmtime engine for components without async functions.
     Sync,
-    /// Engine for components with async functions (WASI 0.3).
+    /// Wasmtime engine for components with async functions (WASI 0.3).
     Concurrent,
 }
 

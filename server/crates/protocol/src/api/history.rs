@@ -26,7 +26,7 @@ pub struct History {
     pub buckets: u32,
     /// Edges that were called, sorted by caller, callee and interface.
     pub edges: Vec<EdgeHistory>,
-    /// All requests that the ingress has answered, with `ingress` as caller and callee. Absent if there were none.
+    /// All requests that the ingress has served, with `ingress` as caller and callee. Absent if there were none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests: Option<EdgeHistory>,
     /// Number of edges that were not recorded because there are too many.
@@ -81,7 +81,7 @@ pub enum NodeChange {
     Ready,
     /// The node finishes accepted calls and takes no new ones.
     Draining,
-    /// The process ended unexpectedly and is restarted after a pause.
+    /// The process ended unexpectedly and is restarted after a backoff.
     Down,
     /// The placement no longer needs the node.
     Gone,

@@ -129,7 +129,7 @@ pub struct LoadTest {
     pub started_unix_ms: u64,
     /// Description of the current phase.
     pub phase: String,
-    /// What the test has announced so far: the requests that it sends, warnings, and a first answer.
+    /// What the test has announced so far: the requests that it sends, warnings, and a first result.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,
     /// Results of the last [`SECONDS_MAX`] seconds, oldest first.
@@ -237,7 +237,7 @@ pub struct OperationAnswer {
     pub base_ns: Option<u64>,
     /// Median in the other placement.
     pub other_ns: Option<u64>,
-    /// 95 % interval of the added time. Negative values are saved time.
+    /// 95 % confidence interval of the added time. Negative values are saved time.
     pub added_ns: Option<(i64, i64)>,
     /// All of this as a sentence, which begins with the operation.
     pub text: String,

@@ -9,7 +9,7 @@ use crate::name::{MachineName, NodeName};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum MachineState {
-    /// The machine belongs to the cluster, but home has not reached it since its own start.
+    /// The machine belongs to the cluster, but the home node has not reached it since its own start.
     Joining,
     /// The machine gets and compiles the components, and can then run handlers.
     Preparing,
@@ -17,7 +17,7 @@ pub enum MachineState {
     Ready,
     /// The machine runs its handlers until they have moved, and gets no new ones.
     Draining,
-    /// Home does not reach the machine, and its handlers run elsewhere.
+    /// The home node does not reach the machine, and its handlers run elsewhere.
     Lost,
 }
 
@@ -29,20 +29,20 @@ crate::enum_names!(MachineState {
     Lost => "lost",
 });
 
-/// `GET machines`: a machine, home's first.
+/// `GET machines`: a machine. That of the home node comes first.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Machine {
     pub name: MachineName,
     /// True for the machine of the home node.
     pub is_home: bool,
     pub state: MachineState,
-    /// Address of its agent; absent for home without a cluster.
+    /// Address of its agent; absent for the home node without a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     /// Last known status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<MachineStatus>,
-    /// Time by which its clock is ahead of home's; negative if it is behind.
+    /// Time by which its clock is ahead of the home node's; negative if it is behind.
     #[serde(default)]
     pub clock_offset_ns: i64,
     /// Largest possible error of the offset.
@@ -103,12 +103,12 @@ impl Default for NewMachineToken {
     }
 }
 
-/// Answer to `POST machine-tokens`. Only this answer contains the token.
+/// Response to `POST machine-tokens`. Only this response contains the token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreatedMachineToken {
     pub id: String,
     pub token: String,
-    /// Address of home, for `cleave join`.
+    /// Address of the home node, for `cleave join`.
     pub home: String,
 }
 

@@ -51,7 +51,7 @@ impl MessageSelector {
     }
 }
 
-/// Deprecated: use [`MessageSelector`]. All given conditions must match; without conditions, all messages do. A text
+/// Deprecated: use [`MessageSelector`]. All given conditions must match; without conditions, all messages do. A string
 /// cannot be empty, and no value can be `null`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

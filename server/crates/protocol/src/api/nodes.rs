@@ -14,7 +14,7 @@ pub enum NodeState {
     Ready,
     /// The node finishes accepted calls and takes no new ones.
     Draining,
-    /// The process ended and is restarted after a pause.
+    /// The process ended and is restarted after a backoff.
     Down,
 }
 
@@ -80,10 +80,11 @@ pub struct Node {
     /// Absent if the operating system does not tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_seconds: Option<f64>,
-    /// Part of `cpu_seconds` that was used for the web UI and the API, without calls of handlers. Only home has it.
+    /// Part of `cpu_seconds` that was used for the web UI and the API, without calls of handlers. Only the home node
+    /// has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api_cpu_seconds: Option<f64>,
-    /// CPU time of the ended load tests that the node ran as child processes. Only home has it.
+    /// CPU time of the ended load tests that the node ran as child processes. Only the home node has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_tests_cpu_seconds: Option<f64>,
     /// Memory of the process as its proportional set size (PSS): a shared page is divided among its processes. Absent if

@@ -13,9 +13,9 @@ use crate::name::{HandlerName, InterfaceName};
 use crate::policy::{ALL_FUNCTIONS, BreakerPolicy, DefaultPolicies, EdgePolicy, Fallback, RateLimit};
 use crate::{InvalidInput, format, invalid};
 
-/// Consecutive failures that open a breaker.
+/// Consecutive failures that open a circuit breaker.
 pub const BREAKER_FAILURES: RangeInclusive<u32> = 1..=1_000;
-/// Timeout of an edge, time between the probes of a breaker, and waiting time above which a call is late.
+/// Timeout of an edge, time between the probes of a circuit breaker, and waiting time above which a call is late.
 pub const DURATIONS_MS: RangeInclusive<u64> = 1..=3_600_000;
 /// Calls of a rate limit in one period, and at once.
 pub const RATE_CALLS: RangeInclusive<u32> = 1..=10_000_000;
@@ -267,7 +267,7 @@ impl fmt::Display for EdgePolicy {
         parts.extend(self.breaker.map(|breaker| {
             let failures = format::plural(breaker.failures.into(), "failure", "failures");
             let pause = duration(breaker.pause_ms);
-            format!("breaker after {failures}, with a pause of {pause}")
+            format!("circuit breaker after {failures}, with a pause of {pause}")
         }));
         parts.extend(self.rate_limit.map(|limit| format!("rate limit {limit}")));
         if !self.idempotent.is_empty() {

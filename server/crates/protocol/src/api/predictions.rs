@@ -29,8 +29,8 @@ pub struct PredictionRequest {
     /// Services that only forward calls. Those with `component=proxy` are known.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub proxies: Vec<String>,
-    /// Conditions that a trace must meet: `KEY=VALUE` or `KEY!=VALUE`, with `*` for any text. The key is an attribute, or
-    /// `operation`.
+    /// Conditions that a trace must meet: `KEY=VALUE` or `KEY!=VALUE`, with `*` for any string. The key is an
+    /// attribute, or `operation`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub filter: Vec<String>,
     /// Attribute that names the module of a span: any key, or `module`, `namespace`, `scope` or `service`. By default
@@ -65,7 +65,7 @@ pub struct PredictionReportQuery {
     pub request: Option<String>,
 }
 
-/// The answer to a [`PredictionRequest`].
+/// The response to a [`PredictionRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Prediction {
     /// Version of this format. New fields do not change it.
@@ -481,12 +481,12 @@ pub struct CallLoop {
     pub operation: String,
     /// Average number of repetitions.
     pub repeats: f64,
-    /// Number of times that this loop ran.
+    /// Number of times that this N+1 pattern occurred.
     pub count: u64,
     /// The function that is repeated or that runs the statement, with file and line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub location: Option<String>,
-    /// A trace with this loop.
+    /// A trace with this N+1 pattern.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub example: Option<TraceId>,
 }

@@ -64,7 +64,7 @@ pub struct Queue {
     /// Handler that receives plain messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handler: Option<HandlerName>,
-    /// Engine that stores the messages.
+    /// Queue engine that stores the messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine: Option<Engine>,
     /// Topic whose messages the queue receives.
@@ -76,7 +76,7 @@ pub struct Queue {
     /// Maximum number of messages. A full queue rejects new ones.
     #[serde(default)]
     pub messages_max: u64,
-    /// True if the engine did not answer; its `problem` has the reason. Then `ready`, `delayed`, `leased`, `dead`,
+    /// True if the engine did not respond; its `problem` has the reason. Then `ready`, `delayed`, `leased`, `dead`,
     /// `oldest_ready_ms` and `lag` are unknown, and their value 0 has no meaning.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub uncounted: bool,
@@ -107,7 +107,7 @@ impl Queue {
     }
 }
 
-/// Engine of a queue with its promise.
+/// Queue engine with the durability that it guarantees.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Engine {
     /// Name and version, such as `Redis 7.2.4`.
@@ -115,7 +115,7 @@ pub struct Engine {
     /// Address without user name and password, or the name of the file.
     pub address: String,
     /// `disk`: an accepted message survives a power cut. `process`: it survives the end of the engine's process.
-    /// `memory`: it does not. `unknown`: the server has not answered since the start of the node.
+    /// `memory`: it does not. `unknown`: the server has not responded since the start of the node.
     pub durability: String,
     /// Settings that decide about the durability, as name and value.
     pub settings: Vec<(String, String)>,
@@ -285,7 +285,7 @@ pub const SEND_MAX: usize = 1_000;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SendRequest {
-    /// Content as text. Use either this or `base64`.
+    /// Content as a string. Use either this or `base64`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
     /// Content as Base64.
@@ -335,7 +335,7 @@ pub struct MessageEdit {
     /// Arguments of a call as JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub arguments: Option<serde_json::Value>,
-    /// Content of a plain message as text.
+    /// Content of a plain message as a string.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
     /// Content of a plain message as Base64.
@@ -357,8 +357,8 @@ pub struct Paused {
     pub paused: bool,
 }
 
-/// `POST queues/{name}/move`: stores the messages of a queue in another engine from now on, and copies the present ones.
-/// The response is a [`QueueMove`].
+/// `POST queues/{name}/move`: stores the messages of a queue in another queue engine from now on, and copies the
+/// present ones. The response is a [`QueueMove`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MoveRequest {
@@ -366,7 +366,7 @@ pub struct MoveRequest {
     pub to: String,
 }
 
-/// `GET queues/{name}/move`: the last move of a queue to another engine.
+/// `GET queues/{name}/move`: the last move of a queue to another queue engine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueMove {
     /// The engines, without their passwords.
@@ -374,7 +374,7 @@ pub struct QueueMove {
     pub to: String,
     /// Number of copied messages.
     pub copied: u64,
-    /// Number of messages that the old engine still has. Missing if it does not answer.
+    /// Number of messages that the old engine still has. Missing if it does not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining: Option<u64>,
     /// True if the old engine has none left.
@@ -413,8 +413,8 @@ pub struct Topic {
     pub oldest_unix_ms: Option<i64>,
     /// Queues that receive the messages.
     pub queues: Vec<Subscriber>,
-    /// Reason why the engine did not answer. Then all numbers of the topic and its queues are unknown, and their value 0
-    /// has no meaning.
+    /// Reason why the engine did not respond. Then all numbers of the topic and its queues are unknown, and their value
+    /// 0 has no meaning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }

@@ -15,7 +15,7 @@ pub struct TraceSummary {
     pub trace_id: TraceId,
     /// Name of the root span, such as `POST /cart/checkout`.
     pub name: String,
-    /// Handler or foreign service of the root span.
+    /// Handler or external service of the root span.
     #[serde(deserialize_with = "crate::name::traced::one")]
     pub handler: HandlerName,
     /// Earliest start of its spans.
@@ -28,7 +28,7 @@ pub struct TraceSummary {
     pub errors: u32,
     /// Number of participating nodes.
     pub nodes: u32,
-    /// Participating handlers and foreign services, sorted by name.
+    /// Participating handlers and external services, sorted by name.
     #[serde(deserialize_with = "crate::name::traced::list")]
     pub handlers: Vec<HandlerName>,
     /// Placement in which the trace ran: `together`, `apart` or `groups`.
@@ -40,7 +40,7 @@ pub struct TraceSummary {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http_status: Option<u16>,
     /// Minimum number of spans that others refer to, but that are not in the store (yet): parents, and callees of
-    /// answered calls.
+    /// calls that got a response.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub missing: u32,
 }
@@ -99,7 +99,7 @@ pub struct LinkedTrace {
     pub wait_ns: u64,
     /// True if the linked trace continues this one, false if this one continues it.
     pub follows: bool,
-    /// Handler or foreign service of its root span.
+    /// Handler or external service of its root span.
     #[serde(deserialize_with = "crate::name::traced::one")]
     pub handler: HandlerName,
     /// Node of its root span.
@@ -194,7 +194,7 @@ impl std::str::FromStr for TraceSort {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TraceQuery {
-    /// Only traces in which this handler or foreign service took part.
+    /// Only traces in which this handler or external service took part.
     #[serde(default, deserialize_with = "crate::name::traced::optional")]
     pub handler: Option<HandlerName>,
     /// Only traces with a call along this edge, such as `checkout -> email` or `checkout -> shop:email/email`.
