@@ -41,6 +41,15 @@ pub fn truncated(text: &str, width: usize) -> String {
     text.chars().take_while(fits).chain(['…']).collect()
 }
 
+/// Names a scenario in the line about how a report was measured. A file without a name is called `scenario`.
+pub fn scenario(name: &str) -> String {
+    if name == "scenario" {
+        "unnamed scenario".to_owned()
+    } else {
+        format!("scenario \"{name}\"")
+    }
+}
+
 /// Begins a text with a capital letter.
 pub fn capitalized(text: &str) -> String {
     let mut chars = text.chars();

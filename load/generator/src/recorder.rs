@@ -224,7 +224,7 @@ impl Recorder {
     pub fn failure_text(&self) -> String {
         let failures: Vec<String> = self.failures.keys().map(ToString::to_string).collect();
         if failures.is_empty() {
-            "none was answered in time".to_owned()
+            "none got a response in time".to_owned()
         } else {
             failures.join(", ")
         }

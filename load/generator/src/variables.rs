@@ -135,13 +135,13 @@ async fn discover(work: &Workload, discovery: &Discovery) -> anyhow::Result<Vec<
     };
     ensure!(
         !status.is_server_error() && status != 429,
-        "`{url}` answers {status}, but the scenario needs values from this page"
+        "`{url}` responds with {status}, but the scenario needs values from this page"
     );
     let values = attribute_values(&String::from_utf8_lossy(&session.body), attribute);
     let reason = match (status.is_success(), values.is_empty()) {
         (true, false) => return Ok(values.into_iter().map(Value::text).collect()),
         (true, true) => format!("`{url}` has no attribute `{attribute}=\"…\"`"),
-        (false, _) => format!("`{url}` answers {status}"),
+        (false, _) => format!("`{url}` responds with {status}"),
     };
     if work.scenario.source == SHOP {
         bail!(

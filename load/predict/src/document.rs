@@ -18,6 +18,12 @@ const ROWS_MAX: usize = 20;
 const FIRST_MAX: usize = 5;
 /// Text of a value that is not known.
 const UNKNOWN: &str = "—";
+/// Columns that the tables of merges and of splits have in common.
+const CHANGES_MOST: (&str, &str) = (
+    "changes most",
+    "The route or job whose median latency changes most.",
+);
+const ITS_P50: (&str, &str) = ("#its p50", "The estimated change of that median.");
 
 /// Creates the document.
 pub fn describe(prediction: &Prediction) -> Document {
@@ -40,20 +46,31 @@ pub fn describe(prediction: &Prediction) -> Document {
     });
     let notes = (!prediction.notes.is_empty())
         .then(|| Section::with_paragraphs("Accuracy", prediction.notes.clone()));
-    let [best_merges, more_merges] = merges(&prediction.merges);
+    let [best_merges, more_merges, merged_operations] = merges(&prediction.merges);
     let assumptions = prediction
         .assumptions
         .iter()
         .map(|assumption| vec![assumption.name.as_str().into(), assumption.text.as_str().into()]);
     let details = [
         more_merges,
+        merged_operations,
         requests(prediction),
         sums(prediction),
         edges(prediction),
         findings(prediction),
         attributes(prediction),
         gaps(prediction),
-        section("Assumptions", &["name", "what is assumed, and why"], assumptions),
+        section(
+            "Assumptions",
+            &[
+                ("name", "A short name for the assumption."),
+                (
+                    "what is assumed, and why",
+                    "What the estimate uses in place of a measurement.",
+                ),
+            ],
+            assumptions,
+        ),
         notes,
         placement,
     ];
@@ -224,8 +241,19 @@ fn basis(prediction: &Prediction) -> Vec<String> {
     let limits = limits
         .into_iter()
         .filter(|(assumed, _)| assumes(*assumed))
+        .filter(|(assumed, _)| !matches!(assumed, Assumed::Encoding) || has_range(prediction))
         .map(|(_, text)| text.to_owned());
     cost.map(ToString::to_string).into_iter().chain(limits).collect()
+}
+
+/// Returns true if an estimate has two different ends.
+fn has_range(prediction: &Prediction) -> bool {
+    let operations = prediction.operations.iter().chain([&prediction.total]);
+    let ranked = prediction.merges.iter().chain(&prediction.splits);
+    operations
+        .filter_map(|row| row.change_ns)
+        .chain(ranked.filter_map(|row| row.change_ns))
+        .any(|change| change.low != change.high)
 }
 
 fn sums(prediction: &Prediction) -> Option<Section> {
@@ -237,7 +265,13 @@ fn sums(prediction: &Prediction) -> Option<Section> {
     });
     section(
         "The calls behind each estimate",
-        &["request", "on average"],
+        &[
+            ("request", "The route or job."),
+            (
+                "on average",
+                "The calls that change in an average request, and the cost of each.",
+            ),
+        ],
         Vec::from_iter(rows).into_iter(),
     )
 }
@@ -268,7 +302,7 @@ fn source(prediction: &Prediction) -> String {
 /// Returns a section with the first rows, or nothing without rows.
 pub(crate) fn section(
     heading: &str,
-    columns: &[&str],
+    columns: &[(&str, &'static str)],
     rows: impl ExactSizeIterator<Item = Vec<Cell>>,
 ) -> Option<Section> {
     let mut table = Table::new(columns);
@@ -303,40 +337,69 @@ fn requests(prediction: &Prediction) -> Option<Section> {
         }
         cells
     };
-    let columns: &[&str] = if is_change {
-        &["request", "#count", "#p50 now", "#change", "#p99 now", "#change"]
+    let columns: &[(&str, &'static str)] = if is_change {
+        &[
+            ("request", "The route or job."),
+            ("#count", "The number of its requests that were timed."),
+            ("#p50 now", "The median latency in the traces."),
+            ("#change", "The estimated change of the median."),
+            ("#p99 now", "The latency within which 99 % were complete."),
+            ("#change", "The estimated change of the p99."),
+        ]
     } else {
-        &["request", "#count", "#p50", "#p99"]
+        &[
+            ("request", "The route or job."),
+            ("#count", "The number of its requests that were timed."),
+            ("#p50", "The median latency: half were faster."),
+            ("#p99", "The latency within which 99 % were complete."),
+        ]
     };
     section("Requests", columns, rows.into_iter().map(cells))
 }
 
-/// Returns the first rows of a ranking that have a number, and all its rows with the operation that changes most.
-fn merges(rows: &[RankedBoundary]) -> [Option<Section>; 2] {
+/// Returns the first rows of a ranking that have a number, its other rows, and the operations that change most.
+fn merges(rows: &[RankedBoundary]) -> [Option<Section>; 3] {
     let heading = "Merges, the largest estimated gain first";
-    let cells = |row: &RankedBoundary| {
+    let cells = |row: &RankedBoundary| -> Vec<Cell> {
         vec![
             row.names.join(", ").into(),
             ratio(row.calls_per_request).into(),
             range(row.change_ns),
         ]
     };
-    let with_operation = |row: &RankedBoundary| {
-        let operation = row.operation.as_ref();
-        let more = [
-            known(operation, |row| row.name.clone()),
-            range(operation.and_then(|row| row.change_ns)),
-        ];
-        [cells(row), more.to_vec()].concat()
-    };
-    let columns = ["merge", "#calls", "#average request", "changes most", "#its p50"];
-    let best = Vec::from_iter(rows.iter().filter(|row| row.change_ns.is_some()).take(FIRST_MAX));
+    let merge = ("merge", "The services or handlers that would share a process.");
+    let columns = [
+        merge,
+        ("#calls", "The remote calls between them in an average request."),
+        (
+            "#average request",
+            "The estimated change of the mean latency. A gain is negative.",
+        ),
+    ];
+    let (mut best, mut others) = (Vec::new(), Vec::new());
+    let mut operations: Vec<Vec<Cell>> = Vec::new();
+    for row in rows {
+        if row.change_ns.is_some() && best.len() < FIRST_MAX {
+            best.push(cells(row));
+        } else {
+            others.push(cells(row));
+        }
+        if let Some(operation) = &row.operation {
+            operations.push(vec![
+                row.names.join(", ").into(),
+                operation.name.as_str().into(),
+                range(operation.change_ns),
+            ]);
+        }
+    }
+    let of_others = if best.is_empty() { "Merges" } else { "Further merges" };
     [
-        section(heading, &columns[..3], best.into_iter().map(cells)),
+        section(heading, &columns, best.into_iter()),
+        section(of_others, &columns, others.into_iter()),
         section(
-            &format!("{heading}, with their operations"),
-            &columns,
-            rows.iter().map(with_operation),
+            "The operation that each merge changes most",
+            &[merge, CHANGES_MOST, ITS_P50],
+            operations.into_iter(),
         ),
     ]
 }
@@ -361,23 +424,27 @@ fn edges(prediction: &Prediction) -> Option<Section> {
         ]
     });
     let columns = [
-        "edge",
-        "#per request",
-        "#callee",
-        "#overhead",
-        "#transport",
-        "#frameworks",
+        ("edge", "The caller and the callee."),
+        ("#per request", "The number of these calls in an average request."),
+        (
+            "#callee",
+            "The median time in the callee, or of the whole call if the callee has no span.",
+        ),
+        (
+            "#overhead",
+            "The median of the client time minus the server time.",
+        ),
+        (
+            "#transport",
+            "The median overhead of the calls that did not wait.",
+        ),
+        (
+            "#frameworks",
+            "The most that routing and encoding are assumed to take outside the overhead.",
+        ),
     ];
-    let mark = if prediction.edges.iter().any(|edge| edge.changed) {
-        " Edges with * change."
-    } else {
-        ""
-    };
-    let explanation = format!(
-        "Times are medians. The overhead of a call is its client time minus its server time. Transport is the overhead of \
-         calls that did not wait. The time of the frameworks is the most that is assumed.{mark}"
-    );
-    Some(section("Calls", &columns, rows)?.introduced_by([explanation]))
+    let has_marks = prediction.edges.iter().any(|edge| edge.changed);
+    Some(section("Calls", &columns, rows)?.introduced_by(has_marks.then_some("Edges with * change.")))
 }
 
 fn findings(prediction: &Prediction) -> Option<Section> {
@@ -387,7 +454,14 @@ fn findings(prediction: &Prediction) -> Option<Section> {
             known(finding.example, |trace| trace.to_string()),
         ]
     });
-    section("Findings", &["finding", "example trace"], rows)
+    section(
+        "Findings",
+        &[
+            ("finding", "Something that hinders a change or limits its gain."),
+            ("example trace", "The id of a trace that shows it."),
+        ],
+        rows,
+    )
 }
 
 fn attributes(prediction: &Prediction) -> Option<Section> {
@@ -397,8 +471,19 @@ fn attributes(prediction: &Prediction) -> Option<Section> {
             .map(Cell::from)
             .to_vec()
     });
-    section("Attributes for --by", &["attribute", "service", "modules"], rows)
-        .filter(|_| prediction.request.is_ranking())
+    section(
+        "Attributes for --by",
+        &[
+            (
+                "attribute",
+                "A span attribute that divides a service into modules.",
+            ),
+            ("service", "The service whose spans have the attribute."),
+            ("modules", "The modules that its values name."),
+        ],
+        rows,
+    )
+    .filter(|_| prediction.request.is_ranking() && prediction.recording.is_none())
 }
 
 fn gaps(prediction: &Prediction) -> Option<Section> {
@@ -409,5 +494,46 @@ fn gaps(prediction: &Prediction) -> Option<Section> {
             format!("{} {}", gap.text, gap.remedy).into(),
         ]
     });
-    section("What the traces lack", &["#spans", "reason and remedy"], rows)
+    section(
+        "What the traces lack",
+        &[
+            ("#spans", "The share of all spans that are affected."),
+            (
+                "reason and remedy",
+                "What is missing, and how to add it to the traces.",
+            ),
+        ],
+        rows,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_merge_is_in_one_table() {
+        let merge = RankedBoundary {
+            change_ns: Some(ChangeRange::exact(-1_000)),
+            ..RankedBoundary::default()
+        };
+        let rows = |count: usize| {
+            merges(&vec![merge.clone(); count])
+                .map(|section| section.map_or(0, |section| section.table.unwrap().rows.len()))
+        };
+        assert_eq!(rows(2), [2, 0, 0]);
+        assert_eq!(rows(FIRST_MAX + 2), [FIRST_MAX, 2, 0]);
+    }
+
+    #[test]
+    fn ends_of_a_range_are_explained_only_with_a_range() {
+        let mut prediction = Prediction {
+            assumptions: vec![Assumed::Encoding.into()],
+            ..Prediction::default()
+        };
+        prediction.total.change_ns = Some(ChangeRange::exact(-1));
+        assert!(basis(&prediction).is_empty());
+        prediction.total.change_ns = Some(ChangeRange { low: -2, high: -1 });
+        assert!(basis(&prediction)[0].contains("smaller end"));
+    }
 }

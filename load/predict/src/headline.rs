@@ -120,7 +120,7 @@ fn of_splits(splits: &[RankedBoundary], mean_ns: u64) -> Option<String> {
     }
 
     let cost = match best.change_ns {
-        _ if best.calls_per_request == 0.0 => " It needs no remote call.".to_owned(),
+        _ if best.calls_per_request == 0.0 => without_calls(advice),
         Some(ChangeRange { high: 0, .. }) => " No response waits for its remote calls.".to_owned(),
         Some(change) => format!(" The split {}.", effect(change, mean_ns, AVERAGE)),
         None => String::new(),
@@ -138,6 +138,18 @@ fn of_splits(splits: &[RankedBoundary], mean_ns: u64) -> Option<String> {
         together(&best.names),
         advice.reason
     ))
+}
+
+/// Describes a split that no call crosses. Tables that both sides use still connect them.
+fn without_calls(advice: &SplitAdvice) -> String {
+    match advice.foreign_tables_read.len() as u64 {
+        0 if advice.tables_written_across.is_empty() => " No function call becomes remote.".to_owned(),
+        0 => " No function call becomes remote, but tables are written across its boundary.".to_owned(),
+        read => format!(
+            " No function call becomes remote, but it reads {} of other modules.",
+            format::plural(read, "table", "tables")
+        ),
+    }
 }
 
 fn without_candidate(splits: &[RankedBoundary]) -> String {

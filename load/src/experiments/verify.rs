@@ -190,7 +190,7 @@ impl Run<'_> {
         let mut notes = self.answer_notes();
         if !self.observations.iter().any(|observed| observed.has_restarts) {
             notes.push(
-                "state in instances was not checked, because all handlers run in the home process".to_owned(),
+                "state in instances was not checked, because all handlers run on the home node".to_owned(),
             );
         } else if visits < VISITS_MIN {
             notes.push(format!(
@@ -236,7 +236,7 @@ impl Run<'_> {
         let cut = exchanges().filter(|(_, exchange)| is_cut(exchange)).count();
         if cut > 0 {
             let size = size(answer::BODY_BYTES_MAX as u64);
-            let answers = plural(cut as u64, "answer was", "answers were");
+            let answers = plural(cut as u64, "response was", "responses were");
             notes.push(format!("only the first {size} of {answers} compared"));
         }
         notes

@@ -80,7 +80,7 @@ impl<'c> FallbackCounter<'c> {
     pub async fn note(self, api: &Api) -> Option<String> {
         let count = self.count(api).await.filter(|count| *count > 0)?;
         Some(format!(
-            "{} went to a fallback, so some answers took less work than usual",
+            "{} went to a fallback, so some responses took less work than usual",
             format::plural(count, "failed call", "failed calls")
         ))
     }

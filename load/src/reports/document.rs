@@ -17,6 +17,9 @@ pub use chart::{Axis, Chart, Series, Style};
 pub use module_map::{MapModule, ModuleMap};
 pub use text::wrap;
 
+/// Heading of the explanations below a table.
+const LEGEND: &str = "What the columns mean";
+
 /// A report.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Document {
@@ -66,6 +69,8 @@ pub struct Table {
 pub struct Column {
     /// Its heading.
     pub name: String,
+    /// What its cells mean. Only a column without a heading has none.
+    explanation: &'static str,
     /// True for numbers, which are aligned to the right.
     pub is_number: bool,
 }
@@ -105,7 +110,7 @@ impl Document {
         text::render(self)
     }
 
-    /// Renders the document as a single HTML page without scripts, fonts or links, in a light and a dark theme.
+    /// Renders the document as a single HTML page without scripts or links, in a light and a dark theme.
     pub fn to_html(&self) -> String {
         without_controls(&html::render(self))
     }
@@ -164,14 +169,31 @@ impl Section {
 }
 
 impl Table {
-    /// Creates a table without rows. Names that begin with `#` are columns of numbers.
-    pub fn new(columns: &[impl AsRef<str>]) -> Self {
-        let column = |name: &str| Column {
-            name: name.trim_start_matches('#').to_owned(),
-            is_number: name.starts_with('#'),
-        };
+    /// Creates a table from the name and the explanation of each column. Names that begin with `#` are columns of
+    /// numbers.
+    pub fn new(columns: &[(impl AsRef<str>, &'static str)]) -> Self {
+        let mut table = Self::default();
+        for (name, explanation) in columns {
+            let name: &str = name.as_ref();
+            debug_assert!(!explanation.is_empty(), "`{name}` has an explanation");
+            table.columns.push(Column {
+                name: name.trim_start_matches('#').to_owned(),
+                explanation,
+                is_number: name.starts_with('#'),
+            });
+        }
+        table
+    }
+
+    /// Creates a list whose rows explain themselves, with a label in the first cell and a unit on each number.
+    pub fn without_head(are_numbers: &[bool]) -> Self {
+        let columns = are_numbers.iter().map(|&is_number| Column {
+            name: String::new(),
+            explanation: "",
+            is_number,
+        });
         Self {
-            columns: columns.iter().map(AsRef::as_ref).map(column).collect(),
+            columns: columns.collect(),
             rows: Vec::new(),
         }
     }

@@ -277,7 +277,7 @@ impl Rehearsal {
         let answer = match ranked.first() {
             Some(first) => answers::clause(&format!("\"{}\"", first.name), &first.metric),
             None => format!(
-                "there are too few requests for an answer: send one operation {} times",
+                "there are too few requests for a result: send one operation {} times",
                 2 * REQUESTS_PER_LOOK
             ),
         };
@@ -297,12 +297,27 @@ impl Rehearsal {
 impl RehearsalReport {
     pub fn to_document(&self) -> Document {
         let mut table = Table::new(&[
-            "operation",
-            "#together",
-            "#split",
-            "#calls per request",
-            "#per call",
-            "#change of p50",
+            (
+                "operation",
+                "A route or job whose calls cross the boundary of the split.",
+            ),
+            ("#together", "The number of requests that ran unchanged."),
+            (
+                "#split",
+                "The number of requests whose calls were also encoded and sent.",
+            ),
+            (
+                "#calls per request",
+                "The average number of remote calls in a split request.",
+            ),
+            (
+                "#per call",
+                "The average size of the data that one call transfers.",
+            ),
+            (
+                "#change of p50",
+                "How the split changes the median latency, with the 95 % confidence interval.",
+            ),
         ]);
         for operation in &self.operations {
             table.row([

@@ -385,7 +385,7 @@ impl PlacementResult {
         };
         self.overloaded.then(|| {
             format!(
-                "{} of {} offered requests/s were answered: {cause} is overloaded",
+                "{} of {} offered requests/s got a response: {cause} is overloaded",
                 format::count(self.answered_per_s.round() as u64),
                 format::count(self.offered_per_s.round() as u64)
             )

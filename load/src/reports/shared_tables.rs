@@ -17,7 +17,17 @@ pub fn sentence(placement: &str, tables: &[SharedTable]) -> Option<String> {
 
 /// Lists who reads and who writes each shared table.
 pub fn section(placement: &str, tables: &[SharedTable]) -> Option<Section> {
-    let mut table = Table::new(&["database", "table", "handler", "node", "access", "#seen in"]);
+    let mut table = Table::new(&[
+        ("database", "The database that has the table."),
+        ("table", "A table that handlers in different processes use."),
+        ("handler", "One of these handlers."),
+        ("node", "The node on which the handler ran."),
+        (
+            "access",
+            "Whether the handler reads the table, writes it, or both.",
+        ),
+        ("#seen in", "The number of traces that show this access."),
+    ]);
     for shared in tables {
         for user in &shared.users {
             let access = match (user.reads, user.writes) {

@@ -150,7 +150,7 @@ impl KneeReport {
             );
             if let Some((low, high)) = knee.interval {
                 let [low, high] = [low, high].map(format::significant);
-                text.push_str(&format!(" (95 % interval {low} – {high})"));
+                text.push_str(&format!(" (95 % confidence interval {low} – {high})"));
             }
             if let Some((rate, base)) = knee.crossing_per_s.map(format::significant).zip(base) {
                 text.push_str(&format!(

@@ -32,7 +32,7 @@ impl Workload {
             let pool = reflection_client::descriptors(channel, &Default::default(), service, deadline).await;
             problems.extend(call.bind(&pool.map_err(|failure| match failure.stage {
                 Stage::Answered => anyhow!(
-                    "the reflection of `{url}` answers `{}`; name its .proto file with the key `proto`",
+                    "the reflection of `{url}` responds with `{}`; name its .proto file with the key `proto`",
                     status::name(failure.status.code())
                 ),
                 _ => anyhow!("cannot ask `{url}` for its methods: {}", failure.status.message()),

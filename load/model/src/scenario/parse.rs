@@ -130,7 +130,7 @@ impl Reader<'_> {
         }
         let steps = self.steps(item, "setup");
         if steps.iter().any(|step| step.pause.is_some()) {
-            item.report("cannot have a `pause`; remove it");
+            item.report("cannot have a `pause` (think time); remove it");
         }
         // A request id in the headers of all steps must not become that of the user.
         for variable in std::mem::take(&mut self.scope.of_headers) {

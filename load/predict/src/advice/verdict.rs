@@ -75,11 +75,12 @@ impl Side<'_> {
     pub(crate) fn judge(&self, added_ns: Option<i64>) -> SplitAdvice {
         let facts = self.facts();
         let objections = [
-            (SplitVerdict::Library, self.why_copied()),
+            (SplitVerdict::Library, self.why_copied(&facts)),
             (SplitVerdict::TooLittleRecorded, self.why_unknown(&facts)),
             (SplitVerdict::Library, self.why_library()),
             (SplitVerdict::Entangled, self.tangle_of_data(&facts)),
             (SplitVerdict::Entangled, self.tangle_of_calls(&facts, added_ns)),
+            (SplitVerdict::TooLittleRecorded, self.why_uncounted()),
             (SplitVerdict::Candidate, self.why_pointless(&facts)),
         ];
 
@@ -144,9 +145,11 @@ impl Side<'_> {
         !self.members.is_empty() && self.parts().all(is)
     }
 
-    fn why_copied(&self) -> Option<String> {
+    fn why_copied(&self, facts: &SplitAdvice) -> Option<String> {
         if self.all(|part| part.source.as_ref().is_some_and(|source| source.is_layer)) {
-            return Some("its name is that of a layer or a utility".to_owned());
+            // Routes with their own tables cannot be copied, whatever their folder is called.
+            let is_only_code = facts.operations.is_empty() || facts.tables.is_empty();
+            return is_only_code.then(|| "its name is that of a layer or a utility".to_owned());
         }
         self.all(|part| part.is_copied)
             .then(|| "it is shared code".to_owned())
@@ -166,6 +169,11 @@ impl Side<'_> {
             .tables
             .is_empty()
             .then(|| format!("the data that it shares at {store} was not understood"))
+    }
+
+    fn why_uncounted(&self) -> Option<String> {
+        self.all(|part| part.is_copied)
+            .then(|| "it is named like a layer, so only `--split` counts the calls to it".to_owned())
     }
 
     fn why_library(&self) -> Option<String> {
@@ -289,5 +297,49 @@ pub(crate) fn share(share: f64) -> String {
         "<1 %".to_owned()
     } else {
         format!("{:.0} %", share.abs() * 100.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cleave_protocol::api::advice::{SourceModule, UsedTable};
+
+    use super::*;
+
+    #[test]
+    fn layer_with_routes_and_tables_is_no_library() {
+        let api = Part {
+            is_copied: true,
+            requests: 10,
+            operations: [("GET /users".to_owned(), 10)].into(),
+            source: Some(SourceModule {
+                is_layer: true,
+                ..SourceModule::default()
+            }),
+            ..Part::default()
+        };
+        let mut profile = Profile {
+            parts: [("api".to_owned(), api)].into(),
+            functions: Vec::new(),
+            loops: Vec::new(),
+            tables: Vec::new(),
+            library_tables: BTreeSet::new(),
+            transactions: Vec::new(),
+            requests: 10,
+            requests_min: 8,
+        };
+        assert_eq!(profile.side(|_| true).judge(None).verdict, SplitVerdict::Library);
+
+        profile.tables.push(UsedTable {
+            database: String::new(),
+            table: "users".to_owned(),
+            owner: Some("api".to_owned()),
+            users: Vec::new(),
+        });
+        let advice = profile.side(|_| true).judge(None);
+        assert!(
+            advice.reason.contains("`--split`") && !advice.is_worthwhile,
+            "{advice:?}"
+        );
     }
 }

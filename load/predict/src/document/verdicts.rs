@@ -7,7 +7,7 @@ use cleave_load::reports::document::{Cell, MapModule, ModuleMap, Section, Table,
 use cleave_protocol::api::advice::{SplitAdvice, SplitVerdict, WorkCause, WorkItem};
 use cleave_protocol::api::predictions::{Prediction, RankedBoundary};
 
-use super::{UNKNOWN, range};
+use super::{CHANGES_MOST, ITS_P50, UNKNOWN, range};
 use crate::advice::share;
 use crate::headline::{names, verdict};
 use crate::systems::list;
@@ -24,52 +24,97 @@ struct Split<'p> {
     advice: &'p SplitAdvice,
 }
 
-/// A heading, and the function that fills its cells. A column without any cell is left out.
-type Column = (&'static str, fn(Split<'_>) -> Option<Cell>);
+/// A heading, its explanation, and the function that fills its cells. A column without any cell is left out.
+type Column = (&'static str, &'static str, fn(Split<'_>) -> Option<Cell>);
 
-const NAME: Column = ("module", |split| Some(split.row.names.join(", ").into()));
-const SHORT_NAME: Column = ("module", |split| {
+const ABOUT_NAME: &str = "The module, or the group of modules, that would become a service.";
+const ABOUT_VERDICT: &str = "Whether it can be split off, is entangled with others, or is a library to copy.";
+
+const NAME: Column = ("module", ABOUT_NAME, |split| {
+    Some(split.row.names.join(", ").into())
+});
+const SHORT_NAME: Column = ("module", ABOUT_NAME, |split| {
     Some(truncated(&split.row.names.join(", "), NAME_WIDTH).into())
 });
-const VERDICT: Column = ("verdict", |split| {
+const VERDICT: Column = ("verdict", ABOUT_VERDICT, |split| {
     Some(Cell::new(split.advice.verdict.to_string(), tone(split.advice)))
 });
-const SHORT_VERDICT: Column = ("verdict", |split| {
+const SHORT_VERDICT: Column = ("verdict", ABOUT_VERDICT, |split| {
     Some(Cell::new(
         split.advice.verdict.to_string().trim_end_matches(" to copy"),
         tone(split.advice),
     ))
 });
-const REASON: Column = ("reason", |split| Some(split.advice.reason.as_str().into()));
-const TIME: Column = ("#time", |split| {
+const REASON: Column = ("reason", "The rule that decided the verdict.", |split| {
+    Some(split.advice.reason.as_str().into())
+});
+const TIME: Column = ("#time", "Its share of the time of all requests.", |split| {
     (split.advice.requests > 0).then(|| share(split.advice.time_share).into())
 });
-const CODE: Column = ("#code", |split| Some(share(split.advice.code_share?).into()));
-const COMMITS: Column = ("#own commits", |split| {
-    Some(share(split.advice.own_commit_share?).into())
-});
-const ROUTES: Column = ("#routes", |split| number(split.advice.operations.len()));
-const TABLES: Column = ("#tables", |split| number(split.advice.tables.len()));
-const ROUTE_NAMES: Column = ("routes and jobs", |split| listed(&split.advice.operations));
-const TABLE_NAMES: Column = ("own tables", |split| listed(&split.advice.tables));
-const CALLS: Column = ("#calls", |split| Some(ratio(split.row.calls_per_request).into()));
-const ADDED: Column = ("#adds", |split| Some(split.row.change_ns?.size().into()));
-const FUNCTIONS: Column = ("#functions in/out", |split| {
-    Some(format!("{}/{}", split.advice.functions_in, split.advice.functions_out).into())
-});
-const WRITTEN: Column = ("#tables written across", |split| {
-    number(split.advice.tables_written_across.len())
-});
-const READ: Column = ("#foreign tables read", |split| {
-    number(split.advice.foreign_tables_read.len())
-});
-const TRANSACTIONS: Column = ("#shared transactions", |split| {
-    number(split.advice.shared_transactions as usize)
-});
-const OPERATION: Column = ("changes most", |split| {
+const CODE: Column = (
+    "#code",
+    "Its share of the lines of code of all modules.",
+    |split| Some(share(split.advice.code_share?).into()),
+);
+const COMMITS: Column = (
+    "#own commits",
+    "The share of its commits that touch no other module.",
+    |split| Some(share(split.advice.own_commit_share?).into()),
+);
+const ROUTES: Column = (
+    "#routes",
+    "The number of routes and jobs that move with it.",
+    |split| number(split.advice.operations.len()),
+);
+const TABLES: Column = (
+    "#tables",
+    "The number of database tables that it owns.",
+    |split| number(split.advice.tables.len()),
+);
+const ROUTE_NAMES: Column = (
+    "routes and jobs",
+    "The routes and jobs that move with it.",
+    |split| listed(&split.advice.operations),
+);
+const TABLE_NAMES: Column = (
+    "own tables",
+    "The database tables that it owns, as far as requests used them.",
+    |split| listed(&split.advice.tables),
+);
+const CALLS: Column = (
+    "#calls",
+    "The calls of an average request that would become remote.",
+    |split| Some(ratio(split.row.calls_per_request).into()),
+);
+const ADDED: Column = (
+    "#adds",
+    "The estimated latency that the split adds to an average request.",
+    |split| Some(split.row.change_ns?.size().into()),
+);
+const FUNCTIONS: Column = (
+    "#functions in/out",
+    "How many of its functions other modules call, and how many of theirs it calls.",
+    |split| Some(format!("{}/{}", split.advice.functions_in, split.advice.functions_out).into()),
+);
+const WRITTEN: Column = (
+    "#tables written across",
+    "Its tables that other modules write, and their tables that it writes.",
+    |split| number(split.advice.tables_written_across.len()),
+);
+const READ: Column = (
+    "#tables of others read",
+    "The tables of other modules that it only reads.",
+    |split| number(split.advice.foreign_tables_read.len()),
+);
+const TRANSACTIONS: Column = (
+    "#shared transactions",
+    "The kinds of transactions in which both sides of the split write.",
+    |split| number(split.advice.shared_transactions as usize),
+);
+const OPERATION: Column = (CHANGES_MOST.0, CHANGES_MOST.1, |split| {
     Some(split.row.operation.as_ref()?.name.as_str().into())
 });
-const OPERATION_CHANGE: Column = ("#its p50", |split| {
+const OPERATION_CHANGE: Column = (ITS_P50.0, ITS_P50.1, |split| {
     Some(range(split.row.operation.as_ref()?.change_ns))
 });
 
@@ -115,14 +160,16 @@ fn section(heading: &str, columns: &[Column], splits: &[Split<'_>]) -> Option<Se
     let columns = Vec::from_iter(
         columns
             .iter()
-            .filter(|(_, cell)| splits.iter().any(|split| cell(*split).is_some())),
+            .filter(|(_, _, cell)| splits.iter().any(|split| cell(*split).is_some())),
     );
-    let mut table = Table::new(&Vec::from_iter(columns.iter().map(|(name, _)| name)));
+    let mut table = Table::new(&Vec::from_iter(
+        columns.iter().map(|(name, about, _)| (*name, *about)),
+    ));
     for split in splits {
         table.row(
             columns
                 .iter()
-                .map(|(_, cell)| cell(*split).unwrap_or_else(|| Cell::new(UNKNOWN, Tone::Soft))),
+                .map(|(_, _, cell)| cell(*split).unwrap_or_else(|| Cell::new(UNKNOWN, Tone::Soft))),
         );
     }
     (columns.len() > 1).then(|| Section::with_table(heading, table))
@@ -209,13 +256,17 @@ pub(super) fn work_list(prediction: &Prediction) -> Vec<Section> {
     let section = |items: &[WorkItem]| {
         let (heading, subject) = match items[0].cause {
             WorkCause::Api => ("The future API", "function"),
-            WorkCause::Loop => ("N+1 loops", "function"),
-            WorkCause::ForeignWrite => ("Foreign writes", "table"),
+            WorkCause::Loop => ("N+1 calls", "function"),
+            WorkCause::ForeignWrite => ("Writes to tables of other modules", "table"),
             WorkCause::Transaction => ("Shared transactions", "modules"),
             WorkCause::NotSerializable => ("Values that are not serializable", "type"),
-            WorkCause::ForeignRead => ("Foreign reads", "table"),
+            WorkCause::ForeignRead => ("Reads of tables of other modules", "table"),
         };
-        let mut table = Table::new(&[subject, "use", "place"]);
+        let mut table = Table::new(&[
+            (subject, "What needs work before the split."),
+            ("use", "How it is used across the boundary of the split."),
+            ("place", "The file and the line, if they are known."),
+        ]);
         for item in items.iter().take(ITEMS_MAX) {
             let place = Cell::new(item.location.clone().unwrap_or_default(), Tone::Soft);
             table.row([

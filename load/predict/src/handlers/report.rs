@@ -219,12 +219,18 @@ impl Report {
                 .filter(|edge| edge.transport != edge.predicted_transport),
         );
         let columns = [
-            "call",
-            "callee",
-            "#per request",
-            "#p50 now",
-            "#predicted",
-            "#measured",
+            ("call", "A call whose transport changes in the new placement."),
+            ("callee", "The handler that is called."),
+            ("#per request", "The number of these calls in an average request."),
+            (
+                "#p50 now",
+                "The median time of the call in the current placement.",
+            ),
+            ("#predicted", "Its estimated median in the new placement."),
+            (
+                "#measured",
+                "Its median in a run of the new placement, if there was one.",
+            ),
         ];
         let calls = document::section(
             "Calls over another transport",

@@ -172,7 +172,7 @@ fn of_loop(
     Finding {
         kind: FindingKind::Loop,
         text: format!(
-            "{caller} calls {callee} {} times in a loop: {what}.{}",
+            "{caller} calls {callee} {} times in a loop (N+1): {what}.{}",
             significant(*repeats),
             batch
                 .map(|option| format!(" `{option}` predicts one call."))

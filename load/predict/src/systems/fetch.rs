@@ -222,7 +222,7 @@ impl Fetch<'_> {
         let mut documents = Documents::open(Box::new(answer), ANSWER_BYTES_MAX as u64)?;
         let parts = std::iter::from_fn(|| read_part(&mut documents)).map(|part| match part.damage {
             Some(damage) => bail!(
-                "its answer cannot be read: {}",
+                "its response cannot be read: {}",
                 self.server.quote(&damage.error.to_string())
             ),
             None => Ok(self.converter.convert(&part.data)),

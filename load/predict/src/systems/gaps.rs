@@ -50,7 +50,7 @@ fn words(kind: TraceGapKind) -> (&'static str, &'static str) {
         ),
         TraceGapKind::ServerLonger => (
             "Server spans that are longer than their client spans: their overhead counts as 0.",
-            "End a server span when its answer is sent. After a timeout, this is normal.",
+            "End a server span when its response is sent. After a timeout, this is normal.",
         ),
         TraceGapKind::MissingParents => (
             "Missing parents: these spans cannot be placed in their request, or their request is incomplete.",

@@ -190,7 +190,7 @@ impl Modules {
             };
             let name = split.iter().find(|name| !is_known(name));
             return match name.or_else(|| split.first()) {
-                Some(name) => Err(unknown_module(name, &attributes, &candidates)),
+                Some(name) => Err(unknown_module(name, &attributes, &candidates, set.is_recorded)),
                 None => Ok(Self {
                     attributes,
                     ..Self::default()
@@ -483,6 +483,7 @@ fn unknown_module(
     name: &str,
     attributes: &[ModuleAttribute],
     candidates: &[(Values<'_>, By)],
+    is_recorded: bool,
 ) -> InvalidInput {
     let known = candidates
         .iter()
@@ -491,6 +492,18 @@ fn unknown_module(
         .filter(|near| *near != name)
         .map(|near| format!(" (did you mean `{near}`?)"))
         .unwrap_or_default();
+    // `cleave record` has no `--by`.
+    if is_recorded {
+        let of_modules = candidates.iter().filter(|(_, by)| *by == By::Module);
+        let modules: BTreeSet<&str> = of_modules
+            .flat_map(|(values, _)| values.values().flatten())
+            .copied()
+            .collect();
+        return invalid!(
+            "the recording has no module `{name}`{near}; its modules are {}",
+            list(&modules)
+        );
+    }
     invalid!(
         "the traces have no module or service `{name}`{near}; {}",
         offer(attributes)

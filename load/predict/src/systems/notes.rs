@@ -200,8 +200,12 @@ fn no_number(prediction: &Prediction, workload: &Workload, no_cost: &str) -> Str
     } else if is_split && prediction.call_cost.is_none() {
         format!("the cost of a new call is unknown, because {no_cost}; state it, as in `--call-cost 500us`")
     } else if request.is_ranking() && prediction.merges.is_empty() && prediction.splits.is_empty() {
-        "the traces have no calls between services or modules; `--by` names the attribute of modules"
-            .to_owned()
+        if prediction.recording.is_some() {
+            "the recording has no calls between modules; `cleave record --modules` names them".to_owned()
+        } else {
+            "the traces have no calls between services or modules; `--by` names the attribute of modules"
+                .to_owned()
+        }
     } else if !workload.undercounted.is_empty() && unknown.is_empty() {
         let services = BTreeSet::from_iter(
             workload
@@ -312,7 +316,7 @@ fn limits(prediction: &Prediction, workload: &Workload) -> Vec<String> {
         (
             has_number && splits && !is_recorded,
             "A split adds one call for each span that enters or leaves the module. Calls without a span, and the size of \
-             their data, are unknown. A call with hundreds of rows costs more than its range."
+             their data, are unknown. A call with hundreds of rows costs more than estimated."
                 .to_owned(),
         ),
         (

@@ -17,10 +17,10 @@ impl Run<'_> {
             let name = &self.compare.sides[side].name;
             let options = self.driver.options;
             self.driver.phase(format!(
-                "{name}: capacity, closed loop of {}",
+                "{name}: capacity, closed model with {}",
                 plural(options.users as u64, "user", "users")
             ));
-            let label = format!("{name}, closed loop");
+            let label = format!("{name}, closed model");
             let outcome = self
                 .driver
                 .closed_loop(label, options.seed, timing.capacity_warmup, timing.capacity)

@@ -37,14 +37,14 @@ pub(super) fn caveats(report: &Report) -> Vec<String> {
     }
     if report.rounds < OBSERVATIONS_MIN {
         caveats.push(format!(
-            "{} too few for an interval",
+            "{} too few for a confidence interval",
             format::plural(report.rounds as u64, "complete round is", "complete rounds are")
         ));
     }
     for placement in &report.placements {
         if placement.capacity_is_lower_bound {
             caveats.push(format!(
-                "{} may have a higher capacity: the load generator or its number of users limited the closed loop",
+                "{} may have a higher capacity: the load generator or its number of users limited the measurement",
                 placement.name
             ));
         }

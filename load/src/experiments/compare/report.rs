@@ -68,7 +68,7 @@ impl Run<'_> {
             }
         }
 
-        let outlook = "This is a first answer. Rare operations, capacities and higher loads follow, unless you stop now.";
+        let outlook = "This is a first result. Rare operations, capacities and higher loads follow, unless you stop now.";
         for notice in report.latency_answers().into_iter().chain([outlook.to_owned()]) {
             (self.driver.sink)(&Event::Notice(notice));
         }

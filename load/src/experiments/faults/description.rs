@@ -98,8 +98,8 @@ fn title(report: &FaultReport, kinds: &[FaultKind]) -> String {
 fn details(report: &FaultReport) -> String {
     let seconds = |seconds: f64| format::duration_f64(seconds * 1e9);
     format!(
-        "{} mix · {} requests/s · slow and overloaded for {} · visitors give up after {} · {}",
-        report.scenario,
+        "{} · {} requests/s · slow and overloaded for {} · visitors give up after {} · {}",
+        format::scenario(&report.scenario),
         format::significant(report.rate_per_s),
         seconds(report.fault_seconds),
         seconds(report.patience_seconds),
@@ -151,8 +151,16 @@ fn section(report: &FaultReport, kind: FaultKind) -> Section {
         .flatten()
         .flat_map(|impact| &impact.handlers)
         .collect();
-    let mut columns = vec!["handler".to_owned()];
-    columns.extend(sides.iter().map(|side| format!("fails {}", name(*side))));
+    let mut columns = vec![(
+        "handler".to_owned(),
+        "The handler into which the fault was injected.",
+    )];
+    let failures = "The operations that failed in this placement because of the injected fault.";
+    columns.extend(
+        sides
+            .iter()
+            .map(|side| (format!("fails {}", name(*side)), failures)),
+    );
     let mut table = Table::new(&columns);
     for handler in handlers {
         let cells = impacts.iter().map(|impacts| {

@@ -54,7 +54,7 @@ impl QueueReader {
         let queues = self.api.fetch(&endpoints::QUEUES).await?;
         if let Some(queue) = queues.items.iter().find(|queue| queue.uncounted) {
             anyhow::bail!(
-                "the engine of `{}` does not answer; see `cleave queue ls`",
+                "the queue engine of `{}` does not respond; see `cleave queue ls`",
                 queue.name
             );
         }

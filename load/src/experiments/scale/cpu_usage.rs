@@ -54,8 +54,8 @@ impl NodeProcesses {
     pub(super) fn new(nodes: &[Node]) -> anyhow::Result<Self> {
         if let Some(node) = nodes.iter().find(|node| node.name.machine().is_some()) {
             bail!(
-                "`{}` runs on another machine, and --scale measures the processes of one; first move all handlers to home's \
-                 machine with `cleave machine drain`",
+                "`{}` runs on another machine, and --scale measures the processes of one; first move all handlers to the \
+                 machine of the home node with `cleave machine drain`",
                 node.name
             );
         }

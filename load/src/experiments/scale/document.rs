@@ -59,8 +59,8 @@ fn throughput_text(comparison: &ScaleComparison) -> String {
 
 fn details(report: &ScaleReport) -> String {
     format!(
-        "{} mix · closed loop of {} · {} of {:.1} s per placement · {}",
-        report.scenario,
+        "{} · closed model with {} · {} of {:.1} s per placement · {}",
+        crate::format::scenario(&report.scenario),
         plural(report.users as u64, "user", "users"),
         plural(report.rounds as u64, "round", "rounds"),
         report.block_seconds,
@@ -119,11 +119,20 @@ fn advice(report: &ScaleReport, before: &str, after: &str) -> Option<String> {
 
 fn dedicated(report: &ScaleReport) -> Section {
     let mut table = Table::new(&[
-        "placement",
-        "#cores",
-        "#requests/s",
-        "#requests/s per core",
-        "busy first",
+        (
+            "placement",
+            "How the handlers are divided among processes and replicas.",
+        ),
+        ("#cores", "The number of cores that the placement would occupy."),
+        ("#requests/s", "The highest throughput that these cores allow."),
+        (
+            "#requests/s per core",
+            "The throughput divided by the cores. Higher is more efficient.",
+        ),
+        (
+            "busy first",
+            "The bottleneck: the process that uses up its cores first.",
+        ),
     ]);
     for variant in &report.variants {
         let Some(dedicated) = &variant.dedicated else {
@@ -138,19 +147,25 @@ fn dedicated(report: &ScaleReport) -> Section {
         ]);
     }
     let method = "Calculated from the CPU time that a request needs in each process, measured with one process per \
-                  handler. Each process of a handler has one core, home and the application in one process have as many \
+                  handler. Each process of a handler has one core, and the home node and the monolith have as many \
                   as they use. Waiting is ignored, so these are upper limits.";
     Section::with_table("One core for each process", table).introduced_by([method])
 }
 
 fn measured(report: &ScaleReport) -> Section {
     let mut table = Table::new(&[
-        "placement",
-        "#processes",
-        "#memory",
-        "#requests/s",
-        "#cores used",
-        "#requests/s per core",
+        (
+            "placement",
+            "How the handlers are divided among processes and replicas.",
+        ),
+        ("#processes", "The number of processes of the server."),
+        ("#memory", "The memory of these processes together."),
+        ("#requests/s", "The measured throughput."),
+        ("#cores used", "The CPU seconds that the server used per second."),
+        (
+            "#requests/s per core",
+            "The throughput divided by the cores. Higher is more efficient.",
+        ),
     ]);
     for variant in &report.variants {
         table.row(measured_row(variant));
@@ -178,11 +193,26 @@ fn measured_row(variant: &VariantResult) -> [Cell; 6] {
 
 fn comparisons(report: &ScaleReport) -> Section {
     let mut table = Table::new(&[
-        "compared with",
-        "#one core per process",
-        "#95 % interval",
-        "#cores used",
-        "#95 % interval",
+        (
+            "compared with",
+            "The placement whose requests/s per core count as 1.",
+        ),
+        (
+            "#one core per process",
+            "The calculated ratio if each process of a handler occupies a whole core.",
+        ),
+        (
+            "#95 % CI",
+            "The 95 % confidence interval of the ratio to its left.",
+        ),
+        (
+            "#cores used",
+            "The measured ratio, which counts only the CPU time that was used.",
+        ),
+        (
+            "#95 % CI",
+            "The 95 % confidence interval of the ratio to its left.",
+        ),
     ]);
     for comparison in &report.comparisons {
         let [dedicated, used] = [&comparison.dedicated, &comparison.used].map(|ratio| {
@@ -208,7 +238,10 @@ fn comparisons(report: &ScaleReport) -> Section {
 }
 
 fn cpu_shares(report: &ScaleReport) -> Section {
-    let mut table = Table::new(&["process", "#share of CPU time"]);
+    let mut table = Table::new(&[
+        ("process", "The process of a handler, or the home node."),
+        ("#share of CPU time", "Its part of the CPU time of all processes."),
+    ]);
     for share in report.cpu_shares.iter().take(SHARES_MAX) {
         let tone = if share.process == report.handler { Tone::Strong } else { Tone::Plain };
         table.row([
@@ -216,7 +249,8 @@ fn cpu_shares(report: &ScaleReport) -> Section {
             Cell::from(percent(share.share)),
         ]);
     }
-    let home =
-        format!("{HOME} receives the requests, and stores state, queues and traces. It has no replicas.");
+    let home = format!(
+        "The {HOME} node receives the requests, and stores state, queues and traces. It has no replicas."
+    );
     Section::with_table("CPU time with one process per handler", table).introduced_by([home])
 }

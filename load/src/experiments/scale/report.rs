@@ -152,7 +152,7 @@ impl Run<'_> {
         notes.extend(variants.iter().filter_map(VariantResult::error_note));
         if self.rounds.len() < OBSERVATIONS_MIN {
             notes.push(format!(
-                "an interval needs {} complete rounds, and this run has {}; allow more time",
+                "a confidence interval needs {} complete rounds, and this run has {}; allow more time",
                 OBSERVATIONS_MIN,
                 self.rounds.len()
             ));

@@ -69,7 +69,7 @@ impl FindingKind {
             Self::Error => "Error",
             Self::Duplicate => "Duplicate",
             Self::InstanceState => "State in an instance",
-            Self::Answer => "Different answer",
+            Self::Answer => "Different response",
             Self::Order => "Different order",
             Self::NoErrorType => "No error type",
         }
@@ -83,7 +83,7 @@ impl FindingKind {
                  continue without the result if it is optional."
             }
             Self::Duplicate => {
-                "A late answer is not a lost one. Repeat a call only if it failed and its error is retryable, and send a \
+                "A late response is not a lost one. Repeat a call only if it failed and its error is retryable, and send a \
                  key by which the callee recognises the repetition."
             }
             Self::InstanceState => {
@@ -91,10 +91,10 @@ impl FindingKind {
                  `wasi:keyvalue`, and change it atomically."
             }
             Self::Answer => {
-                "Let the answer depend only on arguments and stored data, not on the duration of a call or on the process."
+                "Let the response depend only on arguments and stored data, not on the duration of a call or on the process."
             }
             Self::Order => {
-                "Sort the results by their content. The order in which answers arrive is different between processes."
+                "Sort the results by their content. The order in which responses arrive is different between processes."
             }
             Self::NoErrorType => {
                 "Let the function return `result<T, E>`, where `E` is a variant with the case `call-failed(call-error)`. \

@@ -66,7 +66,7 @@ impl VerifyReport {
         let visits = plural(self.visits as u64, "visit", "visits");
         let requests = plural(self.requests as u64, "request", "requests");
         let summary = if self.findings.is_empty() {
-            "All answers were the same, apart from values that change with every request."
+            "All responses were the same, apart from values that change with every request."
         } else {
             "Values that change with every request, such as ids and times, are not compared."
         };
@@ -96,7 +96,7 @@ impl VerifyReport {
             FindingKind::InstanceState => ("without restart", "after restart"),
             _ => (self.placements[0].as_str(), finding.placement.as_str()),
         };
-        let mut table = Table::new(&["", ""]);
+        let mut table = Table::without_head(&[false, false]);
         if let Some(requests) = &finding.requests {
             let affected = requests.affected;
             let compared = requests.compared;

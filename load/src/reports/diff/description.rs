@@ -198,12 +198,15 @@ impl RunDiff {
 
     fn section(&self, placement: &PlacementDiff) -> Section {
         let mut table = Table::new(&[
-            "metric",
-            "#baseline",
-            "#this run",
-            "#change",
-            "#95 % interval",
-            "result",
+            ("metric", "What is compared."),
+            ("#baseline", "The mean of the runs in the baseline."),
+            ("#this run", "The value in this run."),
+            ("#change", "How this run differs from the baseline."),
+            ("#95 % CI", "The 95 % confidence interval of the change."),
+            (
+                "result",
+                "Whether the change can be told from noise, and its direction.",
+            ),
         ]);
         for metric in &placement.metrics {
             table.row(metric.cells());
@@ -229,7 +232,22 @@ impl RunDiff {
             };
             return Section::with_paragraphs(heading, vec![text]);
         }
-        let mut table = Table::new(&["operation", "edge", "#baseline", "#this run", "result"]);
+        let mut table = Table::new(&[
+            ("operation", "The operation of the scenario."),
+            ("edge", "The calling and the called handler."),
+            (
+                "#baseline",
+                "The calls of this edge in one operation of the baseline.",
+            ),
+            (
+                "#this run",
+                "The calls of this edge in one operation of this run.",
+            ),
+            (
+                "result",
+                "Whether the operation makes more or fewer calls than before.",
+            ),
+        ]);
         for edge in &self.calls {
             table.row(edge.cells());
         }

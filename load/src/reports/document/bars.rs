@@ -1,5 +1,6 @@
 //! `BarGroup`: times that belong together, such as those of one operation in two placements. All groups have one scale.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use html_escape::encode_quoted_attribute as escape;
@@ -56,6 +57,11 @@ pub(super) fn lines(groups: &[BarGroup], width: usize) -> Vec<Vec<String>> {
     let room = width.saturating_sub(change_width + 13);
     let label_max = LABEL_WIDTH_MAX.min(room.saturating_sub(BAR_WIDTH.0) / 2);
     let group_width = widest(groups.iter().map(|group| &group.label).collect()).min(label_max);
+    // If two labels would be cut to the same text, each group gets a line for its label.
+    let distinct =
+        |width: usize| BTreeSet::from_iter(groups.iter().map(|group| truncated(&group.label, width))).len();
+    let has_headings = distinct(group_width) < distinct(width);
+    let group_width = if has_headings { 0 } else { group_width };
     let label_width = widest(all(groups).map(|bar| &bar.label).collect()).min(label_max);
     let bar_width = (room - group_width - label_width).clamp(BAR_WIDTH.0, BAR_WIDTH.1);
     let longest = all(groups).map(|bar| bar.ns).fold(1.0, f64::max);
@@ -76,18 +82,32 @@ pub(super) fn lines(groups: &[BarGroup], width: usize) -> Vec<Vec<String>> {
         )
     };
     let of_group = |group: &BarGroup| {
-        let labels = [group.label.as_str()].into_iter().chain(std::iter::repeat(""));
-        labels
-            .zip(&group.bars)
-            .map(|(label, bar)| line(label, bar))
-            .collect()
+        let heading = has_headings.then(|| truncated(&group.label, width));
+        let first = if has_headings { "" } else { group.label.as_str() };
+        let labels = [first].into_iter().chain(std::iter::repeat(""));
+        let bars = labels.zip(&group.bars).map(|(label, bar)| line(label, bar));
+        heading.into_iter().chain(bars).collect()
     };
     groups.iter().map(of_group).collect()
 }
 
 /// Returns the numbers of the bars, for a format without pictures.
 pub(super) fn table(groups: &[BarGroup]) -> Table {
-    let mut table = Table::new(&["operation", "", "#time", ""]);
+    let mut table = Table::new(&[
+        ("operation", "The operation or route that was timed."),
+        (
+            "case",
+            "The placement, percentile or estimate to which the time belongs.",
+        ),
+        (
+            "#time",
+            "The latency: the median, unless the case names another percentile.",
+        ),
+        (
+            "change",
+            "The difference from the first row of the same operation.",
+        ),
+    ]);
     for group in groups {
         for bar in &group.bars {
             table.row(

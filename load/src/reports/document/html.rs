@@ -1,23 +1,44 @@
-//! A document as a single HTML page without scripts, fonts or links. It has a light and a dark theme.
+//! A document as a single HTML page without scripts or links. It contains the fonts and both themes of the web UI.
 
 use std::fmt::Write;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use html_escape::encode_quoted_attribute as escape;
 
-use super::{Document, Section, Table, Tone, bars};
+use super::{Document, LEGEND, Section, Table, Tone, bars};
 
+const TOKENS: &str = include_str!("../../../../web-ui/style/tokens.css");
+/// The fonts, by their URL in the tokens.
+const FONTS: [(&str, &[u8]); 3] = [
+    (
+        "/font/inter-regular.woff2",
+        include_bytes!("../../../../web-ui/font/inter-regular.woff2"),
+    ),
+    (
+        "/font/inter-semibold.woff2",
+        include_bytes!("../../../../web-ui/font/inter-semibold.woff2"),
+    ),
+    (
+        "/font/jetbrains-mono.woff2",
+        include_bytes!("../../../../web-ui/font/jetbrains-mono.woff2"),
+    ),
+];
+const FONT_NOTICE: &str = "/* Fonts: Copyright 2016 The Inter Project Authors, Copyright 2020 The JetBrains Mono Project \
+                           Authors. SIL Open Font License, Version 1.1 (scripts.sil.org/OFL). */";
 const STYLE: &str = include_str!("style.css");
 const LOGO: &str = "<svg width=\"26\" height=\"26\" viewBox=\"0 0 22 22\" aria-hidden=\"true\">\
                     <path d=\"M2 3h7.2L7 19H2z\" fill=\"currentColor\"/>\
                     <path d=\"M12.4 3H20v16h-9.8z\" fill=\"var(--seam)\"/></svg>";
 
 pub(super) fn render(document: &Document) -> String {
-    let mut out = String::with_capacity(64 * 1024);
+    let mut out = String::with_capacity(128 * 1024);
+    let style = style();
     let _ = write!(
         out,
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <meta name=\"color-scheme\" content=\"light dark\">\n<title>{0}</title>\n<style>\n{STYLE}</style>\n</head>\n\
+         <meta name=\"color-scheme\" content=\"light dark\">\n<title>{0}</title>\n<style>\n{style}</style>\n</head>\n\
          <body>\n<main>\n<header>{LOGO}<div>\n<h1>{1}</h1>\n",
         escape(&document.title.replace('`', "")),
         with_code(&document.title),
@@ -53,6 +74,16 @@ pub(super) fn render(document: &Document) -> String {
     }
     out.push_str("</main>\n</body>\n</html>\n");
     out
+}
+
+/// Returns the style sheet with the fonts in it, so that a saved report looks the same on any machine.
+fn style() -> String {
+    let mut style = format!("{FONT_NOTICE}\n{TOKENS}{STYLE}");
+    for (url, font) in FONTS {
+        let data = format!("data:font/woff2;base64,{}", BASE64_STANDARD.encode(font));
+        style = style.replace(url, &data);
+    }
+    style
 }
 
 /// Escapes a text, and marks what is between two backticks as code.
@@ -94,7 +125,12 @@ fn table_html(table: &Table, out: &mut String) {
         out.push_str("<thead><tr>");
         for column in &table.columns {
             let class = if column.is_number { " class=\"num\"" } else { "" };
-            let _ = write!(out, "<th scope=\"col\"{class}>{}</th>", escape(&column.name));
+            let _ = write!(
+                out,
+                "<th scope=\"col\"{class} title=\"{}\">{}</th>",
+                escape(column.explanation),
+                escape(&column.name)
+            );
         }
         out.push_str("</tr></thead>\n");
     }
@@ -113,6 +149,14 @@ fn table_html(table: &Table, out: &mut String) {
         out.push_str("</tr>\n");
     }
     out.push_str("</tbody></table></div>\n");
+    if table.has_head() {
+        let _ = writeln!(out, "<details class=\"legend\"><summary>{LEGEND}</summary><dl>");
+        for column in &table.columns {
+            let (name, explanation) = (escape(&column.name), escape(column.explanation));
+            let _ = writeln!(out, "<dt>{name}</dt><dd>{explanation}</dd>");
+        }
+        out.push_str("</dl></details>\n");
+    }
 }
 
 pub(super) fn class(tone: Tone) -> &'static str {

@@ -1,6 +1,6 @@
 //! A document as GitHub-flavoured Markdown.
 
-use super::{Document, Section, Table, Tone, bars};
+use super::{Document, LEGEND, Section, Table, Tone, bars};
 
 pub(super) fn render(document: &Document) -> String {
     let mut out = format!("## {}\n", escape(&document.title));
@@ -65,6 +65,14 @@ fn table_text(table: &Table, out: &mut String) {
             _ => escape(&cell.text),
         });
         row(cells, out);
+    }
+    if table.has_head() {
+        out.push_str(&format!("\n<details><summary>{LEGEND}</summary>\n\n"));
+        for column in &table.columns {
+            let (name, explanation) = (escape(&column.name), escape(column.explanation));
+            out.push_str(&format!("- **{name}**: {explanation}\n"));
+        }
+        out.push_str("\n</details>\n");
     }
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 
 fn document(text: &str) -> Document {
-    let mut table = Table::new(&["operation", "#p99"]);
+    let mut table = Table::new(&[("operation", "What a user does."), ("#p99", "The tail latency.")]);
     table.row([text, "1.0 ms"]);
     Document {
         title: text.to_owned(),
@@ -75,7 +75,7 @@ fn foreign_text_stays_text() {
 
 #[test]
 fn numbers_are_aligned_and_long_text_wraps() {
-    let mut table = Table::new(&["edge", "#share"]);
+    let mut table = Table::new(&[("edge", "Who calls whom."), ("#share", "Its part of the time.")]);
     table.row(["frontend", "7 %"]);
     table.row([&"word ".repeat(40), "36 %"]);
     let document = Document {
@@ -181,4 +181,31 @@ fn html_shows_backticks_as_code() {
     };
     let heading = "<h1>Split <code>&lt;a&gt;</code> or <code>b</code>, not `c</h1>";
     assert!(document.to_html().contains(heading));
+}
+
+#[test]
+fn formats_with_room_explain_the_columns() {
+    let mut document = document("checkout");
+    document.sections.push(document.sections[0].clone());
+    assert_eq!(document.to_text().matches("p99: The tail latency.").count(), 1);
+    assert!(document.to_markdown().contains("- **p99**: The tail latency."));
+    assert!(
+        document
+            .to_html()
+            .contains("<dt>p99</dt><dd>The tail latency.</dd>")
+    );
+}
+
+#[test]
+fn long_routes_keep_different_labels() {
+    let routes = [
+        "GET /api/v1/organizations/users",
+        "GET /api/v1/organizations/teams",
+    ];
+    let both = Document {
+        bars: routes.map(|route| document(route).bars).concat(),
+        ..Document::default()
+    };
+    let screen = both.to_screen();
+    assert!(routes.into_iter().all(|route| screen.contains(route)), "{screen}");
 }

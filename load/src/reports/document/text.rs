@@ -20,18 +20,17 @@ pub(super) fn render(document: &Document) -> String {
     lines.extend(bars::lines(&document.bars, WIDTH).concat());
     lines.extend(paragraphs(&document.summary));
     lines.extend(paragraphs(std::slice::from_ref(&document.details)));
+    let mut explained = Vec::new();
     let sections = document.all_sections().map(|(section, _)| section);
     for section in sections.filter(|section| section.table.is_some() || !section.paragraphs.is_empty()) {
         let heading = format!("── {} ", section.heading);
         let rule = "─".repeat(WIDTH.saturating_sub(heading.width()));
         lines.extend([String::new(), heading + &rule]);
         lines.extend(paragraphs(&section.paragraphs));
-        lines.extend(
-            section
-                .table
-                .iter()
-                .flat_map(|table| table_rows(table, WIDTH).concat()),
-        );
+        if let Some(table) = &section.table {
+            lines.extend(table_rows(table, WIDTH).concat());
+            lines.extend(legend(table, &mut explained));
+        }
     }
     lines.extend(
         document
@@ -40,6 +39,24 @@ pub(super) fn render(document: &Document) -> String {
             .flat_map(|next| [String::new(), next.clone()]),
     );
     joined(lines.into_iter())
+}
+
+/// Explains the columns that no earlier table had, after an empty line.
+fn legend<'t>(table: &'t Table, explained: &mut Vec<&'t Column>) -> Vec<String> {
+    let mut lines = Vec::new();
+    for column in &table.columns {
+        if column.name.is_empty() || explained.contains(&column) {
+            continue;
+        }
+        explained.push(column);
+        let parts = wrap(&format!("{}: {}", column.name, column.explanation), WIDTH - 4);
+        let indents = ["  "].into_iter().chain(std::iter::repeat("    "));
+        lines.extend(indents.zip(parts).map(|(indent, part)| format!("{indent}{part}")));
+    }
+    if !lines.is_empty() {
+        lines.insert(0, String::new());
+    }
+    lines
 }
 
 /// Returns the lines of the title, the warnings and the options that help.

@@ -38,7 +38,7 @@ fn answer(comparison: &Comparison, operation: &str) -> OperationAnswer {
         ),
         None => (
             OperationChange::Unknown,
-            format!("{subject} ran too seldom for an answer."),
+            format!("{subject} ran too seldom for a result."),
         ),
     };
     OperationAnswer {

@@ -180,8 +180,8 @@ impl Report {
             .placements
             .iter()
             .all(|placement| placement.operations.iter().all(|only| only.name == self.scenario));
-        let mix = if is_single { "" } else { " mix" };
-        format!("{length}{early}{} · {}{mix}", self.at_rate(), self.scenario)
+        let load = if is_single { self.scenario.clone() } else { format::scenario(&self.scenario) };
+        format!("{length}{early}{} · {load}", self.at_rate())
     }
 }
 

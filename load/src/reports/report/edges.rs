@@ -50,7 +50,7 @@ pub(super) fn added(report: &Report, comparison: &Comparison, operation: &str) -
 pub(super) fn added_section(report: &Report, comparison: &Comparison, operation: &str) -> Option<Section> {
     let parts = added(report, comparison, operation);
     let total_ns: f64 = parts.iter().map(|part| part.ns).sum();
-    let mut table = Table::new(&["", "#", "#", ""]);
+    let mut table = Table::without_head(&[false, true, true, false]);
     for part in &parts {
         let calls = part.remote_calls.filter(|calls| *calls >= 0.05).map(remote_calls);
         table.row([
@@ -76,7 +76,15 @@ pub(super) fn remote_calls(count: f64) -> String {
 /// Returns so many of the costliest edges of a placement.
 pub(super) fn section(report: &Report, placement: &PlacementResult, count: usize) -> Option<Section> {
     let calls = placement.calls.as_ref()?;
-    let mut table = Table::new(&["calls", "#number", "#× each", "#= wait"]);
+    let mut table = Table::new(&[
+        ("calls", "The calling and the called handler."),
+        ("#number", "The number of these calls in an average request."),
+        (
+            "#× each",
+            "The overhead of one call: its time without the work of the called handler.",
+        ),
+        ("#= wait", "How long an average request waits for this overhead."),
+    ]);
     for edge in calls.edges.iter().take(count) {
         table.row([
             name(&edge.caller, &edge.callee),

@@ -9,12 +9,21 @@ pub(super) fn sections(report: &Report) -> Vec<Section> {
     let mut sections = Vec::new();
     for (index, compared) in report.comparisons.iter().enumerate() {
         let mut table = Table::new(&[
-            "#requests/s",
-            "metric",
-            "#from",
-            "#to",
-            "#ratio, 95 % interval",
-            "answer",
+            ("#requests/s", "The offered load."),
+            (
+                "metric",
+                "What is compared: a percentile of the latency, or the CPU time.",
+            ),
+            ("#from", "The value in the first placement."),
+            ("#to", "The value in the other placement."),
+            (
+                "#ratio, 95 % CI",
+                "The second value divided by the first, with the 95 % confidence interval.",
+            ),
+            (
+                "result",
+                "Whether the difference can be told from noise, and its direction.",
+            ),
         ]);
         for level in &report.levels {
             let is_overloaded = level.placements.iter().any(|placement| placement.overloaded);
@@ -31,7 +40,7 @@ pub(super) fn sections(report: &Report) -> Vec<Section> {
                 });
                 table.row([
                     format::significant(level.rate_per_s),
-                    metric.quantity.replace('_', " "),
+                    metric.quantity.replace('_', " ").replace("cpu", "CPU"),
                     format::duration_f64(metric.base * metric.unit_ns()),
                     format::duration_f64(metric.other * metric.unit_ns()),
                     ratio.unwrap_or_default(),

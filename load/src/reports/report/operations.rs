@@ -6,7 +6,19 @@ use crate::reports::document::{Section, Table};
 
 /// Describes all operations of one placement.
 pub(super) fn section(report: &Report, placement: &PlacementResult) -> Section {
-    let mut table = Table::new(&["", "#requests", "#errors", "#p50", "#p90", "#p95", "#p99", "#max"]);
+    let mut table = Table::new(&[
+        (
+            "operation",
+            "An operation with all its steps. The last two rows time each request alone.",
+        ),
+        ("#requests", "The number of requests."),
+        ("#errors", "The number of requests that failed."),
+        ("#p50", "The median latency: half were faster."),
+        ("#p90", "The latency within which 90 % were complete."),
+        ("#p95", "The latency within which 95 % were complete."),
+        ("#p99", "The latency within which 99 % were complete."),
+        ("#max", "The highest latency."),
+    ]);
     let mut row = |name: &str, requests: u64, errors: u64, latency: Option<Latency>| {
         let counts = [name.to_owned(), format::count(requests), format::count(errors)];
         table.row(counts.into_iter().chain(Latency::cells(latency)));

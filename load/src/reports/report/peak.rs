@@ -39,7 +39,7 @@ fn results(peak: &PeakReport) -> Vec<String> {
         && let (Some(without), Some(with)) = (direct.during.p99_ns, queued.during.p99_ns)
     {
         let brought = format!(
-            "During the peak, {} answered 99 % of the requests within {}, and {} within {}{}.",
+            "During the peak, {} served 99 % of the requests within {}, and {} within {}{}.",
             queued.name,
             format::duration(with),
             direct.name,
@@ -106,16 +106,16 @@ fn cost(peak: &PeakReport, side: &PeakSide) -> String {
 fn describe(peak: &PeakReport, side: &PeakSide) -> Vec<String> {
     let name = format::capitalized(&side.name);
     let Some(during) = side.during.p99_ns else {
-        return vec![format!("{name} answered no request during the peak.")];
+        return vec![format!("{name} served no request during the peak.")];
     };
     let before = side.before.p99_ns.map_or_else(String::new, |ns| {
         format!(", and within {} before it", format::duration(ns))
     });
     let during = format::duration(during);
     let latency = match side.during.errors {
-        0 => format!("{name} answered 99 % of the requests within {during} during the peak{before}."),
+        0 => format!("{name} served 99 % of the requests within {during} during the peak{before}."),
         _ => format!(
-            "{name} failed {} of the requests during the peak. The p99 of the answers and timeouts was {during}.",
+            "{name} failed {} of the requests during the peak. The p99 of the responses and timeouts was {during}.",
             format::percent(failed_share(&side.during))
         ),
     };
@@ -127,7 +127,14 @@ fn describe(peak: &PeakReport, side: &PeakSide) -> Vec<String> {
 pub(super) fn section(report: &Report, peak: &PeakReport) -> Section {
     let messages = peak.sides.iter().enumerate().filter_map(queue_line);
     let chart = over_time::chart(report, messages.collect());
-    let mut table = Table::new(&["", "#requests", "#failed", "#p50", "#p99", "#messages in queues"]);
+    let mut table = Table::new(&[
+        ("phase", "The placement, and the part of the run."),
+        ("#requests", "The number of requests."),
+        ("#failed", "The number of requests that failed."),
+        ("#p50", "The median latency: half were faster."),
+        ("#p99", "The latency within which 99 % were complete."),
+        ("#messages in queues", "The largest backlog in this phase."),
+    ]);
     for side in &peak.sides {
         let times = [
             ("before the peak", &side.before, 0.0..peak.start_seconds),
@@ -234,7 +241,7 @@ mod tests {
         let document = report(vec![direct.clone(), queued.clone()]).to_document();
         assert_eq!(
             document.title,
-            "During the peak, queued answered 99 % of the requests within 8.00 ms, and direct within 6.00 s."
+            "During the peak, queued served 99 % of the requests within 8.00 ms, and direct within 6.00 s."
         );
         assert_eq!(
             document.summary,
@@ -292,7 +299,7 @@ mod tests {
         assert_eq!(
             found,
             [
-                "Shop answered 99 % of the requests within 30.0 ms during the peak, and within 20.0 ms before it."
+                "Shop served 99 % of the requests within 30.0 ms during the peak, and within 20.0 ms before it."
             ]
         );
     }

@@ -9,12 +9,14 @@ const NAME_WIDTH_MAX: usize = 14;
 
 pub(super) fn section(report: &Report) -> Section {
     let name = |of: &PlacementResult| format!("#{}", format::truncated(&of.name, NAME_WIDTH_MAX));
-    let names = Vec::from_iter(
-        [String::new()]
-            .into_iter()
-            .chain(report.placements.iter().map(name)),
+    let mut columns = vec![("metric".to_owned(), "What was measured.")];
+    columns.extend(
+        report
+            .placements
+            .iter()
+            .map(|of| (name(of), "The value in this placement.")),
     );
-    let mut table = Table::new(&names);
+    let mut table = Table::new(&columns);
     let mut row = |label: &str, value: fn(&PlacementResult) -> Option<String>| {
         let values = report.placements.iter().map(value);
         if values.clone().any(|value| value.is_some()) {
@@ -25,7 +27,7 @@ pub(super) fn section(report: &Report) -> Section {
     row("offered per second", |of| {
         Some(format::significant(of.offered_per_s))
     });
-    row("answered per second", |of| {
+    row("responses per second", |of| {
         Some(format::significant(of.answered_per_s))
     });
     row("capacity per second", |of| {

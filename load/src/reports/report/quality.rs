@@ -6,7 +6,7 @@ use crate::reports::document::{Cell, Section, Table, Tone};
 use crate::reports::focus::Focus;
 
 pub(super) fn section(report: &Report) -> Section {
-    let mut table = Table::new(&["", ""]);
+    let mut table = Table::without_head(&[false, false]);
     let mut row = |name: &str, text: String, tone| {
         table.row([Cell::new(name, Tone::Soft), Cell::new(text, tone)]);
     };
@@ -39,7 +39,7 @@ pub(super) fn section(report: &Report) -> Section {
 fn load(report: &Report) -> String {
     let mut facts = vec![
         report.target.clone(),
-        format!("open loop, {} arrivals", report.arrivals),
+        format!("open model, {} arrivals", report.arrivals),
         format!("blocks of {:.1} s", report.block_seconds),
         format!("seed {}", report.seed),
     ];

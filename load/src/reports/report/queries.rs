@@ -79,8 +79,10 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
     for (name, queries) in with_queries(report) {
         let count = format::ratio(queries.per_request);
         let remark = match queries.loops.first() {
-            Some(found) => format!("; {} repeats one in a loop", found.handler),
-            None if queries.traces == 0 => "; without traces, loops and shared tables are unknown".to_owned(),
+            Some(found) => format!("; {} has an N+1 query", found.handler),
+            None if queries.traces == 0 => {
+                "; without traces, N+1 queries and shared tables are unknown".to_owned()
+            }
             None => String::new(),
         };
         sentences.push(format!("In {name}, a request makes {count} queries{remark}."));
@@ -99,12 +101,12 @@ pub(super) fn sections(report: &Report) -> Vec<Section> {
 
 fn counts_section(report: &Report) -> Option<Section> {
     let mut table = Table::new(&[
-        "in",
-        "handler",
-        "database",
-        "#queries",
-        "#requests",
-        "#per request",
+        ("placement", "The placement in which the queries were counted."),
+        ("handler", "The handler that sent the queries."),
+        ("database", "The database that ran them."),
+        ("#queries", "The number of queries."),
+        ("#requests", "The number of all requests in the same time."),
+        ("#per request", "The queries divided by the requests."),
     ]);
     for (name, queries) in with_queries(report) {
         for edge in &queries.edges {
@@ -125,7 +127,16 @@ fn counts_section(report: &Report) -> Option<Section> {
 
 /// Lists each loop once, with the numbers of the first placement that has it.
 fn loops_section(report: &Report) -> Option<Section> {
-    let mut table = Table::new(&["statement", "from", "#per call", "#time per call", "#in traces"]);
+    let mut table = Table::new(&[
+        ("statement", "The SQL statement that is repeated."),
+        ("from", "The handler that sends it, and the database."),
+        ("#per call", "How often one call of the handler runs it."),
+        ("#time per call", "The time of these repetitions together."),
+        (
+            "#in traces",
+            "How many of the examined traces have this N+1 pattern.",
+        ),
+    ]);
     let mut seen = BTreeSet::new();
     let mut example = None;
     for (_, queries) in with_queries(report) {
@@ -146,7 +157,7 @@ fn loops_section(report: &Report) -> Option<Section> {
          rows, such as a join. For an example, see `cleave trace {}`.",
         example?
     );
-    Some(Section::with_table("Queries in a loop", table).introduced_by([advice]))
+    Some(Section::with_table("N+1 queries", table).introduced_by([advice]))
 }
 
 /// Puts a statement on one line. A long one loses its middle, because its tables and conditions follow its columns.
@@ -190,7 +201,7 @@ mod tests {
         let report = report(loop_and_shared_table());
         let text = text(&report);
         for expected in [
-            "In apart, a request makes 6.25 queries; web repeats one in a loop.",
+            "In apart, a request makes 6.25 queries; web has an N+1 query.",
             "In apart, handlers in different processes share 1 table.",
             "apart stock shop 1 200 0.0050 apart web shop 1,250 200 6.25",
             &format!("{ITEM} web → db:shop 7.00 14.0 µs 2 of 4"),
@@ -204,7 +215,10 @@ mod tests {
     #[test]
     fn report_without_traces_says_what_is_unknown() {
         let text = text(&report(TracedStatements::default()));
-        assert!(text.contains("loops and shared tables are unknown"), "{text}");
+        assert!(
+            text.contains("N+1 queries and shared tables are unknown"),
+            "{text}"
+        );
         assert!(text.contains("apart web shop 1,250 200 6.25"), "{text}");
     }
 

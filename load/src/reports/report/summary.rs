@@ -119,7 +119,7 @@ fn cost(report: &Report, comparison: &Comparison, subject: &str) -> String {
             answers::clause(&format!("\"{}\"", first.name), &first.metric)
         }
         (_, Some(median)) => answers::clause("the median request", median),
-        (_, None) => "there are not enough valid measurements for an answer".to_owned(),
+        (_, None) => "there are not enough valid measurements for a result".to_owned(),
     };
     format!("{subject}, {latency}.")
 }
@@ -235,7 +235,7 @@ fn single(placement: &PlacementResult) -> Vec<String> {
         return vec![format!("No request to {name} succeeded.")];
     };
     let answered = format!(
-        "{} answered {} requests/s: half of them within {}, and 99 % within {}.",
+        "{} served {} requests/s: half of them within {}, and 99 % within {}.",
         format::capitalized(name),
         format::significant(placement.answered_per_s),
         format::duration(latency.p50),

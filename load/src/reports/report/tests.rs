@@ -292,7 +292,7 @@ fn text_fits_100_columns() {
     }
     for row in [
         "capacity per second",
-        "answered per second",
+        "responses per second",
         "bytes per request",
         "memory",
         "cold starts",
@@ -331,9 +331,11 @@ fn html_is_self_contained_and_escaped() {
     let mut report = comparison();
     report.placements[1].operations[0].name = "<script>alert(1)</script>".to_owned();
     let html = report.to_document().to_html();
-    for forbidden in ["<script", "<link", "src=", "href=", "@import", "url("] {
+    for forbidden in ["<script", "<link", "src=", "href=", "@import"] {
         assert!(!html.contains(forbidden), "{forbidden}");
     }
+    assert_eq!(html.matches("url(").count(), 3);
+    assert_eq!(html.matches("url(\"data:font/woff2;base64,").count(), 3);
     // Four lines over time are drawn for a wide and for a narrow page.
     assert_eq!(html.matches("<polyline").count(), 8);
     assert!(html.contains("light-dark(") && html.contains("&lt;script&gt;"));
@@ -462,7 +464,7 @@ fn overload_note_names_the_cause() {
     (apart.overloaded, apart.offered_per_s, apart.answered_per_s) = (true, 398.0, 200.2);
     assert_eq!(
         apart.overload_note(&generator).unwrap(),
-        "200 of 398 offered requests/s were answered: the target is overloaded"
+        "200 of 398 offered requests/s got a response: the target is overloaded"
     );
     generator.limited = true;
     assert!(

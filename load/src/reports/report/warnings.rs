@@ -155,7 +155,7 @@ pub(crate) fn errors(placement: &PlacementResult) -> Option<String> {
         let remedy = if is_always(Failure::Connect) {
             " Check that the target runs, and its port."
         } else if is_always(Failure::Broken) {
-            " No answer was complete HTTP; a port with TLS needs `https://`."
+            " No response was complete HTTP; a port with TLS needs `https://`."
         } else {
             ""
         };

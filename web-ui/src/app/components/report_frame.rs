@@ -29,7 +29,7 @@ pub fn report_frame(title: String, source: String) -> AnyView {
             Some((frame, content.offset_height()))
         });
         if let Some((frame, height)) = height {
-            // The border of the frame has 2 pixels.
+            // The height of the content is rounded, and a frame that is too low gets a scroll bar.
             frame.set_height(&(height + 2).to_string());
         }
     };
@@ -37,8 +37,12 @@ pub fn report_frame(title: String, source: String) -> AnyView {
     let toggled = StoredValue::new_local(Closure::<dyn Fn()>::new(fit));
     let start = move |_| {
         follow_theme();
-        fit();
         if let Some(content) = frame.get_untracked().and_then(|frame| frame.content_document()) {
+            if let Some(root) = content.document_element() {
+                // The report then leaves the logo and the margins to this page.
+                let _ = root.set_attribute("data-embedded", "");
+            }
+            fit();
             // A folded part has opened or closed. This event does not bubble, so it is captured.
             let _ = toggled.with_value(|listener| {
                 content.add_event_listener_with_callback_and_bool(
@@ -50,7 +54,8 @@ pub fn report_frame(title: String, source: String) -> AnyView {
         }
     };
     view! {
-        <iframe class="card load-report" node_ref=frame title=title src=source sandbox="allow-same-origin" on:load=start></iframe>
+        <iframe class="card load-report" style:border="0" style:border-radius="0" style:background="none"
+            node_ref=frame title=title src=source sandbox="allow-same-origin" on:load=start></iframe>
     }
     .into_any()
 }

@@ -223,7 +223,7 @@ impl Curl {
             (Some(file), true, true) if file != "-" => Body::File(file),
             _ => {
                 return Err(invalid!(
-                    "the body has several sources, or is standard input; give it as one text or one file"
+                    "the body has several sources, or is standard input; give it as one string or one file"
                 ));
             }
         };

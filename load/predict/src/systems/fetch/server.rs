@@ -156,8 +156,8 @@ impl Server {
             let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
                 .collect()
                 .await;
-            let body =
-                body.map_err(|error| anyhow!("its answer cannot be read: {error}; try a shorter `--since`"))?;
+            let body = body
+                .map_err(|error| anyhow!("its response cannot be read: {error}; try a shorter `--since`"))?;
             anyhow::Ok((status, body.to_bytes()))
         };
         let answer = timeout_at(self.deadline.min(Instant::now() + ANSWER_TIME), exchange).await;
@@ -168,12 +168,14 @@ impl Server {
             200..=299 => Ok(Some(body)),
             404 => Ok(None),
             401 | 403 => bail!(
-                "it answers {status} ({}); put a token or password into {TOKEN_VARIABLE}, its user into \
+                "it responds with {status} ({}); put a token or password into {TOKEN_VARIABLE}, its user into \
                  {USER_VARIABLE}, or a tenant into {HEADERS_VARIABLE}, as in `X-Scope-OrgID=shop`",
                 reason()
             ),
-            300..=399 => bail!("it answers {status}, and redirects are not followed; pass the final URL"),
-            _ => bail!("it answers {status}: {}", reason()),
+            300..=399 => {
+                bail!("it responds with {status}, and redirects are not followed; pass the final URL")
+            }
+            _ => bail!("it responds with {status}: {}", reason()),
         }
     }
 

@@ -164,3 +164,9 @@ fn module_with_an_unknown_connection_is_named_and_not_shared() {
     assert_eq!(ranking.usable_spans, ranking.spans);
     assert!(describe(&ranking).warnings[0].starts_with("db talks to store:6379 through ioredis,"));
 }
+
+#[test]
+fn unknown_module_of_a_recording_lists_the_modules() {
+    let error = predict(&recorded(1..11, &[ROOT, ORDERS]), r#"{"split": ["warehouse"]}"#).unwrap_err();
+    assert!(error.reason.ends_with("its modules are orders"), "{error}");
+}

@@ -186,3 +186,13 @@ fn time_of_folded_calls_counts_for_their_module_and_that_of_callbacks_for_their_
         ]
     );
 }
+
+#[test]
+fn split_without_calls_names_its_reads_of_other_tables() {
+    let read = [statement(10, 2, "SELECT 1 FROM blog_3")];
+    let headline = rank(&[(10, route("cart", 6_001, &read)), (10, route("blog", 4_001, &[]))]).headline;
+    assert!(
+        headline.contains("but it reads 1 table of other modules."),
+        "{headline}"
+    );
+}

@@ -37,7 +37,7 @@ In apart, \"index\" waits for 4 remote calls in sequence, so each millisecond of
 network round trip adds 4 ms.
 2 earlier runs found +1.20 to +1.70 ms for \"index\".
 Messages to email, for which no request waits: done after 1.00 ms → 90.0 ms.
-6 rounds at 150 requests/s · shop mix · --details shows more
+6 rounds at 150 requests/s · scenario \"shop\" · --details shows more
 ";
     assert_eq!(report.to_document().to_screen(), expected);
 }
@@ -94,7 +94,7 @@ fn each_verdict_has_its_words() {
     open.placements.truncate(1);
     assert_eq!(
         open.summary().title,
-        "Together answered 99.9 requests/s: half of them within 1.00 ms, and 99 % within 2.00 ms."
+        "Together served 99.9 requests/s: half of them within 1.00 ms, and 99 % within 2.00 ms."
     );
 }
 
