@@ -110,11 +110,11 @@ struct Cli {
 /// The commands, in the order of [`help::GROUPS`]. Each description fits into one line there.
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start a shop of ten handlers to try, in a temporary directory
+    /// Start a demo shop of ten handlers, in a temporary directory
     Demo(cleave_node::demo::DemoArgs),
-    /// Start a node that serves files, or its data directory
+    /// Start a node that serves components
     Up(cleave_node::UpArgs),
-    /// Join a cluster: this machine then runs handlers for another one
+    /// Join a cluster, to run some of its handlers on this machine
     Join(cleave_node::JoinArgs),
     /// Show what a node runs, and what needs attention
     #[command(after_help = status::NOTES)]
@@ -125,11 +125,11 @@ enum Command {
     Dev(dev::DevArgs),
     /// Inspect components: exports, imports and problems
     Check(check::CheckArgs),
-    /// Send components to a running node, without a failed call
+    /// Deploy components to a running node, without downtime
     Deploy(deploy::DeployArgs),
     /// Call any function, with JSON in and out
     Call(call::CallArgs),
-    /// Run a program (`wasi:cli/run`) and print what it prints
+    /// Run a program (`wasi:cli/run`) and print its output
     Run(run::RunArgs),
     /// Write the `.proto` files of public interfaces, for gRPC clients
     Proto(proto::ProtoArgs),
@@ -169,7 +169,7 @@ enum Command {
     /// Give a new version of a handler a share of its calls
     #[command(subcommand)]
     Canary(canary::CanaryCommand),
-    /// Set breakers, rate limits, retries and fallbacks
+    /// Set circuit breakers, rate limits, retries and fallbacks
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
     /// Kill or freeze a handler; delay, lose or duplicate its calls
@@ -188,9 +188,9 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Check a backup, and unpack it into a data directory
     Restore(backup::RestoreArgs),
-    /// Go on without the data of a lost store
+    /// Continue without the data of a lost store
     AcceptLoss(accept_loss::AcceptLossArgs),
-    /// Print what users have changed, logins, and refused requests
+    /// Print the audit log: changes, logins and refused requests
     Audit(audit::AuditArgs),
     /// Let coding agents use a node, over the Model Context Protocol
     Mcp(mcp::McpArgs),

@@ -26,14 +26,14 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// Arguments of `cleave backup`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The backup has handlers, state, queues, objects, the key of the cluster, machines and tokens, as
-they are at one moment. It does not have cleave.toml, or data in other servers, which it names.
-Run it on the machine of the node, as its user or as root. The node continues to serve.
-It fails while a queue moves, and while a store is lost; see `cleave accept-loss --help`.
+The backup contains handlers, state, queues, objects, the key of the cluster, machines and tokens, as a consistent
+snapshot. It does not contain cleave.toml or data in external servers; the command lists those servers. Run the command
+on the node's machine, as the node's user or as root. The node continues to serve. A backup fails while a queue is being
+moved, and while a store is lost; see `cleave accept-loss --help`.
 
 EXAMPLES:
   cleave backup shop.tar.gz                           of the running node
-  cleave backup shop.tar.gz --data /var/lib/cleave    of a directory, also of a stopped node
+  cleave backup shop.tar.gz --data /var/lib/cleave    of a data directory, even if its node is stopped
   cleave backup - | ssh archive 'cat > shop.tar.gz'   to standard output")]
 pub(super) struct BackupArgs {
     /// Archive to write, or `-` for standard output
@@ -58,9 +58,9 @@ pub(super) struct BackupArgs {
 /// Arguments of `cleave restore`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The backup is checked before anything changes. A restored node replaces the original: it takes its
-machines, and uses the servers in cleave.toml. A copy does neither, but its handlers still process
-the waiting messages, run on schedules, and reach the hosts that cleave.toml grants.
+The backup is checked before anything changes. A restored node replaces the original: it takes over the machines of the
+cluster, and uses the servers in cleave.toml. A copy (--as-copy) does neither, but its handlers still process the
+waiting messages, run on schedules, and reach the hosts that cleave.toml grants.
 
 EXAMPLES:
   cleave restore shop.tar.gz --data /var/lib/cleave --force   replace the data of a stopped node
@@ -77,7 +77,7 @@ pub(super) struct RestoreArgs {
     #[arg(long)]
     as_copy: bool,
 
-    /// Restore although the directory has data, which moves into its folder `replaced`
+    /// Restore even if the directory has data; the old data moves into the subfolder `replaced`
     #[arg(long)]
     force: bool,
 

@@ -20,8 +20,9 @@ const JSON_BYTES_MAX: u64 = 32 << 20;
 /// Arguments of `cleave call`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-JSON is an array by position, an object by parameter name, or the value itself of a single parameter. A record is an
-object, a variant \"case\" or {\"case\": value}, an option null or the value, list<u8> {\"base64\": \"…\"}.
+Pass the arguments as a JSON array, or as an object with the parameter names as keys. A single argument can also stand
+alone. A record is an object, a variant \"case\" or {\"case\": value}, an option null or the value, list<u8>
+{\"base64\": \"…\"}.
 
 EXAMPLES:
   cleave call shop:catalog/catalog list-products

@@ -22,7 +22,8 @@ const COMPILE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The verbs of `cleave canary`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-Both versions have the handler's name, and so its state, queues, databases and grants.
+The stable version and the canary run under the same name, so they share the handler's state, queues, databases and
+grants.
 
 EXAMPLES:
   cleave canary start cart new.wasm --share 10%
@@ -39,7 +40,7 @@ pub(super) enum CanaryCommand {
     Ls(Remote),
     /// Compare both versions
     Show(Selection),
-    /// Change the share. A larger one only moves keys to the canary
+    /// Change the canary's share. When it grows, the canary keeps the sticky keys that it has
     Share {
         #[command(flatten)]
         selection: Selection,
@@ -62,7 +63,7 @@ pub(super) struct StartArgs {
     /// Component of the new version
     file: PathBuf,
 
-    /// Its share of the calls, or of the keys
+    /// Share of the calls, or of the sticky keys, that the canary gets
     #[arg(long, default_value = "10%", value_parser = share)]
     share: f64,
 
@@ -71,7 +72,7 @@ pub(super) struct StartArgs {
     #[arg(long, value_name = "KEY")]
     sticky: Option<String>,
 
-    /// Roll back if it is worse than the stable version: errors=+5% for its share of errors, p99=2x for its latency
+    /// Roll back if the canary is worse than the stable version: errors=+5% for its error rate, p99=2x for its latency
     #[arg(long, value_name = "CONDITION", value_delimiter = ',', value_parser = condition)]
     rollback_if: Vec<Condition>,
 

@@ -22,8 +22,8 @@ const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Arguments of `cleave deploy`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The node keeps the file in its handlers folder. A new version replaces the one before without a failed call. If the
-node rejects a file, the version before keeps serving, and the files behind it are not sent. The answer says how to
+The node keeps the file in its handlers folder. A new version replaces the previous one without a failed call. If the
+node rejects a file, the previous version keeps serving, and the remaining files are not sent. The output says how to
 reach each handler, and what it lacks.
 
 EXAMPLES:

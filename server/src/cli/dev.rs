@@ -1,7 +1,7 @@
 //! `cleave dev`: builds the handlers of a project, serves them, and repeats both for those that change.
 //!
 //! The sections `[dev]` and `[dev.NAME]` of the project's `cleave.toml` have the build commands. Only this command runs
-//! them, `cleave up` never does. A new version replaces the one before without a failed call. If a build fails, the
+//! them, `cleave up` never does. A new version replaces the previous one without a failed call. If a build fails, the
 //! version before keeps serving. A change of `cleave.toml` restarts the node, because it reads its settings only once.
 
 mod activity;
@@ -38,7 +38,7 @@ use sources::Sources;
 #[command(after_help = "\
 Run it in the directory of a project; `cleave new` creates one, and `cleave new --add` adds handlers to it. A handler is
 built only if its files have changed. Missing packages of requirements.txt and package.json are installed into the
-project, and a missing target of Rust with rustup. The node's data is in .cleave. If a default port is in use, the next
+project, and rustup installs a missing Rust target. The node's data is in .cleave. If a default port is in use, the next
 free port is used. The output of the handlers and a link to each trace are printed as they arrive.
 
 EXAMPLES:

@@ -23,7 +23,7 @@ const CLOCK_OFFSET_NS_MAX: u64 = 1_000_000_000;
 pub(super) const NOTES: &str = "\
 Every machine connects to all others, over UDP and TCP. For a blocked connection, the message names
 the port to open. Also reports machines that are lost, disks that are full, clocks that differ,
-other versions of Cleave, and copies of home or of a machine that were refused.
+other versions of Cleave, and copies of the home node or of a machine that were refused.
 
 EXAMPLES:
   cleave doctor
@@ -75,7 +75,7 @@ fn problems(machines: &[Machine], connections: &[TestedConnection]) -> Vec<Strin
             MachineState::Lost => problems.push(format!("machine `{name}` is lost{reason}")),
             MachineState::Joining => {
                 problems.push(format!(
-                    "home has not reached machine `{name}` since its start{reason}"
+                    "the home node has not reached machine `{name}` since its start{reason}"
                 ));
             }
             MachineState::Preparing | MachineState::Ready | MachineState::Draining => {}
@@ -86,7 +86,7 @@ fn problems(machines: &[Machine], connections: &[TestedConnection]) -> Vec<Strin
             let direction = if offset < 0 { "behind" } else { "ahead of" };
             let offset = duration(offset.unsigned_abs());
             problems.push(format!(
-                "the clock of `{name}` is {offset} {direction} home's; set it"
+                "the clock of `{name}` is {offset} {direction} the home node's; set it"
             ));
         }
         let Some(status) = &machine.status else { continue };
@@ -98,7 +98,7 @@ fn problems(machines: &[Machine], connections: &[TestedConnection]) -> Vec<Strin
         );
         if let Some(wanted) = release.filter(|release| *release != status.release) {
             problems.push(format!(
-                "`{name}` runs Cleave {}; install {wanted} there, as on home",
+                "`{name}` runs Cleave {}; install {wanted} there, as on the home node",
                 status.release
             ));
         }
@@ -151,25 +151,25 @@ mod tests {
             {"name": "home", "is_home": true, "state": "ready", "status": status("0.3.0", None)},
             {"name": "b", "is_home": false, "state": "ready", "clock_offset_ns": -90_000_000_000_i64,
              "clock_error_ns": 1_000_000, "status": status("0.2.0", Some("disk full"))},
-            {"name": "c", "is_home": false, "state": "lost", "last_error": "no answer within 500ms"},
+            {"name": "c", "is_home": false, "state": "lost", "last_error": "no response within 500ms"},
             {"name": "d", "is_home": false, "state": "joining"},
         ]))
         .unwrap();
         let connections: Vec<TestedConnection> = serde_json::from_value(json!([
             {"from": "home", "to": "@b", "address": "10.0.0.2:7443", "round_trip_us": 310},
             {"from": "b", "to": "@c", "address": "10.0.0.3:7443",
-             "error": "no answer from 10.0.0.3:7443; open port 7443 for UDP in its firewall"},
+             "error": "no response from 10.0.0.3:7443; open port 7443 for UDP in its firewall"},
         ]))
         .unwrap();
         assert_eq!(
             problems(&machines, &connections),
             [
-                "the clock of `b` is 90.0 s behind home's; set it",
+                "the clock of `b` is 90.0 s behind the home node's; set it",
                 "machine `b`: disk full",
-                "`b` runs Cleave 0.2.0; install 0.3.0 there, as on home",
-                "machine `c` is lost: no answer within 500ms",
-                "home has not reached machine `d` since its start",
-                "`b` cannot reach `c`: no answer from 10.0.0.3:7443; open port 7443 for UDP in its firewall",
+                "`b` runs Cleave 0.2.0; install 0.3.0 there, as on the home node",
+                "machine `c` is lost: no response within 500ms",
+                "the home node has not reached machine `d` since its start",
+                "`b` cannot reach `c`: no response from 10.0.0.3:7443; open port 7443 for UDP in its firewall",
             ]
         );
         let text = table(&connections);

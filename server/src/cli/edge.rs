@@ -20,7 +20,7 @@ use super::{Remote, ls, show};
 EXAMPLES:
   cleave edge ls                          call counts, transport and latency
   cleave edge ls --json                   all metrics, for scripts
-  cleave edge ls --foreign                only services outside Cleave, from their stored traces
+  cleave edge ls --foreign                only external services, from their stored traces
   cleave edge show 'frontend -> catalog'  all metrics of these calls")]
 pub(super) enum EdgeCommand {
     /// List the edges that have had calls

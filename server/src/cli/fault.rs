@@ -23,8 +23,8 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The verbs of `cleave fault`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-A fault affects a handler on all nodes, one of its replicas, or its calls from one caller, and ends by itself. Traces
-show it as `cleave.fault`.
+An injected fault affects a handler on all nodes, one of its replicas, or its calls from one caller, and ends by itself.
+Traces show it as `cleave.fault`.
 
 EXAMPLES:
   cleave fault set email --delay 200ms                    each call waits 200 ms before it runs
@@ -38,17 +38,17 @@ EXAMPLES:
   cleave fault partition cart,email payment --for 30s     no calls between the two groups
   cleave fault rm                                         end all faults now")]
 pub(super) enum FaultCommand {
-    /// Inject a fault, instead of an earlier one of the handler, the replica or the caller's calls
+    /// Inject a fault. It replaces an earlier fault with the same handler, replica and caller
     Set(SetArgs),
     /// End the instances of a handler, as a crash would; it starts again by itself
     Kill(KillArgs),
     /// Cut all calls between groups of handlers
     Partition(partition::PartitionArgs),
-    /// List the active faults
+    /// List the active injected faults
     Ls(Remote),
-    /// Show the faults of a handler and of the calls to it
+    /// Show the injected faults of a handler and of the calls to it
     Show(Selection),
-    /// End the faults of a handler, or all faults
+    /// End the injected faults of one handler, or of all handlers
     #[command(alias = "clear")]
     Rm(ClearArgs),
 }
@@ -102,7 +102,7 @@ pub(super) struct SetArgs {
     #[arg(long, value_name = "P", value_parser = share)]
     duplicate: Option<f64>,
 
-    /// Longest time by which half of the calls are late, so that later ones overtake them
+    /// Delay half of the calls by up to this time, so that later ones overtake them
     #[arg(long, value_name = "D", value_parser = milliseconds)]
     reorder: Option<u64>,
 
@@ -110,7 +110,7 @@ pub(super) struct SetArgs {
     #[arg(long)]
     fail_fast: bool,
 
-    /// Number that decides which calls are affected; the same number affects the same calls
+    /// Random seed; the same seed affects the same calls
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
 

@@ -27,18 +27,18 @@ pub(super) enum HandlerCommand {
     Ls(Remote),
     /// Show a handler with its callers and its WIT
     Show(Selection),
-    /// Replace its instances, and the processes of its nodes. No call fails
+    /// Replace a handler's instances and the processes of its nodes. No call fails
     Restart(Selection),
-    /// Take it out of service until it is started, or until Cleave restarts
+    /// Take a handler out of service until it is started, or until Cleave restarts
     Stop(Selection),
-    /// Return it to service
+    /// Return a stopped handler to service
     Start(Selection),
-    /// Remove it and delete its file. Its state and its queues stay
+    /// Remove a handler and delete its file. Its state and its queues stay
     Rm {
         #[command(flatten)]
         selection: Selection,
 
-        /// Remove it although other handlers call it
+        /// Remove the handler even if other handlers call it
         #[arg(long)]
         force: bool,
     },

@@ -28,8 +28,8 @@ EXAMPLES:
   cleave logs --grep 'card declined'        lines with this text
   cleave logs --trace ID   the lines of one request
 
-Lines include the output on stdout and stderr, which counts as `info` and `warn`. `[logs] retention` in cleave.toml
-limits their size.")]
+A handler's stdout is logged at level `info`, and its stderr at `warn`. `[logs] retention` in cleave.toml limits the
+total size of the stored lines.")]
 pub(super) struct LogsArgs {
     /// Only lines of this handler
     handler: Option<HandlerName>,
@@ -42,7 +42,7 @@ pub(super) struct LogsArgs {
     #[arg(long, value_parser = one_of(Severity::ALL, Severity::as_str))]
     level: Option<Severity>,
 
-    /// Only lines that contain this text; ASCII letters match in both cases
+    /// Only lines that contain this string, ignoring ASCII case
     #[arg(long, value_name = "TEXT")]
     grep: Option<String>,
 

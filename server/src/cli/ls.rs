@@ -34,15 +34,16 @@ pub(super) struct LsArgs {
 /// Arguments of `cleave edge ls`.
 #[derive(Debug, Args)]
 pub(super) struct EdgesArgs {
-    /// Only the edges of services outside Cleave. With --json, they need this option
+    /// Only the edges of external services, which run outside Cleave. --json lists them only with this option
     #[arg(long)]
     foreign: bool,
 
-    /// Only foreign edges in traces that started after this: an age such as `10m`, or a time such as `2026-11-22T09:30:00Z`
+    /// Only external edges in traces that started after this: an age such as `10m`, or a time such as
+    /// `2026-11-22T09:30:00Z`
     #[arg(long, value_name = "WHEN", value_parser = parse_time, requires = "foreign")]
     since: Option<u64>,
 
-    /// Only foreign edges in traces that started before this
+    /// Only external edges in traces that started before this
     #[arg(long, value_name = "WHEN", value_parser = parse_time, requires = "foreign")]
     until: Option<u64>,
 
@@ -89,7 +90,7 @@ pub(super) async fn list_edges(args: &EdgesArgs) -> Result<(), Error> {
         Err(error) => return Err(error.into()),
     };
     if remote.json && foreign.is_some() {
-        eprint_line("there are also foreign services; add --foreign to get their edges");
+        eprint_line("there are also external services; add --foreign to get their edges");
     }
     let own = remote.client().fetch(&endpoints::EDGES).await?.items;
     let mut parts = Vec::new();

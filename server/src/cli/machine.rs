@@ -228,7 +228,12 @@ fn table(machines: &[Machine]) -> Table<'_, Machine> {
             let problem = status.and_then(|status| status.problem.clone());
             let version = status
                 .filter(|status| release.is_some_and(|release| release != status.release))
-                .map(|status| format!("runs Cleave {}, another version than home", status.release));
+                .map(|status| {
+                    format!(
+                        "runs Cleave {}, a different version from the home node",
+                        status.release
+                    )
+                });
             let error = machine
                 .last_error
                 .clone()
@@ -267,7 +272,7 @@ mod tests {
              "status": {"release": "0.3.0", "wire": [2, 3], "architecture": "x86_64", "unix_ns": 0, "cpus": 2,
                         "cpu": 0.42, "memory_bytes": 4_000_000_000_u64, "memory_free_bytes": 1_500_000_000}},
             {"name": "b", "is_home": false, "state": "draining", "address": "10.0.0.2:7443", "nodes": ["ad@b"],
-             "clock_offset_ns": -1_500_000_000, "clock_error_ns": 200_000, "last_error": "no answer within 500ms",
+             "clock_offset_ns": -1_500_000_000, "clock_error_ns": 200_000, "last_error": "no response within 500ms",
              "status": {"release": "0.2.0", "wire": [2, 2], "architecture": "aarch64", "unix_ns": 0, "cpus": 4,
                         "cpu": 3.0, "memory_bytes": 4_000_000_000_u64, "memory_free_bytes": 0, "problem": "disk full",
                         "processes": [{"node": "cart@b", "cpu_seconds": 1.0, "resident_bytes": 5}]}},
@@ -282,8 +287,7 @@ mod tests {
         );
         assert!(lines[2].contains("-1.5") && lines[2].contains('±'), "{text}");
         assert!(lines[3].ends_with("-"), "{text}");
-        let notes =
-            "\n\nb: disk full\nb: runs Cleave 0.2.0, another version than home\nb: no answer within 500ms\n";
+        let notes = "\n\nb: disk full\nb: runs Cleave 0.2.0, a different version from the home node\nb: no response within 500ms\n";
         assert!(text.ends_with(notes), "{text}");
         assert_eq!(list(running_nodes(&machines[1])), "ad@b, cart@b");
     }

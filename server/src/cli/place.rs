@@ -18,16 +18,18 @@ use super::{Remote, one_of};
 /// Arguments of `cleave place`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A change starts the new processes, waits until they are ready, swaps the routes and drains the old ones. No call fails.
-The change is not written to cleave.toml and is lost when Cleave restarts. Replicas stay as `cleave scale` set them.
+`together` runs all handlers in one process, as a modular monolith. `apart` gives each handler its own process, as
+microservices. A change starts the new processes, waits until they are ready, swaps the routes and drains the old ones.
+No call fails. The change is not written to cleave.toml and is lost when Cleave restarts. Replicas stay as `cleave
+scale` set them.
 
 --transport selects the transport of calls. Within a node it is direct or codec (direct, but through the wire encoding);
 between nodes it is uds, tcp (with TLS) or quic. With fastest, calls within a node are direct, those to other nodes on
 the machine use uds, and those to other machines quic.
 
 Delay, jitter, loss and bandwidth apply between nodes, in each direction. A file can set the same keys for single edges,
-in sections [edge.\"CALLER -> CALLEE\"]. A new placement ends the settings of the one before, except those of edges
-in cleave.toml. `cleave edge ls` marks settings that have no effect in the current placement.
+in sections [edge.\"CALLER -> CALLEE\"]. A new placement resets these settings, except those that cleave.toml sets for
+edges. `cleave edge ls` marks settings that have no effect in the current placement.
 
 EXAMPLES:
   cleave place apart

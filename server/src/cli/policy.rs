@@ -22,7 +22,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 A change applies to all nodes and lasts until the home node restarts; cleave.toml has the same settings. `cleave edge ls`
-shows what the policies do, and traces have it as `cleave.policy`.
+shows what the policies do, and traces record their decisions in the attribute `cleave.policy`.
 
 EXAMPLES:
   cleave policy set 'frontend -> ad' --breaker                   stop calling after 5 failures in a row
@@ -32,9 +32,9 @@ EXAMPLES:
   cleave policy set / --rate-limit 100/s                                 limit the root route of the ingress
   cleave policy show 'frontend -> ad'
   cleave policy rm 'frontend -> ad' breaker                      keep the rest of its policy
-  cleave policy off                                                      see how the system behaves without any")]
+  cleave policy off                                                      see how the system behaves without policies")]
 pub(super) enum PolicyCommand {
-    /// List the policies
+    /// List the resilience policies
     Ls(Remote),
     /// Show the policies that apply to an edge or a route
     Show {
@@ -49,16 +49,16 @@ pub(super) enum PolicyCommand {
     Set(SetArgs),
     /// Remove the policy of an edge or parts of it, or the rate limit of a route
     Rm(RmArgs),
-    /// Turn the policies on again, or single ones of those that need no settings
+    /// Turn policies on again, or only the named built-in ones
     On {
         #[command(flatten)]
         switch: SwitchArgs,
 
-        /// Waiting time above which calls are shed during an overload
+        /// Load shedding: during an overload, refuse calls that have waited for longer than this
         #[arg(long, value_name = "D", value_parser = milliseconds)]
         max_wait: Option<u64>,
     },
-    /// Turn all policies off, or single ones of those that need no settings
+    /// Turn all policies off, or only the named built-in ones
     Off(SwitchArgs),
 }
 
@@ -79,7 +79,7 @@ pub(super) struct SetArgs {
     #[arg(value_parser = target)]
     target: Target,
 
-    /// Maximum time of one attempt, 1ms to 1h; breakers and fallbacks need it against a callee that hangs
+    /// Timeout of one attempt, 1ms to 1h; lets circuit breakers and fallbacks detect a callee that hangs
     #[arg(long, value_name = "D", value_parser = milliseconds)]
     timeout: Option<u64>,
 
@@ -111,7 +111,7 @@ pub(super) struct SetArgs {
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
 
-    /// What answers a failed call: another handler, or results as {"FUNCTION": RESULT}
+    /// Fallback for a failed call: another handler, or results as {"FUNCTION": RESULT}
     #[arg(long, value_name = "HANDLER|JSON")]
     fallback: Option<Fallback>,
 
@@ -143,7 +143,7 @@ enum Part {
 
 #[derive(Debug, Args)]
 pub(super) struct SwitchArgs {
-    /// Single policies; without any, the switch for all, also those of edges and routes
+    /// Built-in policies to switch. Omit them to switch policies as a whole, including edge policies and route limits
     policies: Vec<Switch>,
 
     #[command(flatten)]

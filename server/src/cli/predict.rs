@@ -57,11 +57,12 @@ const FOR_HANDLERS: [&str; 8] = [
 #[command(
     mut_args(short_help_has("split merge traces placement processes details html run json")),
     after_help = "\
-The prediction replays traced requests with other costs for the calls that would change. Without --split, --merge and
---placement, it ranks the boundaries. Without --run, nothing is changed and nothing is sent.
+The prediction replays traced requests, and adjusts the cost of each call that would become remote or local. Without
+--split, --merge and --placement, it ranks the possible splits and merges. Without --run, nothing is changed and nothing
+is sent.
 
-The requests are those of the node's handlers. Names that are not handlers mean services and modules in the traces of
-other systems that the node stores. --traces reads such traces from files, and needs no node.
+By default, the traces come from the node's handlers. If a name is not a handler, Cleave looks for an external service
+or module of that name in the node's stored traces. --traces reads such traces from files, and needs no node.
 
 --run sends the same requests to the current and to the predicted placement, reports the error of the prediction, and
 restores the placement.
@@ -69,7 +70,7 @@ restores the placement.
 EXAMPLES:
   cleave predict                                   which handler is worth a process of its own
   cleave predict --split checkout                  checkout in a process of its own, the rest as it is
-  cleave predict --split checkout,cart --run       two processes more; also measure them
+  cleave predict --split checkout,cart --run       two more processes; also measure them
   cleave predict --placement apart+uds             one process per handler, connected by Unix sockets
   cleave predict --placement groups.toml --json    a file with a [placement] section
   cleave predict --processes 3 --output best.toml  the best placement for three processes, for `cleave place`
@@ -80,7 +81,7 @@ EXAMPLES:
   cleave predict --traces http://localhost:16686   from Jaeger or Tempo
   cleave predict --traces traces/ --filter 'operation=GET /cart*'
 
-EXIT CODES: 0 ok, also if the traces allow no number · 1 failed · 2 usage"
+EXIT CODES: 0 ok, even if the traces are not enough for an estimate · 1 failed · 2 usage"
 )]
 pub struct PredictArgs {
     /// Handlers or modules that get a process of their own
@@ -91,7 +92,7 @@ pub struct PredictArgs {
     #[arg(long, value_name = "NAME,NAME,…")]
     merge: Vec<String>,
 
-    /// Calls in a loop that become one call, such as 'store->pricing'; can be repeated
+    /// N+1 calls to batch into one call, such as 'store->pricing'; can be repeated
     #[arg(long, value_name = "EDGE", conflicts_with_all = FOR_HANDLERS)]
     batch: Vec<String>,
 
@@ -102,7 +103,7 @@ pub struct PredictArgs {
     #[arg(long, value_name = "PATH|URL", num_args = 1.., conflicts_with_all = FOR_HANDLERS, conflicts_with = "stored")]
     traces: Vec<PathBuf>,
 
-    /// Use the node's stored traces of other systems, even if handlers have the same names
+    /// Use the node's stored traces of external services, even if handlers have the same names
     #[arg(long, conflicts_with_all = FOR_HANDLERS)]
     stored: bool,
 
@@ -118,7 +119,8 @@ pub struct PredictArgs {
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', conflicts_with_all = FOR_HANDLERS)]
     proxy: Vec<String>,
 
-    /// Only traces with `KEY=VALUE`, or without it for `KEY!=VALUE`. KEY is an attribute or `operation`, and `*` is any text; can be repeated
+    /// Only traces that match `KEY=VALUE` or `KEY!=VALUE`. KEY is an attribute or `operation`, and `*` matches any
+    /// string; can be repeated
     #[arg(long, value_name = "CONDITION", conflicts_with_all = FOR_HANDLERS)]
     filter: Vec<String>,
 
@@ -130,7 +132,7 @@ pub struct PredictArgs {
     #[arg(long, value_name = "together|apart|FILE")]
     placement: Option<String>,
 
-    /// Propose the best placement of the handlers for this number of processes, including home
+    /// Propose the best placement of the handlers for this number of processes, including the home node
     #[arg(long, value_name = "N", conflicts_with_all = ["split", "merge", "placement", "run", "rate", "duration", "warmup", "target", "scenario"], value_parser = clap::value_parser!(u16).range(1..))]
     processes: Option<u16>,
 
@@ -178,7 +180,8 @@ pub struct PredictArgs {
     #[arg(long, value_name = "FILE", requires = "run")]
     scenario: Option<PathBuf>,
 
-    /// Random seed of the requests and of the replay; always part of the report [default: random for handlers, 0 for other systems]
+    /// Random seed of the requests and of the replay; always part of the report [default: random for handlers, 0 for
+    /// external services]
     #[arg(long, value_name = "N")]
     seed: Option<u32>,
 

@@ -23,7 +23,7 @@ use super::output_file::OutputFile;
 /// Arguments of `cleave proto`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Without FILE, it fetches the files by which a running node serves its public interfaces.
+Without FILE, the command downloads the `.proto` files of a running node's public interfaces.
 
 With FILE, it creates or updates one file for each WIT package: fields keep their numbers, those of removed fields are
 reserved, and an incompatible type is refused. If cleave.toml lists public interfaces, only these are written. Set `proto` in

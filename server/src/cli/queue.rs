@@ -23,8 +23,8 @@ pub(super) use publish::{MessageArgs, send};
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 EXAMPLES:
-  cleave queue ls                                   queues, what hinders them, and their engine
-  cleave queue show checkout.email --state dead     dead messages with their last error
+  cleave queue ls                                   queues, their problems, and their queue engines
+  cleave queue show checkout.email --state dead     the dead-letter queue, with each message's last error
   cleave queue show checkout.email 17               one message with its content and failed attempts
   cleave queue retry checkout.email                 retry all dead messages
   cleave queue retry checkout.email 17 18           retry only these
@@ -32,10 +32,10 @@ EXAMPLES:
   cleave queue publish news 'Hello' --delay 10s     send a message to the handler of a queue
   cleave queue pause news                           accept messages, but do not process them
   cleave queue purge news --state dead --yes        delete all dead messages
-  cleave queue move news --to redis://host          store its messages in another engine
+  cleave queue move news --to redis://host          store its messages in another queue engine
   cleave queue work news                            process messages in the foreground")]
 pub(super) enum QueueCommand {
-    /// List queues, and what hinders them
+    /// List queues, and any problems that block them
     #[command(after_help = "DONE and FAILED count the attempts of this node since its start.")]
     Ls(Remote),
     /// List a queue's messages, newest first, or show one with its content
@@ -44,9 +44,9 @@ pub(super) enum QueueCommand {
     Peek(show::PeekArgs),
     /// Send a message, or one for each line of a file
     Publish(publish::PublishArgs),
-    /// Retry dead messages with a fresh set of attempts
+    /// Retry messages in the dead-letter queue, with a fresh set of attempts
     Retry(selection::RetryArgs),
-    /// Delete messages, also those that are being processed
+    /// Delete messages, including those that are being processed
     #[command(alias = "delete")]
     Rm(selection::DeleteArgs),
     /// Delete all messages of a queue
@@ -66,7 +66,7 @@ pub(super) enum QueueCommand {
     Resume(ControlArgs),
     /// Receive messages of the queue's topic again
     Replay(ReplayArgs),
-    /// Store the messages in another engine, without a pause
+    /// Move a queue to another queue engine, without downtime
     Move(moves::MoveArgs),
 }
 

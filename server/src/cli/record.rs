@@ -48,10 +48,11 @@ const DELAY_MAX: Duration = Duration::from_secs(10);
 /// Arguments of `cleave record`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The program needs no change and no package. Send it requests or jobs and stop it with Ctrl-C, or record its tests.
-Cleave then says which module is worth a service of its own. Without COMMAND, it answers from the last recording.
+You do not need to change the program or install a package. Send it requests or jobs and stop it with Ctrl-C, or record
+its tests. Cleave then says which module is worth a service of its own. Without COMMAND, Cleave reports on the last
+recording.
 
-The recording has names, times, sizes and statements, but no values. It keeps the newest 256 MiB.
+The recording contains names, timings, sizes and database statements, but no values. It keeps the newest 256 MiB.
 
 EXAMPLES:
   cleave record -- python manage.py runserver
@@ -60,7 +61,7 @@ EXAMPLES:
   cleave record --modules 'cart=app/*/cart*'  regroup the last recording
   cleave record --baseline boundaries.txt -- pytest
 
-EXIT CODES: that of the program, or 128 + N after its end by signal N · 126 or 127 it cannot be started · 1 failed before
+EXIT CODES: the program's own, or 128 + N if signal N ended it · 126 or 127 it cannot be started · 1 failed before
 its start · 2 usage · 5 worse than the baseline")]
 pub struct RecordArgs {
     /// Folders, files or patterns that are the modules [default: the features of the project]
@@ -79,7 +80,7 @@ pub struct RecordArgs {
     #[arg(long, value_name = "D", requires_all = ["split", "command"], value_parser = delay)]
     delay: Option<Duration>,
 
-    /// Fail if a call between modules or a writer of a table is not in this file
+    /// Fail if modules make calls or write tables that this file does not list
     #[arg(long, value_name = "FILE", conflicts_with = "save_baseline")]
     baseline: Option<PathBuf>,
 

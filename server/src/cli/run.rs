@@ -35,7 +35,7 @@ gets its own instance. A queue can run it too, with the message as standard inpu
 EXAMPLES:
   cleave run report                              the exit code is that of the program
   cleave run report --timeout 5m -- --month 11   with arguments
-  cleave run import --stdin orders.csv           with a file as standard input; `-` reads that of this command")]
+  cleave run import --stdin orders.csv           with a file as standard input; `-` forwards the input of this command")]
 pub(super) struct RunArgs {
     /// Handler
     handler: HandlerName,

@@ -15,7 +15,7 @@ use super::output::Table;
 /// Arguments of `cleave NOUN show`.
 #[derive(Debug, Args)]
 pub(super) struct ShowArgs {
-    /// Its name or id, from the first column of `ls`
+    /// Name or ID, from the first column of `ls`
     name: String,
 
     #[command(flatten)]

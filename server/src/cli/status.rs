@@ -13,7 +13,7 @@ use super::error::Error;
 
 /// Text below the options of `cleave status`.
 pub(super) const NOTES: &str = "\
-The exit code is 0 if the node answers, even if something needs attention.
+The exit code is 0 if the node responds, even if something needs attention.
 
 EXAMPLES:
   cleave status

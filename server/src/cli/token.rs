@@ -16,8 +16,9 @@ use super::show::ShowArgs;
 /// The verbs of `cleave token`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-A program on the machine of the node needs no token. Others use it as CLEAVE_TOKEN, as `Authorization: Bearer TOKEN`, or on
-the login page. To let other machines in, set `listen` in [ui], or start the node with --ui.
+A program on the machine of the node needs no token. Clients on other machines pass their token as CLEAVE_TOKEN, as
+`Authorization: Bearer TOKEN`, or on the login page. To let other machines in, set `listen` in [ui], or start the node
+with --ui.
 
 EXAMPLES:
   cleave token create ada --role admin                     prints the token once

@@ -108,7 +108,7 @@ struct ListArgs {
     #[arg(long, short, conflicts_with_all = ["edge", "query"])]
     follow: bool,
 
-    /// Only traces that involve this handler or foreign service
+    /// Only traces that involve this handler or external service
     #[arg(long, value_parser = HandlerName::parse_traced)]
     handler: Option<HandlerName>,
 
@@ -149,7 +149,8 @@ struct ListArgs {
     )]
     sort: TraceSort,
 
-    /// Maximum number of traces [default: 20]; with --follow, of earlier ones to print first [default: none]
+    /// Maximum number of traces [default: 20]; with --follow, the number of earlier traces to print first [default:
+    /// none]
     #[arg(long, short = 'n', value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     limit: Option<u32>,
 

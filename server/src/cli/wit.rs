@@ -13,7 +13,7 @@ use super::output::{eprint_line, print};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Each service becomes an interface. Name it in a section [service.NAME] of cleave.toml, with the service's address.
-A comment of the interface `types` has the numbers of the fields. Keep it: Cleave reads it.
+Keep the comment on the interface `types`: Cleave reads the protobuf field numbers from it.
 
 EXAMPLES:
   cleave wit stock.proto > wit/deps/stock.wit
@@ -23,7 +23,7 @@ pub(super) struct WitArgs {
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
 
-    /// Folder with imports, besides those of the files and all above them; can be repeated
+    /// Extra folder to search for imports, besides each file's folder and its parents; can be repeated
     #[arg(long, short = 'I', value_name = "FOLDER")]
     include: Vec<PathBuf>,
 

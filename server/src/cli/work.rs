@@ -43,19 +43,19 @@ pub(super) struct WorkArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// Handler for the messages, instead of that of the queue
+    /// Handler for the messages; overrides the queue's handler
     #[arg(long, value_name = "HANDLER")]
     handler: Option<HandlerName>,
 
-    /// Number of attempts before a message is dead, instead of that of the message
+    /// Number of attempts before a message is dead; overrides the message's setting
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     tries: Option<u32>,
 
-    /// Delay after a failed attempt, instead of that of the message
+    /// Delay after a failed attempt; overrides the message's setting
     #[arg(long, value_name = "D", value_parser = humantime::parse_duration)]
     backoff: Option<Duration>,
 
-    /// Timeout of an attempt, instead of that of the message; at most 1h
+    /// Timeout of an attempt; overrides the message's setting; at most 1h
     #[arg(long, value_name = "D", value_parser = attempt_timeout)]
     timeout: Option<Duration>,
 

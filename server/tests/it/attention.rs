@@ -142,7 +142,7 @@ fn server_of_a_database_and_of_queues_needs_attention_while_it_is_down() {
     let home = Home::with(&["ad"]).rules(&rules).start();
     wait_all_is_well(&home);
     database.freeze();
-    wait_concern(&home, "database", "app", "has not answered");
+    wait_concern(&home, "database", "app", "has not responded");
     database.resume();
     database.kill();
     engine.kill();

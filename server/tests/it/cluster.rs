@@ -84,7 +84,7 @@ fn doctor_names_the_port_that_is_blocked() {
     hosts.cut(Host::B, Host::C);
     let checked = cleave(&["doctor", "--server", &home.url()]).failed(1);
     let reason =
-        "`b` cannot reach `c`: no answer from 10.213.0.3:7443; open port 7443 for UDP in its firewall";
+        "`b` cannot reach `c`: no response from 10.213.0.3:7443; open port 7443 for UDP in its firewall";
     assert!(checked.stderr.contains(reason), "{}", checked.stderr);
     assert!(
         !checked.stderr.contains("`home` cannot reach"),

@@ -46,7 +46,7 @@ fn only_a_restored_backup_replaces_home_and_only_after_its_end() {
 
     assert_refused(elsewhere().copy_of(&home), "which is running");
     assert_refused(elsewhere().restored(&file, &[]), "which is running");
-    wait_for_diagnosis(&home, "a copy of home was started");
+    wait_for_diagnosis(&home, "a copy of the home node was started");
     let copy = elsewhere().restored(&file, &["--as-copy"]).beside(&home).start();
     assert_eq!(copy.api.list::<serde_json::Value>("/api/v1/machines").len(), 1);
     drop(copy);

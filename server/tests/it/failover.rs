@@ -14,7 +14,7 @@ use crate::support::{FailureReport, Home, MessageHistory, Req, send_signal, wait
 /// Number of failovers under load: one after a crash, and one after a freeze.
 const FAILOVERS: u32 = 2;
 /// What a node logs when it has taken over, before it serves.
-const TAKEN_OVER: &str = "this node is home";
+const TAKEN_OVER: &str = "this node is the home node";
 
 /// Returns the section that lets home nodes replace each other.
 pub(crate) fn store(server: &Server) -> String {
@@ -116,7 +116,10 @@ fn next_home_node_continues_with_state_handlers_and_placement() {
     send_signal(home.pid(), libc::SIGCONT);
     let (status, log) = home.wait_end();
     assert_eq!(status.code(), Some(1));
-    assert!(log.iter().any(|line| line.contains("is home now")), "{log:?}");
+    assert!(
+        log.iter().any(|line| line.contains("is the home node now")),
+        "{log:?}"
+    );
 
     assert_eq!(standby.placement().desired.mode, Mode::Apart);
     let reply = add_item(&standby);

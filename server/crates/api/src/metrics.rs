@@ -183,13 +183,13 @@ fn machines(text: &mut MetricsWriter, context: &Context) {
     .metric(
         "cleave_machine_up",
         Gauge,
-        "1 if home reaches the machine, otherwise 0.",
+        "1 if the home node reaches the machine, otherwise 0.",
         |machine| !matches!(machine.state, MachineState::Joining | MachineState::Lost),
     )
     .metric(
         "cleave_machine_clock_offset_seconds",
         Gauge,
-        "Time by which the clock of the machine is ahead of home's.",
+        "Time by which the clock of the machine is ahead of the home node's.",
         |machine| machine.clock_offset_ns as f64 / 1e9,
     );
 }

@@ -82,7 +82,7 @@ impl Call {
     pub fn deadline_error(&self) -> CallError {
         CallError::new(
             ErrorCode::Deadline,
-            format!("`{}` did not answer by its deadline", self.function),
+            format!("`{}` did not respond by its deadline", self.function),
         )
     }
 }

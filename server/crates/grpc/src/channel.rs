@@ -114,7 +114,7 @@ impl Stage {
 
     /// Returns the failure of a call whose deadline passed at this stage.
     pub fn timeout(self) -> Failure {
-        self.failure(Code::DeadlineExceeded, "no answer by the deadline")
+        self.failure(Code::DeadlineExceeded, "no response by the deadline")
     }
 }
 
@@ -201,7 +201,7 @@ impl Channel {
     pub async fn open(&self) -> Result<Sender, Failure> {
         let opened = tokio::time::timeout(CONNECT_TIMEOUT, self.connect())
             .await
-            .unwrap_or_else(|_| Err(format!("no answer in {CONNECT_TIMEOUT:?}").into()));
+            .unwrap_or_else(|_| Err(format!("no response in {CONNECT_TIMEOUT:?}").into()));
         opened.map_err(|error| {
             let message = format!("cannot connect to {}: {error}", self.address.url);
             Stage::Unsent.failure(Code::Unavailable, message)

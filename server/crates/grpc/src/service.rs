@@ -144,7 +144,7 @@ impl Service {
     ) -> Result<Self, Box<dyn std::error::Error>> {
         let mut settings: Settings = serde_json::from_str(&route.settings)?;
         let descriptor = match &route.descriptors[..] {
-            [] => Err("the server has not yet answered a request for reflection".into()),
+            [] => Err("the server has not yet responded to a request for reflection".into()),
             descriptors => settings.current(&DescriptorPool::decode(descriptors)?),
         };
         Ok(Self {

@@ -76,7 +76,7 @@ impl Probe {
                 server.skip_host(begun);
             }
             Err(Error::Unreachable(format!(
-                "it has not answered within {ANSWER_MAX:?}; check its server"
+                "it has not responded within {ANSWER_MAX:?}; check its server"
             )))
         })
     }

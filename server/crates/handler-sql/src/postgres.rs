@@ -128,7 +128,7 @@ impl PostgresConnection {
             let added = encoded.and_then(|bytes| arguments.add(bytes).ok());
             added.ok_or_else(|| {
                 Error::Parameter(format!(
-                    "the parameter ${number} is no valid value of the type {}; pass one, or convert a text in the \
+                    "the parameter ${number} is no valid value of the type {}; pass one, or convert a string in the \
                      statement: `${number}::text::TYPE`",
                     ty.name(),
                     number = at + 1,

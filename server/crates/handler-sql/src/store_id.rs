@@ -83,7 +83,7 @@ impl Inspector {
                 server.skip_host(begun);
             }
             Err(Error::Unreachable(format!(
-                "it has not answered within {within:?}"
+                "it has not responded within {within:?}"
             )))
         })
     }

@@ -245,13 +245,15 @@ impl Agent {
         if in_time.await.is_err() {
             let (_, last) = node_ports(listen.port());
             print_line(&format!(
-                "home has not called this machine at {listen} yet; open ports {} to {last} for UDP and TCP between all \
-                 machines, or, if the address is new and another node is home now, name that node in `cleave join`",
+                "the home node has not called this machine at {listen} yet; open ports {} to {last} for UDP and \
+                 TCP between all \
+                 machines, or, if the address is new and another node is the home node now, name that node in \
+                 `cleave join`",
                 listen.port()
             ));
         }
         if has_home.wait_for(|has_home| *has_home).await.is_ok() {
-            print_line("home has taken control of this machine");
+            print_line("the home node has taken control of this machine");
         }
     }
 

@@ -232,7 +232,7 @@ impl ChildContext {
             .send(&NodeName::home(), self.home, message)
             .await
         {
-            tracing::debug!("cannot send a message to home: {error}");
+            tracing::debug!("cannot send a message to the home node: {error}");
         }
     }
 }

@@ -408,7 +408,7 @@ fn to_rejection(error: &Error, changes: &[String]) -> Rejection {
 
 fn describe_unknown(files: &[String]) -> String {
     format!(
-        "it is not known whether the database has {}, because it does not answer",
+        "it is not known whether the database has {}, because it does not respond",
         quoted(files)
     )
 }

@@ -24,7 +24,7 @@ use super::grpc_services::GrpcServices;
 
 /// Time for which a handler stays loaded after it moved to another node.
 const UNLOAD_GRACE: Duration = Duration::from_secs(5);
-const NO_CODE: &str = "its compiled code is neither on disk nor in home's memory";
+const NO_CODE: &str = "its compiled code is neither on disk nor in the memory of the home node";
 
 /// The runtime, router and endpoint of one node.
 pub(super) struct LocalNode {

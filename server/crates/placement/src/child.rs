@@ -32,7 +32,8 @@ pub enum Error {
     TooLong { bytes: usize },
     /// The start parameters cannot be parsed.
     #[error(
-        "cannot parse the start parameters on stdin; home and child nodes must run the same version of `cleave`"
+        "cannot parse the start parameters on stdin; the home node and its child nodes must run the same \
+         version of `cleave`"
     )]
     Malformed(#[source] serde_json::Error),
     /// Stdout is closed.

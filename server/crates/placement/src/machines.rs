@@ -336,7 +336,7 @@ impl<'a> Assignment<'a> {
 pub fn notes(placement: &Placement, plan: &Plan, set: &MachineSet) -> Vec<String> {
     if set.machines.is_empty() {
         let ineffective = set.rules.keys().map(|handler| {
-            format!("`machines` of `{handler}` has no effect without a cluster; start home with `--listen`")
+            format!("`machines` of `{handler}` has no effect without a cluster; start the home node with `--listen`")
         });
         return ineffective.collect();
     }

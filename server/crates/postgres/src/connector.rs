@@ -68,7 +68,7 @@ impl Connector {
                 }
                 Ok(Err(Obstacle::Temporary(reason))) => reason,
                 Ok(Err(permanent)) => return Err(permanent),
-                Err(_) => format!("no answer within {} s", limit.as_secs()),
+                Err(_) => format!("no response within {} s", limit.as_secs()),
             };
             reasons.push(match hosts.len() {
                 1 => reason,

@@ -17,7 +17,7 @@ pub(crate) const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Durat
 pub(crate) const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time without a connection after which operations fail.
 const GRACE: Duration = Duration::from_millis(3_500);
-pub(crate) const SILENT: &str = "the server does not answer";
+pub(crate) const SILENT: &str = "the server does not respond";
 
 /// Why a try to connect failed.
 #[derive(Debug)]

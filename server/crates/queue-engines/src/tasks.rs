@@ -113,7 +113,7 @@ impl Tasks {
         Box::pin(async move {
             let result = timeout(self.operation_timeout, operation).await;
             result.unwrap_or_else(|_| {
-                let reason = format!("no answer within {} s", self.operation_timeout.as_secs());
+                let reason = format!("no response within {} s", self.operation_timeout.as_secs());
                 Err(Error::failed(self.engine, reason))
             })
         })
@@ -146,7 +146,7 @@ mod tests {
         });
         assert_eq!(
             tasks.limited(slow).await.unwrap_err().reason(),
-            "no answer within 1 s"
+            "no response within 1 s"
         );
         tasks.close().await;
         assert_eq!(has_finished.try_recv(), Ok(()));

@@ -191,7 +191,8 @@ impl Router {
                 ErrorCode::Unreachable,
                 "breaker open",
                 format!(
-                    "the breaker of `{edge}` is open, because `{callee}` keeps failing; it closes when `{callee}` answers again"
+                    "the circuit breaker of `{edge}` is open, because `{callee}` keeps failing; it closes when \
+                     `{callee}` responds again"
                 ),
             ),
         };

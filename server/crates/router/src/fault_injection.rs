@@ -222,7 +222,7 @@ impl<'f> FaultEffects<'f> {
 
     fn error(&self, code: ErrorCode, call: &Call) -> CallError {
         let failed = match code {
-            ErrorCode::Deadline => "did not answer by its deadline",
+            ErrorCode::Deadline => "did not respond by its deadline",
             ErrorCode::Overloaded => "was refused",
             _ => "could not be reached",
         };

@@ -60,7 +60,10 @@ impl ComponentStore {
         if blake3::hash(&wasm).to_hex().as_str() != hash {
             // It is written again when its handler is loaded.
             let _ = fs::remove_file(&path);
-            let reason = format!("`{}` is damaged; restart home to write it again", path.display());
+            let reason = format!(
+                "`{}` is damaged; restart the home node to write it again",
+                path.display()
+            );
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
         Ok(wasm.into())

@@ -304,7 +304,7 @@ impl Deployed {
             return;
         }
         let name = &self.name;
-        tracing::info!(handler = %name, "an instance of `{name}` can answer only one request; using a new one for each");
+        tracing::info!(handler = %name, "an instance of `{name}` can serve only one request; using a new one for each");
         self.markers.set(&self.artifact.hash, Marker::SingleUse);
         self.pool.set_single_use();
     }

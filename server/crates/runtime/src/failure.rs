@@ -228,7 +228,7 @@ pub(super) fn no_http(handler: &HandlerName) -> CallError {
     CallError::new(
         ErrorCode::NotFound,
         format!(
-            "`{handler}` does not answer HTTP: it exports neither `wasi:http/incoming-handler@0.2` nor \
+            "`{handler}` does not serve HTTP: it exports neither `wasi:http/incoming-handler@0.2` nor \
              `wasi:http/handler@0.3`"
         ),
     )
@@ -238,7 +238,7 @@ pub(super) fn no_http(handler: &HandlerName) -> CallError {
 pub(super) fn too_many_headers(handler: &HandlerName, what: &str) -> CallError {
     CallError::new(
         ErrorCode::Trapped,
-        format!("`{handler}` answered `{what}` with more than {HEADERS_MAX} headers; set fewer"),
+        format!("`{handler}` responded to `{what}` with more than {HEADERS_MAX} headers; set fewer"),
     )
 }
 

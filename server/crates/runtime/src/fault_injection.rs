@@ -60,7 +60,7 @@ impl Deployed {
             return Ok(());
         }
         let message = format!(
-            "`{}` did not answer by its deadline, because `{}` has an injected fault ({fault})",
+            "`{}` did not respond by its deadline, because `{}` has an injected fault ({fault})",
             call.function, self.name
         );
         Err(CallError::new(ErrorCode::Deadline, message))

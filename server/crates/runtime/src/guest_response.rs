@@ -118,7 +118,7 @@ impl ActiveRequest {
         let Self { handler, name, .. } = self;
         let lowered = handled.request_lowered_at;
         let response = handled.answer.as_mut().map_err(|code| {
-            let message = format!("`{handler}` answered `{name}` with the error `{code}`");
+            let message = format!("`{handler}` responded to `{name}` with the error `{code}`");
             CallError::new(ErrorCode::Trapped, self.settings.redact(&message))
         })?;
         // Taken first, because the guest of a response that is refused must not wait for a reader.

@@ -143,7 +143,7 @@ impl SettingsSource {
         let loading = Box::pin(self.loaded.get_or_try_init(|| self.ask_home(deadline)));
         match timeout_at(deadline.into(), loading).await {
             Ok(loaded) => loaded.map(Arc::clone),
-            Err(_) => Err(self.load_error(ErrorCode::Deadline, "home did not answer in time")),
+            Err(_) => Err(self.load_error(ErrorCode::Deadline, "the home node did not respond in time")),
         }
     }
 

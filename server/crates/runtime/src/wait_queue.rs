@@ -117,7 +117,7 @@ impl WaitQueue {
         let handler = &self.handler;
         let waited = format::duration(waited.as_nanos() as u64);
         CallError::shed(format!(
-            "`{handler}` gets more calls than it can answer, so this one was shed after waiting {waited}; send less, \
+            "`{handler}` gets more calls than it can serve, so this one was shed after waiting {waited}; send less, \
              add replicas, or raise `max_wait` in [handler.{handler}]"
         ))
     }

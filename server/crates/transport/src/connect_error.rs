@@ -28,11 +28,11 @@ pub enum ConnectError {
     #[error("{step}: {error}")]
     Step { step: String, error: io::Error },
 
-    #[error("no answer from {0}")]
+    #[error("no response from {0}")]
     NoAnswer(SocketAddr),
-    #[error("no answer from {0}; `cleave doctor` tests the connections between all machines")]
+    #[error("no response from {0}; `cleave doctor` tests the connections between all machines")]
     NoAnswerFromMachine(SocketAddr),
-    #[error("no answer from {address}; open port {} for {protocol} in its firewall", address.port())]
+    #[error("no response from {address}; open port {} for {protocol} in its firewall", address.port())]
     Blocked {
         address: SocketAddr,
         protocol: &'static str,

@@ -70,7 +70,7 @@ pub enum Error {
     #[error("cannot reach node `{node}`: {reason}")]
     Unreachable { node: NodeName, reason: String },
     /// A machine cannot reach the home node whose cluster it joins.
-    #[error("cannot reach home at {address}: {reason}")]
+    #[error("cannot reach the home node at {address}: {reason}")]
     Home {
         address: SocketAddr,
         /// The reason, with the remedy if there is one.

@@ -138,7 +138,7 @@ impl JoinConnection {
             Err(_) => Err(Error::Home {
                 address: home,
                 reason: format!(
-                    "no answer; open port {} for TCP and UDP in its firewall",
+                    "no response; open port {} for TCP and UDP in its firewall",
                     home.port()
                 ),
             }),

@@ -26,7 +26,7 @@ impl PeerTransport {
         match timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(_)) => Ok(round_trip),
             Ok(Err(error)) => Err(ConnectError::step(
-                format!("{address} answers over UDP, but not over TCP"),
+                format!("{address} responds over UDP, but not over TCP"),
                 error,
             )),
             Err(_) => Err(ConnectError::Blocked {

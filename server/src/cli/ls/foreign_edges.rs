@@ -8,12 +8,12 @@ use crate::cli::output::{Table, duration, enum_name, list, or_dash, time};
 /// Renders the edges, and says what their numbers cover.
 pub(super) fn render(report: &ForeignEdges) -> String {
     let Some(range) = report.range.filter(|_| !report.services.is_empty()) else {
-        return "no stored traces of foreign services; send some with `cleave up --otlp`, or use `cleave trace --import`\n"
+        return "no stored traces of external services; send some with `cleave up --otlp`, or use `cleave trace --import`\n"
             .to_owned();
     };
     let mut text = Table::new(&report.edges)
         .if_empty("")
-        .left("FOREIGN EDGE", |edge| {
+        .left("EXTERNAL EDGE", |edge| {
             format!("{} -> {}", name(&edge.caller), name(&edge.callee))
         })
         .right("STORED CALLS", |edge| edge.calls)
@@ -44,7 +44,7 @@ pub(super) fn render(report: &ForeignEdges) -> String {
         .map(name)
         .collect();
     if !alone.is_empty() {
-        text += &format!("Foreign services without calls: {}\n", list(alone));
+        text += &format!("External services without calls: {}\n", list(alone));
     }
     if report.edges_omitted > 0 {
         text += &format!(
@@ -57,7 +57,8 @@ pub(super) fn render(report: &ForeignEdges) -> String {
         traces = format!("a sample of {} of {traces}", count(report.traces_read));
     }
     let [since, until] = [range.since_unix_ms, range.until_unix_ms].map(|ms| time(ms.cast_signed()));
-    text += &format!("Foreign numbers cover {traces} from {since} to {until}, not all calls.\n");
+    text +=
+        &format!("The numbers of external edges cover {traces} from {since} to {until}, not all calls.\n");
     if !report.edges.is_empty() {
         text += "OVERHEAD is the median of the caller's time minus the callee's. It needs spans of both.\n";
     }

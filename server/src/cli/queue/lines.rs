@@ -160,7 +160,7 @@ fn order_key(line: &str, field: &str) -> Result<String, String> {
     match json.get(field) {
         Some(Value::String(key)) => Ok(key.clone()),
         Some(Value::Number(key)) => Ok(key.to_string()),
-        _ => Err(format!("it has no field `{field}` with a text or a number")),
+        _ => Err(format!("it has no field `{field}` with a string or a number")),
     }
 }
 

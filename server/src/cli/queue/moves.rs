@@ -25,7 +25,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 The queue stays in use, and running attempts finish. The node does the work: it continues after Ctrl-C, and after a
 restart. Afterwards, write the new engine into cleave.toml.
 
-The node first checks that the messages fit. To reverse a move, also a running one, name the former engine.
+The node first checks that the messages fit. To reverse a move, even one that is still running, move the queue to its
+previous engine.
 
 EXAMPLES:
   cleave queue move emails --to redis://queues.example
@@ -36,7 +37,7 @@ pub(crate) struct MoveArgs {
     /// Queue name
     queue: QueueName,
 
-    /// New engine, as in the key `engine` of cleave.toml; without it, show the last move
+    /// New queue engine, as in the key `engine` of cleave.toml; without it, show the last move
     #[arg(long, value_name = "URL")]
     to: Option<String>,
 
@@ -121,12 +122,12 @@ mod tests {
             copied: 1,
             remaining: Some(7),
             is_complete: true,
-            problem: Some("the server does not answer".into()),
+            problem: Some("the server does not respond".into()),
             setting: Some("`engine = \"redis://host\"` under [queue.emails]".into()),
         };
         assert_eq!(
             progress(&queue, &state),
-            "emails: 1 message moved, 7 left; the server does not answer"
+            "emails: 1 message moved, 7 left; the server does not respond"
         );
         assert_eq!(
             result(&queue, &state),

@@ -24,7 +24,7 @@ struct Conditions {
     #[arg(long, value_name = "KEY", value_parser = non_empty)]
     key: Option<String>,
 
-    /// Only messages with this text in their error, in any case
+    /// Only messages whose error has this string, ignoring case
     #[arg(long, value_name = "TEXT", value_parser = non_empty)]
     error: Option<String>,
 
@@ -128,7 +128,7 @@ pub(crate) struct DeleteArgs {
     #[command(flatten)]
     filter: MessageFilter,
 
-    /// Do not ask. Scripts need it unless they name message IDs
+    /// Do not ask for confirmation. Scripts need this unless they name message IDs
     #[arg(long, short)]
     yes: bool,
 

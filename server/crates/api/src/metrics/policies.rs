@@ -22,7 +22,7 @@ pub(super) fn write(text: &mut MetricsWriter, context: &Context) {
         .metric(
             "cleave_breaker_open",
             Gauge,
-            "1 if the breaker of the edge lets only probes through on some node, 0 if it is closed on all.",
+            "1 if the circuit breaker of the edge lets only probes through on some node, 0 if it is closed on all.",
             |(_, status)| status.breaker.map(|state| state != BreakerState::Closed),
         );
     let help = "1 for each replica that some node has ejected.";

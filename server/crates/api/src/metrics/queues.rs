@@ -58,7 +58,7 @@ fn queue_labels(queue: &QueueName) -> Labels {
 }
 
 fn write_engines(text: &mut MetricsWriter, listing: &QueueListing) {
-    let help = "1 if the engine answers and can store messages, otherwise 0.";
+    let help = "1 if the queue engine responds and can store messages, otherwise 0.";
     text.family("cleave_queue_engine_up", Gauge, help);
     // URLs that differ only in their user or their parameters have the same address, and a series must be unique.
     let mut engines = BTreeMap::new();
@@ -89,7 +89,7 @@ fn write_totals(text: &mut MetricsWriter, queues: &[(&QueueName, QueueTotals)]) 
         .metric(
             "cleave_queue_late_answers",
             Counter,
-            "Answers of consumers that came after the end of their lease, and were ignored.",
+            "Acknowledgements of consumers that came after the end of their lease, and were ignored.",
             |(_, totals)| totals.late_answers,
         );
     let help = "Time that messages waited for a consumer after they were due.";

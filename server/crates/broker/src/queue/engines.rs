@@ -384,7 +384,7 @@ async fn unless_slow<T>(
     match tokio::time::timeout(OPTIONAL_CONNECT_TIMEOUT, connecting).await {
         Ok(connected) => connected,
         Err(_) => Err(ConnectError::Unavailable(format!(
-            "{} did not answer within {} s; check the address and whether the server runs",
+            "{} did not respond within {} s; check the address and whether the server runs",
             url.server(),
             OPTIONAL_CONNECT_TIMEOUT.as_secs()
         ))),

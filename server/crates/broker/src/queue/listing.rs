@@ -110,7 +110,7 @@ async fn ask<T>(
     }
     let timeout = connected.problem().map_or(timeout, |_| SAMPLE_TIMEOUT);
     let outcome = tokio::time::timeout(timeout, reading).await.unwrap_or_else(|_| {
-        let reason = format!("no answer within {timeout:?}; check the server and the network");
+        let reason = format!("no response within {timeout:?}; check the server and the network");
         let source = reason.into();
         Err(Error::Failed { engine, source })
     });

@@ -156,7 +156,7 @@ impl Decoder<'_> {
             Value::F32 => self.out.extend(reader.array::<4>()?),
             Value::F64 => self.out.extend(reader.array::<8>()?),
             Value::Char if text()?.chars().take(2).count() == 1 => self.out.extend(bytes),
-            Value::Char => return Err(Error::new("the text must have exactly one character")),
+            Value::Char => return Err(Error::new("the string must have exactly one character")),
             Value::String => put_bytes(self.out, text()?.as_bytes()),
             Value::Bytes | Value::Encoded => put_bytes(self.out, bytes),
             Value::Present => self.out.push(1),

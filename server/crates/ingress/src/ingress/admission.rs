@@ -85,7 +85,7 @@ impl Admission {
             self.detector.lock().record_idle();
         } else if waited > wait_max && self.detector.lock().record_late(arrived) {
             return Err(CallError::shed(format!(
-                "the ingress gets more requests than it can answer, so this one was shed after waiting {}; send less, \
+                "the ingress gets more requests than it can serve, so this one was shed after waiting {}; send less, \
                  place handlers on other machines, or raise `max_wait` in [policies]",
                 format::duration(waited.as_nanos() as u64)
             )));

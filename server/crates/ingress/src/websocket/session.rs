@@ -177,7 +177,7 @@ impl Session {
             match next {
                 Err(_) if was_pinged => self
                     .outbox
-                    .close(CloseCode::Abnormal, "the client answers no ping"),
+                    .close(CloseCode::Abnormal, "the client does not respond to pings"),
                 Err(_) => self.outbox.ping(),
                 Ok(None) => self.outbox.close(CloseCode::Abnormal, ""),
                 Ok(Some(Err(error))) => self.close_after(&error),

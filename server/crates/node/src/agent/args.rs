@@ -11,20 +11,20 @@ use crate::config::{CLUSTER_PORT, cluster_address};
 /// Arguments of `cleave join`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "\
-`cleave up --listen` prints the command with a token. After the first start, the machine needs no token any more. Home
-then places handlers on it. Ports 7443 to 7507 must be open between all machines, for UDP and TCP.
+`cleave up --listen` prints the command with a token. After the first start, the machine needs no token any more. The
+home node then places handlers on the machine. Ports 7443 to 7507 must be open between all machines, for UDP and TCP.
 
 EXAMPLES:
   cleave join 10.0.0.1:7443 --token cleave1-…                join under the name of this host
-  cleave join 10.0.0.1:7443                                  return, for example after a restart
+  cleave join 10.0.0.1:7443                                  rejoin, for example after a restart
   CLEAVE_JOIN_TOKEN=cleave1-… cleave join home.example.org   the token is not visible in the list of processes")]
 pub struct JoinArgs {
-    /// Address of home, as `cleave up --listen` printed it; with several home nodes, all of them with commas [default port:
-    /// 7443]
+    /// Address of the home node, as `cleave up --listen` printed it; separate several home nodes with commas [default
+    /// port: 7443]
     #[arg(value_name = "HOME", value_parser = home_addresses)]
     pub home: String,
 
-    /// Token from home, for the first start. The variable CLEAVE_JOIN_TOKEN can contain it instead
+    /// Token from the home node, for the first start. The variable CLEAVE_JOIN_TOKEN can contain it instead
     #[arg(long, value_name = "TOKEN")]
     pub token: Option<String>,
 
@@ -32,7 +32,7 @@ pub struct JoinArgs {
     #[arg(long, value_name = "NAME")]
     pub name: Option<MachineName>,
 
-    /// Address of this machine for the others [default: the one by which it reaches home, port 7443]
+    /// Address of this machine for the others [default: the one by which it reaches the home node, port 7443]
     #[arg(long, value_name = "ADDR", value_parser = cluster_address)]
     pub listen: Option<SocketAddr>,
 

@@ -157,7 +157,7 @@ impl Membership {
             (None, Some(identity)) => identity.fingerprint()?,
             (None, None) => {
                 return Err(JoinFailure::Refused(format!(
-                    "machine `{}` needs a token, because it has no valid certificate; create one on home with \
+                    "machine `{}` needs a token, because it has no valid certificate; create one on the home node with \
                      `cleave machine token create`",
                     self.name()
                 )));

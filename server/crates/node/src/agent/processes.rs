@@ -141,7 +141,7 @@ impl Processes {
 
     /// Kills all processes except these, and waits for their end. Starts in progress fail.
     pub(crate) async fn keep_only(&self, keep: &[ProcessKey]) {
-        self.kill_except(keep, "home has started the handlers elsewhere")
+        self.kill_except(keep, "the home node has started the handlers elsewhere")
             .await;
     }
 
@@ -207,8 +207,8 @@ impl Processes {
         };
         let mut table = self.table.lock();
         let problem = match table.find_ended(&key) {
-            Some(_) => Some("home has ended the process meanwhile"),
-            None => (table.sessions != session).then_some("home has lost this machine meanwhile"),
+            Some(_) => Some("the home node has ended the process meanwhile"),
+            None => (table.sessions != session).then_some("the home node has lost this machine meanwhile"),
         };
         if let Some(problem) = problem {
             // Dropping the process kills it.
@@ -248,7 +248,10 @@ impl Processes {
         let Some(process) = table.running.get(key) else {
             // It may be starting. If home has lost the connection meanwhile, nobody else would end it.
             if table.find_ended(key).is_none() {
-                table.add_ended(key.clone(), "it was not running when home ended it".to_owned());
+                table.add_ended(
+                    key.clone(),
+                    "it was not running when the home node ended it".to_owned(),
+                );
             }
             return;
         };
@@ -304,9 +307,9 @@ impl Processes {
             self.watchdog.expired().await;
             let count = self.count();
             if count > 0 {
-                tracing::warn!("home does not respond; ending the {count} nodes on this machine");
+                tracing::warn!("the home node does not respond; ending the {count} nodes on this machine");
             }
-            self.kill_except(&[], "home did not respond").await;
+            self.kill_except(&[], "the home node did not respond").await;
             self.watchdog.renewed().await;
         }
     }

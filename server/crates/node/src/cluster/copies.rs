@@ -49,7 +49,7 @@ impl Copies {
             .get(name)
             .filter(|known| known.key_hash == attempt.key_hash);
         let reason = if *name == MachineName::home() && attempt.certified == Some(NodeName::home()) {
-            format!("a copy of home was started at {listen}, and refused; {AS_COPY}")
+            format!("a copy of the home node was started at {listen}, and refused; {AS_COPY}")
         } else if let Some(known) = known.filter(|known| known.address != *listen)
             && self.answers(&agent, known.address).await
         {

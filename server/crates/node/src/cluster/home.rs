@@ -71,7 +71,10 @@ impl ClusterHome {
         self.files.restore(&self.lease.files()).await?;
         prepare_database(data, &self.lease).await?;
         self.files.store(&self.lease).await?;
-        tracing::info!("this node is home, with the database at {}", self.lease.address());
+        tracing::info!(
+            "this node is the home node, with the database at {}",
+            self.lease.address()
+        );
         Ok(())
     }
 

@@ -24,7 +24,7 @@ const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(5 * 60);
 /// Lifetime of the token that `cleave up` prints.
 const PRINTED_TOKEN_LIFETIME: Duration = Duration::from_secs(60 * 60);
 /// Remedy for a missing or invalid token.
-const CREATE_TOKEN: &str = "create one on home with `cleave machine token create`";
+const CREATE_TOKEN: &str = "create one on the home node with `cleave machine token create`";
 
 /// Admits machines to home's cluster.
 #[derive(Clone)]
@@ -146,7 +146,8 @@ impl MachineJoins {
             check_clock(request, now_ms)?;
             if *name == MachineName::home() || (known.is_some() && !is_same) {
                 return Err(Error::Refused(format!(
-                    "a machine is already called `{name}`; choose another --name, or remove the old machine on home \
+                    "a machine is already called `{name}`; choose another --name, or remove the old machine on \
+                     the home node \
                      with `cleave machine rm {name}`"
                 )));
             }
@@ -178,7 +179,7 @@ fn check_versions(request: &JoinRequest) -> Result<(), Error> {
     };
     let release = env!("CARGO_PKG_VERSION");
     Err(Error::Refused(format!(
-        "home (Cleave {release}) speaks {} of the wire protocol, and `{}` (Cleave {}) speaks {}; install Cleave \
+        "the home node (Cleave {release}) speaks {} of the wire protocol, and `{}` (Cleave {}) speaks {}; install Cleave \
          {release} on `{}`",
         range(own),
         request.name,
@@ -199,7 +200,8 @@ fn use_join_token(
     let Some(token) = token else {
         return refused(if is_certified {
             format!(
-                "machine `{name}` was removed from the cluster and needs a new token, or home has a backup from before \
+                "machine `{name}` was removed from the cluster and needs a new token, or the home node has a \
+                 backup from before \
                  it joined"
             )
         } else {
@@ -220,7 +222,7 @@ fn check_clock(request: &JoinRequest, now_ms: u64) -> Result<(), Error> {
     let direction = if request.unix_ms > now_ms { "ahead of" } else { "behind" };
     let difference = humantime::format_duration(Duration::from_secs(difference.as_secs()));
     Err(Error::Refused(format!(
-        "the clock of `{}` is {difference} {direction} home's; set it, then join again",
+        "the clock of `{}` is {difference} {direction} the home node's; set it, then join again",
         request.name
     )))
 }
@@ -231,7 +233,7 @@ fn check_address(request: &JoinRequest, home: IpAddr) -> Result<(), Error> {
     let ip = request.listen.ip();
     let reason = if ip.is_ipv4() != home.is_ipv4() {
         let version = if home.is_ipv4() { "IPv4" } else { "IPv6" };
-        format!("home has an {version} address, and `{name}` would listen on {ip}")
+        format!("the home node has an {version} address, and `{name}` would listen on {ip}")
     } else if ip.is_unspecified() || (ip.is_loopback() && !home.is_loopback()) {
         format!("other machines cannot reach `{name}` at {ip}")
     } else {
@@ -338,7 +340,7 @@ mod tests {
         assert_eq!(records, ["10.0.0.3:7443"]);
         let again = harness.join(attempt("c", token, "other")).await;
         assert!(
-            again.ends_with("is used up; create one on home with `cleave machine token create`"),
+            again.ends_with("is used up; create one on the home node with `cleave machine token create`"),
             "{again}"
         );
     }
@@ -380,11 +382,11 @@ mod tests {
         for (refused, expected) in [
             (
                 attempt("c", None, ""),
-                "machine `c` needs a token to join; create one on home with",
+                "machine `c` needs a token to join; create one on the home node with",
             ),
             (
                 removed,
-                "machine `c` was removed from the cluster and needs a new token, or home has a backup",
+                "machine `c` was removed from the cluster and needs a new token, or the home node has a backup",
             ),
             (
                 attempt("c", Some("cleave1-x".to_owned()), ""),
@@ -404,15 +406,15 @@ mod tests {
             ),
             (
                 with(|request| request.unix_ms += 24 * 60 * 60 * 1_000),
-                "the clock of `c` is 1day ahead of home's; set it, then join again",
+                "the clock of `c` is 1day ahead of the home node's; set it, then join again",
             ),
             (
                 with(|request| request.unix_ms -= 600_000),
-                "the clock of `c` is 10m behind home's",
+                "the clock of `c` is 10m behind the home node's",
             ),
             (
                 with(|request| request.listen = "[fd21::2]:7443".parse().unwrap()),
-                "home has an IPv4 address, and `c` would listen on fd21::2; choose another address",
+                "the home node has an IPv4 address, and `c` would listen on fd21::2; choose another address",
             ),
             (
                 with(|request| request.listen = "127.0.0.1:7443".parse().unwrap()),
@@ -432,7 +434,7 @@ mod tests {
         harness.joins.clock.advance(Duration::from_secs(2));
         let reason = harness.join(attempt("d", late, "")).await;
         assert!(
-            reason.contains("has expired; create one on home with"),
+            reason.contains("has expired; create one on the home node with"),
             "{reason}"
         );
     }

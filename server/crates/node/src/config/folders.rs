@@ -80,7 +80,9 @@ pub(super) fn check_local_data(root: &Section<'_, '_>, config: &mut Config) {
             let remedy = "keep the data in Postgres, or remove [store]";
             report(
                 key,
-                format!("a {data} is on one machine, but with [store] another one can become home; {remedy}"),
+                format!(
+                    "a {data} is on one machine, but with [store] another one can become the home node; {remedy}"
+                ),
             );
         }
         if config
@@ -90,7 +92,7 @@ pub(super) fn check_local_data(root: &Section<'_, '_>, config: &mut Config) {
         {
             report(
                 "machines",
-                format!("the {data} is on home's machine; add \"home\", or remove `machines`"),
+                format!("the {data} is on the machine of the home node; add \"home\", or remove `machines`"),
             );
         }
         if let Some(limits) = config.handlers.get_mut(&handler).filter(|_| has_folder) {
@@ -232,15 +234,15 @@ mod tests {
             (
                 folder,
                 "machines = [\"b\"]",
-                "the data folder is on home's machine",
+                "the data folder is on the machine of the home node",
             ),
             (
                 database,
                 "machines = [\"b\"]",
-                "the SQLite database is on home's machine",
+                "the SQLite database is on the machine of the home node",
             ),
-            (folder, STORE, "another one can become home"),
-            (database, STORE, "another one can become home"),
+            (folder, STORE, "another one can become the home node"),
+            (database, STORE, "another one can become the home node"),
             ("temp_folder = { path = \"/t\" }", "", "`size` is missing"),
             ("temp_folder = \"1KiB\"", "", "write 64KiB to 1TiB"),
             ("files = { app = \"src\" }", "", "not a path for a folder"),

@@ -432,7 +432,7 @@ fn syntax_error(message: &str, line: &str) -> String {
     let message = message.replace('\n', ", ");
     match lookalike(line) {
         Some(hint) => format!("not TOML: {hint}"),
-        None if message.contains("boolean") => format!("not TOML: {message}; text goes in quotes"),
+        None if message.contains("boolean") => format!("not TOML: {message}; strings go in quotes"),
         None => format!("not TOML: {message}"),
     }
 }

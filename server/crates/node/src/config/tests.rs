@@ -345,7 +345,7 @@ machines = ["10.0.0.2"]
 fn syntax_errors_do_not_hide_other_problems() {
     let text = "[ingress]\nroot = frontend\nlisten = \"127.0.0.1:8080\"\n\n[placement]\nmode = \"apert\"\n";
     insta::assert_snapshot!(problems(text), @r#"
-    line 2: not TOML: invalid boolean, expected `false`; text goes in quotes
+    line 2: not TOML: invalid boolean, expected `false`; strings go in quotes
     line 6: `placement.mode` = "apert": expected "together" or "apart" or "groups" or "monolith" or "split"; did you mean `apart`?
     "#);
 }

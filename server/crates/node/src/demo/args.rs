@@ -17,7 +17,7 @@ EXAMPLES:
   cleave demo --placement apart      one process per handler
   cleave demo --data ~/shop          keep orders, traces and changed handlers for the next start
   cleave demo --export shop          write the components and cleave.toml, for `cleave up`
-  cleave demo --labs                 run protocols by which machines agree, instead of the shop")]
+  cleave demo --labs                 run distributed protocols such as Raft, instead of the shop")]
 pub struct DemoArgs {
     /// Run the labs instead of the shop: protocols such as Raft, with one handler per participant
     #[arg(long)]

@@ -170,8 +170,8 @@ pub(super) fn config() -> String {
         "\
 # Configuration of the labs. The timer of a participant is a delayed message to the queue with its name. What it writes
 # then must be on disk before it calls others, so there are no transactions. Calls between participants have a short
-# timeout, so that one that does not answer cannot stop the others. Orders with an outbox need no calls: their messages
-# go to inboxes, which have transactions.
+# timeout, so that one that does not respond cannot stop the others. Orders with an outbox need no calls: their
+# messages go to inboxes, which have transactions.
 ",
     );
     let receivers = ROLES.iter().filter(|role| role.has_inbox);

@@ -13,8 +13,8 @@ use crate::config::cluster_address;
 Components in DATA/handlers are served as soon as they are dropped there. Ctrl-C finishes the
 requests in progress, then exits; press it again to exit immediately.
 
-A FILE is served again when it changes, and is never modified. The first one that serves HTTP gets the path `/`, unless
-the configuration has a `root`.
+A FILE is redeployed whenever it changes; Cleave never modifies it. The first FILE that serves HTTP gets the path `/`,
+unless the configuration has a `root`.
 
 EXAMPLES:
   cleave up                                   everything in one process

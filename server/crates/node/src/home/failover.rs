@@ -107,7 +107,7 @@ impl Home {
     /// Ends this node after another one has become home. It can store nothing but traces and logs any more.
     pub(super) async fn step_down(self: Arc<Self>, successor: &str) -> anyhow::Result<()> {
         let _ = tokio::time::timeout(STEP_DOWN_MAX, self.stop()).await;
-        bail!("{successor} is home now; start this node again, so that it stands by")
+        bail!("{successor} is the home node now; start this node again, so that it stands by")
     }
 
     /// Stops the node, and lets another one take over at once.

@@ -25,7 +25,7 @@ impl NodeRegistry {
             match self.quic().rotate_certificate(&identity) {
                 Ok(()) => self.certificate_issued_unix_ms.store(now, Ordering::Relaxed),
                 Err(error) => tracing::error!(
-                    "certificate rotation failed; home still uses the old certificate: {error}"
+                    "certificate rotation failed; the home node still uses the old certificate: {error}"
                 ),
             }
         }

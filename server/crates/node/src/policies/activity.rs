@@ -97,7 +97,7 @@ impl Condition {
         let (handler, subject) = match self {
             Self::OpenBreaker(edge) => (
                 &edge.callee,
-                format!("the breaker of the calls from `{}`", edge.caller),
+                format!("the circuit breaker of the calls from `{}`", edge.caller),
             ),
             Self::Ejected(handler, node) => (handler, format!("the replica on `{node}`")),
             Self::Action(edge, _) => (&edge.callee, format!("calls from `{}`", edge.caller)),

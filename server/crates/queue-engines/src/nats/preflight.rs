@@ -112,7 +112,9 @@ fn parse_answer(answer: &[u8]) -> io::Result<ServerSettings> {
     let status = head.split(' ').nth(1).unwrap_or("no status");
     match status {
         "200" => serde_json::from_str(body).map_err(io::Error::from),
-        status => Err(io::Error::other(format!("the answer is not from NATS: {status}"))),
+        status => Err(io::Error::other(format!(
+            "the response is not from NATS: {status}"
+        ))),
     }
 }
 
@@ -141,7 +143,7 @@ impl Preflight<'_> {
         let is_late = config.persist_mode == Some(PersistenceMode::Async);
         if config.storage == StorageType::Memory || is_late {
             let advice = format!(
-                "delete the stream `{}`, which was not created by Cleave and answers before it stores a message",
+                "delete the stream `{}`, which was not created by Cleave and responds before it stores a message",
                 config.name
             );
             return (Durability::Memory, "irrelevant".to_owned(), Some(advice));

@@ -279,7 +279,9 @@ impl Connections {
             if let Some(epoch) = self.epoch
                 && !store::home::hold_epoch(&mut connection, epoch).await?
             {
-                return Err(Obstacle::Permanent("another node is home now".to_owned()));
+                return Err(Obstacle::Permanent(
+                    "another node is the home node now".to_owned(),
+                ));
             }
             if let Some(catalog) = self.catalog.get() {
                 catalog.reconnect(&mut connection).await?;

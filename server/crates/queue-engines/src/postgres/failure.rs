@@ -81,7 +81,7 @@ impl Failure {
     pub fn timed_out(limit: Duration) -> Self {
         Self::new(
             FailureKind::Server,
-            format!("no answer within {} s", limit.as_secs_f32()),
+            format!("no response within {} s", limit.as_secs_f32()),
         )
     }
 

@@ -172,7 +172,7 @@ impl HomeStore {
                         if let Some((home, _)) = &watched
                             && home.address != logged
                         {
-                            tracing::info!("standing by, because {} is home", home.address);
+                            tracing::info!("standing by, because {} is the home node", home.address);
                             logged.clone_from(&home.address);
                         }
                     }
@@ -180,7 +180,7 @@ impl HomeStore {
                         // The home node could not confirm either, and gets the same time again.
                         watched = None;
                         if failure.reason != logged {
-                            tracing::warn!("cannot become home, trying again: {}", failure.reason);
+                            tracing::warn!("cannot become the home node, trying again: {}", failure.reason);
                             logged = failure.reason;
                         }
                     }

@@ -148,7 +148,7 @@ impl Store {
             // For a first record, its caller learns enough from the newest one.
             _ if replaced == 0 => Ok(None),
             _ => Err(self.failed(
-                "an answer of the server was lost, and another machine has changed the record since then",
+                "a response from the server was lost, and another machine has changed the record since then",
             )),
         }
     }

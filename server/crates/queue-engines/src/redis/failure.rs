@@ -80,7 +80,7 @@ impl From<RedisError> for Obstacle {
 /// Converts the answer of a script.
 pub(super) fn decode<T: FromRedisValue>(answer: Value) -> Result<T> {
     ::redis::from_redis_value(answer)
-        .map_err(|error| failed(&format!("its answer is not understood: {error}")))
+        .map_err(|error| failed(&format!("its response is not understood: {error}")))
 }
 
 /// What follows from an error for other operations.

@@ -188,7 +188,7 @@ impl ServerSettings {
             "no" => (Durability::Process, Some(always)),
             other => {
                 let advice = format!(
-                    "with `appendfsync {other}` it can answer before it writes; {always}; `no` is enough for `process`"
+                    "with `appendfsync {other}` it can respond before it writes; {always}; `no` is enough for `process`"
                 );
                 (Durability::Memory, Some(advice))
             }

@@ -46,7 +46,7 @@ async fn silent_server_is_reported_and_left() {
     let reported = eventually(|| async { idle.problem() });
     let (consumed, problem) = tokio::join!(consume(&*moving), reported);
     assert_eq!(consumed, sent);
-    assert!(problem.contains("answer"), "{problem}");
+    assert!(problem.contains("respon"), "{problem}");
     assert!(idle.enqueue(message()).await.is_err());
     network.restore();
     eventually(|| async { idle.problem().is_none() }).await;

@@ -107,7 +107,7 @@ impl Drop for ActiveExternalCall {
     fn drop(&mut self) {
         let status = self.status.take().unwrap_or_else(|| SpanStatus::Failed {
             code: ErrorCode::Cancelled,
-            message: "the handler's call ended before the answer".to_owned(),
+            message: "the handler's call ended before the response".to_owned(),
         });
         let latency = self.paused_at.unwrap_or_else(Instant::now) - self.began;
         self.caller.router.record_external(ExternalCall {

@@ -127,7 +127,7 @@ fn quoted(text: &str, quote: char, at: usize) -> Result<(Token, &str), ParseErro
     Err(ParseError {
         at: at + text.chars().count(),
         found: "the end".to_owned(),
-        expected: format!("`{quote}`, which ends the text that begins at character {at}"),
+        expected: format!("`{quote}`, which ends the string that begins at character {at}"),
     })
 }
 

@@ -266,9 +266,9 @@ impl Parser {
                 ValueKind::Number => "a whole number".to_owned(),
                 ValueKind::Bool => "`true` or `false`".to_owned(),
                 ValueKind::Keywords(words) => format!("one of `{}`", words.join("`, `")),
-                ValueKind::Text => "a text such as `\"cart\"`".to_owned(),
+                ValueKind::Text => "a string such as `\"cart\"`".to_owned(),
                 ValueKind::Any if is_order => "a number".to_owned(),
-                ValueKind::Any => "a text, a number, `true`, `false` or `nil`".to_owned(),
+                ValueKind::Any => "a string, a number, `true`, `false` or `nil`".to_owned(),
             };
             return Err(self.error(&expected));
         };

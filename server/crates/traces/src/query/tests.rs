@@ -83,7 +83,7 @@ fn parse_error_names_position_found_and_expected() {
         ),
         (
             "{ name = \"a }",
-            "at character 14: found the end, expected `\"`, which ends the text that begins at character 10",
+            "at character 14: found the end, expected `\"`, which ends the string that begins at character 10",
         ),
         ("{ name = a", "at character 11: found the end, expected `}`"),
         (

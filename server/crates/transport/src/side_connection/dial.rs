@@ -55,7 +55,7 @@ impl PeerTransport {
                 error = peer_connection.connection.closed() => Err(peer_connection.connection_lost_error(&error)),
                 dialed = timeout(DIAL_TIMEOUT, self.dial_side_connection(peer_connection, key)) => match dialed {
                     Ok(dialed) => dialed.map_err(unreachable),
-                    Err(_) => Err(unreachable(ConnectError::Timeout("answer"))),
+                    Err(_) => Err(unreachable(ConnectError::Timeout("response"))),
                 },
             }
         });

@@ -84,7 +84,7 @@ pub(super) async fn handshake_client(
         Ok(())
     } else {
         Err(ConnectError::Unauthenticated(
-            "the process that answered is not the expected node",
+            "the process that responded is not the expected node",
         ))
     }
 }

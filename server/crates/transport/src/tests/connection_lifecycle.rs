@@ -143,7 +143,7 @@ async fn dial_ends_before_the_connection_counts_as_idle() {
     let target = (silent.local_addr().unwrap(), 1);
     let dialed = with_watchdog(web.quic.dial(&peer, target)).await;
     let error = dialed.err().expect("nobody answers");
-    assert!(error.to_string().contains("no answer"), "{error}");
+    assert!(error.to_string().contains("no response"), "{error}");
 }
 
 #[tokio::test]

@@ -135,7 +135,7 @@ impl Routes {
             let Some(connected) = &*key_engine else {
                 return Err(Error::Failed {
                     engine: old.engine.guarantee().engine,
-                    source: "it may have earlier messages with this order key, and does not answer; start the server".into(),
+                    source: "it may have earlier messages with this order key, and does not respond; start the server".into(),
                 });
             };
             return connected.call(|engine| engine.enqueue(*message)).await;

@@ -25,7 +25,7 @@ impl MachineRegistry {
     async fn renew_certificate(&self, machine: &MachineName) -> anyhow::Result<()> {
         let reply = self.request(machine, &MachineRequest::Renew, TIMEOUT).await?;
         let MachineReply::Csr { csr_pem } = reply else {
-            anyhow::bail!("the answer of machine `{machine}` has no signing request");
+            anyhow::bail!("the response of machine `{machine}` has no signing request");
         };
         let (authority_pem, certificate_pem) =
             self.joins.authority.sign(&NodeName::agent(machine), &csr_pem)?;

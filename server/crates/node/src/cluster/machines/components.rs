@@ -76,7 +76,7 @@ impl MachineLink {
             .request(&MachineRequest::Missing { components }, LIST_TIMEOUT)
             .await?;
         let MachineReply::Missing { components } = reply else {
-            return Err("its answer has no list of components".to_owned());
+            return Err("its response has no list of components".to_owned());
         };
         let mut outcome = Ok(());
         for hash in components.iter().filter(|hash| needed.contains(hash)) {
@@ -110,7 +110,7 @@ impl MachineLink {
         let wasm = tokio::task::spawn_blocking(move || reader.component(&name))
             .await
             .map_err(|error| error.to_string())?
-            .map_err(|error| format!("home cannot read the component: {error}"))?;
+            .map_err(|error| format!("the home node cannot read the component: {error}"))?;
         let digest = blake3::Hash::from_hex(hash).map_err(|error| error.to_string())?;
         let mut offset = 0;
         loop {

@@ -173,7 +173,7 @@ impl MachineLink {
         };
         let reply = agent.dispatch(call).await?;
         serde_json::from_slice(&reply.value).map_err(|error| {
-            let message = format!("unknown answer ({error}); install the same version of Cleave there");
+            let message = format!("unknown response ({error}); install the same version of Cleave there");
             CallError::new(ErrorCode::Internal, message)
         })
     }
@@ -236,7 +236,7 @@ impl MachineLink {
         let received_ns = clock.unix_ns();
         let MachineReply::Status(status) = reply.map_err(|error| describe_error(error, timing.attempt))?
         else {
-            return Err("its answer has no status".to_owned());
+            return Err("its response has no status".to_owned());
         };
         let mut state = self.state.lock();
         state.samples.add(sent_ns, status.unix_ns, received_ns);
@@ -246,7 +246,7 @@ impl MachineLink {
         drop(state);
         if !is_up {
             self.contact.send_modify(|contact| contact.is_up = true);
-            self.record_event(EventKind::NodeStarted, "home has reached the machine");
+            self.record_event(EventKind::NodeStarted, "the home node has reached the machine");
         }
         if is_changed || !is_up {
             self.notify();
@@ -367,7 +367,7 @@ impl MachineLink {
 /// Returns the reason for which a request to an agent failed.
 fn describe_error(error: CallError, within: Duration) -> String {
     match error.code {
-        ErrorCode::Deadline => format!("no answer within {}", humantime::format_duration(within)),
+        ErrorCode::Deadline => format!("no response within {}", humantime::format_duration(within)),
         _ => error.message,
     }
 }

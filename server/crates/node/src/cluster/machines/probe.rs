@@ -102,7 +102,7 @@ impl MachineRegistry {
             Ok(MachineReply::Probed { results }) if results.len() == targets.len() => {
                 results.into_iter().map(|(_, outcome)| outcome).collect()
             }
-            Ok(_) => failed(format!("the answer of machine `{agent}` has no results")),
+            Ok(_) => failed(format!("the response of machine `{agent}` has no results")),
             Err(error) => failed(error.to_string()),
         }
     }

@@ -92,7 +92,7 @@ impl RemoteProcess {
         let request = MachineRequest::Start(Box::new(bootstrap.clone()));
         match link.request(&request, START_TIMEOUT).await? {
             MachineReply::Started { pid, address } => Ok(Self { handle, pid, address }),
-            _ => Err("it did not answer whether the process has started".to_owned()),
+            _ => Err("it did not report whether the process has started".to_owned()),
         }
     }
 }

@@ -293,7 +293,7 @@ async fn process_that_home_ends_during_its_start_does_not_run() {
     let started = processes.answer(MachineRequest::Start(Box::new(bootstrap))).await;
     assert_eq!(
         started.unwrap_err().message,
-        "home has ended the process meanwhile"
+        "the home node has ended the process meanwhile"
     );
     assert_eq!(processes.count(), 0);
 }
@@ -338,5 +338,8 @@ async fn machine_compiles_the_components_that_it_lacks() {
         .send_components(&home, &known, &unknown)
         .await
         .unwrap_err();
-    assert!(error.contains("home cannot read the component"), "{error}");
+    assert!(
+        error.contains("the home node cannot read the component"),
+        "{error}"
+    );
 }

@@ -56,13 +56,13 @@ impl LeaseMonitor {
     pub(super) fn problem(&self) -> Option<String> {
         let status = self.status.borrow();
         if let Some(successor) = &status.successor {
-            return Some(format!("{successor} is home now"));
+            return Some(format!("{successor} is the home node now"));
         }
         let doubtful_for = status.confirmed_at.elapsed();
         (doubtful_for >= self.takeover_after).then(|| {
-            let reason = status.problem.as_deref().unwrap_or("the server does not answer");
+            let reason = status.problem.as_deref().unwrap_or("the server does not respond");
             let seconds = doubtful_for.as_secs();
-            format!("another node may be home, because the server has not answered for {seconds} s: {reason}")
+            format!("another node may be the home node, because the server has not responded for {seconds} s: {reason}")
         })
     }
 }

@@ -106,7 +106,7 @@ impl FolderSource {
                 ErrorCode::Internal,
                 format!("{error}; check the disk of the data directory"),
             ),
-            _ => (ErrorCode::Deadline, "the disk did not answer in time".to_owned()),
+            _ => (ErrorCode::Deadline, "the disk did not respond in time".to_owned()),
         };
         Err(CallError::new(
             code,

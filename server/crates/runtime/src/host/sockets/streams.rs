@@ -14,7 +14,7 @@ use super::connection::Connection;
 use crate::host::external::ExternalCaller;
 use crate::store_state::MovingDeadline;
 
-const CLOSED: &str = "the connection was closed before an answer";
+const CLOSED: &str = "the connection was closed before a response";
 
 /// The call that uses WASI, and its deadline if the store cannot enforce that.
 pub(super) type CurrentCall = Arc<Mutex<(ExternalCaller, Option<MovingDeadline>)>>;

@@ -147,7 +147,7 @@ pub(super) fn reported_error(document: &[u8]) -> Option<Error> {
     let answer: Answer = serde_json::from_slice(document.get(..ERROR_BYTES_MAX).unwrap_or(document)).ok()?;
     let reported = answer.error.or_else(|| answer.errors?.into_iter().next())?;
     Some(Error::File(format!(
-        "Jaeger answered with the error {:?}",
+        "Jaeger responded with the error {:?}",
         reported.message
     )))
 }

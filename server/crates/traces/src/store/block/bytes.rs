@@ -97,7 +97,7 @@ impl<'a> Reader<'a> {
         for _ in 0..count {
             let length = self.count()?;
             let text = std::str::from_utf8(self.take(length)?);
-            texts.push(text.map_err(|_| self.corrupt("has a text that is not UTF-8"))?);
+            texts.push(text.map_err(|_| self.corrupt("has a string that is not UTF-8"))?);
         }
         Ok(texts)
     }
