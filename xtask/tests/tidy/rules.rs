@@ -53,10 +53,26 @@ const LINUX_ONLY: [&str; 10] = [
     "Interest::PRIORITY",
 ];
 
+/// Terms that the manual does not use, each with the standard term. Words with a second meaning are left to reviewers.
+const RETIRED_TERMS: [(&str, &str); 9] = [
+    ("foreign service", "external service"),
+    ("foreign span", "external span"),
+    ("foreign edge", "external edge"),
+    ("foreign call", "external call"),
+    ("foreign trace", "external trace"),
+    ("95 % interval", "95 % confidence interval"),
+    ("95% interval", "95 % confidence interval"),
+    ("what is not data", "what is not serializable"),
+    ("home's", "the home node's"),
+];
+
 pub fn check(file: &File, report: &mut Report) {
     // The files of this test contain the searched strings.
     if !file.path.starts_with("xtask/tests/tidy") {
         check_text(file, report);
+    }
+    if is_manual(&file.path) {
+        check_terms(file, report);
     }
     if !file.is_rust() {
         return;
@@ -129,6 +145,29 @@ fn check_text(file: &File, report: &mut Report) {
                 "allow",
                 "write `#[expect(…, reason = \"…\")]`, which warns when it is no longer needed",
             );
+        }
+    }
+}
+
+fn is_manual(path: &str) -> bool {
+    let is_page = path.starts_with("docs/") && path.ends_with(".md");
+    path == "README.md" || (is_page && !path.starts_with("docs/internals/"))
+}
+
+fn check_terms(file: &File, report: &mut Report) {
+    for (index, line) in file.lines.iter().enumerate() {
+        // A term can continue on the next line.
+        let next = file.lines.get(index + 1).map_or("", |next| next.trim_start());
+        let text = format!("{line} {next}").to_ascii_lowercase();
+        for (retired, standard) in RETIRED_TERMS {
+            if text.find(retired).is_some_and(|at| at < line.len()) {
+                report.add(
+                    file,
+                    index + 1,
+                    "term",
+                    format!("write `{standard}` instead of `{retired}`"),
+                );
+            }
         }
     }
 }
@@ -301,4 +340,12 @@ fn reports_code_confined_to_another_file() {
         violations("server/crates/router/src/lib.rs", clock),
         [(2, "clock")]
     );
+}
+
+#[test]
+fn reports_retired_terms_only_in_the_manual() {
+    let page = "A foreign key.\nForeign services have a 95 %\n  interval.\n";
+    assert_eq!(violations("README.md", page), [(2, "term"), (2, "term")]);
+    assert_eq!(violations("docs/measure/a.md", page), [(2, "term"), (2, "term")]);
+    assert_eq!(violations("docs/internals/a.md", page), []);
 }
