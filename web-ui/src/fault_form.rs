@@ -33,7 +33,7 @@ impl FaultEffect {
     const ALL: [(Self, &'static str, &'static str); 11] = [
         (Self::Cut, "cut", "Lose all calls"),
         (Self::Drop, "drop", "Lose some calls"),
-        (Self::DropReplies, "drop-replies", "Lose some replies"),
+        (Self::DropReplies, "drop-replies", "Lose some responses"),
         (Self::Delay, "delay", "Delay calls"),
         (Self::Reorder, "reorder", "Reorder calls"),
         (Self::Duplicate, "duplicate", "Run calls twice"),

@@ -1,4 +1,4 @@
-//! Texts about foreign services: programs that Cleave knows only from their traces.
+//! Texts about external services: programs that Cleave knows only from their traces.
 //!
 //! Their numbers are counts in stored traces, never rates. Not here: the boxes and lines of their map
 //! (`foreign/diagram.rs`), and the changes that the user tries on it (`foreign/plan.rs`).
@@ -19,16 +19,16 @@ const UNKNOWN: &str = "–";
 pub fn kind_label(kind: EdgeEndKind) -> &'static str {
     match kind {
         EdgeEndKind::Handler => "handler",
-        EdgeEndKind::Service => "foreign service",
-        EdgeEndKind::Database => "foreign database",
-        EdgeEndKind::Broker => "foreign broker",
+        EdgeEndKind::Service => "external service",
+        EdgeEndKind::Database => "external database",
+        EdgeEndKind::Broker => "external broker",
     }
 }
 
-/// Returns the heading of the map: `6 foreign services and 1 database`.
+/// Returns the heading of the map: `6 external services and 1 database`.
 pub fn title(edges: &ForeignEdges) -> String {
     let kinds = [
-        (EdgeEndKind::Service, "foreign service", "foreign services"),
+        (EdgeEndKind::Service, "external service", "external services"),
         (EdgeEndKind::Database, "database", "databases"),
         (EdgeEndKind::Broker, "broker", "brokers"),
     ];
@@ -37,7 +37,7 @@ pub fn title(edges: &ForeignEdges) -> String {
         (count > 0).then(|| format::plural(count as u64, one, many))
     });
     match counts.collect::<Vec<_>>().as_slice() {
-        [] => "No foreign services".to_owned(),
+        [] => "No external services".to_owned(),
         counts => format::list(counts),
     }
 }
@@ -130,7 +130,7 @@ mod tests {
             }),
             ..diagram::tests::shop()
         };
-        assert_eq!(title(&edges), "3 foreign services and 1 database");
+        assert_eq!(title(&edges), "3 external services and 1 database");
         assert_eq!(
             source(&edges, |ms| ms.to_string()),
             "From a sample of 2,000 of 5,000 stored traces, 1000 to 9000. These are not live figures."

@@ -182,7 +182,7 @@ fn check_value(ty: &WitType, value: &Value, at: &str, errors: &mut Vec<FieldErro
         WitType::Char if value.as_str().is_none_or(|text| text.chars().count() != 1) => {
             push_error(errors, at, "enter one character");
         }
-        WitType::Text if !value.is_string() => push_error(errors, at, "enter text"),
+        WitType::Text if !value.is_string() => push_error(errors, at, "enter a string"),
         WitType::Bytes => bytes(value, at, errors),
         WitType::List(of) => match value.as_array() {
             Some(values) => {

@@ -19,7 +19,7 @@ pub const NO_HANDLERS: &str = "No handlers installed";
 pub fn trace_title(summary: &TraceSummary) -> String {
     let duration = format::duration(summary.duration_ns);
     if let Some(status) = summary.http_status.filter(|status| *status >= 400) {
-        return format!("{} answered {status} after {duration}", summary.name);
+        return format!("{} returned {status} after {duration}", summary.name);
     }
     match (&summary.error, summary.errors) {
         (Some(_), _) => format!("{} failed after {duration}", summary.name),
@@ -416,7 +416,7 @@ mod tests {
         };
         assert_eq!(
             trace_title(&bad_gateway),
-            "POST /cart/checkout answered 502 after 9.42 ms"
+            "POST /cart/checkout returned 502 after 9.42 ms"
         );
     }
 

@@ -66,7 +66,7 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
             "A call within a process cannot lose its callee. A call between processes can, at any moment, and the caller \
              must know what to do then.",
             "The button splits the catalog off and kills its process, as a crash would. Calls fail until it restarts \
-             automatically. Other handlers, such as currency, still answer.",
+             automatically. Other handlers, such as currency, still respond.",
         ],
         action: "Kill the catalog",
         hint: "The price of the crash is the time during which calls failed. In one process, the whole shop would \
@@ -76,7 +76,7 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
     TutorialStep {
         title: "A queue absorbs a spike",
         paragraphs: &[
-            "If the caller needs no answer, a queue lets it continue immediately: the message is safe on disk and is \
+            "If the caller needs no response, a queue lets it continue immediately: the message is safe on disk and is \
              processed later, at the worker's pace.",
             "The button slows down the connection to the email handler and places twenty orders at once. The emails \
              pile up; customers do not wait for them.",
@@ -88,9 +88,9 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
     TutorialStep {
         title: "Try again, then give up",
         paragraphs: &[
-            "What fails may work a moment later, so a message is tried again, after a growing pause. A message that \
-             can never succeed must not be retried forever: after the last attempt it is dead and waits for someone \
-             to look at it.",
+            "What fails may work a moment later, so a message is tried again, after a growing backoff. A message that \
+             can never succeed must not be retried forever: after the last attempt it is dead and waits for an \
+             operator in the dead-letter queue.",
             "The button places an order with an invalid email address.",
         ],
         action: "Send to a bad address",

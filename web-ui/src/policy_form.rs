@@ -112,8 +112,8 @@ where
 /// Returns the decisions that were made, each with its label.
 pub fn decision_counts(decisions: Decisions) -> Vec<(&'static str, u64)> {
     let counts = [
-        ("breaker opened", decisions.breaker_opened),
-        ("refused by the breaker", decisions.breaker_refused),
+        ("circuit breaker opened", decisions.breaker_opened),
+        ("refused by the circuit breaker", decisions.breaker_refused),
         ("above the rate limit", decisions.rate_limited),
         ("shed", decisions.shed),
         ("retries", decisions.retried),

@@ -28,7 +28,7 @@ pub fn obstacle(queue: &Queue) -> Option<Obstacle> {
     let problem = queue.engine.as_ref().and_then(|engine| engine.problem.as_ref());
     let (label, text) = if let Some(problem) = problem {
         (
-            "engine fails",
+            "queue engine fails",
             format!("New messages are rejected: {}.", problem.trim_end_matches('.')),
         )
     } else if queue.paused {
@@ -142,7 +142,7 @@ pub fn durability_risk(engine: &Engine) -> Option<String> {
     let risk = match engine.durability.as_str() {
         "disk" | "unknown" => return None,
         "process" => "A power cut can lose accepted messages.",
-        _ => "All messages are lost when the engine stops.",
+        _ => "All messages are lost when the queue engine stops.",
     };
     let advice = engine
         .advice
@@ -242,7 +242,7 @@ mod tests {
             problem: Some("connection refused".to_owned()),
             ..engine("disk")
         });
-        assert_eq!(label(&mail), Some("engine fails"));
+        assert_eq!(label(&mail), Some("queue engine fails"));
     }
 
     #[test]

@@ -229,7 +229,7 @@ impl WitType {
             Self::Integer { signed, bits } => format!("{}{bits}", if *signed { 's' } else { 'u' }),
             Self::Float => "number".to_owned(),
             Self::Char => "one character".to_owned(),
-            Self::Text => "text".to_owned(),
+            Self::Text => "string".to_owned(),
             Self::Bytes => "bytes".to_owned(),
             Self::List(of) => format!("list of {}", of.type_name()),
             Self::Record(_) => "record".to_owned(),
@@ -365,7 +365,7 @@ pub(crate) mod tests {
             types,
             [
                 "record",
-                "list of text, or none",
+                "list of string, or none",
                 "one case",
                 "any of",
                 "one of",

@@ -150,7 +150,11 @@ fn problem_from_response(text: &str, status: u16, request: &str) -> Problem {
         let detail = format!("Unexpected response to `{request}`. Check the output of `cleave up`.");
         Problem {
             status,
-            ..own_problem("unexpected", &format!("The server answered {status}"), &detail)
+            ..own_problem(
+                "unexpected",
+                &format!("The server responded with status {status}"),
+                &detail,
+            )
         }
     })
 }
@@ -219,7 +223,7 @@ fn network_error(_: JsValue) -> Problem {
 
 fn timeout(limit_ms: u32) -> Problem {
     let detail = format!(
-        "Cleave did not answer within {} s. It may be busy, and a change may still take effect. Try again later.",
+        "Cleave did not respond within {} s. It may be busy, and a change may still take effect. Try again later.",
         limit_ms / 1_000
     );
     own_problem("timeout", "The request timed out", &detail)

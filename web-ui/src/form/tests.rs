@@ -57,7 +57,7 @@ fn reports_errors_at_their_fields() {
             "/amount/x~1y",
             "not a known field",
         ),
-        ("/notes", json!(["a", null, 7]), "/notes/2", "enter text"),
+        ("/notes", json!(["a", null, 7]), "/notes/2", "enter a string"),
         ("/how", json!({ "late": -1 }), "/how/late", "from 0 to 4294967295"),
         ("/how", json!("late"), "/how", "needs a value"),
         ("/how", json!({ "lost": 1 }), "/how", "has no value"),

@@ -107,7 +107,7 @@ const STEPS: &[LabStep] = &[
         ],
         goal: "Wait until the coordinator is silent and both services are still locked.",
         check: blocking,
-        explanation: "The services ask for the decision, and nobody answers. A service that aborts now is wrong if the \
+        explanation: "The services ask for the decision, and nobody responds. A service that aborts now is wrong if the \
                       other one was told to commit. A service that commits is wrong if the other one has voted no. It \
                       can do neither, so it keeps its item locked until the coordinator returns. That is why two-phase \
                       commit blocks.",
@@ -173,9 +173,9 @@ const STEPS: &[LabStep] = &[
                       The payment was not prevented, but given back.",
     },
     LabStep {
-        title: "An outbox answers at once",
+        title: "An outbox responds at once",
         paragraphs: &[
-            "With an outbox, the customer gets an answer as soon as the order is accepted. Then the coordinator stores the \
+            "With an outbox, the customer gets a response as soon as the order is accepted. Then the coordinator stores the \
              order and its messages to the services together, in one transaction. Queues deliver the messages.",
             "Fill the warehouse again, stop payment, and order. Two-phase commit would abort this order.",
         ],
@@ -228,7 +228,7 @@ const STEPS: &[LabStep] = &[
         check: comparison,
         explanation: "With two-phase commit, the customer waits for two rounds of calls and all their writes. A saga needs \
                       one round. With an outbox, the customer waits for a single write, and everything else happens later. \
-                      That is why its answer cannot say whether the order is possible.",
+                      That is why its response cannot say whether the order is possible.",
     },
     LabStep {
         title: "May a service give up waiting?",
@@ -391,7 +391,7 @@ fn early_answer(run: &Run<'_>) -> Verdict {
         );
     };
     let lesson = format!(
-        "The customer had an answer after {}, although {} was down. Both services did the order later.",
+        "The customer had a response after {}, although {} was down. Both services did the order later.",
         format::duration(run.answer_ns),
         silent.name
     );

@@ -152,7 +152,7 @@ impl Film {
             let mut latest = self.flights.iter().rev().take(100);
             let request = latest.find(|other| other.from == from && other.to == to);
             if let Some(request) = request.filter(|other| !other.is_lost && other.name == name) {
-                (from, to, name, values, cause) = (to, from, "answer", "", Some(request.arrives));
+                (from, to, name, values, cause) = (to, from, "response", "", Some(request.arrives));
             }
         }
         // The machines have no message for a refusal, so its cause is the request.

@@ -66,7 +66,7 @@ const STEPS: &[LabStep] = &[
         ],
         goal: "Wait until the proposer knows that “tea” is chosen.",
         check: first_choice,
-        explanation: "There were two phases. The proposer sent prepare with its number, and each acceptor answered with \
+        explanation: "There were two phases. The proposer sent prepare with its number, and each acceptor responded with \
                       a promise to ignore lower numbers. With the promises of a quorum, it sent accept with the value. \
                       The next steps show why one phase is not enough.",
     },
@@ -158,7 +158,7 @@ const STEPS: &[LabStep] = &[
     LabStep {
         title: "Messages are lost, late and repeated",
         paragraphs: &[
-            "Three of ten calls get lost now. Others arrive late or twice, or lose their answers.",
+            "Three of ten calls get lost now. Others arrive late or twice, or lose their responses.",
             "Start again, disturb the calls, and let both proposers suggest a value.",
         ],
         actions: &[
@@ -223,7 +223,7 @@ const STEPS: &[LabStep] = &[
         goal: "Read how it goes wrong.",
         check: broken_promise,
         explanation: "After its crash, the acceptor was like a new one, and only one other still knew “tea”. That is no \
-                      quorum. So an acceptor writes to disk before it answers prepare or accept.",
+                      quorum. So an acceptor writes to disk before it responds to prepare or accept.",
     },
 ];
 

@@ -164,7 +164,7 @@ const STEPS: &[LabStep] = &[
         goal: "Wait until both running participants have the entry.",
         check: claims::minority,
         explanation: "The other three could be alive behind a broken cable, and elect a leader of their own. So the minority \
-                      must wait. Raft prefers no answer to a wrong one.",
+                      must wait. Raft prefers no response to a wrong one.",
     },
     LabStep {
         title: "The quorum returns",

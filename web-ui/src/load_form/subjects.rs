@@ -47,7 +47,11 @@ const WARMUP: Field = field("warmup", "Warm-up in seconds", Optional("automatic"
 const USERS: Field = field("users", "Virtual users", Optional("automatic"));
 const SEED: Field = field("seed", "Seed", Optional("random"));
 const ARRIVALS: Field = field("arrivals", "Evenly spaced requests", Flag("constant"));
-const POLICIES: Field = field("compare-policies", "Compare with and without policies", Flag(""));
+const POLICIES: Field = field(
+    "compare-policies",
+    "Compare with and without edge policies",
+    Flag(""),
+);
 const PLACEMENTS: Field = field(
     "placements",
     "Placements, such as current or apart+uds+2ms",
@@ -148,9 +152,9 @@ const COSTS: &[Subject] = &[
 const EFFECTS: &[Subject] = &[
     Subject {
         value: "faults",
-        label: "Faults: which operations fail when a handler does?",
+        label: "Fault injection: which operations fail when a handler does?",
         fields: &[
-            field("faults", "Faults", Preset("killed, slow, overloaded")),
+            field("faults", "Faults to inject", Preset("killed, slow, overloaded")),
             field("fault-handlers", "Handlers that fail", Optional("all")),
             RATE,
             field("seconds", "Seconds of each fault", Optional("2")),
@@ -198,7 +202,7 @@ const SINGLE: &[Subject] = &[
         label: "Peak: how do handlers and queues stand more load?",
         fields: &[
             field("peak", "Times the usual load", Preset("3")),
-            field("operations", "Operations to compare", Optional("their mix")),
+            field("operations", "Operations to compare", Optional("all together")),
             RATE,
             field("seconds", "Seconds of the peak", Optional("30")),
             THRESHOLDS,

@@ -1,4 +1,4 @@
-//! The map of foreign services and its predictions, for generated traces with a known truth.
+//! The map of external services and its predictions, for generated traces with a known truth.
 //!
 //! Each request to `web` takes 20 ms. Its module `tax` is called twice. Then it calls the stock, which runs a statement,
 //! and `cart`. Both calls have an overhead of 3 ms.
@@ -125,7 +125,7 @@ async fn import(page: &mut Page, folder: &Path) {
             .await
             .starts_with("<b>cut.json was skipped: ")
     );
-    assert_eq!(page.text("h1").await, "3 foreign services and 1 database");
+    assert_eq!(page.text("h1").await, "3 external services and 1 database");
     assert!(
         page.text(".top-words p")
             .await
@@ -142,7 +142,7 @@ async fn import(page: &mut Page, folder: &Path) {
     page.wait_until_idle().await;
     assert_eq!(
         page.texts("[data-part='postgresql'] span").await,
-        ["foreign database"]
+        ["external database"]
     );
     let mut labels = page.texts(".map-label").await;
     labels.sort();
@@ -221,7 +221,7 @@ async fn read_edges(page: &mut Page) {
         [format!("web → {STOCK}"), "100", "8.00 ms", "3.00 ms", "15 %"],
         ["web → cart", "100", "5.00 ms", "3.00 ms", "15 %"],
         [
-            format!("{STOCK} → postgresql (foreign database)"),
+            format!("{STOCK} → postgresql (external database)"),
             "100",
             "2.00 ms",
             "–",

@@ -40,7 +40,7 @@ pub(super) async fn explain_failure(page: &mut Page) {
     page.click("tr[data-trace].failing .row-link").await;
     page.wait_until(
         "the status in the title",
-        "/answered 5\\d\\d|failed/.test(document.querySelector('main h1')?.innerText ?? '')",
+        "/returned 5\\d\\d|failed/.test(document.querySelector('main h1')?.innerText ?? '')",
     )
     .await;
     let line = page.text("[data-logs='trace'] .log-error .log-text").await;

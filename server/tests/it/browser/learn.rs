@@ -43,8 +43,8 @@ pub(super) async fn complete_tutorial(page: &mut Page) {
 
 /// Returns the value that the result shows with this label.
 async fn shown(page: &mut Page, label: &str) -> String {
-    let labels = page.texts(".proof dt").await;
-    let values = page.texts(".proof dd").await;
+    let labels = page.texts(".proof .facts dt").await;
+    let values = page.texts(".proof .facts dd").await;
     let found = labels.iter().zip(values).find(|(own, _)| *own == label);
     found.unwrap_or_else(|| panic!("no `{label}` in {labels:?}")).1
 }
@@ -166,7 +166,7 @@ pub(super) async fn shown_sizes(page: &mut Page) -> (String, [[MessageSize; 2]; 
         page.text(".proof-finding").await.replace(',', ""),
         format!("Request and response take {rpc} bytes as binary RPC {grpc} as gRPC and {json} as JSON.")
     );
-    let call = page.text(".proof dd").await;
+    let call = page.text(".proof .facts dd").await;
     (call.split('"').nth(1).expect("an id").to_owned(), sizes)
 }
 

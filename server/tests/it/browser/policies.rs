@@ -34,7 +34,7 @@ fn breaker_is_added_in_the_panel_and_opens_on_the_map() {
         page.wait_for("[data-switch='frontend-ad']").await;
         let counts =
             "Array.from(document.querySelectorAll('.policy-controls .facts div'), fact => fact.textContent)";
-        let expected = "breaker opened1,refused by the breaker1,fallbacks3";
+        let expected = "circuit breaker opened1,refused by the circuit breaker1,fallbacks3";
         page.wait_until("the decisions", &format!("{counts}.join() === '{expected}'"))
             .await;
         assert!(
@@ -64,7 +64,7 @@ fn breaker_is_added_in_the_panel_and_opens_on_the_map() {
             .await;
         page.press_by_keyboard("[data-action='apply-policy']").await;
         let alert = page.text(".policy-controls [role='alert']").await;
-        assert!(alert.contains("did not answer within 15 s"), "{alert}");
+        assert!(alert.contains("did not respond within 15 s"), "{alert}");
         let mut complaints = page.take_console_errors().await;
         // The browser reports the refusal of the invalid fallback.
         complaints.retain(|complaint| !complaint.contains("/api/v1/policies/edge"));
@@ -93,7 +93,7 @@ async fn add_policy(page: &mut Page) {
     let text = "document.querySelector('[data-policy-text]').innerText";
     page.wait_until(
         "the new policy",
-        &format!("/^Timeout of 9.* s; breaker after 2 failures/.test({text})"),
+        &format!("/^Timeout of 9.* s; circuit breaker after 2 failures/.test({text})"),
     )
     .await;
 }

@@ -111,7 +111,7 @@ fn charts_and_lists(
     let codes = move || {
         let codes = traces.with(|traces| response_codes(traces));
         let code = |(status, count): (u16, u64)| {
-            view! { <li class:bad=(status >= 500)><b class="num">{status}</b> " " {format::count(count)}</li> }
+            view! { <li class:bad=(status >= 500)><b class="num">{format!("HTTP {status}")}</b> " in " {format::plural(count, "trace", "traces")}</li> }
         };
         (!codes.is_empty()).then(|| {
             let codes = codes.into_iter().map(code).collect_view();
@@ -141,7 +141,7 @@ fn charts_and_lists(
     .into_any()
 }
 
-/// Returns a chart with its last and its highest value. A value of 0 is a dash.
+/// Returns a chart with its last and its highest value. A value of 0 means that nothing was measured or counted.
 pub fn chart(
     name: &'static str,
     values: &[f64],
@@ -151,14 +151,16 @@ pub fn chart(
     let highest = values.iter().copied().fold(0.0, f64::max);
     let last = values.last().copied().unwrap_or_default();
     let value = |value: f64| {
-        if value > 0.0 { describe(value) } else { "–".to_owned() }
+        if value > 0.0 { describe(value) } else { "none".to_owned() }
     };
     let label = format!("{name}: now {}, highest {}", value(last), value(highest));
+    let now = if last <= 0.0 && highest > 0.0 { "none now".to_owned() } else { value(last) };
+    let peak = (highest > 0.0).then(|| format!("peak {}", describe(highest)));
     let line = curve(values, highest);
     let size = format!("0 0 {} 1", values.len().max(1));
     view! {
         <figure class=format!("activity-chart {class}") role="img" aria-label=label>
-            <figcaption><span class="faint">{name}</span> " " <b class="num">{value(last)}</b> <span class="faint num">{format!("max {}", value(highest))}</span></figcaption>
+            <figcaption><span class="faint">{name}</span> " " <b class="num">{now}</b> <span class="faint num">{peak}</span></figcaption>
             <svg viewBox=size preserveAspectRatio="none" aria-hidden="true"><path d=line></path></svg>
         </figure>
     }

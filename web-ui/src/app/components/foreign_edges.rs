@@ -5,9 +5,43 @@ use std::cmp::Reverse;
 use cleave_protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges};
 use leptos::prelude::*;
 
-use crate::app::components::table;
+use crate::app::components::table::{self, Column};
 use crate::app::shell;
 use crate::{foreign, format};
+
+const COLUMNS: [Column<'static>; 6] = [
+    Column::new(
+        "edge",
+        "",
+        "The caller and the callee. At least one of them runs outside Cleave.",
+    ),
+    Column::new(
+        "calls in traces",
+        "num",
+        "Calls or messages in the traces that were read. With sampling, the real number is higher.",
+    ),
+    Column::new(
+        "p50",
+        "num wide",
+        "Median duration of a call, from the caller's span if there is one.",
+    ),
+    Column::new(
+        "p99",
+        "num wide",
+        "99th percentile of the duration: 1 call in 100 takes longer.",
+    ),
+    Column::new(
+        "overhead",
+        "num",
+        "Median of the caller's time minus the callee's. It needs spans from both sides.",
+    ),
+    Column::new(
+        "share of request",
+        "num wide",
+        "The overhead as a share of the duration of the requests that use this edge. Concurrent calls count \
+         once.",
+    ),
+];
 
 /// Returns where the figures come from. Imported traces can be old, so the times have their year if it is not this one.
 pub fn source(edges: &ForeignEdges) -> String {
@@ -41,16 +75,8 @@ pub fn table(edges: &ForeignEdges) -> AnyView {
         );
         view! { <p class="small faint">{text}" left out."</p> }
     });
-    let columns = [
-        ("edge", ""),
-        ("calls in traces", "num"),
-        ("p50", "num wide"),
-        ("p99", "num wide"),
-        ("overhead", "num"),
-        ("share of request", "num wide"),
-    ];
     view! {
-        {table::table("foreign-table", &columns, rows)}
+        {table::table("foreign-table", &COLUMNS, rows)}
         {omitted}
     }
     .into_any()

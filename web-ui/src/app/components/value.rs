@@ -3,6 +3,7 @@
 use leptos::prelude::*;
 use serde_json::Value;
 
+use crate::app::components::table::{self, Column};
 use crate::form;
 use crate::format;
 use crate::wit_type::{WitMember, WitType};
@@ -103,9 +104,15 @@ fn list(of: &WitType, values: &[Value]) -> AnyView {
 }
 
 fn table(parts: &[WitMember], rows: &[Value]) -> AnyView {
-    let head: Vec<_> = parts
+    let explain = |part: &WitMember| match &part.ty {
+        Some(ty) => format!("A field of each record in the list. Type: {}.", ty.type_name()),
+        None => "A field of each record in the list.".to_owned(),
+    };
+    let explanations: Vec<String> = parts.iter().map(explain).collect();
+    let columns: Vec<Column<'_>> = parts
         .iter()
-        .map(|part| view! { <th scope="col">{part.name.clone()}</th> })
+        .zip(&explanations)
+        .map(|(part, explanation)| Column::new(&part.name, "", explanation))
         .collect();
     let rows: Vec<_> = rows
         .iter()
@@ -122,7 +129,7 @@ fn table(parts: &[WitMember], rows: &[Value]) -> AnyView {
         .collect();
     view! {
         <div class="value-frame" tabindex="0" role="region" aria-label="A list as a table">
-            <table class="value-table"><thead><tr>{head}</tr></thead><tbody>{rows}</tbody></table>
+            {table::table("value-table", &columns, rows)}
         </div>
     }
     .into_any()

@@ -11,6 +11,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::trace::{capture_palette, class};
+use crate::app::components::table::{self, Column};
 use crate::app::components::{async_state, badges};
 use crate::app::live::{FetchState, fetch_on_connect, store_result};
 use crate::app::optional::OptionalSignal;
@@ -20,6 +21,68 @@ use crate::comparison::{
 };
 use crate::format;
 use crate::route::Route;
+
+const COLUMNS: [Column<'static>; 9] = [
+    Column::new(
+        "call",
+        "",
+        "The handler and its function. Calls are matched by their path from the root of the trace.",
+    ),
+    Column::new(
+        "calls per trace",
+        "wide",
+        "Mean number of these calls in a trace, written as A → B if the sides differ.",
+    ),
+    Column::new(
+        "A",
+        "num",
+        "Median duration of the call in A, the baseline. It links to the slowest example.",
+    ),
+    Column::new(
+        "B",
+        "num",
+        "Median duration of the call in B. It links to the slowest example.",
+    ),
+    Column::new(
+        "B − A",
+        "num",
+        "Difference between the medians. A positive value means that B is slower.",
+    ),
+    Column::new(
+        "95 % CI",
+        "wide",
+        "95 % confidence interval of the difference. It is empty if there are too few samples.",
+    ),
+    Column::new(
+        "self time, B − A",
+        "num wide",
+        "Difference in self time, which is the duration without nested calls.",
+    ),
+    Column::new(
+        "transport (round trip)",
+        "num wide",
+        "The transport, with the median time for encoding, network and decoding in both directions.",
+    ),
+    Column::new(
+        "verdict",
+        "",
+        "Whether B is faster, slower or the same, or the samples cannot tell. A difference below 5 % does \
+         not count.",
+    ),
+];
+
+/// The order that each column selects.
+const ORDERS: [Option<Order>; COLUMNS.len()] = [
+    Some(Order::Tree),
+    None,
+    Some(Order::A),
+    Some(Order::B),
+    Some(Order::Difference),
+    None,
+    None,
+    None,
+    None,
+];
 
 /// Number of rows that are shown at first.
 const ROWS_MAX: usize = 30;
@@ -101,21 +164,10 @@ fn body(diff: Arc<Diff>, (a, b): (String, String), chosen: RwSignal<Option<Order
         </p>
         <section class="card flush">
             <table class="rows diff">
-                <thead>
-                    <tr>
-                        {sort_header((order, chosen), Order::Tree, "call", "")}
-                        <th class="wide">"calls per trace"</th>
-                        {sort_header((order, chosen), Order::A, "A", "num")}
-                        {sort_header((order, chosen), Order::B, "B", "num")}
-                        {sort_header((order, chosen), Order::Difference, "B − A", "num")}
-                        <th class="wide">"95 % interval"</th>
-                        <th class="num wide">"self time, B − A"</th>
-                        <th class="num wide">"transport (round trip)"</th>
-                        <th>"verdict"</th>
-                    </tr>
-                </thead>
+                <thead><tr>{headers(order, chosen)}</tr></thead>
                 <tbody>{rows}</tbody>
             </table>
+            {table::explanations(&COLUMNS)}
             {show_all}
             {more}
         </section>
@@ -137,20 +189,20 @@ fn precision(whole: &Shift) -> String {
     }
 }
 
-fn sort_header(
-    (order, chosen): (Memo<Order>, RwSignal<Option<Order>>),
-    own: Order,
-    caption: &'static str,
-    class: &'static str,
-) -> AnyView {
-    let sorted =
-        move || (order.get() == own).then_some(if own == Order::Tree { "none" } else { "descending" });
-    view! {
-        <th class=class aria-sort=sorted>
-            <button class="sort" aria-pressed=move || (order.get() == own).to_string() on:click=move |_| chosen.set(Some(own))>{caption}</button>
-        </th>
-    }
-    .into_any()
+fn headers(order: Memo<Order>, chosen: RwSignal<Option<Order>>) -> Vec<AnyView> {
+    let header = |(column, own): (&Column<'static>, Option<Order>)| {
+        let Some(own) = own else {
+            return column.header();
+        };
+        let is_sorted = Memo::new(move |_| order.get() == own);
+        let direction = if own == Order::Tree { "none" } else { "descending" };
+        let caption = column.heading();
+        let button = view! {
+            <button class="sort" aria-pressed=move || is_sorted.get().to_string() on:click=move |_| chosen.set(Some(own))>{caption}</button>
+        };
+        column.sort_header(is_sorted, direction, button.into_any())
+    };
+    COLUMNS.iter().zip(ORDERS).map(header).collect()
 }
 
 fn side_card(name: &'static str, caption: String, median_ns: u64, text: &str) -> AnyView {
@@ -211,7 +263,8 @@ fn failures(path: &DiffPath) -> Option<AnyView> {
     let failed = |side: &Option<PathSide>| side.as_ref().map_or(0, |side| side.failed);
     let a = failed(&path.a);
     let b = failed(&path.b);
-    (a + b > 0).then(|| view! { <span class="bad small">{format!("{a} and {b} failed")}</span> }.into_any())
+    (a + b > 0)
+        .then(|| view! { <span class="bad small">{format!("{a} failed in A, {b} in B")}</span> }.into_any())
 }
 
 fn call_counts(path: &DiffPath) -> String {

@@ -15,6 +15,7 @@ use cleave_protocol::api::endpoints;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use crate::app::components::table::{self, Column};
 use crate::app::components::{async_state, badges, period_fields};
 use crate::app::live::{FetchState, follow, live, store_result};
 use crate::app::navigation::{Navigation, navigation};
@@ -26,6 +27,79 @@ use crate::edge_id::EdgeId;
 use crate::format;
 use crate::period::Period;
 use crate::route::{EdgesUrl, Route};
+
+const COLUMNS: [Column<'static>; 10] = [
+    Column::new(
+        "edge",
+        "",
+        "The caller, the callee and the transport between them. Select an edge to see its details.",
+    ),
+    Column::new(
+        "rate",
+        "num",
+        "Calls per second in the last 10 s, or in the part of a chosen period that lies within the last \
+         hour.",
+    ),
+    Column::new(
+        "calls",
+        "num wide",
+        "All calls since Cleave started, whether they were traced or not.",
+    ),
+    Column::new(
+        "request / response size",
+        "num wider",
+        "Mean size of the arguments and of the result since Cleave started.",
+    ),
+    Column::new(
+        "where the time goes (median)",
+        "wide stages",
+        "Median time of each step of the traced calls, in the colours of the legend. The length of the bar \
+         grows with the square root of the total.",
+    ),
+    Column::new(
+        "p50",
+        "num wide",
+        "Median latency as the caller sees it. It covers all calls in this placement, or the traced calls \
+         of a chosen period.",
+    ),
+    Column::new(
+        "p99",
+        "num wide",
+        "99th percentile of the same latencies: 1 call in 100 takes longer.",
+    ),
+    Column::new(
+        "overhead",
+        "num",
+        "Median time that a traced call spends on copying, encoding and transit. It excludes the callee's \
+         work, its nested calls and the wait for an instance.",
+    ),
+    Column::new(
+        "share of request",
+        "num",
+        "The overhead on the critical path, as a share of the duration of the traced requests that use this \
+         edge. “Not awaited” means that no request waits for these calls.",
+    ),
+    Column::new(
+        "predicted if moved",
+        "num wide",
+        "Predicted change in the duration of a request if caller and callee were split across nodes, or \
+         merged into one. A negative value means faster.",
+    ),
+];
+
+/// The order that each column selects.
+const SORTS: [Option<Sort>; COLUMNS.len()] = [
+    Some(Sort::Edge),
+    Some(Sort::Rate),
+    Some(Sort::Calls),
+    Some(Sort::Bytes),
+    None,
+    Some(Sort::P50),
+    Some(Sort::P99),
+    Some(Sort::Overhead),
+    Some(Sort::Share),
+    Some(Sort::Change),
+];
 
 /// Interval between requests for the cost report. The server computes it at most every two seconds.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
@@ -191,24 +265,20 @@ fn table(edges: EdgesState) -> AnyView {
             totals.max().unwrap_or(1)
         })
     });
+    let headers: Vec<AnyView> = COLUMNS
+        .iter()
+        .zip(SORTS)
+        .map(|(column, sort)| match sort {
+            Some(sort) => edges.sort_header(sort, column),
+            None => column.header(),
+        })
+        .collect();
     view! {
         <table class="rows bill">
-            <thead>
-                <tr>
-                    {edges.sort_header(Sort::Edge, "edge", "")}
-                    {edges.sort_header(Sort::Rate, "rate", "num")}
-                    {edges.sort_header(Sort::Calls, "calls", "num wide")}
-                    {edges.sort_header(Sort::Bytes, "request / response size", "num wider")}
-                    <th class="wide stages">"where the time goes (median)"</th>
-                    {edges.sort_header(Sort::P50, "p50", "num wide")}
-                    {edges.sort_header(Sort::P99, "p99", "num wide")}
-                    {edges.sort_header(Sort::Overhead, "overhead", "num")}
-                    {edges.sort_header(Sort::Share, "share of request", "num")}
-                    {edges.sort_header(Sort::Change, "predicted if moved", "num wide")}
-                </tr>
-            </thead>
+            <thead><tr>{headers}</tr></thead>
             <For each=keys key=Clone::clone children=move |wanted| edges.row(wanted, longest) />
         </table>
+        {table::explanations(&COLUMNS)}
     }
     .into_any()
 }
@@ -225,18 +295,16 @@ impl EdgesState {
     }
 
     /// Returns a column header that sorts by the column.
-    fn sort_header(self, sort: Sort, label: &'static str, class: &'static str) -> AnyView {
-        let is_chosen = move || self.address.with(|address| address.sort == sort);
-        let order =
-            move || is_chosen().then_some(if sort == Sort::Edge { "ascending" } else { "descending" });
-        view! {
-            <th class=class aria-sort=order>
-                <button class="sort" data-sort=sort.as_str() on:click=move |_| self.edit_address(&|address| address.sort = sort)>
-                    {label}<span aria-hidden="true">{move || if is_chosen() { " ↓" } else { "" }}</span>
-                </button>
-            </th>
-        }
-        .into_any()
+    fn sort_header(self, sort: Sort, column: &Column<'static>) -> AnyView {
+        let is_chosen = Memo::new(move |_| self.address.with(|address| address.sort == sort));
+        let order = if sort == Sort::Edge { "ascending" } else { "descending" };
+        let label = column.heading();
+        let button = view! {
+            <button class="sort" data-sort=sort.as_str() on:click=move |_| self.edit_address(&|address| address.sort = sort)>
+                {label}<span aria-hidden="true">{move || if is_chosen.get() { " ↓" } else { "" }}</span>
+            </button>
+        };
+        column.sort_header(is_chosen, order, button.into_any())
     }
 
     fn row(self, wanted: EdgeId, longest: Memo<u64>) -> AnyView {
@@ -290,7 +358,7 @@ impl EdgesState {
                     </td>
                     <td class="num">{rate}</td>
                     <td class="num wide">{text(|edge| format::count(edge.calls))}</td>
-                    <td class="num wider faint">{text(|edge| format!("{}, {}", format::size(edge.call_bytes), format::size(edge.reply_bytes)))}</td>
+                    <td class="num wider faint">{text(|edge| format!("{} / {}", format::size(edge.call_bytes), format::size(edge.reply_bytes)))}</td>
                     <td class="wide stages">{move || edge.map(|edge| bar(edge, longest.get()))}</td>
                     <td class="num wide">{move || format::latency(percentiles().p50_ns)}</td>
                     <td class="num wide">{move || format::latency(percentiles().p99_ns)}</td>

@@ -9,12 +9,13 @@ mod logs;
 
 use std::sync::Arc;
 
-use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::event_log::LifecycleEvent;
 use cleave_protocol::api::handlers::{Handler, HandlerDetail, HandlerState, HandlerStats, NextStep};
 use cleave_protocol::api::traces::TraceQuery;
 use cleave_protocol::control::InstanceEnds;
+use cleave_protocol::limits::format_size;
+use cleave_protocol::{FolderGrant, HandlerName};
 use leptos::prelude::*;
 
 use self::canary::Canaries;
@@ -237,7 +238,7 @@ fn facts(handler: &Handler) -> AnyView {
 /// Returns the estimated CPU usage. It is an estimate because only sampled calls are timed.
 fn cpu(stats: &HandlerStats) -> String {
     if stats.run_calls == 0 {
-        return "–".to_owned();
+        return "no sampled calls".to_owned();
     }
     let mean = stats.run_ns / stats.run_calls;
     let share = mean as f64 * stats.rate_per_s / 1e9;
@@ -249,22 +250,74 @@ fn cpu(stats: &HandlerStats) -> String {
     )
 }
 
-/// Returns the limits and permissions, by their keys in `[handler.NAME]`.
+/// Returns the limits and permissions. The tooltip of each is its key in `[handler.NAME]`.
 fn limits_and_grants(handler: &Handler) -> AnyView {
-    let pairs: Vec<_> = handler
-        .limits
-        .to_config_values()
-        .into_iter()
-        .chain(handler.grants.to_config_values())
-        .map(|(key, value)| badges::fact(key.replace('_', " "), value))
-        .collect();
+    let (limits, grants) = (&handler.limits, &handler.grants);
+    let timeout = limits
+        .timeout_ms
+        .map_or_else(|| "not set".to_owned(), |ms| format!("{ms} ms"));
+    let interfaces = grants
+        .interfaces
+        .as_deref()
+        .map_or_else(|| "all".to_owned(), granted);
+    let facts = [
+        (
+            "memory",
+            "memory per instance",
+            format_size(limits.memory_bytes_max),
+        ),
+        ("tables", "table elements", limits.table_elements_max.to_string()),
+        (
+            "host_call_bytes",
+            "size of a host call",
+            format_size(limits.host_call_bytes_max),
+        ),
+        ("instances", "instances", limits.instances_max.to_string()),
+        ("concurrency", "concurrent calls", limits.calls_max.to_string()),
+        (
+            "instance_calls",
+            "calls per shared instance",
+            limits.instance_calls_max.to_string(),
+        ),
+        ("warm", "warm instances", limits.warm.to_string()),
+        ("timeout", "timeout", timeout),
+        ("interfaces", "allowed interfaces", interfaces),
+        ("queues", "allowed queues", granted(&grants.queues)),
+        ("topics", "allowed topics", granted(&grants.topics)),
+        ("hosts", "allowed HTTP hosts", granted(&grants.hosts)),
+        ("sockets", "allowed sockets", granted(&grants.sockets)),
+        ("databases", "allowed databases", granted(&grants.databases)),
+        (
+            "temp_folder",
+            "temporary folder",
+            folder(grants.temp_folder.as_ref()),
+        ),
+        ("data_folder", "data folder", folder(grants.data_folder.as_ref())),
+    ];
+    let pair = |(key, label, value): (&'static str, &'static str, String)| {
+        let title = format!("Key in cleave.toml: {key}");
+        view! { <div title=title><dt>{label}</dt><dd class="num-left">{value}</dd></div> }
+    };
+    let pairs: Vec<_> = facts.into_iter().map(pair).collect();
     view! { <section class="card limits"><h2>"Limits and grants"</h2><dl class="facts" aria-label="Limits and grants">{pairs}</dl></section> }.into_any()
 }
 
-/// Returns the instance model and the engine: `shared, concurrent engine`.
+fn granted<T: ToString>(list: &[T]) -> String {
+    let names: Vec<String> = list.iter().map(ToString::to_string).collect();
+    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+}
+
+fn folder(grant: Option<&FolderGrant>) -> String {
+    match grant {
+        Some(grant) => format!("{}, up to {}", grant.path, format_size(grant.bytes_max)),
+        None => "none".to_owned(),
+    }
+}
+
+/// Returns the instance policy and how Wasmtime runs the calls: `shared instances, concurrent calls`.
 fn execution_model(handler: &Handler) -> String {
     match (handler.policy, handler.engine) {
-        (Some(policy), Some(engine)) => format!("{}, {} engine", policy.as_str(), engine.as_str()),
+        (Some(policy), Some(engine)) => format!("{} instances, {} calls", policy.as_str(), engine.as_str()),
         _ => "–".to_owned(),
     }
 }
@@ -280,13 +333,29 @@ fn cold_starts(handler: &Handler) -> String {
     }
 }
 
-/// Returns the reasons for which instances were stopped, with counts: `2 trap, 1 idle`.
+/// Returns the reasons for which instances were stopped, with counts: `2 trapped, 1 idle`.
 fn termination_reasons(ends: &InstanceEnds) -> String {
     let reasons: Vec<String> = ends
         .by_reason()
         .into_iter()
         .filter(|(_, count)| *count > 0)
-        .map(|(reason, count)| format!("{} {reason}", format::count(count)))
+        .map(|(reason, count)| format!("{} {}", format::count(count), reason_label(reason)))
         .collect();
     if reasons.is_empty() { "none".to_owned() } else { reasons.join(", ") }
+}
+
+fn reason_label(reason: &str) -> &str {
+    match reason {
+        "start" => "failed to start",
+        "uses" => "at the call limit",
+        "fresh" => "after a single call",
+        "surplus" => "no longer needed",
+        "memory" => "grew too large",
+        "trap" => "trapped",
+        "callee" => "after a failed nested call",
+        "misfit" => "after a type mismatch",
+        "result" => "after an oversized result",
+        "deadline" => "timed out",
+        other => other,
+    }
 }

@@ -6,13 +6,49 @@ use leptos::prelude::*;
 
 use super::handler::canary::{self, Canaries};
 use crate::app::components::first_handler::first_handler;
-use crate::app::components::table::table;
+use crate::app::components::table::{Column, table};
 use crate::app::components::{async_state, badges, prose};
 use crate::app::files::files;
 use crate::app::live::{Live, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
 use crate::{format, headlines};
+
+const COLUMNS: [Column<'static>; 8] = [
+    Column::new(
+        "handler",
+        "",
+        "The name of the handler, which comes from the name of its file.",
+    ),
+    Column::new(
+        "state",
+        "",
+        "Whether the handler serves calls. If it was rejected or is down, the reason follows below its row.",
+    ),
+    Column::new(
+        "exports",
+        "wide",
+        "The interfaces that it provides. HTTP means that it handles HTTP requests.",
+    ),
+    Column::new(
+        "imports",
+        "wide",
+        "The handlers that provide the interfaces that it needs. An interface without a provider is marked \
+         as missing.",
+    ),
+    Column::new("calls", "num", "Incoming calls per second in the last 10 s."),
+    Column::new(
+        "instances",
+        "num wide",
+        "WebAssembly instances that are running a call (busy) or waiting for one (idle).",
+    ),
+    Column::new("size", "num wide", "Size of the component's file."),
+    Column::new(
+        "compile time",
+        "num wider",
+        "Time that compiling to machine code took, or “cached” if the code came from the cache.",
+    ),
+];
 
 pub fn page() -> AnyView {
     shell::set_title("Handlers");
@@ -48,18 +84,8 @@ fn headline(list: &[Handler]) -> String {
 fn list(live: Live) -> AnyView {
     let canaries = Canaries::poll();
     let names = move || live.handlers.map_items(|handler| handler.name.clone());
-    let columns = [
-        ("handler", ""),
-        ("state", ""),
-        ("exports", "wide"),
-        ("imports", "wide"),
-        ("calls", "num"),
-        ("instances", "num wide"),
-        ("size", "num wide"),
-        ("compile time", "num wider"),
-    ];
     let rows = view! { <For each=names key=Clone::clone children=move |name| row(live, canaries, name) /> };
-    table("rows", &columns, rows)
+    table("rows", &COLUMNS, rows)
 }
 
 fn row(live: Live, canaries: Canaries, name: HandlerName) -> impl IntoView {

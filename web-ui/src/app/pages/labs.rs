@@ -15,12 +15,22 @@ use self::actions::ActionResult;
 use self::deployment::Deployment;
 use self::picture::Player;
 use crate::app::browser_storage::{store, stored};
+use crate::app::components::table::{self, Column};
 use crate::app::components::{async_state, badges, step_list};
 use crate::app::live::{FetchState, Live, live};
 use crate::app::shell;
 use crate::app::waiting::{TIMEOUT_MS, sleep};
 use crate::labs::{self, Action, END_FAULTS, LABS, Lab, LabStep, Participant, Run, Verdict};
 use crate::route::Route;
+
+const COLUMNS: [Column<'static>; 2] = [
+    Column::new(
+        "simplification",
+        "",
+        "A common statement about the algorithm that is not quite true.",
+    ),
+    Column::new("correct", "", "What holds instead."),
+];
 
 const DONE_KEY: &str = "cleave.labs.done";
 /// Pause between two checks of the claim of a step, in ms.
@@ -164,9 +174,10 @@ fn summary(lab: &'static Lab) -> AnyView {
         <section class="card lab-summary" data-summary=lab.id>
             <h2>"Often simplified too much"</h2>
             <table>
-                <thead><tr><th scope="col">"simplification"</th><th scope="col">"correct"</th></tr></thead>
+                {table::head(&COLUMNS)}
                 <tbody>{corrections.collect_view()}</tbody>
             </table>
+            {table::explanations(&COLUMNS)}
             <h2>"Real systems"</h2>
             <ul>{systems.collect_view()}</ul>
         </section>

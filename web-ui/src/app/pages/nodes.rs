@@ -29,7 +29,7 @@ pub fn page() -> AnyView {
     let empty = || async_state::empty("No nodes yet", "The home node will appear in a moment.", "");
     fill_charts(live);
     view! {
-        {badges::page_header(title, "A node is one Cleave process: home, plus one for every handler or group that runs separately.", totals(live))}
+        {badges::page_header(title, "A node is one Cleave process: the home node, plus one for every handler or group that runs separately.", totals(live))}
         {machines::card()}
         {async_state::list(live.nodes, move || live.fetch_all(), empty, move || cards(live))}
         {events::card()}
@@ -150,8 +150,8 @@ fn card(live: Live, name: NodeName) -> AnyView {
                 {chart(live, &name, 1, "memory", text(|node| memory_text(node.memory_bytes)))}
             </div>
             <dl class="facts">
-                {fact("pid", |node| if node.pid == 0 { "–".to_owned() } else { node.pid.to_string() })}
-                {fact("up", uptime)}
+                {fact("process id", |node| if node.pid == 0 { "–".to_owned() } else { node.pid.to_string() })}
+                {fact("uptime", uptime)}
                 {fact("starts", |node| format::count(node.incarnation))}
                 {fact("total CPU time", cpu_time_text)}
                 {fact("sent, received", |node| format!("{}, {}", format::size(node.network_bytes_sent), format::size(node.network_bytes_received)))}

@@ -151,7 +151,7 @@ fn engine_facts(engine: &Engine) -> AnyView {
     let settings: Vec<String> = engine
         .settings
         .iter()
-        .map(|(name, value)| format!("{name} {value}"))
+        .map(|(name, value)| format!("{name}: {value}"))
         .collect();
     let guarantee = if settings.is_empty() {
         engine.durability.clone()
@@ -160,7 +160,7 @@ fn engine_facts(engine: &Engine) -> AnyView {
     };
     let risk = queues::durability_risk(engine);
     view! {
-        {badges::fact("engine", engine.name.clone())}
+        {badges::fact("queue engine", engine.name.clone())}
         <div><dt>"stored in"</dt><dd class="num-left queue-address">{engine.address.clone()}</dd></div>
         <div class:warn=risk.is_some()><dt>"durability"</dt><dd class="num-left">{guarantee}</dd></div>
         {risk.map(|risk| view! { <div class="queue-risk warn" data-note="durability"><dt>"warning"</dt><dd>{prose::with_code(&risk)}</dd></div> })}

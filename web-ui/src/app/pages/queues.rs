@@ -6,12 +6,55 @@ use cleave_protocol::QueueName;
 use cleave_protocol::api::queues::Queue;
 use leptos::prelude::*;
 
+use crate::app::components::table::{self, Column};
 use crate::app::components::{async_state, badges};
 use crate::app::live::{Live, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
 use crate::format;
 use crate::queues::{self, Obstacle, WAIT_WARNING_MS};
+
+const COLUMNS: [Column<'static>; 11] = [
+    Column::new(
+        "queue",
+        "",
+        "The name of the queue, with its queue engine, its durability and its topic if it has one.",
+    ),
+    Column::new("waiting", "num", "Messages that are ready to be processed now."),
+    Column::new(
+        "delayed",
+        "num wide",
+        "Messages that wait for a delay, or for the backoff before a retry.",
+    ),
+    Column::new(
+        "processing",
+        "num wide",
+        "Messages that a consumer has leased and not yet finished.",
+    ),
+    Column::new(
+        "dead",
+        "num",
+        "Messages in the dead-letter queue. They get no further attempt unless you retry them.",
+    ),
+    Column::new("in", "num", "Messages enqueued per second in the last 10 s."),
+    Column::new("out", "num", "Messages processed per second in the last 10 s."),
+    Column::new("done", "num wide", "Messages processed since Cleave started."),
+    Column::new(
+        "failed attempts",
+        "num wide",
+        "Attempts that failed since Cleave started. One message can fail several times.",
+    ),
+    Column::new(
+        "oldest",
+        "num wide",
+        "How long the oldest waiting message has been ready.",
+    ),
+    Column::new(
+        "wait",
+        "num wide",
+        "Estimated wait of a new message: the waiting messages divided by those processed per second.",
+    ),
+];
 
 /// Number of queues that a warning names. It only counts more of them.
 const NAMED_MAX: usize = 3;
@@ -24,8 +67,8 @@ pub fn page() -> AnyView {
             .map_or("Queues".to_owned(), |list| queues::headline(list))
     };
     let about = format!(
-        "After its last failed attempt, a message is dead; you can retry it. “Long wait” marks queues in which a \
-         message could have been processed more than {} s ago.",
+        "After its last failed attempt, a message is dead: it stays in the dead-letter queue, where you can \
+         retry it. “Long wait” marks queues in which a message has been ready for more than {} s.",
         WAIT_WARNING_MS / 1_000
     );
     let empty = || {
@@ -91,25 +134,12 @@ fn table(live: Live) -> AnyView {
     view! {
         {durability_warnings(live)}
         <table class="rows">
-            <thead>
-                <tr>
-                    <th>"queue"</th>
-                    <th class="num">"waiting"</th>
-                    <th class="num wide">"delayed"</th>
-                    <th class="num wide">"processing"</th>
-                    <th class="num">"dead"</th>
-                    <th class="num">"in"</th>
-                    <th class="num">"out"</th>
-                    <th class="num wide">"done"</th>
-                    <th class="num wide">"failed attempts"</th>
-                    <th class="num wide" title="Time that the oldest message has waited since it could be processed">"oldest"</th>
-                    <th class="num wide" title="Estimate for a new message: waiting messages divided by those processed per second">"wait"</th>
-                </tr>
-            </thead>
+            {table::head(&COLUMNS)}
             <tbody>
                 <For each=names key=Clone::clone children=move |name| row(live, name) />
             </tbody>
         </table>
+        {table::explanations(&COLUMNS)}
     }
     .into_any()
 }
@@ -155,7 +185,7 @@ fn origin(queue: &Queue) -> String {
     let engine = queue
         .engine
         .as_ref()
-        .map(|engine| format!("{}, {}", engine.name, engine.durability));
+        .map(|engine| format!("{}, durability: {}", engine.name, engine.durability));
     let topic = queue.topic.as_ref().map(|topic| match queue.lag {
         0 => format!("topic {topic}"),
         lag => format!("topic {topic}, {} behind", format::count(lag)),

@@ -67,7 +67,7 @@ fn causes_are_shown_before_their_effects() {
     assert_eq!(stops[1], (requests.to_owned(), "candidate"));
     assert_eq!(
         stops[3],
-        ("ba Vote false, da answer true".to_owned(), "candidate")
+        ("ba Vote false, da response true".to_owned(), "candidate")
     );
     assert_eq!(stops.last().map(|(_, state)| *state), Some("leader"));
     assert!(

@@ -13,7 +13,8 @@ const ORDERS_MAX: usize = 3;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Board {
     pub title: &'static str,
-    pub columns: Vec<String>,
+    /// Heading and explanation of each column.
+    pub columns: Vec<(String, &'static str)>,
     pub rows: Vec<Row>,
     /// Explanation of the cells and of the numbers in the picture.
     pub legend: &'static str,
@@ -80,7 +81,10 @@ fn logs(scene: &Scene) -> Board {
     };
     Board {
         title: "Logs",
-        columns: indices.clone().map(|index| index.to_string()).collect(),
+        columns: indices
+            .clone()
+            .map(|index| (index.to_string(), "The log entry at this index, with its term."))
+            .collect(),
         rows: scene.playing(Part::Raft).map(row).collect(),
         legend: "Filled with ✓: known to be committed. Dashed: only stored. A new leader adds a no-op. In the picture, the \
                  number is the term, the ring is the election timer, and a candidate shows its votes.",
@@ -101,7 +105,16 @@ fn promises(scene: &Scene) -> Board {
     };
     Board {
         title: "Acceptors",
-        columns: vec!["promised".to_owned(), "accepted".to_owned()],
+        columns: vec![
+            (
+                "promised".to_owned(),
+                "The acceptor refuses proposals with a lower number than this.",
+            ),
+            (
+                "accepted".to_owned(),
+                "The value that it accepted last, with the number of the proposal.",
+            ),
+        ],
         rows: scene.playing(Part::Acceptor).map(row).collect(),
         legend: "Filled with ✓: accepted by a quorum. In the picture, a proposer shows its number, and an acceptor the \
                  number that it has promised.",
@@ -142,7 +155,10 @@ fn orders(scene: &Scene) -> Board {
         .chain(scene.playing(Part::Service));
     Board {
         title: "Latest orders",
-        columns: orders.iter().map(title).collect(),
+        columns: orders
+            .iter()
+            .map(|order| (title(order), "The state of this order at each participant."))
+            .collect(),
         rows: figures.map(row).collect(),
         legend: "A coordinator's row has its decisions. A locked service has voted yes, and waits for the decision.",
     }

@@ -15,7 +15,7 @@ const COMMIT: [&str; 9] = [
     "checkout-2 had to abort its order, because payment-1 and shipping-1 are still locked",
     "payment-1 and shipping-1 have committed the waiting order, and are free again",
     "payment-1 did its step, and had to undo it when shipping-1 refused",
-    r"The customer had an answer after [1-9][\d.]*\s[µm]?s, although payment-1 was down. .*",
+    r"The customer had a response after [1-9][\d.]*\s[µm]?s, although payment-1 was down. .*",
     "Two-phase commit needed 9 writes to disk, the saga 5, and the outbox 6",
     HALF_DONE,
     HALF_DONE,

@@ -8,7 +8,7 @@ use leptos::prelude::*;
 
 use super::suggestion::map_link;
 use crate::app::components::activity::activity_of_edge;
-use crate::app::components::table::table;
+use crate::app::components::table::{self, Column};
 use crate::app::optional::OptionalSignal;
 use crate::edge_costs::{self, SuggestedChange};
 use crate::edge_id::EdgeId;
@@ -16,6 +16,41 @@ use crate::format;
 use crate::period::Period;
 use crate::route::Route;
 use crate::steps::steps;
+
+const STEP_COLUMNS: [Column<'static>; 4] = [
+    Column::new("number", "unnamed", "Position among the nine steps of a call."),
+    Column::new("step", "", "What happens in this part of the call."),
+    Column::new(
+        "p50",
+        "num",
+        "Median time of the step in the traced calls. Each step has its own median, so their sum can differ \
+         from the median call.",
+    ),
+    Column::new("p99", "num", "99th percentile of the time of the step."),
+];
+
+const TRANSPORT_COLUMNS: [Column<'static>; 4] = [
+    Column::new(
+        "transport",
+        "",
+        "A transport that the calls of this edge could use.",
+    ),
+    Column::new(
+        "overhead per call",
+        "num",
+        "Median overhead of one call on this transport. ≈ marks an estimate.",
+    ),
+    Column::new(
+        "per request",
+        "num",
+        "Predicted change in the duration of a request, compared with the current transport.",
+    ),
+    Column::new(
+        "based on",
+        "",
+        "The source of the figure: calls of this edge, calls of other edges, or the built-in benchmark.",
+    ),
+];
 
 /// Returns the row below the row of the edge. Each report replaces only its figures.
 pub fn row(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
@@ -27,7 +62,7 @@ pub fn row(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
     view! {
         <tr class="bill-open"><td colspan="10">
             <div class="bill-detail">
-                {part(stages)}
+                <div>{part(stages)}</div>
                 <div class="stack">{part(transport_costs)} {queue_note(edge)} {links(edge, period)}</div>
             </div>
             {activity}
@@ -90,12 +125,13 @@ fn stages(edge: &EdgeCost) -> AnyView {
             <caption class="small soft">
                 {format!("{} in {}; each step on its own", format::plural(sample.calls.into(), "call", "calls"), format::plural(sample.requests.into(), "request", "requests"))}
             </caption>
-            <thead><tr><th></th><th>"step"</th><th class="num">"p50"</th><th class="num">"p99"</th></tr></thead>
+            {table::head(&STEP_COLUMNS)}
             <tbody>{rows}</tbody>
             <tfoot>
                 <tr><td></td><td>"overhead (everything except waiting, running and nested calls)"</td><td class="num">{format::duration(sample.overhead_p50_ns)}</td><td class="num">{format::duration(sample.overhead_p99_ns)}</td></tr>
             </tfoot>
         </table>
+        {table::explanations(&STEP_COLUMNS)}
     }
     .into_any()
 }
@@ -131,13 +167,7 @@ fn transport_costs(edge: &EdgeCost) -> AnyView {
             }
         })
         .collect_view();
-    let columns = [
-        ("transport", ""),
-        ("overhead per call", "num"),
-        ("per request", "num"),
-        ("based on", ""),
-    ];
-    table("prices", &columns, rows)
+    table::table("prices", &TRANSPORT_COLUMNS, rows)
 }
 
 /// Explains why a queued edge has no costs.
@@ -150,7 +180,7 @@ fn queue_note(edge: Memo<Option<EdgeCost>>) -> AnyView {
     });
     let note = |queue: Option<String>| {
         let queue = queue.map(|name| view! { <a href=format!("/queues/{name}")>{name.clone()}</a> });
-        view! { <p class="soft small">"Messages wait in the queue " {queue} "; no caller waits for a reply, so splitting would save nothing."</p> }
+        view! { <p class="soft small">"Messages wait in the queue " {queue} "; no caller waits for a response, so splitting would save nothing."</p> }
     };
     (move || queue.get().map(note)).into_any()
 }
@@ -196,7 +226,7 @@ fn links(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
 
 fn change_text(change: &SuggestedChange) -> String {
     match &change.target {
-        Some(to) if to.is_reserved() => format!("Merge: move {} into home", change.handler),
+        Some(to) if to.is_reserved() => format!("Merge: move {} to the home node", change.handler),
         Some(to) => format!("Merge: run {} with {to}", change.handler),
         None => format!("Split: run {} on its own", change.handler),
     }

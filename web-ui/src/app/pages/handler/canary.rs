@@ -9,11 +9,25 @@ use cleave_protocol::api::endpoint::Endpoint;
 use cleave_protocol::api::endpoints;
 use leptos::prelude::*;
 
+use crate::app::components::table::{self, Column};
 use crate::app::components::{confirm, prose};
 use crate::app::live::{FetchState, LiveList, fetch_items_into, fetch_on_connect};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::{api, shell, while_shown};
 use crate::{format, headlines};
+
+const COLUMNS: [Column<'static>; 2] = [
+    Column::new(
+        "stable",
+        "num",
+        "The version that served all calls before the canary started.",
+    ),
+    Column::new(
+        "canary",
+        "num",
+        "The new version, which receives its share of the calls until it is promoted or rolled back.",
+    ),
+];
 
 /// Nodes report their counts equally often.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -120,7 +134,7 @@ fn comparison(shown: &Canary) -> AnyView {
     view! {
         <p class="small soft">{format!("Started at {}. {about}", shell::time_of_day(shown.started_unix_ms))}</p>
         <table class="rows">
-            <thead><tr><td></td><th scope="col" class="num">"stable"</th><th scope="col" class="num">"canary"</th></tr></thead>
+            <thead><tr><td></td>{table::headers(&COLUMNS)}</tr></thead>
             <tbody>
                 {row("version", |stats| stats.version.clone())}
                 {cells("share", [1.0 - shown.share, shown.share].map(percent))}
@@ -131,6 +145,7 @@ fn comparison(shown: &Canary) -> AnyView {
                 {row("p99", |stats| latency(stats.p99_ns))}
             </tbody>
         </table>
+        {table::explanations(&COLUMNS)}
         {notes}
     }
     .into_any()

@@ -6,13 +6,38 @@ use cleave_protocol::api::handlers::{Import, ImportKind, describe_unsupported};
 use leptos::prelude::*;
 
 use crate::app::components::badges;
-use crate::app::components::table::table;
+use crate::app::components::table::{Column, table};
 use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
 use crate::edge_id::EdgeId;
 use crate::format;
 use crate::headlines;
 use crate::route::Route;
+
+const COLUMNS: [Column<'static>; 6] = [
+    Column::new("handler", "", "The other end of the edge."),
+    Column::new("transport", "", "How the calls travel in this placement."),
+    Column::new(
+        "rate",
+        "num",
+        "Calls per second in the last 10 s. It links to the traces with this edge.",
+    ),
+    Column::new(
+        "p50",
+        "num wide",
+        "Median latency of all calls in this placement, as the caller sees it.",
+    ),
+    Column::new(
+        "p99",
+        "num",
+        "99th percentile of the same latencies: 1 call in 100 takes longer.",
+    ),
+    Column::new(
+        "failed",
+        "num",
+        "Failed calls since Cleave started, including HTTP responses with a status of 500 or more.",
+    ),
+];
 
 /// Returns the tables of callers and callees.
 pub fn tables(name: &HandlerName) -> AnyView {
@@ -57,23 +82,11 @@ fn edge_table(
     let rows = move || {
         view! { <For each=move || edges.get() key=|edge| EdgeId::from(edge) children=move |edge| row(edges, &edge, other(&edge)) /> }
     };
-    let columns = [
-        ("handler", ""),
-        ("transport", ""),
-        ("rate", "num"),
-        ("p50", "num wide"),
-        ("p99", "num"),
-        ("failed", "num"),
-    ];
     (move || {
         if is_empty.get() {
             view! { <p class="small soft">{none}</p> }.into_any()
         } else {
-            view! {
-                {table("rows", &columns, rows())}
-                <p class="small soft">"Latencies: all calls in this placement. Failures: since the start."</p>
-            }
-            .into_any()
+            table("rows", &COLUMNS, rows())
         }
     })
     .into_any()
@@ -137,7 +150,7 @@ pub fn imports(imports: &[Import], own: &HandlerName) -> AnyView {
 fn import_row(import: &Import, own: &HandlerName) -> AnyView {
     let provider = match (&import.kind, &import.served_by) {
         (ImportKind::Capability, _) => view! { <span class="soft small">"the host"</span> }.into_any(),
-        (ImportKind::BuiltIn, _) => view! { <span class="soft small">"home"</span> }.into_any(),
+        (ImportKind::BuiltIn, _) => view! { <span class="soft small">"the home node"</span> }.into_any(),
         (_, Some(handler)) => badges::handler_link(handler),
         (_, None) => view! { <span class="state bad">"not available"</span> }.into_any(),
     };

@@ -51,7 +51,7 @@ pub async fn perform(
     match action.effect {
         LabEffect::Resume => {
             api::fetch(&endpoints::CLEAR_FAULTS).await.map_err(problem_text)?;
-            Ok(text("All faults have ended."))
+            Ok(text("All injected faults have ended."))
         }
         _ if selected.is_empty() => Err(NOBODY.to_owned()),
         LabEffect::Call { function, arguments } => {
@@ -63,7 +63,7 @@ pub async fn perform(
                 names.partition(|name| selected.iter().any(|one| one.name == *name));
             inject(faults(&names, &others, seconds)).await?;
             Ok(text(&format!(
-                "The fault of {} lasts {seconds} s.",
+                "The injected fault of {} lasts {seconds} s.",
                 format::list(&names)
             )))
         }
@@ -131,9 +131,12 @@ pub async fn call_each(
         result.lines = answer_lines(&reply.result);
         result.text = if result.lines.is_empty() {
             let answer = answer_text(&reply.result);
-            format!("{} answered “{function}” after {duration}: {answer}", callee.name)
+            format!(
+                "{} responded to “{function}” after {duration}: {answer}",
+                callee.name
+            )
         } else {
-            format!("{} answered after {duration}:", callee.name)
+            format!("{} responded after {duration}:", callee.name)
         };
         (result.trace, result.answer_ns) = (Some(reply.trace_id), reply.duration_ns);
         // The answer of the next participant would hide the error.

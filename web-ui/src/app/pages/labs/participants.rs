@@ -6,10 +6,21 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::actions;
+use crate::app::components::table::{self, Column};
 use crate::app::live::{LiveList, live};
 use crate::app::shell;
 use crate::app::waiting::sleep;
 use crate::labs::{Event, Lab, Participant, latest_events};
+
+const COLUMNS: [Column<'static>; 3] = [
+    Column::new(
+        "time",
+        "",
+        "When the change happened, by the participant's clock.",
+    ),
+    Column::new("participant", "", "The handler that reported the change."),
+    Column::new("change", "", "What the participant did or learned."),
+];
 
 /// Pause between two calls of `status` to a participant, in ms.
 const POLL_INTERVAL_MS: u64 = 700;
@@ -119,9 +130,10 @@ pub fn changes(participants: RwSignal<Vec<Participant>>) -> AnyView {
     view! {
         <section class="card lab-changes" aria-label="Latest changes" hidden=is_empty>
             <table data-list="lab-events">
-                <thead><tr><th scope="col">"time"</th><th scope="col">"participant"</th><th scope="col">"change"</th></tr></thead>
+                {table::head(&COLUMNS)}
                 <tbody>{events}</tbody>
             </table>
+            {table::explanations(&COLUMNS)}
         </section>
     }
     .into_any()

@@ -196,7 +196,10 @@ async fn split(report: OnProgress<'_>) -> Result<StepResult, String> {
     );
     Ok(StepResult::new(finding)
         .claim(typical.has_left_process(), MOVED_MEANWHILE)
-        .claim(failed == 0, "Calls failed during the switch. Is a fault active?")
+        .claim(
+            failed == 0,
+            "Calls failed during the switch. Is an injected fault active?",
+        )
         .number(
             "failed during the switch",
             format!("{failed} of {}", format::plural(calls, "call", "calls")),
@@ -263,7 +266,7 @@ async fn kill_node(report: OnProgress<'_>) -> Result<StepResult, String> {
         )
         .claim(
             others_failed == 0,
-            "Calls of currency failed too. Is a fault active?",
+            "Calls of currency failed too. Is an injected fault active?",
         )
         .number("failed calls of catalog", format!("{failed} of {attempts}"))
         .number(
@@ -287,7 +290,7 @@ async fn retry_dead_message(report: OnProgress<'_>) -> Result<StepResult, String
     let path = endpoints::MESSAGES.at(EMAIL_QUEUE).with("limit", 20);
     let ours = |message: &Message| message.trace.is_some_and(|link| link.trace_id == reply.trace_id);
     let dead_message = poll_until(
-        "the email to be given up on (pauses between attempts grow)",
+        "the email to be given up on (the backoff between attempts grows)",
         async || {
             for state in ["ready", "leased", "dead"] {
                 let page = get(&path.with("state", state)).await?;

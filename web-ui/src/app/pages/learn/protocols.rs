@@ -12,7 +12,19 @@ use super::actions::{OnProgress, move_together, split_catalog};
 use super::result::StepResult;
 use super::shop;
 use crate::app::api::{self, problem_text};
+use crate::app::components::table::{self, Column};
 use crate::format;
+
+const COLUMNS: [Column<'static>; 4] = [
+    Column::new("per call", "", "What was measured for one call."),
+    Column::new(
+        "binary RPC",
+        "num",
+        "The call in the protocol that Cleave uses between nodes.",
+    ),
+    Column::new("gRPC", "num", "The same call as Protocol Buffers over HTTP/2."),
+    Column::new("JSON", "num", "The same call as JSON over HTTP."),
+];
 
 /// The measurements of binary RPC, gRPC and JSON.
 #[derive(Clone, Copy)]
@@ -73,8 +85,6 @@ impl Comparison {
             }),
             row("time", |one| format::duration(one.median_ns)),
         ];
-        let heads =
-            ["binary RPC", "gRPC", "JSON"].map(|name| view! { <th scope="col" class="num">{name}</th> });
         let Measurement {
             calls, warmup_calls, ..
         } = self.0[0];
@@ -87,9 +97,10 @@ impl Comparison {
         );
         view! {
             <table class="protocols">
-                <thead><tr><th scope="col">"per call"</th>{heads}</tr></thead>
+                {table::head(&COLUMNS)}
                 <tbody>{rows}</tbody>
             </table>
+            {table::explanations(&COLUMNS)}
             <p class="protocols-method small soft">{method}</p>
         }
         .into_any()

@@ -6,9 +6,26 @@ use leptos::prelude::*;
 use super::bar;
 use super::protocols::Comparison;
 use crate::app::components::badges;
+use crate::app::components::table::{self, Column};
 use crate::route::Route;
 use crate::series::Series;
 use crate::steps::CallStep;
+
+const COLUMNS: [Column<'static>; 4] = [
+    Column::new("step", "", "Position among the nine steps of a call."),
+    Column::new("description", "", "What happens in this part of the call."),
+    Column::new(
+        "share",
+        "step-bar",
+        "The time of the step, relative to the longest step.",
+    ),
+    Column::new(
+        "time",
+        "num",
+        "Time of the step in nanoseconds. ≈ marks half of a time that was measured for both directions \
+         together.",
+    ),
+];
 
 #[derive(Clone, Default)]
 pub struct StepResult {
@@ -67,14 +84,7 @@ impl StepResult {
             .collect();
         let longest = self.steps.iter().map(|step| step.ns).max().unwrap_or(1).max(1);
         let steps: Vec<_> = self.steps.into_iter().map(|step| row(step, longest)).collect();
-        let steps = (!steps.is_empty()).then(|| {
-            let heads =
-                ["step", "description", "share", "time"].map(|name| view! { <th scope="col">{name}</th> });
-            view! {
-                <table class="steps"><thead class="unseen"><tr>{heads}</tr></thead>
-                <tbody>{steps}</tbody></table>
-            }
-        });
+        let steps = (!steps.is_empty()).then(|| table::table("steps", &COLUMNS, steps));
         let line = self.series.map(|line| {
             let points = line.points((600.0, 90.0), line.top(1.0));
             view! { <svg class="proof-line" viewBox="0 0 600 90" preserveAspectRatio="none" role="img" aria-label="Depth of the queue over time"><polyline class="chart-line chart-queue" points=points></polyline></svg> }

@@ -4,6 +4,7 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::load_runs::{LoadDiff, LoadDiffCell, LoadDiffColumn, LoadDiffSection};
 use leptos::prelude::*;
 
+use crate::app::components::table::{self, Column};
 use crate::app::components::{async_state, badges};
 use crate::app::live::{FetchState, fetch_into, fetch_on_connect};
 use crate::app::optional::OptionalSignal;
@@ -66,10 +67,11 @@ fn section(section: &LoadDiffSection) -> AnyView {
 
 fn table(section: &LoadDiffSection) -> AnyView {
     let alignment = |column: &LoadDiffColumn| if column.is_number { "num" } else { "" };
-    let head = section
+    let columns: Vec<Column<'_>> = section
         .columns
         .iter()
-        .map(|column| view! { <th class=alignment(column)>{column.name.clone()}</th> });
+        .map(|column| Column::new(&column.name, alignment(column), explanation(&column.name)))
+        .collect();
     let row = |cells: &Vec<LoadDiffCell>| {
         let cells = cells.iter().zip(&section.columns).map(|(cell, column)| {
             let class = match cell.is_better {
@@ -81,11 +83,20 @@ fn table(section: &LoadDiffSection) -> AnyView {
         });
         view! { <tr>{cells.collect_view()}</tr> }
     };
-    view! {
-        <table class="rows">
-            <thead><tr>{head.collect_view()}</tr></thead>
-            <tbody>{section.rows.iter().map(row).collect_view()}</tbody>
-        </table>
+    table::table("rows", &columns, section.rows.iter().map(row).collect_view())
+}
+
+/// Explains a column of `cleave load diff`.
+fn explanation(heading: &str) -> &'static str {
+    match heading {
+        "metric" => "What is compared: latency, CPU time or the share of failed requests.",
+        "operation" => "The operation of the scenario whose calls are counted.",
+        "edge" => "The caller and the callee.",
+        "baseline" => "The value in the earlier run.",
+        "this run" => "The value in the run that is compared with the baseline.",
+        "change" => "This run minus the baseline. A positive value is worse.",
+        "95 % CI" => "95 % confidence interval of the change.",
+        "result" => "Whether the change is a regression, an improvement, or too small or uncertain to count.",
+        _ => "A figure from the comparison of the two runs.",
     }
-    .into_any()
 }

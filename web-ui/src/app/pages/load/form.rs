@@ -119,7 +119,7 @@ fn scenario(form: RwSignal<LoadForm>, subject: Memo<&'static Subject>) -> AnyVie
             <summary>"Scenario"</summary>
             <p class="small soft">
                 "Requests in TOML. The default is "<code>"scenario.toml"</code>" beside "<code>"cleave.toml"</code>
-                ", or else the mix of the demo shop. "<code>"cleave load scenario"</code>" writes one from a recording of a browser."
+                ", or else the built-in scenario for the demo shop. "<code>"cleave load scenario"</code>" writes one from a recording of a browser."
             </p>
             <textarea
                 name="scenario"

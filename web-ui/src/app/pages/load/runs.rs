@@ -8,12 +8,53 @@ use leptos::prelude::*;
 
 use super::progress::CurrentTest;
 use crate::app::components::async_state;
-use crate::app::components::table::table;
+use crate::app::components::table::{Column, table};
 use crate::app::live::{FetchState, fetch_items_into, follow, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
 use crate::format;
 use crate::route::Route;
+
+const COLUMNS: [Column<'static>; 10] = [
+    Column::new(
+        "compare",
+        "choice unnamed",
+        "Tick two runs to compare them. The earlier one is the baseline.",
+    ),
+    Column::new("run", "num", "The number of the run. It links to the report."),
+    Column::new(
+        "scenario",
+        "",
+        "The scenario that defined the requests, with the name of the run and its warnings.",
+    ),
+    Column::new(
+        "placement",
+        "",
+        "The placements that were measured. Each has its own line of results.",
+    ),
+    Column::new(
+        "rate",
+        "num",
+        "Requests per second that the load generator was set to send.",
+    ),
+    Column::new("p50", "num", "Median latency of the requests."),
+    Column::new(
+        "p99",
+        "num",
+        "99th percentile of the latency: 1 request in 100 takes longer.",
+    ),
+    Column::new(
+        "CPU per request",
+        "num wide",
+        "CPU time of the server, divided by the number of requests.",
+    ),
+    Column::new(
+        "failed",
+        "num wide",
+        "Share of the completed requests that failed.",
+    ),
+    Column::new("ended", "wide", "When the run ended."),
+];
 
 /// Numbers of the runs that are selected for a comparison, at most two.
 type SelectedRuns = RwSignal<Vec<u32>>;
@@ -39,20 +80,8 @@ pub fn card(test: CurrentTest) -> AnyView {
     let all = move || runs.map_or_default(Clone::clone);
     let has_several = Memo::new(move |_| runs.item_count() > 1);
     let list = move || {
-        let columns = [
-            ("compare", "choice unnamed"),
-            ("run", "num"),
-            ("scenario", ""),
-            ("placement", ""),
-            ("rate", "num"),
-            ("p50", "num"),
-            ("p99", "num"),
-            ("CPU per request", "num wide"),
-            ("failed", "num wide"),
-            ("ended", "wide"),
-        ];
         let rows = view! { <For each=all key=|run| (run.id, run.ended_unix_ms) children=move |run| row(&run, selected) /> };
-        table("rows load-runs", &columns, rows)
+        table("rows load-runs", &COLUMNS, rows)
     };
     view! {
         <section class="card flush" aria-label="Stored runs">

@@ -10,10 +10,39 @@ use cleave_protocol::api::machines::{Machine, MachineState};
 use cleave_protocol::machine::MachineStatus;
 use leptos::prelude::*;
 
+use crate::app::components::table::{self, Column};
 use crate::app::components::{async_state, prose};
 use crate::app::live::{FetchState, fetch_items_into, fetch_repeatedly, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::format;
+
+const COLUMNS: [Column<'static>; 7] = [
+    Column::new("machine", "", "The name of the machine in the cluster."),
+    Column::new(
+        "state",
+        "",
+        "Joining: not reached yet. Preparing: compiles the components. Ready: can run handlers. Draining: \
+         its handlers are moving away. Lost: unreachable.",
+    ),
+    Column::new("nodes", "num", "Number of nodes that run on the machine."),
+    Column::new(
+        "CPU",
+        "num",
+        "Cores in use on the whole machine, and the number that it has.",
+    ),
+    Column::new(
+        "free memory",
+        "num wide",
+        "Memory that processes on the machine can still allocate.",
+    ),
+    Column::new(
+        "clock",
+        "num wide",
+        "How far its clock is ahead of the home node's, with the largest possible error. Traces are \
+         corrected for this skew.",
+    ),
+    Column::new("address", "wide", "The network address of the machine's agent."),
+];
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -55,19 +84,10 @@ fn table(machines: Machines) -> AnyView {
     let names = move || machines.map_items(|machine| machine.name.clone());
     view! {
         <table class="rows">
-            <thead>
-                <tr>
-                    <th>"machine"</th>
-                    <th>"state"</th>
-                    <th class="num">"nodes"</th>
-                    <th class="num">"CPU"</th>
-                    <th class="num wide">"free memory"</th>
-                    <th class="num wide" title="Time by which its clock is ahead of home's. Traces are corrected.">"clock"</th>
-                    <th class="wide">"address"</th>
-                </tr>
-            </thead>
+            {table::head(&COLUMNS)}
             <tbody><For each=names key=Clone::clone children=move |name| row(machines, name) /></tbody>
         </table>
+        {table::explanations(&COLUMNS)}
     }
     .into_any()
 }

@@ -16,6 +16,7 @@ use super::{counters, row, search, selection};
 use crate::app::api;
 use crate::app::components::async_state;
 use crate::app::components::hold::Hold;
+use crate::app::components::table::{self, Column};
 use crate::app::live::{FetchState, Live, follow, store_result};
 use crate::app::navigation::{Navigation, navigation};
 use crate::app::optional::OptionalSignal;
@@ -111,7 +112,7 @@ fn empty(messages: MessagesState) -> AnyView {
     let (title, text) = match messages.state() {
         MessageState::Dead => (
             "No dead messages",
-            "Messages that fail every attempt end up here, with the error of each attempt.",
+            "This is the dead-letter queue. It holds messages that failed every attempt, with their errors.",
         ),
         MessageState::Leased => (
             "No messages being processed",
@@ -124,6 +125,43 @@ fn empty(messages: MessagesState) -> AnyView {
         MessageState::Ready => ("No messages waiting", "Messages are processed as they arrive."),
     };
     async_state::empty(title, text, "")
+}
+
+const CHOICE: Column<'static> = Column::new("select", "choice", "Tick messages to act on several at once.");
+
+/// Returns the columns after the checkbox.
+fn columns(state: MessageState) -> [Column<'static>; 7] {
+    let (due, explanation) = match state {
+        MessageState::Ready => ("next attempt", "The earliest time at which it can be processed."),
+        MessageState::Leased => ("lease ends", "When the consumer's lease on the message expires."),
+        MessageState::Done => ("done", "When its processing ended."),
+        MessageState::Dead => ("died", "When it moved to the dead-letter queue."),
+    };
+    [
+        Column::new(
+            "message",
+            "",
+            "The id of the message. It links to its content and history.",
+        ),
+        Column::new(
+            "content",
+            "",
+            "The beginning of its arguments or body, and its last error.",
+        ),
+        Column::new(
+            "attempts",
+            "num",
+            "Attempts so far, and the number after which the message is dead.",
+        ),
+        Column::new("sent", "num wide", "When the message was enqueued."),
+        Column::new(due, "num wide", explanation),
+        Column::new(
+            "traces",
+            "wide",
+            "The traces of the sender and of the last attempt, if they were recorded.",
+        ),
+        Column::new("retry", "unnamed", "Returns a dead message to the queue."),
+    ]
 }
 
 fn table(messages: MessagesState) -> AnyView {
@@ -139,33 +177,21 @@ fn table(messages: MessagesState) -> AnyView {
             BTreeSet::new()
         });
     };
-    let due = move || match messages.state() {
-        MessageState::Ready => "next attempt",
-        MessageState::Leased => "lease ends",
-        MessageState::Done => "done",
-        MessageState::Dead => "died",
+    let checkbox = view! {
+        <input type="checkbox" aria-label="Select all messages in the list" data-action="select-all"
+            prop:checked=are_all_selected on:change=select_all />
     };
+    let choice = CHOICE.header_with(checkbox.into_any());
+    let headers = move || table::headers(&columns(messages.state()));
+    let explanations = move || table::explanations(&columns(messages.state()));
     view! {
         <table class="rows messages">
-            <thead>
-                <tr>
-                    <th class="choice">
-                        <input type="checkbox" aria-label="Select all messages in the list" data-action="select-all"
-                            prop:checked=are_all_selected on:change=select_all />
-                    </th>
-                    <th>"message"</th>
-                    <th>"content"</th>
-                    <th class="num">"attempts"</th>
-                    <th class="num wide">"sent"</th>
-                    <th class="num wide">{due}</th>
-                    <th class="wide">"traces"</th>
-                    <th><span class="by-ear">"retry"</span></th>
-                </tr>
-            </thead>
+            <thead><tr>{choice}{headers}</tr></thead>
             <tbody>
                 <For each=all key=row::key children=move |message| row::view(messages, &message) />
             </tbody>
         </table>
+        {explanations}
     }
     .into_any()
 }

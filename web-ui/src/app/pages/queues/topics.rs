@@ -8,11 +8,38 @@ use cleave_protocol::api::queues::{Subscriber, Topic};
 use leptos::prelude::*;
 
 use crate::app::components::async_state;
+use crate::app::components::table::{self, Column};
 use crate::app::live::{FetchState, fetch_items_into, fetch_repeatedly};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::pages::queue::send::{self, Target};
 use crate::app::shell;
 use crate::format;
+
+const COLUMNS: [Column<'static>; 6] = [
+    Column::new("topic", "", "The name of the topic."),
+    Column::new("kept messages", "num", "Messages that the topic still retains."),
+    Column::new(
+        "newest offset",
+        "num wide",
+        "Position of the newest message in the topic, or 0 if there never was one.",
+    ),
+    Column::new(
+        "kept since",
+        "num wide",
+        "When the oldest retained message was published.",
+    ),
+    Column::new(
+        "subscribed queues",
+        "",
+        "The queues that receive every message, each with its lag: the messages that it has not received \
+         yet.",
+    ),
+    Column::new(
+        "publish",
+        "unnamed",
+        "Opens a form that publishes a message to the topic.",
+    ),
+];
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -42,18 +69,10 @@ fn table(topics: Topics) -> AnyView {
     let names = move || topics.map_items(|topic| topic.name.clone());
     view! {
         <table class="rows topics">
-            <thead>
-                <tr>
-                    <th>"topic"</th>
-                    <th class="num">"kept messages"</th>
-                    <th class="num wide">"newest offset"</th>
-                    <th class="num wide">"kept since"</th>
-                    <th>"subscribed queues"</th>
-                    <th><span class="by-ear">"publish"</span></th>
-                </tr>
-            </thead>
+            {table::head(&COLUMNS)}
             <For each=names key=Clone::clone children=move |name| row(topics, name) />
         </table>
+        {table::explanations(&COLUMNS)}
     }
     .into_any()
 }

@@ -11,10 +11,60 @@ use wasm_bindgen::JsCast;
 
 use super::TracesState;
 use super::row::cells;
+use crate::app::components::table::{self, Column};
 use crate::app::live::follow;
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::while_shown;
 use crate::viewport::Viewport;
+
+const COLUMNS: [Column<'static>; 10] = [
+    Column::new(
+        "compare",
+        "choice unnamed",
+        "Tick two traces to compare them call by call.",
+    ),
+    Column::new(
+        "ended",
+        "when",
+        "When the last span of the trace ended, in your time zone.",
+    ),
+    Column::new(
+        "trace",
+        "",
+        "The name of the root span, and the error if the trace failed.",
+    ),
+    Column::new(
+        "status",
+        "num wide http",
+        "Status of the HTTP response, if the root span has one.",
+    ),
+    Column::new(
+        "duration",
+        "num took",
+        "Time from the start of the first span to the end of the last one.",
+    ),
+    Column::new(
+        "length",
+        "wider length unnamed",
+        "The duration as a bar, relative to the longest trace in the list.",
+    ),
+    Column::new("spans", "num wide count", "Number of recorded spans."),
+    Column::new(
+        "nodes",
+        "num wide count nodes",
+        "Number of nodes that took part. Only wide windows show this column.",
+    ),
+    Column::new(
+        "placement",
+        "wide placed",
+        "How the handlers were placed: together (a monolith), apart (microservices) or in groups.",
+    ),
+    Column::new(
+        "handlers",
+        "wide taking",
+        "One dot for each handler or external service that took part, in its colour.",
+    ),
+];
 
 /// Height of a row until one is measured, in px.
 const ROW_HEIGHT_DEFAULT: f64 = 34.0;
@@ -77,7 +127,8 @@ pub fn view(traces: TracesState) -> AnyView {
             .collect::<Vec<_>>()
         })
     });
-    view! { {frame.table(count, seen, longest)}{end(traces)} }.into_any()
+    // The list grows while the user scrolls, so the explanations come first.
+    view! { {table::explanations(&COLUMNS)}{frame.table(count, seen, longest)}{end(traces)} }.into_any()
 }
 
 /// Returns the content below the last row.
@@ -156,20 +207,7 @@ impl VirtualList {
         };
         view! {
             <table class="rows traces" aria-rowcount=rows>
-                <thead>
-                    <tr aria-rowindex="1">
-                        <th class="choice"><span class="by-ear">"compare"</span></th>
-                        <th class="when">"ended"</th>
-                        <th>"trace"</th>
-                        <th class="num wide http" title="Status of the HTTP response">"status"</th>
-                        <th class="num took">"duration"</th>
-                        <th class="wide length"><span class="by-ear">"length"</span></th>
-                        <th class="num wide count">"spans"</th>
-                        <th class="num wide count nodes">"nodes"</th>
-                        <th class="wide placed">"placement"</th>
-                        <th class="wide taking">"handlers"</th>
-                    </tr>
-                </thead>
+                <thead><tr aria-rowindex="1">{table::headers(&COLUMNS)}</tr></thead>
                 <tbody node_ref=frame.body>
                     <tr class="gap" aria-hidden="true"><td style:height=before></td></tr>
                     <For each=move || seen.get() key=|row| (row.id, row.revision) children=move |row| frame.row(&row, seen, longest) />

@@ -8,11 +8,33 @@ use serde::Deserialize as _;
 use serde_json::json;
 
 use super::call;
+use crate::app::components::table::{self, Column};
 use crate::app::waiting::poll_until;
 use crate::format;
 use crate::labs::commit::{METHODS, OrderCost};
 use crate::labs::{Participant, answer_text};
 use crate::route::Route;
+
+const COLUMNS: [Column<'static>; 6] = [
+    Column::new("way", "", "How the order was coordinated. It links to the trace."),
+    Column::new("calls", "num", "Calls between the coordinator and the services."),
+    Column::new(
+        "messages",
+        "num",
+        "Messages that went through queues for this order.",
+    ),
+    Column::new(
+        "writes to disk",
+        "num",
+        "How often the participants wrote to their disks for this order.",
+    ),
+    Column::new("response after", "num", "Time until the customer had a response."),
+    Column::new(
+        "done after",
+        "num",
+        "Time until all services had finished the order.",
+    ),
+];
 
 #[derive(Clone, PartialEq)]
 pub struct MeasuredOrder {
@@ -86,18 +108,10 @@ pub fn table(orders: Vec<MeasuredOrder>) -> AnyView {
     view! {
         <div class="order-costs">
             <table data-list="order-costs">
-                <thead>
-                    <tr>
-                        <th scope="col">"way"</th>
-                        <th scope="col" class="num">"calls"</th>
-                        <th scope="col" class="num">"messages"</th>
-                        <th scope="col" class="num">"writes to disk"</th>
-                        <th scope="col" class="num">"answer after"</th>
-                        <th scope="col" class="num">"done after"</th>
-                    </tr>
-                </thead>
+                {table::head(&COLUMNS)}
                 <tbody>{rows}</tbody>
             </table>
+            {table::explanations(&COLUMNS)}
         </div>
     }
     .into_any()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use leptos::prelude::*;
 
 use super::{Mode, Player};
+use crate::app::components::table::{self, Column};
 use crate::labs::film::Flight;
 use crate::labs::scene::Scene;
 use crate::labs::scene::board::{Board, Cell, Row};
@@ -19,16 +20,23 @@ pub fn table(scene: Memo<Scene>) -> AnyView {
     let board = Memo::new(move |_| scene.with(Board::new));
     let table = |board: Board| {
         let count = board.columns.len();
-        let columns = board
-            .columns
-            .into_iter()
-            .map(|title| view! { <th scope="col">{title}</th> });
+        let mut columns = vec![Column::new(
+            board.title,
+            "",
+            "The participant whose state the row shows.",
+        )];
+        for (heading, explanation) in &board.columns {
+            columns.push(Column::new(heading, "", explanation));
+        }
+        let head = table::head(&columns);
+        let explanations = table::explanations(&columns);
         view! {
             <table class="board" data-list="board">
-                <thead><tr><th scope="col">{board.title}</th>{columns.collect_view()}</tr></thead>
+                {head}
                 <tbody>{board.rows.into_iter().map(|one| row(one, count)).collect_view()}</tbody>
             </table>
             <p class="soft small">{board.legend}</p>
+            {explanations}
         }
     };
     (move || board.get().map(table)).into_any()

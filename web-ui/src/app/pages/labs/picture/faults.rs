@@ -127,7 +127,7 @@ fn selected(player: Player, scene: Memo<Scene>, name: String) -> AnyView {
             {matches!(part, Part::Raft | Part::Proposer).then(|| proposal(player, index, part))}
         </div>
         <p class="soft small picture-facts">{facts}</p>
-        <p class="soft small">"A fault ends after 5 minutes. A short stop is a pause; after 10 to 20 s, it loses what is not on disk."</p>
+        <p class="soft small">"An injected fault ends after 5 minutes. A short stop is a pause; after 10 to 20 s, it loses what is not on disk."</p>
     }
     .into_any()
 }

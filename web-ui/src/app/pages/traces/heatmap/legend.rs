@@ -6,9 +6,24 @@ use wasm_bindgen::JsCast;
 use web_sys::Element;
 
 use super::super::{TracesState, time_context};
-use crate::app::components::table;
+use crate::app::components::table::{self, Column};
 use crate::format;
 use crate::heatmap::{SHADES, max_count, table_rows};
+
+const COLUMNS: [Column<'static>; 4] = [
+    Column::new("from", "", "The start of the time slice."),
+    Column::new(
+        "traces",
+        "num",
+        "Stored traces in this slice that match the search.",
+    ),
+    Column::new("failed", "num", "How many of these traces failed."),
+    Column::new(
+        "median",
+        "num",
+        "The range of durations that contains their median.",
+    ),
+];
 
 /// Returns the colour legend.
 pub fn shades(traces: TracesState) -> AnyView {
@@ -54,13 +69,7 @@ pub fn table(traces: TracesState) -> AnyView {
                 </tr>
             }
         });
-        let columns = [
-            ("from", ""),
-            ("traces", "num"),
-            ("failed", "num"),
-            ("median", "num"),
-        ];
-        Some(table::table("heat-rows", &columns, rows.collect_view()))
+        Some(table::table("heat-rows", &COLUMNS, rows.collect_view()))
     };
     let toggled = move |event: ev::Event| {
         let details = event
