@@ -4,11 +4,12 @@
 //! their callees in every placement, except where calls form a cycle. The layout fits the width of its frame if the
 //! boxes do. A narrow frame has one column of boxes, with the lines beside it and without labels. If the nodes run on
 //! several machines, each machine has a box around its nodes. Databases and TCP servers are outside of all these boxes.
-//! [`LayoutCache`] keeps recent layouts, because several pages request the same one. Not here: numbers and colours,
-//! which the page adds.
+//! [`LayoutCache`] keeps recent layouts, and extends them when handlers are added. Not here: numbers and colours, which
+//! the page adds.
 
 mod columns;
 mod curves;
+mod free_space;
 mod labels;
 mod layout_cache;
 mod layout_input;
@@ -39,7 +40,7 @@ const HEADER_HEIGHT: f64 = 26.0;
 const ROW_GAP: f64 = 14.0;
 
 /// Positions of all boxes and lines.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Scene {
     width: f64,
     height: f64,
@@ -52,10 +53,14 @@ struct Scene {
     routes: Vec<Route>,
 }
 
-/// Computes the layout.
-pub fn layout(input: &LayoutInput) -> MapLayout {
-    let narrow = input.width < NARROW_WIDTH;
-    let scene = if narrow { narrow::scene(input) } else { wide::scene(input) };
+/// Places all boxes anew.
+fn arrange(input: &LayoutInput) -> Scene {
+    if input.is_narrow() { narrow::scene(input) } else { wide::scene(input) }
+}
+
+/// Adds the lines and their labels.
+fn draw(input: &LayoutInput, scene: Scene) -> MapLayout {
+    let narrow = input.is_narrow();
     let curves = curves::draw(&scene, &input.edges);
     let labels = if narrow {
         vec![None; curves.len()]

@@ -1,31 +1,62 @@
-//! `LayoutCache`: recent map layouts, so that a changed placement is laid out once for all clients.
+//! `LayoutCache`: recent map layouts, so that a changed placement is laid out once for all clients, and so that a new
+//! handler moves no other one.
 
+use std::cmp::Reverse;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use cleave_common::lru::Lru;
 use cleave_protocol::api::map::MapLayout;
 use parking_lot::Mutex;
 
-use super::{LayoutInput, layout};
+use super::{LayoutInput, Scene, arrange, draw, wide};
 
 /// Maximum number of layouts: a few widths, each for the present and some past moments.
 const CACHED_LAYOUTS_MAX: usize = 16;
 
-/// Recent layouts by their input.
+/// Recent layouts, the last used first.
 #[derive(Debug, Default)]
-pub struct LayoutCache(Mutex<Lru<LayoutInput, Arc<MapLayout>, CACHED_LAYOUTS_MAX>>);
+pub struct LayoutCache(Mutex<VecDeque<Arc<Entry>>>);
+
+#[derive(Debug)]
+struct Entry {
+    input: LayoutInput,
+    scene: Scene,
+    layout: Arc<MapLayout>,
+}
 
 impl LayoutCache {
     /// Returns the layout, computing it if necessary. Large ones take some hundred milliseconds, so do not call this on
     /// a thread that serves calls.
     pub fn get_or_compute(&self, input: LayoutInput) -> Arc<MapLayout> {
-        if let Some(cached) = self.0.lock().get(&input) {
-            return Arc::clone(cached);
-        }
-        let layout = Arc::new(layout(&input));
-        self.0.lock().insert(input, Arc::clone(&layout), 1);
-        layout
+        let recent = Vec::from(self.0.lock().clone());
+        let cached = recent.iter().find(|entry| entry.input == input).cloned();
+        let entry = cached.unwrap_or_else(|| {
+            let scene = extend(recent, &input).unwrap_or_else(|| arrange(&input));
+            let layout = Arc::new(draw(&input, scene.clone()));
+            Arc::new(Entry { input, scene, layout })
+        });
+
+        let mut entries = self.0.lock();
+        entries.retain(|other| other.input != entry.input);
+        entries.push_front(Arc::clone(&entry));
+        entries.truncate(CACHED_LAYOUTS_MAX);
+        Arc::clone(&entry.layout)
     }
+}
+
+/// Extends the recent layout that has the most handlers of `input`.
+fn extend(mut recent: Vec<Arc<Entry>>, input: &LayoutInput) -> Option<Scene> {
+    // The narrow layout is a list, and the graphs of clients have nothing to do with each other.
+    let is_wide_map = |input: &LayoutInput| !input.is_narrow() && !input.has_short_labels;
+    if !is_wide_map(input) {
+        return None;
+    }
+
+    recent.retain(|entry| is_wide_map(&entry.input) && entry.input.width == input.width);
+    recent.sort_by_key(|entry| Reverse(entry.input.handlers.len()));
+    recent
+        .iter()
+        .find_map(|entry| wide::extended_scene(input, &entry.input, &entry.scene))
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use cleave_protocol::{HandlerName, MachineName, NodeName};
 
-use super::HANDLER_WIDTH;
 use super::columns::find_blocks;
+use super::{HANDLER_WIDTH, NARROW_WIDTH};
 
 /// Maximum number of edges within blocks. More would only hide each other.
 const BLOCK_EDGES_MAX: usize = 100;
@@ -77,6 +77,28 @@ impl LayoutInput {
             has_short_labels: true,
             ..self
         }
+    }
+
+    pub(super) fn is_narrow(&self) -> bool {
+        self.width < NARROW_WIDTH
+    }
+
+    /// Returns the index that each handler has in `earlier`, if this input only adds handlers and their edges to it.
+    pub(super) fn indices_in(&self, earlier: &Self) -> Option<Vec<Option<usize>>> {
+        let index = |place: &PlacedHandler| {
+            let found = earlier
+                .handlers
+                .binary_search_by(|known| known.handler.cmp(&place.handler));
+            found.ok().filter(|at| earlier.handlers[*at].node == place.node)
+        };
+        let indices: Vec<_> = self.handlers.iter().map(index).collect();
+
+        let has_all = indices.iter().flatten().count() == earlier.handlers.len();
+        let edges = self
+            .edges
+            .iter()
+            .filter_map(|&(from, to)| indices[from].zip(indices[to]));
+        (has_all && edges.eq(earlier.edges.iter().copied())).then_some(indices)
     }
 
     /// Returns the machines, that of the home node first.

@@ -1,5 +1,7 @@
 //! Tests of the layout. They read only what the page gets: rectangles and SVG paths.
 
+mod added_handlers;
+
 use cleave_common::splitmix64;
 use cleave_protocol::HandlerName;
 
@@ -24,6 +26,10 @@ const SHOP: [(&str, &str); 10] = [
 ];
 /// Tolerance for rounded coordinates.
 const ROUNDING: f64 = 0.2;
+
+fn layout(input: &LayoutInput) -> MapLayout {
+    draw(input, arrange(input))
+}
 
 /// An empty node stands for an external callee.
 fn place(handler: &str, node: &str) -> PlacedHandler {

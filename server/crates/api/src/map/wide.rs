@@ -13,6 +13,7 @@ use cleave_protocol::NodeName;
 use cleave_protocol::api::map::Rect;
 
 use super::curves::{Route, STRAIGHT, TURN_MIN};
+use super::free_space::FreeSpace;
 use super::layout_input::Machine;
 use super::ordering::{self, Graph, Segment};
 use super::parts::{Kind, Part};
@@ -28,6 +29,8 @@ const TRACK_HEIGHT: (f64, f64) = (24.0, 8.0);
 const ROOMY_EDGES_MAX: usize = 60;
 /// Number of different distances at which lines within one column turn, and the space between them.
 const TURNS: (usize, f64) = (6, 4.0);
+/// Maximum number of handlers and edges by which a layout is extended. A new one has fewer crossing lines.
+const ADDED_MAX: usize = 32;
 
 /// Handlers and tracks with their columns. The leaf of a handler has its index; those of tracks follow.
 struct Plan<'a> {
@@ -41,14 +44,54 @@ struct Plan<'a> {
     tracks: Vec<Option<(usize, RangeInclusive<usize>)>>,
 }
 
+/// Horizontal measures of the map.
+#[derive(Clone, Copy)]
+struct Grid {
+    box_width: f64,
+    /// Space beside the outermost boxes.
+    margin: f64,
+    /// Width of the frame without the margins.
+    room: f64,
+    gap_min: f64,
+}
+
+impl Grid {
+    fn new(input: &LayoutInput) -> Self {
+        let margin = if input.machines().len() > 1 { 2.0 * PADDING } else { PADDING };
+        Self {
+            box_width: f64::from(input.box_width),
+            margin,
+            room: f64::from(input.width) - 2.0 * margin,
+            gap_min: if input.has_short_labels { LABELLED_GAP } else { COLUMN_GAP.0 },
+        }
+    }
+
+    /// Returns the number of columns that fit the frame.
+    fn fitting(self) -> usize {
+        ((self.room + self.gap_min) / (self.box_width + self.gap_min)) as usize
+    }
+
+    /// Returns the width of a map with these columns, and a function that gives the left side of each.
+    fn spread(self, last_column: usize) -> (f64, impl Fn(usize) -> f64 + Copy) {
+        let gaps = last_column as f64;
+        let boxes = (gaps + 1.0) * self.box_width;
+        let gap = ((self.room - boxes) / gaps.max(1.0)).clamp(self.gap_min, COLUMN_GAP.1);
+        let content = boxes + gaps * gap;
+
+        // A layout that is narrower than its frame is centered.
+        let first = self.margin + (self.room - content).max(0.0) / 2.0;
+        let left = move |column: usize| first + column as f64 * (self.box_width + gap);
+        (content.max(self.room) + 2.0 * self.margin, left)
+    }
+}
+
 pub(super) fn scene(input: &LayoutInput) -> Scene {
-    let machines = input.machines();
-    let box_width = f64::from(input.box_width);
-    let margin = if machines.len() > 1 { 2.0 * PADDING } else { PADDING };
-    let room = f64::from(input.width) - 2.0 * margin;
-    let gap_min = if input.has_short_labels { LABELLED_GAP } else { COLUMN_GAP.0 };
-    let fitting = ((room + gap_min) / (box_width + gap_min)) as usize;
-    let plan = Plan::new(input, machines, fitting);
+    let grid = Grid::new(input);
+    let Grid {
+        box_width, margin, ..
+    } = grid;
+    let fitting = grid.fitting();
+    let plan = Plan::new(input, fitting);
     let mut graph = plan.graph();
     let centers = centers_together(input, fitting);
     for (at, &node) in plan.nodes.iter().enumerate() {
@@ -60,15 +103,9 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
     }
     let map = ordering::arrange(plan.parts(), &graph, &centers);
 
-    let gaps = *map.columns.end() as f64;
-    let boxes = (gaps + 1.0) * box_width;
-    let gap = ((room - boxes) / gaps.max(1.0)).clamp(gap_min, COLUMN_GAP.1);
-    let content = boxes + gaps * gap;
-    // A layout that is narrower than its frame is centered.
-    let first = margin + (room - content).max(0.0) / 2.0;
-    let left = |column: usize| first + column as f64 * (box_width + gap);
+    let (width, left) = grid.spread(plan.last_column());
     let mut scene = Scene {
-        width: content.max(room) + 2.0 * margin,
+        width,
         height: map.height,
         handlers: vec![Rect::default(); input.handlers.len()],
         ..Scene::default()
@@ -98,19 +135,83 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
     scene
 }
 
+/// Puts the handlers that `input` adds to `earlier` into the free space of its scene, so that no other one moves.
+/// Returns `None` if anything else has changed, if their calls need other columns, or if their node cannot grow.
+pub(super) fn extended_scene(input: &LayoutInput, earlier: &LayoutInput, scene: &Scene) -> Option<Scene> {
+    let indices = input.indices_in(earlier)?;
+    let size = |input: &LayoutInput| input.handlers.len() + input.edges.len();
+    if size(input) - size(earlier) > ADDED_MAX || input.machines().len() != earlier.machines().len() {
+        return None;
+    }
+
+    let grid = Grid::new(input);
+    let plan = Plan::new(input, grid.fitting());
+    let (width, left) = grid.spread(plan.last_column());
+    let mut space = FreeSpace::new(earlier, scene);
+    let mut handlers = Vec::new();
+    for ((place, index), column) in input.handlers.iter().zip(&indices).zip(&plan.columns) {
+        let x = left(*column);
+        handlers.push(match index {
+            Some(index) => Some(scene.handlers[*index]).filter(|rect| (rect.x - x).abs() < 0.5)?,
+            None => {
+                let wanted = Rect {
+                    x,
+                    y: scene.height / 2.0,
+                    w: grid.box_width,
+                    h: HANDLER_HEIGHT,
+                };
+                space.take(wanted, place.node.as_ref())?
+            }
+        });
+    }
+
+    let mut centers = Vec::from_iter(handlers.iter().map(|rect| rect.y + rect.h / 2.0));
+    for (&(from, to), track) in input.edges.iter().zip(&plan.tracks) {
+        let Some((_, passed)) = track else { continue };
+        let known = indices[from]
+            .zip(indices[to])
+            .and_then(|edge| earlier.edges.binary_search(&edge).ok());
+        if let Some(Route::Track { y, .. }) = known.map(|at| scene.routes[at]) {
+            centers.push(y);
+            continue;
+        }
+        let x = left(*passed.start());
+        let w = left(*passed.end()) + grid.box_width - x;
+        let wanted = Rect {
+            x,
+            y: centers[from].midpoint(centers[to]),
+            w,
+            h: 0.0,
+        };
+        let node = input.handlers[to]
+            .node
+            .as_ref()
+            .filter(|_| input.is_within_node((from, to)));
+        centers.push(space.take(wanted, node).or_else(|| space.take(wanted, None))?.y);
+    }
+
+    Some(Scene {
+        width,
+        handlers,
+        routes: plan.routes(&centers, left),
+        ..space.into_frames()
+    })
+}
+
 /// Returns the vertical center that each leaf has if all handlers run on one node.
 fn centers_together(input: &LayoutInput, fitting: usize) -> Vec<f64> {
     let mut together = input.clone();
     for node in together.handlers.iter_mut().flat_map(|place| &mut place.node) {
         *node = NodeName::home();
     }
-    let plan = Plan::new(&together, together.machines(), fitting);
+    let plan = Plan::new(&together, fitting);
     let graph = plan.graph();
     ordering::arrange(plan.parts(), &graph, &[]).centers(graph.fixed.len())
 }
 
 impl<'a> Plan<'a> {
-    fn new(input: &'a LayoutInput, machines: Vec<Machine<'a>>, fitting: usize) -> Self {
+    fn new(input: &'a LayoutInput, fitting: usize) -> Self {
+        let machines = input.machines();
         let mut nodes = Vec::from_iter(0..input.handlers.len());
         let mut handlers = Vec::with_capacity(nodes.len());
         for members in machines.iter().flat_map(|machine| machine.nodes.values()) {
