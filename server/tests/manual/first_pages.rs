@@ -50,7 +50,13 @@ fn commands_of_the_demo_work_in_their_order() {
 #[test]
 #[ignore = "needs python3, curl"]
 fn commands_of_the_first_handler_work_in_their_order() {
-    follow(FIRST_HANDLER);
+    let printed = follow(FIRST_HANDLER);
+
+    assert!(printed.contains("cleave call greeter greet"), "{printed}");
+    assert!(
+        !printed.contains("cleave:handler/exports"),
+        "the build hook of Python is shown"
+    );
 }
 
 /// Follows a page, and returns all that its commands have printed.

@@ -173,7 +173,12 @@ impl Artifact {
                     exported.add(&component, Some(&instance_index), function, &ty);
                 }
             }
-            exports.push(exported);
+            if !is_build_hook(
+                exported.name.as_str(),
+                exported.functions.iter().map(|function| &function.path.function),
+            ) {
+                exports.push(exported);
+            }
         }
         if !plain.functions.is_empty() {
             exports.push(plain);
@@ -284,6 +289,12 @@ pub(crate) fn served_name(export: &str) -> String {
     } else {
         format!("{OWN_PACKAGE}{export}")
     }
+}
+
+/// Returns true for the interface through which componentize-py starts Python during the build. It stays in the
+/// component, but is no part of the application.
+pub(crate) fn is_build_hook(served_name: &str, mut functions: impl Iterator<Item = impl AsRef<str>>) -> bool {
+    served_name.strip_prefix(OWN_PACKAGE) == Some("exports") && functions.all(|name| name.as_ref() == "init")
 }
 
 fn imports(engine: &Engine, component: &Component) -> Vec<ImportedInterface> {

@@ -247,9 +247,10 @@ fn into_rejection(incompatibilities: Incompatibilities) -> Rejection {
     if !others.is_empty() {
         remedies.push("build it against the deployed handlers, or add the missing ones".to_owned());
     }
-    let functions = functions
-        .iter()
-        .map(|((function, how), users)| format!("`{function}` is {how}, and {} uses it", join_names(users)));
+    let functions = functions.iter().map(|((function, how), users)| {
+        let verb = if users.len() == 1 { "uses" } else { "use" };
+        format!("`{function}` is {how}, and {} {verb} it", join_names(users))
+    });
     Rejection::new(
         functions.chain(others).collect::<Vec<_>>().join("; "),
         remedies.join("; "),

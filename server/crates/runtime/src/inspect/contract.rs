@@ -9,7 +9,7 @@ use wit_parser::{
     Docs, Function, Handle, InterfaceId, Resolve, Type, TypeDefKind, TypeId, TypeOwner, WorldId, WorldItem,
 };
 
-use crate::artifact::{PLAIN_FUNCTIONS, served_name};
+use crate::artifact::{PLAIN_FUNCTIONS, is_build_hook, served_name};
 
 /// The maximum depth of nested types. WIT has no recursive types, but a file may contain very deep ones.
 const DEPTH_MAX: usize = 64;
@@ -48,7 +48,7 @@ pub(super) fn interfaces(resolve: &Resolve, world: WorldId) -> Vec<Interface> {
             };
             let name = resolve.name_world_key(key);
             let name = if side == Side::Export { served_name(&name) } else { name };
-            if !name.starts_with("wasi:") {
+            if !name.starts_with("wasi:") && !is_build_hook(&name, resolve.interfaces[*id].functions.keys()) {
                 out.extend(interface(resolve, *id, name, side));
             }
         }

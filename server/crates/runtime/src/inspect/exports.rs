@@ -8,7 +8,7 @@ use cleave_protocol::InterfaceName;
 use wit_parser::{Docs, Resolve, TypeDefKind, TypeId, TypeOwner, WorldId, WorldItem};
 
 use super::contract::{docs, plain_functions};
-use crate::artifact::{PLAIN_FUNCTIONS, served_name};
+use crate::artifact::{PLAIN_FUNCTIONS, is_build_hook, served_name};
 
 /// Returns the interfaces that a world exports, except those of `wasi`.
 pub(super) fn interfaces(resolve: &Resolve, world: WorldId) -> Vec<Arc<Interface>> {
@@ -19,7 +19,9 @@ pub(super) fn interfaces(resolve: &Resolve, world: WorldId) -> Vec<Arc<Interface
             let interface = &resolve.interfaces[*id];
             let functions = interface.functions.values().collect();
             let name = served_name(&resolve.name_world_key(key));
-            exported.push((name, docs(&interface.docs), functions));
+            if !is_build_hook(&name, interface.functions.keys()) {
+                exported.push((name, docs(&interface.docs), functions));
+            }
         }
     }
     exported.retain(|(name, _, functions)| !name.starts_with("wasi:") && !functions.is_empty());
