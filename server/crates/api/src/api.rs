@@ -216,6 +216,7 @@ fn measurement_routes() -> Router<AppState> {
         .serve(endpoints::TRACE_ROWS, trace_view::rows)
         .serve(endpoints::TRACE_OVERVIEW, trace_view::overview)
         .serve(endpoints::TRACE_PATH, trace_view::path)
+        .serve(endpoints::TRACE_EVENTS, trace_view::events)
         .serve(endpoints::SPAN, trace_view::call)
         .serve(endpoints::FIND_SPANS, traces::find)
         .serve(endpoints::TRACE_LINKS, traces::links)
@@ -266,7 +267,7 @@ async fn fallback(method: Method, OriginalUri(uri): OriginalUri, headers: http::
         .any(|prefix| path.starts_with(prefix))
     {
         return ApiError::not_found(format!(
-            "`{path}` is not supported; docs/operate/integrations.md lists the supported paths"
+            "`{path}` is not supported; docs/reference/integrations.md lists the supported APIs"
         ))
         .into_response();
     }

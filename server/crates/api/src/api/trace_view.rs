@@ -1,9 +1,9 @@
-//! `traces/{id}/rows`, `/overview`, `/path` and `/spans/{span}`: parts of a trace, for traces of any size.
+//! `traces/{id}/rows`, `/overview`, `/path`, `/events` and `/spans/{span}`: parts of a trace, for traces of any size.
 
 use axum::Json;
 use axum::extract::Path;
 use cleave_protocol::api::path::TracePath;
-use cleave_protocol::api::rows::{CallDetail, Overview, OverviewQuery, Rows, RowsQuery};
+use cleave_protocol::api::rows::{CallDetail, Overview, OverviewQuery, Rows, RowsQuery, TraceEvents};
 use cleave_protocol::{SpanId, TraceId};
 
 use super::extract::{PathParam, QueryParams};
@@ -33,6 +33,11 @@ pub(super) async fn overview(
 pub(super) async fn path(app: AppState, PathParam(id): PathParam<TraceId>) -> JsonResult<TracePath> {
     let path = app.traces.end_to_end_path(id).await?;
     path.map(Json).ok_or_else(|| trace_not_found(id))
+}
+
+pub(super) async fn events(app: AppState, PathParam(id): PathParam<TraceId>) -> JsonResult<TraceEvents> {
+    let events = app.traces.events(id).await?;
+    events.map(Json).ok_or_else(|| trace_not_found(id))
 }
 
 pub(super) async fn call(app: AppState, Path((id, span)): Path<(String, String)>) -> JsonResult<CallDetail> {

@@ -271,6 +271,8 @@ endpoints! {
     TRACE_OVERVIEW: GET "/traces/{id}/overview", View, query rows::OverviewQuery => rows::Overview;
     /// Returns the critical path through a trace and its messages.
     TRACE_PATH: GET "/traces/{id}/path", View => path::TracePath;
+    /// Lists the events and log lines in the spans of a trace.
+    TRACE_EVENTS: GET "/traces/{id}/events", View => rows::TraceEvents;
     /// Returns the details of a span or call.
     SPAN: GET "/traces/{id}/spans/{span}", View => rows::CallDetail;
     /// Finds the spans of a trace that match a query.

@@ -9,6 +9,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::traces::{LinkedTrace, SpanRow, TraceSummary};
+use crate::log_record::LogRecord;
 use crate::trace::{IdError, SpanId, TraceId};
 
 /// Default number of rows per response.
@@ -23,6 +24,8 @@ pub const COLUMNS_MAX: u32 = 1_024;
 pub const CELLS_MAX: u32 = 16_384;
 /// Maximum size of a response. A window that would be larger has fewer rows.
 pub const WINDOW_BYTES_MAX: usize = 256 << 10;
+/// Maximum number of events in a response.
+pub const EVENTS_MAX: usize = 500;
 
 /// Identifies a row: its span, or for a summary row `r` and the span of its first call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -86,6 +89,8 @@ pub struct RowsQuery {
     pub min_ns: Option<u64>,
     /// Only the row of this span and the rows below it.
     pub focus: Option<SpanId>,
+    /// Query for spans, as for `find`. Only their rows, the ancestors of these and the first row are visible.
+    pub matching: Option<String>,
     /// Span whose row must be visible. Rows that hide it are expanded, and the window starts near it unless `at` is
     /// set.
     pub reveal: Option<SpanId>,
@@ -331,6 +336,15 @@ pub struct CallDetail {
     /// Arguments, if `[traces] arguments` was on and the type of the function has not changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub arguments: Option<serde_json::Value>,
+}
+
+/// `traces/{id}/events`: the events and log lines that are stored in the spans of a trace.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct TraceEvents {
+    /// At most 500 events, oldest first, from the first 500 spans that have any.
+    pub items: Vec<LogRecord>,
+    /// True if the trace has more events.
+    pub truncated: bool,
 }
 
 #[cfg(test)]

@@ -29,6 +29,8 @@ pub enum Column {
     Message,
     Code,
     Log,
+    /// The value of any attribute, as a string.
+    AnyAttribute,
     Placement,
     RootName,
     RootHandler,
@@ -60,7 +62,7 @@ const TRANSPORTS: &[&str] = &["direct", "quic", "queue", "codec", "uds", "tcp", 
 pub(crate) const PLACEMENTS: [&str; 3] = ["together", "apart", "groups"];
 
 /// Names of each column. The first one is used for printing; the others are from TraceQL and OpenTelemetry.
-const NAMES: [(Column, &[&str]); 21] = [
+const NAMES: [(Column, &[&str]); 22] = [
     (Column::Name, &["name", "span:name", "function"]),
     (Column::Handler, &["handler", "service.name", "service"]),
     (Column::Node, &["node"]),
@@ -77,6 +79,7 @@ const NAMES: [(Column, &[&str]); 21] = [
     ),
     (Column::Code, &["code"]),
     (Column::Log, &["log", "event:name"]),
+    (Column::AnyAttribute, &["attribute"]),
     (Column::Placement, &["placement", "cleave.placement"]),
     (Column::RootName, &["root.name", "rootName", "trace:rootName"]),
     (
@@ -142,6 +145,7 @@ impl Field {
             | Column::Message
             | Column::Code
             | Column::Log
+            | Column::AnyAttribute
             | Column::RootName
             | Column::RootHandler => ValueKind::Text,
         }

@@ -126,6 +126,7 @@ fn any_condition() -> impl Strategy<Value = Condition> {
         Column::Handler,
         Column::Edge,
         Column::Log,
+        Column::AnyAttribute,
         Column::RootName,
     ]);
     let matching = prop::sample::select(vec![Op::Equal, Op::Unequal, Op::Like, Op::Unlike]);

@@ -51,10 +51,13 @@ impl Traces {
 
     /// Returns a window of the rows of a trace.
     pub async fn rows(&self, trace_id: TraceId, query: &RowsQuery) -> Result<Option<Rows>, Error> {
-        let view = View::from_query(query)?;
+        let mut view = View::from_query(query)?;
         let Some((stored, layout)) = self.layout(trace_id).await? else {
             return Ok(None);
         };
+        if let Some(matching) = &query.matching {
+            view.folds.matches = Some(self.matching_rows(&layout, matching).await?);
+        }
         let linked = self.links(trace_id).await?;
         let has_head = view.has_head;
         let for_window = Arc::clone(&layout);
@@ -66,6 +69,32 @@ impl Traces {
             rows.head = Some(head);
         }
         Ok(Some(rows))
+    }
+
+    /// Returns the rows with a span that matches a query, ascending.
+    async fn matching_rows(&self, layout: &Arc<TraceLayout>, query: &str) -> Result<Arc<[u32]>, Error> {
+        let query = query.to_owned();
+        if let Some(rows) = layout.matches_cache.lock().get(&query) {
+            return Ok(Arc::clone(rows));
+        }
+
+        let trace_id = layout.columns.trace_id;
+        let (columns, spans) = self
+            .find(trace_id, &query)
+            .await?
+            .ok_or(Error::Deleted(trace_id))?;
+        let layout = Arc::clone(layout);
+        run_blocking(move || {
+            let rows = spans
+                .iter()
+                .filter_map(|at| layout.row_of_span(columns.id[*at as usize]));
+            let mut rows = Vec::from_iter(rows);
+            rows.sort_unstable();
+            let rows = Arc::<[u32]>::from(rows);
+            layout.matches_cache.lock().insert(query, Arc::clone(&rows), 1);
+            rows
+        })
+        .await
     }
 
     /// Returns an overview of a trace that fits on a screen.

@@ -193,6 +193,7 @@ impl ColumnTest {
 #[derive(Debug)]
 enum DetailField {
     Attribute(String),
+    AnyAttribute,
     Message,
     Code,
     Log,
@@ -211,6 +212,7 @@ impl DetailTest {
     pub(super) fn new(field: &Field, op: Op, value: &Literal) -> Self {
         let part = match field {
             Field::Attribute(key) => DetailField::Attribute(key.clone()),
+            Field::Builtin(Column::AnyAttribute) => DetailField::AnyAttribute,
             Field::Builtin(Column::Log) => DetailField::Log,
             Field::Builtin(Column::Code) => DetailField::Code,
             Field::Builtin(_) => DetailField::Message,
@@ -226,7 +228,9 @@ impl DetailTest {
     /// Returns the result if the span has no such details, or `None` if it has some.
     pub(super) fn holds_without_details(&self, columns: &SpanColumns, at: usize) -> Option<bool> {
         let has_part = match self.field {
-            DetailField::Attribute(_) => columns.flags[at] & flag::ATTRIBUTES != 0,
+            DetailField::Attribute(_) | DetailField::AnyAttribute => {
+                columns.flags[at] & flag::ATTRIBUTES != 0
+            }
             DetailField::Log => columns.flags[at] & flag::LOGS != 0,
             DetailField::Message | DetailField::Code => columns.has_failed(at),
         };
@@ -256,7 +260,9 @@ impl BlockTest {
                 text_index(&|text| text == key),
                 text_index(&|text| text.strip_prefix(RESOURCE) == Some(key)),
             ],
-            DetailField::Message | DetailField::Code | DetailField::Log => [None; 3],
+            DetailField::Message | DetailField::Code | DetailField::Log | DetailField::AnyAttribute => {
+                [None; 3]
+            }
         };
         let lacks_key = matches!(test.field, DetailField::Attribute(_)) && keys == [None; 3];
         if lacks_key {
@@ -277,7 +283,9 @@ impl BlockTest {
         } else {
             Vec::new()
         };
-        let holds_nowhere = is_text && !test.op.is_negative() && !hits.contains(&true);
+        // The dictionary has no numbers.
+        let reads_numbers = matches!(test.field, DetailField::AnyAttribute);
+        let holds_nowhere = is_text && !reads_numbers && !test.op.is_negative() && !hits.contains(&true);
         Self {
             keys,
             matching_texts: hits,
@@ -307,6 +315,15 @@ impl BlockTest {
             }),
             DetailField::Log => {
                 let any = record.logs.iter().any(|(_, _, message)| hit(*message));
+                holds(test.op, &test.value, any)
+            }
+            DetailField::AnyAttribute => {
+                let any = record.attributes.iter().any(|(_, value)| match value {
+                    PackedValue::Text(index) => hit(*index),
+                    PackedValue::Int(number) => test.matcher.matches(&number.to_string()),
+                    PackedValue::Float(number) => test.matcher.matches(&number.to_string()),
+                    PackedValue::Bool(value) => test.matcher.matches(&value.to_string()),
+                });
                 holds(test.op, &test.value, any)
             }
             DetailField::Attribute(_) => {

@@ -32,7 +32,10 @@ pub(crate) fn reads_details(query: &Query) -> bool {
             Condition::And(left, right) | Condition::Or(left, right) => asks(left) || asks(right),
             Condition::Compare(Field::Attribute(_), ..) => true,
             Condition::Compare(Field::Builtin(column), ..) => {
-                matches!(column, Column::Log | Column::Message | Column::Code)
+                matches!(
+                    column,
+                    Column::Log | Column::AnyAttribute | Column::Message | Column::Code
+                )
             }
         }
     }

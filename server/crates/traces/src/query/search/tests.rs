@@ -107,6 +107,10 @@ fn each_field_matches_its_spans() {
     let spans = spans();
     for (query, expected) in [
         ("{ }", vec![1, 2, 3, 4, 5]),
+        ("attribute =~ ada", vec![3]),
+        ("attribute = \"42\"", vec![3]),
+        ("attribute =~ \"0.5\"", vec![5]),
+        ("attribute =~ user", vec![]),
         ("name = \"GET /\"", vec![1]),
         ("name =~ cart.get", vec![2, 3, 4, 5]),
         ("name !~ cart.get", vec![1]),

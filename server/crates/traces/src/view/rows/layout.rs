@@ -33,6 +33,8 @@ pub(crate) struct TraceLayout {
     pub(crate) critical_path: Vec<PathSegment>,
     ids: SpanIndex,
     visible_rows_cache: Mutex<Lru<FoldState, Arc<VisibleRows>, VIEWS_MAX>>,
+    /// Rows that recent queries have found. Scrolling would otherwise search the whole trace for each window.
+    pub(crate) matches_cache: Mutex<Lru<String, Arc<[u32]>, VIEWS_MAX>>,
 }
 
 /// The visible rows of a trace.
@@ -60,6 +62,7 @@ impl TraceLayout {
             table,
             critical_path: path,
             visible_rows_cache: Mutex::default(),
+            matches_cache: Mutex::default(),
         }
     }
 
@@ -102,7 +105,7 @@ impl TraceLayout {
     /// Returns the approximate size in bytes: span columns, tree, rows and cached lists of visible rows.
     fn bytes(&self) -> usize {
         self.columns.len() * (SpanColumns::SPAN_BYTES + 64)
-            + self.table.len() * (24 + 8 * VIEWS_MAX)
+            + self.table.len() * (24 + 12 * VIEWS_MAX)
             + self.critical_path.len() * 24
     }
 }

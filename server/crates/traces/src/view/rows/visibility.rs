@@ -1,6 +1,7 @@
-//! Selects the visible rows of a trace by fold state, minimum duration and focus. Pure.
+//! Selects the visible rows of a trace by fold state, minimum duration, focus and search. Pure.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use cleave_protocol::api::rows::{ROWS_DEFAULT, ROWS_MAX, RowKey, RowsQuery, TOGGLED_MAX};
 
@@ -18,6 +19,8 @@ pub(crate) struct FoldState {
     pub(crate) level: Option<u32>,
     pub(crate) min_ns: u64,
     pub(crate) focus: Option<u64>,
+    /// Rows that a search has found, ascending. Only these and their ancestors are visible.
+    pub(crate) matches: Option<Arc<[u32]>>,
 }
 
 /// A parsed query for rows.
@@ -53,6 +56,8 @@ impl View {
                 level: query.level,
                 min_ns: query.min_ns.unwrap_or(0),
                 focus: query.focus.map(|span| span.0),
+                // The search needs the store.
+                matches: None,
             },
             at: query.at,
             count: count as usize,
@@ -65,15 +70,15 @@ impl View {
 }
 
 impl RowTable {
-    /// Returns true if a row is initially folded: it is a group, or deep enough.
-    fn is_initially_folded(&self, row: usize, level: Option<u32>) -> bool {
-        self.server[row] == GROUP
-            || self.descendant_count[row] > 0 && level.is_some_and(|level| self.depth[row] >= level)
+    /// Returns true if a row is initially folded: it is deep enough, or a group. Groups do not hide what was searched.
+    fn is_initially_folded(&self, row: usize, folds: &FoldState) -> bool {
+        self.server[row] == GROUP && folds.matches.is_none()
+            || self.descendant_count[row] > 0 && folds.level.is_some_and(|level| self.depth[row] >= level)
     }
 
     /// Returns true if a row hides its descendants.
     pub(crate) fn is_folded(&self, row: usize, folds: &FoldState, toggled: &[u32]) -> bool {
-        self.is_initially_folded(row, folds.level) != toggled.binary_search(&(row as u32)).is_ok()
+        self.is_initially_folded(row, folds) != toggled.binary_search(&(row as u32)).is_ok()
     }
 
     /// Returns the rows that are not in their initial fold state, sorted.
@@ -118,7 +123,13 @@ impl RowTable {
                 let (start, end) = self.outer(tree, row as u32);
                 end - start < folds.min_ns && Some(row as u32) != focus
             };
-            if is_short {
+            let lacks_match = folds.matches.as_ref().is_some_and(|matches| {
+                let next = matches.partition_point(|found| (*found as usize) < row);
+                matches
+                    .get(next)
+                    .is_none_or(|found| *found as usize > row + below)
+            });
+            if is_short || lacks_match && !visible.is_empty() {
                 row += 1 + below;
                 continue;
             }
