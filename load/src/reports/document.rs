@@ -75,6 +75,12 @@ pub struct Column {
     pub is_number: bool,
 }
 
+impl Column {
+    pub fn explanation(&self) -> &'static str {
+        self.explanation
+    }
+}
+
 /// A cell of a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cell {

@@ -338,7 +338,7 @@ fn reads_files_in_common_editor_encodings() {
         (
             scenario,
             [&load[..], &["--scenario", &path], &unreachable].concat(),
-            "x mix",
+            "scenario \"x\"",
         ),
         (
             "[\"Café\"]\n",

@@ -86,7 +86,7 @@ fn queued_requests_are_answered_before_their_work_is_done() {
     assert_eq!(waiting.last(), Some(&0), "the queue is worked off: {waiting:?}");
     let page = std::fs::read_to_string(page).expect("the page was written");
     for part in [
-        "During the peak, queued answered",
+        "During the peak, queued served",
         "In return, the work waited",
         "queued messages",
     ] {

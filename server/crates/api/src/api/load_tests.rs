@@ -17,7 +17,7 @@ use crate::request_guard::APPLICATION_JSON;
 
 /// Policy of a report. It has inline styles, but no scripts. Only pages of this server may embed it.
 const REPORT_CONTENT_SECURITY: &str =
-    "default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'self'";
+    "default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:; frame-ancestors 'self'";
 
 pub(super) async fn current(app: AppState) -> Json<LoadTestStatus> {
     let tests = &app.load_tests;

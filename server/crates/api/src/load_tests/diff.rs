@@ -26,6 +26,7 @@ pub(super) fn compare(run: &Report, baseline: u32, earlier: Report) -> Result<Lo
 fn section(section: Section) -> LoadDiffSection {
     let Table { columns, rows } = section.table.unwrap_or_default();
     let columns = columns.into_iter().map(|column| LoadDiffColumn {
+        explanation: column.explanation().to_owned(),
         name: column.name,
         is_number: column.is_number,
     });

@@ -86,6 +86,9 @@ pub struct LoadDiffSection {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadDiffColumn {
     pub name: String,
+    /// What its cells mean.
+    #[serde(default)]
+    pub explanation: String,
     /// True for numbers, which are aligned to the right.
     pub is_number: bool,
 }

@@ -70,7 +70,7 @@ fn table(section: &LoadDiffSection) -> AnyView {
     let columns: Vec<Column<'_>> = section
         .columns
         .iter()
-        .map(|column| Column::new(&column.name, alignment(column), explanation(&column.name)))
+        .map(|column| Column::new(&column.name, alignment(column), &column.explanation))
         .collect();
     let row = |cells: &Vec<LoadDiffCell>| {
         let cells = cells.iter().zip(&section.columns).map(|(cell, column)| {
@@ -84,19 +84,4 @@ fn table(section: &LoadDiffSection) -> AnyView {
         view! { <tr>{cells.collect_view()}</tr> }
     };
     table::table("rows", &columns, section.rows.iter().map(row).collect_view())
-}
-
-/// Explains a column of `cleave load diff`.
-fn explanation(heading: &str) -> &'static str {
-    match heading {
-        "metric" => "What is compared: latency, CPU time or the share of failed requests.",
-        "operation" => "The operation of the scenario whose calls are counted.",
-        "edge" => "The caller and the callee.",
-        "baseline" => "The value in the earlier run.",
-        "this run" => "The value in the run that is compared with the baseline.",
-        "change" => "This run minus the baseline. A positive value is worse.",
-        "95 % CI" => "95 % confidence interval of the change.",
-        "result" => "Whether the change is a regression, an improvement, or too small or uncertain to count.",
-        _ => "A figure from the comparison of the two runs.",
-    }
 }
