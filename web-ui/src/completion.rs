@@ -53,7 +53,7 @@ enum Kind {
 
 const STATUSES: Kind = Kind::Keywords(&["ok", "err", "error"]);
 
-const FIELDS: [(&str, Kind, &str); 21] = [
+const FIELDS: [(&str, Kind, &str); 22] = [
     ("handler", Kind::Handler, "handler that ran it"),
     ("status", STATUSES, "outcome"),
     ("duration", Kind::Duration, "how long it took"),
@@ -78,6 +78,7 @@ const FIELDS: [(&str, Kind, &str); 21] = [
     ),
     ("message", Kind::Text, "why it failed"),
     ("log", Kind::Text, "any of its log lines"),
+    ("attribute", Kind::Text, "the value of any attribute"),
     (
         "placement",
         Kind::Keywords(&["together", "apart", "groups"]),

@@ -63,8 +63,13 @@ pub fn is_better_crossing(trace: &TraceSummary, known: Option<&TraceSummary>) ->
     trace.nodes > 1 && !trace.placement.is_empty() && known.is_none_or(replaces)
 }
 
-/// Returns one process and a split: the current one, or else a process for each handler.
-pub fn split_of(current: &Placement) -> (Placement, Placement) {
+/// Returns both sides of the change that has led to the current split. Without one, returns one process and a split:
+/// the current one, or else a process for each handler.
+pub fn compared(current: &Placement, last_change: Option<(Placement, Placement)>) -> (Placement, Placement) {
+    if let Some(change) = last_change.filter(|(_, after)| after == current && after.mode != Mode::Together) {
+        return change;
+    }
+
     let with = |mode| {
         let plain = Placement {
             mode,
@@ -83,6 +88,26 @@ mod tests {
     use cleave_protocol::api::load_tests::scenario_for_path;
 
     use super::*;
+
+    #[test]
+    fn cost_is_that_of_the_last_change_or_else_of_the_whole_split() {
+        use Mode::{Apart, Groups, Together};
+        let with = |mode| Placement {
+            mode,
+            ..Placement::default()
+        };
+        let pair = |(before, after)| (with(before), with(after));
+
+        for (current, change, expected) in [
+            (Together, None, (Together, Apart)),
+            (Together, Some((Groups, Together)), (Together, Apart)),
+            (Groups, None, (Together, Groups)),
+            (Groups, Some((Apart, Groups)), (Apart, Groups)),
+            (Apart, Some((Together, Groups)), (Together, Apart)),
+        ] {
+            assert_eq!(compared(&with(current), change.map(pair)), pair(expected));
+        }
+    }
 
     #[test]
     fn only_the_traffic_of_the_map_is_recognized() {

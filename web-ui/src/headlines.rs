@@ -6,7 +6,6 @@ use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::handlers::{Caller, Handler, HandlerState};
 use cleave_protocol::api::nodes::{Node, NodeState};
 use cleave_protocol::api::placement::{Mode, PlacementStatus};
-use cleave_protocol::api::rows::TraceHead;
 use cleave_protocol::api::traces::TraceSummary;
 use cleave_protocol::{HandlerName, Transport};
 
@@ -30,45 +29,6 @@ pub fn trace_title(summary: &TraceSummary) -> String {
             format::plural(u64::from(errors), "step", "steps")
         ),
     }
-}
-
-/// Describes the critical path: the largest share, its waiting time and the network time.
-pub fn critical_path(head: &TraceHead) -> Option<String> {
-    let total = head.shares.iter().map(|share| share.ns).sum::<u64>() + head.travel_ns;
-    let top = head.shares.first()?;
-    // The queue's share is the time to store the message, not the waiting time in the queue.
-    let top_words = match top.handler.as_str() {
-        "queue" => "sending a message to a queue",
-        "state" => "reading and writing state",
-        name => name,
-    };
-    let mut text = format!("{} {top_words}", format::percent(top.ns as f64, total as f64));
-    if top.wait_ns * 20 > top.ns {
-        text.push_str(&format!(
-            ", including {} waiting for an instance",
-            format::duration(top.wait_ns)
-        ));
-    }
-    if head.travel_ns > 0 {
-        text.push_str(&format!(
-            "; {} network time between nodes",
-            format::percent(head.travel_ns as f64, total as f64)
-        ));
-    }
-    text.push('.');
-    Some(text)
-}
-
-/// Returns the query for a search within a trace. Plain words match the names of handlers and spans.
-pub fn find_query(text: &str) -> String {
-    if text.contains('{') {
-        return text.to_owned();
-    }
-    if text.contains(['=', '<', '>', '~']) {
-        return format!("{{ {text} }}");
-    }
-    let word = text.replace(['"', '\\'], "*");
-    format!("{{ handler =~ \"{word}\" || name =~ \"{word}\" }}")
 }
 
 /// Returns true for the name of a request for a static file, such as `GET /shop.css`.
@@ -318,13 +278,6 @@ pub fn sentence_case(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn find_query_accepts_words_and_conditions() {
-        assert_eq!(find_query("cart"), "{ handler =~ \"cart\" || name =~ \"cart\" }");
-        assert_eq!(find_query("status = error"), "{ status = error }");
-        assert_eq!(find_query("{ duration > 5ms }"), "{ duration > 5ms }");
-    }
 
     use cleave_protocol::api::handlers::{HandlerStats, MissingImport};
     use cleave_protocol::{InterfaceName, TraceId};

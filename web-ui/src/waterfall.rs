@@ -4,8 +4,10 @@
 //! rows, which the server does, and drawing.
 
 pub mod row_cache;
+pub mod search;
 pub mod sequence;
 pub mod ticks;
+pub mod time_shares;
 
 pub use cleave_protocol::format::short_name;
 

@@ -21,6 +21,7 @@ mod gallery;
 mod handlers;
 mod jobs;
 mod labs;
+mod laptop;
 mod late_lists;
 mod layout;
 mod learn;

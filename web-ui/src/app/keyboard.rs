@@ -15,11 +15,12 @@ const SEQUENCE_TIMEOUT_MS: f64 = 1_200.0;
 const ROWS: &str = "main [data-row]:not([hidden])";
 
 /// The shortcuts besides those that open a page.
-const KEYS: [(&str, &str); 13] = [
+const KEYS: [(&str, &str); 14] = [
     ("Ctrl K", "Search everything"),
     ("/", "Filter the list"),
     ("j  k", "Next / previous row"),
     ("Enter", "Open or select row"),
+    ("Esc", "Close the details of a call"),
     ("x", "Select row (traces, messages)"),
     ("[  ]", "Previous / next span, search hit or tour step"),
     ("←  →", "Collapse / expand row"),

@@ -25,7 +25,7 @@ impl Outages {
         let silent = participants
             .iter()
             .filter(|participant| participant.is_silent())
-            .map(|participant| (participant.name.clone(), "no answer"));
+            .map(|participant| (participant.name.clone(), "no response"));
         outages.participants.extend(silent);
         for HandlerFault {
             handler,

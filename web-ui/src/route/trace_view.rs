@@ -54,6 +54,8 @@ pub struct TraceView {
     pub focus: Option<SpanId>,
     /// Search text.
     pub find: String,
+    /// Last valid query of the search, while the rows that it does not find are hidden.
+    pub matching: Option<String>,
 }
 
 impl TraceView {
@@ -81,6 +83,7 @@ impl TraceView {
             level: parameter(query, "level").and_then(|level| level.parse().ok()),
             focus: parameter(query, "focus").and_then(|span| span.parse().ok()),
             find: parameter(query, "find").unwrap_or_default(),
+            matching: parameter(query, "matching"),
         };
         (view != Self::default()).then_some(view)
     }
@@ -117,6 +120,7 @@ impl TraceView {
         if let Some(focus) = self.focus {
             out.push(("focus", focus.to_string()));
         }
+        out.extend(self.matching.clone().map(|query| ("matching", query)));
         out
     }
 
@@ -153,6 +157,7 @@ pub(super) mod tests {
             level: Some(2),
             focus: Some(SpanId(9)),
             find: "{ status = error }".to_owned(),
+            matching: Some("{ status = error }".to_owned()),
         }
     }
 

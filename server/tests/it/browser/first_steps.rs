@@ -68,8 +68,10 @@ async fn follow_a_request(page: &mut Page) {
         "/^[1-9]\\d* requests sent, 0 failed/.test(document.querySelector('[data-sent]').innerText)";
     page.wait_until("answered requests", has_sent).await;
     page.click("[data-action='crossing-trace']").await;
-    page.wait_for("[data-stages='nine']").await;
+    page.wait_for("[data-span]").await;
     assert_eq!(page.evaluate("window.clicks").await, 3);
+    page.click("[data-span][data-handler='users'] .wf-name").await;
+    page.wait_for("[data-stages='nine']").await;
     let nodes =
         "Array.from(document.querySelectorAll('.lane-name'), lane => lane.textContent.split(' on node ')[1])";
     let differ = format!("(([caller, callee]) => callee && caller !== callee)({nodes})");
@@ -97,7 +99,7 @@ async fn see_the_cost(page: &mut Page) {
     let sides = page.evaluate("window.asked.compare.map(side => side.name)").await;
     assert_eq!(sides, json!(["together", "apart"]));
     page.click("[data-traffic] [data-action='stop-load']").await;
-    // The page opens a report if the stop came late enough for one. Otherwise the offer returns.
+    // The page opens a report if the stop came late enough for one.
     let has_ended = "!document.querySelector('[data-traffic=running]')";
     page.wait_until("the end of the comparison", has_ended).await;
 }

@@ -73,6 +73,7 @@ pub(super) async fn call_manually(page: &mut Page) {
 
 /// Reads the arguments of the open trace's call, repeats it, and finds it among the recorded calls.
 pub(super) async fn replay_call(page: &mut Page) {
+    page.click("[data-action='show-cause']").await;
     page.wait_for("[data-arguments]").await;
     assert!(page.text("[data-arguments] pre").await.contains("\"units\": 12"));
     Gallery::new().take(page, "trace-arguments").await;
@@ -80,9 +81,11 @@ pub(super) async fn replay_call(page: &mut Page) {
     page.click("[data-action='again']").await;
     page.wait_until(
         "the trace of the second call",
-        &format!("location.pathname !== {before} && !!document.querySelector('[data-arguments]')"),
+        &format!("location.pathname !== {before} && !document.querySelector('.trace-details')"),
     )
     .await;
+    page.click("[data-action='show-cause']").await;
+    page.wait_for("[data-arguments]").await;
     cleave::visit(page, "handlers").await;
     page.click("tr[data-handler='currency'] .row-link").await;
     page.wait_for("main[data-page='handler'] [data-caller]").await;

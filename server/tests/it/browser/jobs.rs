@@ -25,6 +25,7 @@ pub(super) async fn find_slowest_checkout(page: &mut Page) {
     .await;
     page.wait_for("tr[data-trace] .row-link").await;
     page.click("tr[data-trace] .row-link").await;
+    page.click("[data-action='show-cause']").await;
     page.wait_for("main[data-page='trace'] [data-details]").await;
     // The details are visible without scrolling.
     let is_visible = "(box => box.top < innerHeight && box.bottom > 0)(document.querySelector('[data-details]').getBoundingClientRect())";

@@ -26,7 +26,7 @@ const QUALITY: u32 = 62;
 const PAGES: [(&str, &str, &str); 15] = [
     ("map", "/", ".map-line.crossing"),
     ("traces", "/traces", "tr[data-trace]"),
-    ("trace", "/traces/A", "[data-details] [data-stages='nine']"),
+    ("trace", "/traces/A", "[data-span]"),
     ("flame", "/traces/A?view=flame", ".flame-canvas"),
     ("sequence", "/traces/A?view=sequence", ".seq-call"),
     ("compare", "/compare?a=B&b=A", "tr[data-path]"),
@@ -83,7 +83,8 @@ const REPLAY: &str = "(() => {
     };
 })()";
 
-/// Lists the parts that are not visible, and neighbours that overlap although the normal flow places them.
+/// Lists the parts that are not visible, neighbours that overlap although the normal flow places them, and columns
+/// without an explanation.
 const PROBLEMS: &str = "(parts => {
     const isVisible = element => {
         const box = element.getBoundingClientRect();
@@ -106,15 +107,10 @@ const PROBLEMS: &str = "(parts => {
             if (width > 2 && height > 2) problems.push(`${name(one)} overlaps ${name(other)}`);
         }));
     }
+    for (const header of document.querySelectorAll('thead th'))
+        if (header.textContent.trim() && !header.title) problems.push(`the column ${header.textContent} has no explanation`);
     return Array.from(new Set(problems));
 })";
-
-/// The padding of the map's search bar reaches into the margin above it. On a phone, the details of a span stay at the
-/// bottom of the window.
-const INTENDED_OVERLAPS: [&str; 2] = [
-    "div.map-controls overlaps div.map-area",
-    "div.stack overlaps aside.trace-details",
-];
 
 /// Returns the theme that the colour of the page's background belongs to.
 const SHOWN_THEME: &str = "(() => {
@@ -194,7 +190,6 @@ pub(super) async fn check(home: &Home) {
                 page.wait_until_idle().await;
                 page.wait_for(content).await;
                 let mut all = problems(&mut page, &["[data-nav]", "main h1", content]).await;
-                all.retain(|problem| !INTENDED_OVERLAPS.contains(&problem.as_str()));
                 all.extend(page.horizontal_overflow().await);
                 found.extend(all.iter().map(|problem| format!("{name} at {width}: {problem}")));
             }

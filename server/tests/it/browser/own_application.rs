@@ -193,14 +193,14 @@ async fn split_users(page: &mut Page, home: &Home, gallery: &Gallery) {
     let expected = json!([[http, http_now, "8 calls"], [wit, wit_now, "4 calls"]]);
     wait_rows(page, rows, &[1, 3, 4], expected).await;
     map::check_lines(page).await;
-    assert_in_window(page, "[data-action='send-traffic']").await;
+    assert_in_window(page, "[data-action='see-cost']").await;
     gallery.take(page, "own-split").await;
 }
 
 /// The button measures only the operation that uses `users`, and opens the report with its picture.
 async fn measure_split(page: &mut Page, home: &Home, gallery: &Gallery) {
     page.evaluate(SHORTEN_LOAD_TEST).await;
-    page.click("[data-action='send-traffic']").await;
+    page.click("[data-action='see-cost']").await;
     page.wait_for("[data-traffic='running']").await;
     let asked = page
         .evaluate("[window.asked.focus, window.asked.compare.map(side => side.name)]")

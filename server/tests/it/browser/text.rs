@@ -131,6 +131,7 @@ async fn search_with_input_method(page: &mut Page) {
 
 async fn read_stack_trace(page: &mut Page) {
     page.click("tr[data-trace] .row-link").await;
+    page.click("[data-action='show-cause']").await;
     page.wait_for(".stack-trace [data-action='copy']").await;
     assert_eq!(page.text(".stack-trace pre").await, STACK_TRACE);
 }

@@ -5,6 +5,7 @@ use cleave_protocol::readable::readable;
 use leptos::prelude::*;
 
 use super::badges;
+use crate::app::live::live;
 use crate::app::shell;
 pub use crate::log_blocks::newest_first;
 use crate::route::Route;
@@ -30,6 +31,21 @@ pub fn line(line: &LogLine, with_handler: bool) -> AnyView {
         Some((_, short)) if !function.contains(' ') => format!("{short}, {}", record.node),
         _ => format!("{function}, {}", record.node),
     };
+    // External services have no page.
+    let name = record.handler.clone();
+    let live = live();
+    let handler = with_handler.then(|| {
+        let known = name.clone();
+        let has_page = Memo::new(move |_| live.handler(&known, |_| ()).is_some());
+        let label = move || {
+            if has_page.get() {
+                badges::handler_link(&name)
+            } else {
+                badges::handler_label(&name)
+            }
+        };
+        view! { <span class="log-handler">{label}</span> }
+    });
     let message = readable(&record.message);
     let (inline, block) = if message.contains('\n') {
         let copy = badges::copy_button(message.clone(), "Copy these lines");
@@ -45,7 +61,7 @@ pub fn line(line: &LogLine, with_handler: bool) -> AnyView {
             {time}
             <span class="log-level">{record.level.to_string()}</span>
             <span class="log-text" translate="no">
-                {with_handler.then(|| view! { <span class="log-handler">{badges::handler_link(&record.handler)}</span> })}
+                {handler}
                 {inline}
                 <span class="faint log-call" title=function>{call}</span>
                 {block}

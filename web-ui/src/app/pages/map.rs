@@ -106,7 +106,7 @@ fn handlers_page(services: ForeignState) -> AnyView {
     let live = view.live;
     let traffic = Traffic::start(live);
     let toggle = PlacementToggle::new(live);
-    let steps = FirstSteps::start(live, traffic, toggle);
+    let steps = FirstSteps::start(view, traffic, toggle);
     let is_loading = services.loading();
     let empty = move || {
         if is_loading.get() {
@@ -124,12 +124,13 @@ fn handlers_page(services: ForeignState) -> AnyView {
     };
     view! {
         {badges::page_header(move || title(view), move || subtitle(view), stats(view))}
-        {steps.card()}
-        <div class="map-controls">{placement_toggle::bar(toggle)} {steps.switch()} {foreign::import_button()} {app_link(live)}</div>
+        <div class="map-controls">
+            {placement_toggle::buttons(toggle)} {steps.buttons()} {find_bar::bar(view)} {foreign::import_button()} {app_link(live)}
+        </div>
+        <div class="map-status">{steps.hint()} {placement_toggle::status(toggle)}</div>
         <div class="map-dock">{placement_change::panel(view)} {traffic::card(live, traffic)}</div>
         <div class="map-area">
             <div class="map-main">
-                {find_bar::bar(view)}
                 <section class="card map-card">
                     {async_state::list(live.handlers, move || live.fetch_all(), empty, shown)}
                     <p class="map-hint small faint" id="map-hint">"Drag a handler out of its box to run it in its own process, or into another box to merge them. Keyboard: J and K select, M moves."</p>

@@ -36,9 +36,9 @@ use crate::app::keyboard;
 use crate::app::live::{fetch_on_connect, store_result};
 use crate::app::optional::OptionalSignal;
 use crate::app::while_shown;
-use crate::app::{api, shell};
+use crate::app::{api, focus, shell};
 use crate::route::{Route, ViewMode};
-use crate::{format, headlines};
+use crate::{format, headlines, waterfall};
 
 /// Delays between requests for a trace that is still incomplete. Spans arrive later than the trace's ID.
 const RETRY_DELAYS_MS: [u64; 4] = [400, 800, 1_600, 3_200];
@@ -155,11 +155,6 @@ fn body(state: TraceState) -> AnyView {
         read_head(state, |head| head.failure.clone())
             .map(|text| view! { <p class="trouble failure" role="alert" data-finding="failure">{prose::with_code(&text)}</p> })
     };
-    let path = move || {
-        read_head(state, headlines::critical_path).map(|text| view! {
-            <p class="small soft critical-words" data-finding="critical-path"><span class="seam-mark" aria-hidden="true"></span><b>"critical path"</b> ": " {text}</p>
-        })
-    };
     let gone = move || {
         state.is_deleted.get().then(|| {
             view! {
@@ -170,9 +165,11 @@ fn body(state: TraceState) -> AnyView {
         })
     };
     let mode = Memo::new(move |_| state.view.with(|view| view.mode));
+    let has_selection = Memo::new(move |_| state.selected.get().is_some());
     let linked = Memo::new(move |_| read_head(state, |head| head.linked.clone()));
     view! {
         {badges::page_header(move || title.get(), move || read_head(state, subtitle), toolbar::header_actions(state))}
+        {time_shares(state)}
         {failure}
         {gone}
         {move || linked.with(|linked| linked_traces("Linked traces", linked))}
@@ -185,30 +182,76 @@ fn body(state: TraceState) -> AnyView {
                         ViewMode::Flame => flame::view(state),
                         ViewMode::Sequence => sequence::view(state),
                     }}
-                    {path}
                 </section>
                 {cross_trace_path::view(state)}
                 {logs::view(state)}
             </div>
-            {selected_call(state)}
+            {move || has_selection.get().then(|| untrack(|| selected_call(state)))}
         </div>
+    }
+    .into_any()
+}
+
+/// Returns where the time went, and a button for the call that is most useful to look at first.
+fn time_shares(state: TraceState) -> AnyView {
+    let shares = move || {
+        let shares = read_head(state, |head| {
+            waterfall::time_shares::describe(&head.shares, head.travel_ns)
+        });
+        let (largest, others) = shares.split_first()?;
+        let others: String = others.iter().flat_map(|share| [", ", share]).collect();
+        Some(view! { "Where the time went: " <b>{largest.clone()}</b> {others} ". " })
+    };
+    let label = move || {
+        if read_head(state, |head| head.summary.errors > 0) {
+            "Show the failed call"
+        } else {
+            "Show the costliest call"
+        }
+    };
+    let show = move |_| {
+        if let Some(span) = read_head(state, |head| head.highlighted_span) {
+            state.show(span);
+        }
+    };
+    view! {
+        <p class="time-shares">
+            <span data-finding="critical-path" title="Shares of the critical path">{shares}</span>
+            <button class="btn tiny" data-action="show-cause" on:click=show>{label}</button>
+        </p>
     }
     .into_any()
 }
 
 /// Returns the details of the selected call. In narrow windows, they are at the lower edge and a button enlarges them.
 fn selected_call(state: TraceState) -> AnyView {
-    let is_open = RwSignal::new(false);
+    let is_enlarged = RwSignal::new(false);
+    let close = move || {
+        state.edit(|view| view.span = None);
+        focus::focus(".wf-stage");
+    };
+    while_shown::listen(ev::keydown, move |event| {
+        if event.key() == "Escape"
+            && !keyboard::should_ignore_key(&event)
+            && focus::find("dialog[open]").is_none()
+        {
+            close();
+        }
+    });
+
     view! {
-        <aside class="trace-details" class:open=is_open aria-label="Selected call" tabindex="0">
-            <button
-                class="details-toggle"
-                data-action="details"
-                aria-expanded=move || is_open.get().to_string()
-                on:click=move |_| is_open.update(|is_open| *is_open = !*is_open)
-            >
-                {move || if is_open.get() { "Show less" } else { "Show more" }}
-            </button>
+        <aside class="trace-details" class:open=is_enlarged aria-label="Selected call" tabindex="0">
+            <p class="details-bar">
+                <button
+                    class="btn tiny details-toggle"
+                    data-action="details"
+                    aria-expanded=move || is_enlarged.get().to_string()
+                    on:click=move |_| is_enlarged.update(|is_enlarged| *is_enlarged = !*is_enlarged)
+                >
+                    {move || if is_enlarged.get() { "Show less" } else { "Show more" }}
+                </button>
+                <button class="btn tiny" data-action="close-details" title="Close the details: Esc" on:click=move |_| close()>"Close"</button>
+            </p>
             {details::view(state)}
         </aside>
     }

@@ -1,4 +1,4 @@
-//! Bar above the map: finds handlers, and lists the hidden ones.
+//! Search among the controls of the map: finds handlers, and lists the hidden ones.
 
 use std::collections::BTreeSet;
 

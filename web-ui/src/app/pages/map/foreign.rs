@@ -181,7 +181,7 @@ impl ForeignState {
     fn title(self) -> String {
         match self.recorded.get() {
             Some(program) => format!("Recording of {program}"),
-            None => self.edges.map_or("Foreign services".to_owned(), foreign::title),
+            None => self.edges.map_or("External services".to_owned(), foreign::title),
         }
     }
 
@@ -250,7 +250,7 @@ fn content(state: ForeignState) -> AnyView {
             map_and_predictions(state)
         } else {
             async_state::empty(
-                "No foreign services in this period",
+                "No external services in this period",
                 "Choose another period, or drop files with traces on this page.",
                 "cleave trace --import traces/",
             )

@@ -7,7 +7,7 @@ use leptos::prelude::*;
 
 use super::MapState;
 use crate::app::components::prose;
-use crate::app::components::table::table;
+use crate::app::components::table::{Column, table};
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, focus};
 use crate::format;
@@ -320,11 +320,31 @@ fn comparison_table(outcomes: &[Outcome]) -> AnyView {
         }
     };
     let columns = [
-        ("overhead per call", ""),
-        ("before", "num"),
-        ("predicted", "num"),
-        ("measured", "num"),
-        ("sample", "num wide"),
+        Column::new(
+            "overhead per call",
+            "",
+            "The edge. Its overhead is the time of a call without the work of the callee.",
+        ),
+        Column::new(
+            "before",
+            "num",
+            "The overhead that was measured before the change.",
+        ),
+        Column::new(
+            "predicted",
+            "num",
+            "The overhead that was estimated for the new placement.",
+        ),
+        Column::new(
+            "measured",
+            "num",
+            "The overhead that was measured since the change.",
+        ),
+        Column::new(
+            "sample",
+            "num wide",
+            "The number of traced calls in that measurement.",
+        ),
     ];
     table(
         "compared small",

@@ -20,13 +20,8 @@ pub struct PlacementToggle {
     error: RwSignal<Option<String>>,
 }
 
-/// Returns the switch with its progress.
-pub fn bar(switch: PlacementToggle) -> AnyView {
-    let PlacementToggle {
-        live,
-        requested,
-        error,
-    } = switch;
+pub fn buttons(switch: PlacementToggle) -> AnyView {
+    let PlacementToggle { live, requested, .. } = switch;
     Effect::new(move |_| {
         let desired = live.placement.map(|placement| placement.desired.mode);
         if desired == requested.get_untracked() {
@@ -38,13 +33,25 @@ pub fn bar(switch: PlacementToggle) -> AnyView {
     let groups = move || {
         has_groups.get().then(|| view! { <button data-action="groups" aria-pressed="true" title="Define groups in cleave.toml or with `cleave place FILE`">"Groups"</button> })
     };
+    view! {
+        <div class="seg quiet" role="group" aria-label="Placement">
+            {switch.button(Mode::Together, "Together")} {switch.button(Mode::Apart, "Apart")} {groups}
+        </div>
+    }
+    .into_any()
+}
+
+/// Returns the progress of a change, and its error.
+pub fn status(switch: PlacementToggle) -> AnyView {
+    let PlacementToggle {
+        live,
+        requested,
+        error,
+    } = switch;
     let settled =
         move || switch.placement_matches(&|placement| placement.settled) && requested.get().is_none();
     view! {
-        <div class="placement-bar" data-settled=move || settled().to_string()>
-            <div class="seg" role="group" aria-label="Placement">
-                {switch.button(Mode::Together, "Together")} {switch.button(Mode::Apart, "Apart")} {groups}
-            </div>
+        <div class="placement-status" data-settled=move || settled().to_string()>
             <div class="placement-words" role="status">{move || progress(live, settled(), requested.get())}</div>
             {move || error.get().or_else(|| failure(live)).map(|text| view! {
                 <p class="trouble small" role="alert" data-placement-error="">{prose::with_code(&headlines::sentence_case(&text))} "."</p>
@@ -133,10 +140,7 @@ fn progress(live: Live, settled: bool, requested: Option<Mode>) -> AnyView {
                 .map(|note| format!("{}.", headlines::sentence_case(note)))
                 .collect();
             if placement.actual != placement.file {
-                text.push(format!(
-                    "Temporary change: after a restart Cleave goes back to “{}”.",
-                    placement.file
-                ));
+                text.push(format!("A restart goes back to “{}”.", placement.file));
             }
             return Some((text.join(" "), -1.0));
         }

@@ -163,7 +163,7 @@ impl Section {
                 <h3 class="small">{title}</h3>
                 <p class="small soft" data-policy-text="">{move || self.summary()}</p>
                 <details on:toggle=move |_| self.fetch(true)>
-                    <summary class="small">"Change the policy"</summary>
+                    <summary class="small">"Change the edge policy"</summary>
                     {form}
                     {error_of(self.error, "")}
                 </details>
@@ -226,12 +226,12 @@ impl Section {
             field("burst", "Burst", "one second", |form| &mut form.burst),
         ];
         let retries = [
-            field("idempotent", "Idempotent, or * for all", "none", |form| {
+            field("idempotent", "Idempotent functions, or *", "none", |form| {
                 &mut form.idempotent
             }),
             field(
                 "retries",
-                "Retries of those",
+                "Retries of these functions",
                 &RETRIES_DEFAULT.to_string(),
                 |form| &mut form.retries,
             ),

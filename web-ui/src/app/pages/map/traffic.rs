@@ -1,6 +1,6 @@
-//! Offer to measure a placement change in the same way as `cleave load --split`. Its end opens the report.
+//! Measures a placement change in the same way as `cleave load --split`. Its end opens the report.
 //!
-//! The offer outlives the page. It stays until the user closes it or the placement changes again.
+//! The measurement outlives the page. Its card stays until the user closes it or the placement changes again.
 
 use std::cmp::Ordering;
 
@@ -18,13 +18,13 @@ use crate::app::live::Live;
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
 use crate::app::pages::load::progress::{self, CurrentTest, is_running};
-use crate::first_steps::{is_shop, is_traffic};
+use crate::first_steps::{self, is_shop, is_traffic};
 use crate::route::Route;
 
 /// Measurement of a placement change.
 #[derive(Debug, Clone, PartialEq)]
 enum Measurement {
-    Offered,
+    Idle,
     /// The traffic of the first steps has to end first.
     Waiting,
     /// The server has not accepted the request yet.
@@ -41,14 +41,14 @@ enum Measurement {
 pub struct LastChange {
     /// Current placement, as far as the map has shown it.
     shown: StoredValue<Option<Placement>>,
-    /// Placements before and after the change. `None` if there was none, or if the user closed the offer.
+    /// Placements before and after the change. `None` if there was none.
     placements: RwSignal<Option<(Placement, Placement)>>,
     measurement: RwSignal<Measurement>,
     /// Path that the user wants to request.
     typed_path: RwSignal<String>,
 }
 
-/// The offer on the open page.
+/// The load tests of the open page.
 #[derive(Clone, Copy)]
 pub struct Traffic {
     change: LastChange,
@@ -64,7 +64,7 @@ impl LastChange {
         Self {
             shown: StoredValue::new(None),
             placements: RwSignal::new(None),
-            measurement: RwSignal::new(Measurement::Offered),
+            measurement: RwSignal::new(Measurement::Idle),
             typed_path: RwSignal::new(String::new()),
         }
     }
@@ -99,7 +99,7 @@ impl LastChange {
                 return;
             }
             self.placements.set(Some((before, now)));
-            self.measurement.set(Measurement::Offered);
+            self.measurement.set(Measurement::Idle);
         });
     }
 }
@@ -117,22 +117,21 @@ pub fn card(live: Live, traffic: Traffic) -> AnyView {
         }
     });
     traffic.follow_test();
-    let is_offered = Memo::new(move |_| traffic.change.placements.is_some());
+    let is_shown = Memo::new(move |_| traffic.change.measurement.get() != Measurement::Idle);
     Effect::new(move |_| {
         live.pause(
-            is_offered.get()
-                && matches!(traffic.change.measurement.get(), Measurement::Running(_))
+            matches!(traffic.change.measurement.get(), Measurement::Running(_))
                 && traffic.test.with(is_running),
         );
     });
     on_cleanup(move || live.pause(false));
     let state = move || match traffic.change.measurement.get() {
-        Measurement::Offered | Measurement::Failed(_) => "offered",
+        Measurement::Idle | Measurement::Failed(_) => "idle",
         Measurement::Waiting | Measurement::Requested | Measurement::Running(_) => "running",
         Measurement::Finished(_) => "finished",
     };
     (move || {
-        is_offered.get().then(|| {
+        is_shown.get().then(|| {
             view! {
                 <section class="traffic" role="status" data-traffic=state aria-label="Effect of the change">{move || traffic.body()}</section>
             }
@@ -164,6 +163,11 @@ impl Traffic {
         let typed = Some(self.typed_path().get_untracked()).filter(|path| !path.trim().is_empty());
         let path = typed.unwrap_or_else(|| self.served_path.get_untracked());
         self.needs_path.get_untracked()?.then(|| scenario_for_path(&path))
+    }
+
+    /// Returns the placements whose difference is the cost of the current one.
+    pub fn compared(self, current: &Placement) -> (Placement, Placement) {
+        first_steps::compared(current, self.change.placements.get())
     }
 
     /// Measures the difference between two placements, in place of the last change.
@@ -214,7 +218,7 @@ impl Traffic {
             let next = self.test.and_then(|test| {
                 match (test.started_unix_ms.cmp(&started_unix_ms), test.state) {
                     // Another test was started, so the result of this one is unknown.
-                    (Ordering::Greater, _) => Some(Measurement::Offered),
+                    (Ordering::Greater, _) => Some(Measurement::Idle),
                     (Ordering::Less, _) | (_, LoadTestState::Running) => None,
                     (_, LoadTestState::Finished) => test.run.map(Measurement::Finished),
                     (_, LoadTestState::Failed) => {
@@ -232,22 +236,9 @@ impl Traffic {
     }
 
     fn body(self) -> AnyView {
-        let names = self
-            .change
-            .placements
-            .map(|(before, after)| {
-                let [before, after] = ComparedPlacement::pair(before, after);
-                format!("“{}” and “{}”", before.name, after.name)
-            })
-            .unwrap_or_default();
+        let names = self.change.placements.map(names).unwrap_or_default();
         let (text, action) = match self.change.measurement.get() {
-            Measurement::Offered => {
-                let how = format!(
-                    "A load test switches between {names}, with the operations that the change affects."
-                );
-                let text = view! { <p class="small"><b>"What does this change cost? "</b><span class="soft">{how}</span></p> };
-                (text.into_any(), self.start_button("Measure it"))
-            }
+            Measurement::Idle => return ().into_any(),
             Measurement::Waiting | Measurement::Requested | Measurement::Running(_) => {
                 let phase = move || {
                     if self.change.measurement.get() == Measurement::Waiting {
@@ -271,7 +262,7 @@ impl Traffic {
             Measurement::Failed(error) => {
                 let text =
                     view! { <p class="small bad traffic-error" role="alert">{prose::with_code(&error)}</p> };
-                (text.into_any(), self.start_button("Try again"))
+                (text.into_any(), ().into_any())
             }
         };
         view! {
@@ -281,15 +272,16 @@ impl Traffic {
         .into_any()
     }
 
-    fn start_button(self, label: &'static str) -> AnyView {
-        view! { <button class="btn small go" data-action="send-traffic" on:click=move |_| self.measure()>{label}</button> }
-            .into_any()
-    }
-
-    /// Returns the button that removes the offer. A measurement continues; the load page shows it.
+    /// Returns the button that removes the card. A measurement continues; the load page shows it.
     fn close_button(self) -> AnyView {
-        let close = move |_| self.change.placements.set(None);
+        let close = move |_| self.change.measurement.set(Measurement::Idle);
         view! { <button class="btn small" data-action="close-traffic" on:click=close>"Close"</button> }
             .into_any()
     }
+}
+
+/// Names two placements as their report does.
+pub fn names((before, after): &(Placement, Placement)) -> String {
+    let [before, after] = ComparedPlacement::pair(before, after);
+    format!("“{}” and “{}”", before.name, after.name)
 }

@@ -110,6 +110,7 @@ impl Chart {
     fn apply_rows(&mut self, mut response: Rows) {
         let revealed = response.revealed.take();
         let generation = self.rows.generation;
+        self.is_layout_stale |= response.total != self.rows.total;
         self.rows.insert(generation, response);
         let Some(revealed) = revealed else { return };
         self.set_cursor(revealed.row);

@@ -87,7 +87,7 @@ fn details(state: TraceState, detail: &CallDetail, typical: TypicalByTransport) 
         view! { <section class="card note" data-fault=""><h2>"Injected fault"</h2><p>{text}</p></section> }
     });
     let policy = attribute_text(&spans, "cleave.policy").map(|text| {
-        view! { <section class="card note" data-policy=""><h2>"Decision of a policy"</h2><p>{text}</p></section> }
+        view! { <section class="card note" data-policy=""><h2>"Decision of the edge policy"</h2><p>{text}</p></section> }
     });
     view! {
         <div class="columns details" data-details=detail.key.span.to_string()>
@@ -120,8 +120,7 @@ fn ancestors(state: TraceState, detail: &CallDetail) -> AnyView {
         .map(|(span, text)| {
             let span = *span;
             let act = move |_| {
-                state.select(span);
-                state.with_chart(|chart| chart.reveal(span));
+                state.show(span);
             };
             view! { <button class="crumb" on:click=act>{text.clone()}</button> }
         })

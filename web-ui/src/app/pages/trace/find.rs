@@ -1,4 +1,4 @@
-//! Search within a trace: the input field, the number of matches, and navigation between them.
+//! Search within a trace: the input field, the number of matches, navigation between them, and hiding the other rows.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -10,12 +10,14 @@ use cleave_protocol::api::traces::FoundSpans;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use super::chart::Chart;
 use super::state::TraceState;
 use crate::app::api;
 use crate::app::components::prose;
 use crate::app::live::FetchState;
 use crate::format;
-use crate::headlines::find_query;
+use crate::route::ViewMode;
+use crate::waterfall::search;
 
 /// Delay between the last key press and the search.
 const DEBOUNCE: Duration = Duration::from_millis(220);
@@ -44,6 +46,7 @@ impl SpanSearch {
             if text.is_empty() {
                 search.result.set(None);
                 search.highlight(HashSet::new());
+                search.show_only(None);
                 return;
             }
             search.result.set(Some(FetchState::Loading));
@@ -60,7 +63,7 @@ impl SpanSearch {
     }
 
     fn run(self, text: String) {
-        let parameters = [("q", find_query(&text)), ("limit", LIMIT.to_string())];
+        let parameters = [("q", search::query(&text)), ("limit", LIMIT.to_string())];
         let path = endpoints::FIND_SPANS.at(self.state.id).with_all(&parameters);
         spawn_local(async move {
             let response = api::fetch(&path).await;
@@ -75,6 +78,9 @@ impl SpanSearch {
             }
             if let Ok(found) = &response {
                 self.highlight(found.spans.iter().map(|span| span.span_id).collect());
+                if untrack(|| self.hides_others()) {
+                    self.show_only(Some(&text));
+                }
             }
             self.current.set(0);
             self.result.set(Some(response.into()));
@@ -86,6 +92,41 @@ impl SpanSearch {
             chart.matches = Rc::new(spans);
             chart.request_redraw();
         });
+    }
+
+    fn hides_others(self) -> bool {
+        self.state.view.with(|view| view.matching.is_some())
+    }
+
+    /// Hides the rows that this search text does not find. `None` shows all rows.
+    fn show_only(self, text: Option<&str>) {
+        let matching = text.map(search::query);
+        if self.state.view.with_untracked(|view| view.matching == matching) {
+            return;
+        }
+        self.state.edit(|view| {
+            view.matching = matching;
+            // Collapsed rows would hide matches.
+            view.toggled.clear();
+            view.level = None;
+        });
+        self.state.with_chart(Chart::sync_with_state);
+    }
+
+    fn filter_button(self) -> AnyView {
+        let is_useless = move || {
+            let has_matches = self
+                .result
+                .with(|result| matches!(result, Some(FetchState::Ready(found)) if found.total > 0));
+            let is_flame = self.state.view.with(|view| view.mode == ViewMode::Flame);
+            is_flame || !(has_matches || self.hides_others())
+        };
+        let toggle = move |_| {
+            let view = self.state.view.get_untracked();
+            self.show_only(view.matching.is_none().then(|| view.find.trim()));
+        };
+        let label = move || if self.hides_others() { "Show all rows" } else { "Hide other rows" };
+        view! { <button class="btn tiny" data-action="hide-others" hidden=is_useless on:click=toggle>{label}</button> }.into_any()
     }
 
     /// Selects the next or previous match. Returns false if there are none.
@@ -108,8 +149,7 @@ impl SpanSearch {
         });
         let Some((at, span)) = next else { return false };
         self.current.set(at);
-        self.state.select(span);
-        self.state.with_chart(|chart| chart.reveal(span));
+        self.state.show(span);
         true
     }
 
@@ -121,7 +161,7 @@ impl SpanSearch {
             Some(FetchState::Ready(found)) if found.total == 0 => "no matches".to_owned(),
             Some(FetchState::Ready(found)) => {
                 format!(
-                    "{} of {}",
+                    "span {} of {}",
                     format::count(self.current.get() as u64 + 1),
                     format::count(found.total.into())
                 )
@@ -145,7 +185,8 @@ pub fn view(search: SpanSearch) -> AnyView {
             <input
                 type="search"
                 data-search=""
-                placeholder="Search this trace: a word or { status = error }"
+                placeholder="Search names, attributes and logs"
+                title="Any text, or a query such as { status = error }. Enter selects the next match."
                 aria-label="Find in this trace"
                 prop:value=move || state.view.with(|view| view.find.clone())
                 on:input=move |event| {
@@ -155,6 +196,7 @@ pub fn view(search: SpanSearch) -> AnyView {
                 on:keydown=keys
             />
             <span class="small soft" role="status">{move || prose::with_code(&search.status_text())}</span>
+            {search.filter_button()}
         </span>
     }
     .into_any()

@@ -1,5 +1,9 @@
-//! All log lines of the trace, in chronological order. They are stored separately, so they exist for every span.
+//! All log lines and events of the trace, in one chronological list.
+//!
+//! The log store has the lines of handlers, also those for which a span has no room. The events of imported spans are
+//! only in these spans.
 
+use cleave_protocol::TraceId;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::logs::{LogLine, LogQuery};
 use leptos::prelude::*;
@@ -12,42 +16,78 @@ use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
 use crate::route::Route;
 
-/// Maximum number of lines on the page. The log page has the others.
+/// Maximum number of lines from the log store. The log page has the others.
 const LINES_MAX: u32 = 200;
+
+#[derive(Clone, Default, PartialEq)]
+struct TraceLog {
+    lines: Vec<LogLine>,
+    /// True if the log page has lines of this trace.
+    is_in_store: bool,
+    is_truncated: bool,
+}
 
 /// Returns the card, or nothing while there are no lines.
 pub fn view(state: TraceState) -> AnyView {
-    let lines: RwSignal<Vec<LogLine>> = RwSignal::new(Vec::new());
+    let fetched = RwSignal::new(TraceLog::default());
     Effect::new(move |_| {
         live().reconnects.track();
         // Lines arrive together with spans.
         state.head.map(|head| head.summary.spans);
         spawn_local(async move {
-            let path = endpoints::LOGS.with("trace", state.id).with("limit", LINES_MAX);
-            // Without an answer, the page still has the log lines of each span.
-            if let Ok(page) = api::fetch(&path).await {
-                let mut sorted = log_lines::newest_first(page.items);
-                sorted.reverse();
-                lines.try_set(sorted);
+            if let Some(log) = fetch(state.id).await {
+                fetched.try_set(log);
             }
         });
     });
+
+    let log = Memo::new(move |_| fetched.get());
+    (move || log.with(|log| (!log.lines.is_empty()).then(|| card(state.id, log)))).into_any()
+}
+
+/// Returns `None` if a request fails. The details of each span still have its lines then.
+async fn fetch(id: TraceId) -> Option<TraceLog> {
+    let stored = api::fetch(&endpoints::LOGS.with("trace", id).with("limit", LINES_MAX))
+        .await
+        .ok()?;
+    let mut events = api::fetch(&endpoints::TRACE_EVENTS.at(id)).await.ok()?;
+
+    let mut lines = log_lines::newest_first(stored.items);
+    lines.reverse();
+    let is_in_store = !lines.is_empty();
+    events
+        .items
+        .retain(|event| lines.iter().all(|line| line.record.handler != event.handler));
+    for record in events.items {
+        let at = lines.partition_point(|line| line.record.unix_ns <= record.unix_ns);
+        lines.insert(at, LogLine { id: 0, record });
+    }
+    Some(TraceLog {
+        lines,
+        is_in_store,
+        is_truncated: stored.next.is_some() || events.truncated,
+    })
+}
+
+fn card(id: TraceId, log: &TraceLog) -> AnyView {
     let all = Route::Logs(LogQuery {
-        trace: Some(state.id),
+        trace: Some(id),
         ..LogQuery::default()
     });
-    let has_lines = Memo::new(move |_| lines.with(|lines| !lines.is_empty()));
-    (move || {
-        has_lines.get().then(|| {
-            view! {
-                <section class="card" aria-label="Logs of the trace" data-logs="trace">
-                    <div class="card-head"><h2>"Logs of this trace"</h2><a class="btn tiny" href=all.path()>"Search"</a></div>
-                    <ol class="logs">
-                        <For each=move || lines.get() key=log_lines::key children=|line| log_lines::line(&line, true) />
-                    </ol>
-                </section>
-            }
-        })
-    })
+    let search = log
+        .is_in_store
+        .then(|| view! { <a class="btn tiny" href=all.path()>"Search"</a> });
+    let lines: Vec<_> = log.lines.iter().map(|line| log_lines::line(line, true)).collect();
+    let more = log.is_truncated.then(|| {
+        view! { <p class="small soft">"The trace has more than this list can show. Select a call to see its own."</p> }
+    });
+
+    view! {
+        <section class="card" aria-label="Logs and events" data-logs="trace">
+            <div class="card-head"><h2>"Logs and events"</h2>{search}</div>
+            <ol class="logs">{lines}</ol>
+            {more}
+        </section>
+    }
     .into_any()
 }

@@ -5,6 +5,7 @@ use cleave_protocol::{HandlerName, Span, Transport};
 use leptos::prelude::*;
 
 use super::typical::TypicalByTransport;
+use crate::app::components::table::{Column, explanations, headers};
 use crate::app::live::FetchState;
 use crate::app::shell;
 use crate::format;
@@ -195,7 +196,24 @@ pub fn table(steps: &[CallStep], other: Option<&TypicalTimes>) -> AnyView {
         .iter()
         .map(|step| row(step, (longest, whole), other))
         .collect();
-    let head = other.map(|other| view! { <th class="num">{other.mode}</th> });
+    let step = Column::new(
+        "step",
+        "",
+        "What happens between the caller and the callee, in order.",
+    );
+    let mut columns = vec![
+        Column::new("this call", "num", "The time of the step. ≈ marks an estimate."),
+        Column::new("share", "num wide", "Its share of the whole call."),
+    ];
+    columns.extend(other.map(|other| {
+        Column::new(
+            other.mode,
+            "num",
+            "The median time of the step in stored calls of this function, in the other placement.",
+        )
+    }));
+    let head = view! { <tr><th></th>{step.header()}<th></th>{headers(&columns)}</tr> };
+    columns.insert(0, step);
     let footer = other
         .cloned()
         .map(|other| view! { <td class="num soft" data-other="whole">{move || other.total()}</td> });
@@ -204,9 +222,7 @@ pub fn table(steps: &[CallStep], other: Option<&TypicalTimes>) -> AnyView {
     );
     view! {
         <table class="steps">
-            <thead>
-                <tr><th></th><th>"step"</th><th></th><th class="num">"this call"</th><th class="num wide">"share"</th>{head}</tr>
-            </thead>
+            <thead>{head}</thead>
             <tbody>{rows}</tbody>
             <tfoot>
                 <tr>
@@ -220,6 +236,7 @@ pub fn table(steps: &[CallStep], other: Option<&TypicalTimes>) -> AnyView {
             </tfoot>
         </table>
         {text}
+        {explanations(&columns)}
     }
     .into_any()
 }

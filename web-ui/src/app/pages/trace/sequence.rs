@@ -211,7 +211,7 @@ fn arrow(
     let anchor = if own { "start" } else { "middle" };
     let at = format::duration(message.at);
     let title = if message.reply {
-        format!("reply to {}, after {}", message.number, message.label)
+        format!("response to {}, after {}", message.number, message.label)
     } else {
         format!("{}. {}, at {at}", message.number, message.label)
     };

@@ -14,7 +14,6 @@ use leptos::prelude::*;
 use super::chart::Chart;
 use crate::app::live::FetchState;
 use crate::app::navigation::{Navigation, navigation};
-use crate::app::optional::OptionalSignal;
 use crate::app::version::Version;
 use crate::route::{Route, TraceView};
 
@@ -31,7 +30,7 @@ pub struct TraceState {
     pub is_deleted: RwSignal<bool>,
     /// View state: selection, zoom, folds and search.
     pub view: RwSignal<TraceView>,
-    /// Selected span: the one in the address, or a default.
+    /// Span whose details are open.
     pub selected: Memo<Option<SpanId>>,
     chart: StoredValue<Rc<RefCell<Chart>>, LocalStorage>,
     navigation: Navigation,
@@ -49,8 +48,7 @@ impl TraceState {
         };
         let head: RwSignal<FetchState<Arc<TraceHead>>> = RwSignal::new(FetchState::Loading);
         let view = RwSignal::new(untrack(named));
-        let telling = Memo::new(move |_| head.and_then(|head| head.highlighted_span));
-        let chosen = Memo::new(move |_| view.with(|view| view.span).or_else(|| telling.get()));
+        let chosen = Memo::new(move |_| view.with(|view| view.span));
         let state = Self {
             id,
             head,
@@ -95,6 +93,12 @@ impl TraceState {
     pub fn select(self, span: SpanId) {
         self.edit(|view| view.span = Some(span));
         self.with_chart(Chart::request_redraw);
+    }
+
+    /// Selects a span, and scrolls to its row.
+    pub fn show(self, span: SpanId) {
+        self.select(span);
+        self.with_chart(|chart| chart.reveal(span));
     }
 
     fn write_address(self) {

@@ -125,8 +125,7 @@ fn step_button(state: TraceState, search: SpanSearch, forward: bool) -> AnyView 
         }
         let next = state.with_chart(|chart| chart.adjacent_span(forward)).flatten();
         if let Some(span) = next {
-            state.select(span);
-            state.with_chart(|chart| chart.reveal(span));
+            state.show(span);
         }
     };
     view! { <button class="wf-step" data-action=action aria-label=text title=text on:click=act>{glyph}</button> }

@@ -88,12 +88,12 @@ fn usage_text(view: MapState, node: &Node) -> String {
     }
     let memory = node
         .memory_bytes
-        .map_or_else(|| "–".to_owned(), |bytes| format!("{:.0} MB", bytes as f64 / 1e6));
-    let cpu = view.live.cpu.with(|cpu| cpu.get(&node.name).copied());
-    match cpu {
-        Some(cpu) => format!("{} · {memory}", format::percent(cpu, 1.0)),
-        None => memory,
-    }
+        .map(|bytes| format!("{:.0} MB", bytes as f64 / 1e6));
+    let cpu = view
+        .live
+        .cpu
+        .with(|cpu| cpu.get(&node.name).map(|cpu| format::percent(*cpu, 1.0)));
+    Vec::from_iter(cpu.into_iter().chain(memory)).join(" · ")
 }
 
 fn change_label(change: NodeChange) -> &'static str {

@@ -12,6 +12,7 @@ use leptos::prelude::*;
 use super::ForeignState;
 use crate::app::api;
 use crate::app::components::report_frame::report_frame;
+use crate::app::components::table::{Column, table};
 use crate::app::components::{async_state, prose};
 use crate::app::live::FetchState;
 use crate::app::optional::OptionalSignal;
@@ -121,17 +122,35 @@ fn operations(prediction: &Prediction) -> AnyView {
     .flatten()
     .collect::<Vec<_>>()
     .join(" ");
-    let heads = ["p50", "p99"].map(|name| {
-        view! { <th class="num wide">{name}" in traces"</th><th class="num">"change of "{name}</th> }
-    });
+    let columns = [
+        Column::new(
+            "operation",
+            "",
+            "The kind of request, and the service that receives it.",
+        ),
+        Column::new(
+            "requests",
+            "num wide",
+            "The number of its requests that the estimate is based on.",
+        ),
+        Column::new("p50 in traces", "num wide", "The measured median latency."),
+        Column::new(
+            "change of p50",
+            "num",
+            "The estimated change of the median. A positive value means slower.",
+        ),
+        Column::new(
+            "p99 in traces",
+            "num wide",
+            "The measured latency that 1 % of the requests exceed.",
+        ),
+        Column::new("change of p99", "num", "The estimated change of that latency."),
+    ];
     view! {
         <section class="card" data-prediction="">
             <div class="card-head"><h2>"Prediction"</h2></div>
             <p class="soft small">{prose::with_code(&notes)}</p>
-            <table class="foreign-table">
-                <thead><tr><th>"operation"</th><th class="num wide">"requests"</th>{heads}</tr></thead>
-                <tbody>{rows}</tbody>
-            </table>
+            {table("foreign-table", &columns, rows)}
         </section>
     }
     .into_any()
@@ -295,24 +314,35 @@ fn ranking_table(
         let text = format!("These are the first {RANKS_MAX} of {}.", boundaries.len());
         view! { <p class="small faint">{text}</p> }
     });
-    (!rows.is_empty()).then(|| {
-        view! {
-            <table class="foreign-table ranking">
-                <thead>
-                    <tr>
-                        <th>{action}</th>
-                        <th class="num wide">"calls per request"</th>
-                        <th class="num">"change of the mean"</th>
-                        <th class="wide">"changes most"</th>
-                        <th class="num wide">"change of its p50"</th>
-                    </tr>
-                </thead>
-                <tbody>{rows}</tbody>
-            </table>
-            {omitted}
-        }
-        .into_any()
-    })
+    let columns = [
+        Column::new(
+            action,
+            "",
+            "The services or modules. Select a row to see its prediction.",
+        ),
+        Column::new(
+            "calls per request",
+            "num wide",
+            "The calls that cross this boundary in an average request.",
+        ),
+        Column::new(
+            "change of the mean",
+            "num",
+            "The estimated change of the mean latency of all requests. A positive value means slower.",
+        ),
+        Column::new(
+            "changes most",
+            "wide",
+            "The operation whose latency changes most.",
+        ),
+        Column::new(
+            "change of its p50",
+            "num wide",
+            "The estimated change of the median latency of that operation.",
+        ),
+    ];
+    (!rows.is_empty())
+        .then(|| view! { {table("foreign-table ranking", &columns, rows)} {omitted} }.into_any())
 }
 
 fn caveats(prediction: &Prediction) -> AnyView {

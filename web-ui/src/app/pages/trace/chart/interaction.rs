@@ -53,7 +53,11 @@ pub fn view(state: TraceState) -> AnyView {
     });
     Effect::new(move |_| {
         follow(state.selected);
-        state.with_chart(Chart::request_redraw);
+        state.with_chart(|chart| {
+            // The details take their width from the rows.
+            chart.is_layout_stale = true;
+            chart.request_redraw();
+        });
     });
     view! {
         <div class="wf" node_ref=root>
@@ -66,9 +70,9 @@ pub fn view(state: TraceState) -> AnyView {
                 on:dblclick=move |_| { state.with_chart(Chart::reset_zoom); }
             ></canvas>
             <div class="wf-axis">
-                <span class="wf-name">"call"</span>
-                <span class="wf-node" aria-hidden="true">"node"</span>
-                <span class="wf-lane" aria-hidden="true"><canvas class="wf-marks"></canvas></span>
+                <span class="wf-name" title="The handler or service that was called, and its function or request. Each call is indented below its caller.">"call"</span>
+                <span class="wf-node" title="The process in which the call ran." aria-hidden="true">"node"</span>
+                <span class="wf-lane" title="The time since the start of the trace." aria-hidden="true"><canvas class="wf-marks"></canvas></span>
             </div>
             <div
                 class="wf-scroll"
@@ -93,6 +97,11 @@ pub fn view(state: TraceState) -> AnyView {
                     </div>
                 </div>
             </div>
+            <p class="wf-legend small soft">
+                "Each row is a call, with the process (node) in which it ran. Thin ends of a bar are time outside the callee. "
+                <span class="seam-mark" aria-hidden="true"></span>
+                "marks the critical path: the work that the request had to wait for."
+            </p>
             <div class="tip" aria-hidden="true"></div>
         </div>
     }
