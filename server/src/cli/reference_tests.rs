@@ -142,7 +142,11 @@ fn argument_row(arg: &Arg) -> String {
         if !values.is_empty() {
             write!(text, " [values: `{}`]", values.join("`, `")).unwrap();
         }
-        for default in arg.get_default_values() {
+        for default in arg
+            .get_default_values()
+            .iter()
+            .filter(|_| !arg.is_hide_default_value_set())
+        {
             write!(text, " [default: `{}`]", default.to_string_lossy()).unwrap();
         }
     }

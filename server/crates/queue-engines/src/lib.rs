@@ -1,6 +1,6 @@
 //! The contract of queues and topics, and the engines that several machines can share.
 //!
-//! [`Engine`] is the contract. `docs/handlers/queues.md` describes it for users, and [`conformance`] tests it. An engine that
+//! [`Engine`] is the contract. `docs/reference/queues.md` describes it for users, and [`conformance`] tests it. An engine that
 //! lacks a feature emulates it or rejects the setting, but never weakens it silently. The engine for one machine uses
 //! SQLite and is in `cleave-broker`, because it shares a database with the state of the handlers.
 //!

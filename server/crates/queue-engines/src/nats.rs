@@ -25,7 +25,7 @@ use crate::{Durability, Engine, EngineKind, EngineOptions, Error, Result, health
 /// Connects to NATS, reads its durability, and creates the streams.
 ///
 /// The URL is `nats://USER:PASSWORD@HOST:PORT`, or `tls://…` for an encrypted connection. Several servers of a cluster
-/// are separated by commas. `docs/operate/queue-engines.md` lists the settings that can follow after a `?`.
+/// are separated by commas. `docs/reference/queue-engines.md` lists the settings that can follow after a `?`.
 ///
 /// # Errors
 ///

@@ -41,7 +41,7 @@ const BUFFER_MAX: i64 = (1 << 20) - 1;
 /// Connects to ZooKeeper, and creates the path.
 ///
 /// The URL is `zookeeper://USER:PASSWORD@HOST:PORT,HOST:PORT/PATH`, or `zookeepers://…` for an encrypted connection.
-/// `docs/operate/queue-engines.md` lists the settings that can follow after a `?`.
+/// `docs/reference/queue-engines.md` lists the settings that can follow after a `?`.
 ///
 /// # Errors
 ///

@@ -162,7 +162,7 @@ fn steps(span: &Span, stages: &CallerStages) -> String {
         .left("", |step| &step.title)
         .right("DURATION", |step| duration(step.ns));
     format!(
-        "\nSlowest call by its own time: {} -> {peer} {}, {}\n{}",
+        "\nSlowest call by self time: {} -> {peer} {}, {}\n{}",
         span.handler,
         escape(&span.name),
         duration(span.duration_ns),
