@@ -168,11 +168,7 @@ fn without_candidate(splits: &[RankedBoundary]) -> String {
     }
 
     let kinds = [
-        (
-            SplitVerdict::Entangled,
-            "module is entangled",
-            "modules are entangled",
-        ),
+        (SplitVerdict::Entangled, "is entangled", "are entangled"),
         (
             SplitVerdict::Candidate,
             "would move too little or too much",
@@ -180,15 +176,18 @@ fn without_candidate(splits: &[RankedBoundary]) -> String {
         ),
         (SplitVerdict::Library, "is code to copy", "are code to copy"),
     ];
-    let counts = kinds.into_iter().filter_map(|(verdict, one, many)| {
+    let mut counts = Vec::new();
+    for (verdict, one, many) in kinds {
         let count = with(verdict).count() as u64;
-        (count > 0).then(|| format::plural(count, one, many))
-    });
+        let subject = if counts.is_empty() {
+            format::plural(count, "module", "modules")
+        } else {
+            count.to_string()
+        };
+        counts.extend((count > 0).then(|| format!("{subject} {}", if count == 1 { one } else { many })));
+    }
     let scope = if unknown.is_empty() { "" } else { " in what was recorded" };
-    format!(
-        "Nothing is worth splitting{scope}: {}.",
-        format::list(&Vec::from_iter(counts))
-    )
+    format!("Nothing is worth splitting{scope}: {}.", format::list(&counts))
 }
 
 fn together(names: &[String]) -> String {

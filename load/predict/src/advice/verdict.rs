@@ -1,4 +1,4 @@
-//! The rules of a verdict. The first one that applies decides, and `docs/measure/record.md` states them all.
+//! The rules of a verdict. The first one that applies decides, and `docs/reference/recording.md` states them all.
 
 use std::collections::{BTreeSet, HashMap};
 

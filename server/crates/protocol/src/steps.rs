@@ -109,7 +109,7 @@ pub fn steps(stages: &CallerStages, connect_ns: u64, callee: &str) -> Vec<CallSt
     );
     add(
         8,
-        "reply in transit",
+        "response in transit",
         StepKind::Travel,
         stages.travel - there,
         false,

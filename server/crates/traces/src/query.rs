@@ -2,7 +2,7 @@
 //!
 //! `{ handler = "cart" && duration > 5ms }` selects the spans for which the condition is true. Sets of spans are
 //! combined with `&&`, `||`, `>` (child) and `>>` (descendant). The syntax follows TraceQL where the two overlap;
-//! `docs/measure/traces.md` is the reference.
+//! `docs/reference/trace-queries.md` is the reference.
 //!
 //! - Each text is a query or an error with its position, the token found and the token expected.
 //! - A printed query parses to the same query.
