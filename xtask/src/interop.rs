@@ -83,10 +83,12 @@ fn validate_predictions(project: &Project, data: &Path) -> Result<()> {
     std::fs::copy(applications.join("package.json"), packages.join("package.json"))
         .context("copy package.json")?;
     let mut npm = command::program("npm");
-    command::run(
-        npm.current_dir(&packages)
-            .args(["install", "--silent", "--no-audit", "--ignore-scripts"]),
-    )?;
+    command::run(npm.current_dir(&packages).args([
+        "install",
+        "--loglevel=error",
+        "--no-audit",
+        "--ignore-scripts",
+    ]))?;
 
     print_detail("splitting and merging the shops");
     let mut measure = command::program(&python);

@@ -6,7 +6,7 @@
 //! its own between their boxes. So it never meets the box of a handler. The handlers of a node have the same order in
 //! every placement: the one that they have together. Those of different nodes keep it as far as their boxes allow.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use cleave_protocol::NodeName;
@@ -149,19 +149,22 @@ pub(super) fn extended_scene(input: &LayoutInput, earlier: &LayoutInput, scene: 
     let (width, left) = grid.spread(plan.last_column());
     let mut space = FreeSpace::new(earlier, scene);
     let mut handlers = Vec::new();
-    for ((place, index), column) in input.handlers.iter().zip(&indices).zip(&plan.columns) {
-        let x = left(*column);
-        handlers.push(match index {
-            Some(index) => Some(scene.handlers[*index]).filter(|rect| (rect.x - x).abs() < 0.5)?,
-            None => {
-                let wanted = Rect {
-                    x,
-                    y: scene.height / 2.0,
-                    w: grid.box_width,
-                    h: HANDLER_HEIGHT,
-                };
-                space.take(wanted, place.node.as_ref())?
+    let connected = BTreeSet::from_iter(input.edges.iter().flat_map(|&(from, to)| [from, to]));
+    for (at, place) in input.handlers.iter().enumerate() {
+        // A handler without edges fits any column in which its node has room.
+        let last = if connected.contains(&at) { plan.columns[at] } else { plan.last_column() };
+        let mut sides = (plan.columns[at]..=last).map(left);
+        let wanted = |x| Rect {
+            x,
+            y: scene.height / 2.0,
+            w: grid.box_width,
+            h: HANDLER_HEIGHT,
+        };
+        handlers.push(match indices[at] {
+            Some(index) => {
+                Some(scene.handlers[index]).filter(|rect| sides.any(|x| (rect.x - x).abs() < 0.5))?
             }
+            None => sides.find_map(|x| space.take(wanted(x), place.node.as_ref()))?,
         });
     }
 

@@ -41,7 +41,9 @@ fn handlers_that_are_added_to_the_shop_move_no_other_one() {
             let case = format!("{added:?} with {split} split off");
             check(&after, &case);
             assert_eq!(after.handlers.len(), handlers.len(), "{case}");
-            assert!(!has_moved(&before, &after), "{case}");
+            // A caller of `checkout` needs the first column, so the frame of its node would cover that of `frontend`.
+            let lacks_room = split == "frontend" && added.0 == "admin";
+            assert_eq!(has_moved(&before, &after), lacks_room, "{case}");
             before = after;
         }
     }
