@@ -27,7 +27,7 @@ pub(super) async fn call_all(home: &Home) {
     let bars = page.evaluate("probe.bars()").await;
     let is_visible = |length: usize| bars[length].as_f64().is_some_and(|px| px > 100.0);
     assert!(is_visible(2) && is_visible(3), "{bars}");
-    for (text, result) in [("zzzz", "no matches"), ("deeper", "1 of ")] {
+    for (text, result) in [("zzzz", "no matches"), ("deeper", "span 1 of ")] {
         let found = page.evaluate(&format!("probe.search('{text}')")).await;
         let found = found["result"].as_str().unwrap_or_default();
         assert!(found.starts_with(result), "{text}: {found}");
