@@ -105,11 +105,13 @@ pub fn moment(unix_ms: u64, now_ms: u64, offset_min: i64) -> String {
     let local = |ms: u64| ms as i64 + offset_min * 60_000;
     let time = time_of_day(unix_ms, offset_min);
     let day = local(unix_ms).div_euclid(86_400_000);
-    if day == local(now_ms).div_euclid(86_400_000) {
+    let today = local(now_ms).div_euclid(86_400_000);
+    if day == today {
         return time.trim_end_matches('0').trim_end_matches('.').to_owned();
     }
-    let (month, day) = date(day);
-    format!("{day} {} {}", MONTHS[month], time.get(..8).unwrap_or(&time))
+    let Date { year, month, day } = date(day);
+    let year = if year == date(today).year { String::new() } else { format!(" {year}") };
+    format!("{day} {}{year} {}", MONTHS[month], time.get(..8).unwrap_or(&time))
 }
 
 /// Names a time zone by its offset in minutes: `UTC`, `UTC+8`, `UTC−3:30`.
@@ -146,16 +148,26 @@ const MONTHS: [&str; 12] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
 ];
 
-/// Returns the month (from 0) and the day of a day since 1970. Years start in March here, so that a leap day is their
-/// last day.
-fn date(day: i64) -> (usize, i64) {
+struct Date {
+    year: i64,
+    /// From 0.
+    month: usize,
+    day: i64,
+}
+
+/// Returns the date of a day since 1970. The calculation starts years in March, so that a leap day is their last day.
+fn date(day: i64) -> Date {
     let day = day + 719_468;
     let of_era = day.rem_euclid(146_097);
     let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
     let of_year = of_era - (365 * year + year / 4 - year / 100);
     let from_march = (5 * of_year + 2) / 153;
     let month = if from_march < 10 { from_march + 2 } else { from_march - 10 };
-    (month as usize, of_year - (153 * from_march + 2) / 5 + 1)
+    Date {
+        year: day.div_euclid(146_097) * 400 + year + i64::from(month < 2),
+        month: month as usize,
+        day: of_year - (153 * from_march + 2) / 5 + 1,
+    }
 }
 
 /// Joins names for a sentence: `a`, `a and b`, `a, b and c`.
@@ -284,9 +296,9 @@ mod tests {
         assert_eq!(moment(now - 800_000, now, 0), "14:00:00");
         assert_eq!(moment(now - 800_000, now, 60), "15:00:00");
         assert_eq!(moment(now - 86_400_000, now, 0), "20 Sep 14:13:20");
-        assert_eq!(moment(1_709_164_800_000, now, 0), "29 Feb 00:00:00");
-        assert_eq!(moment(1_709_251_200_000, now, 0), "1 Mar 00:00:00");
-        assert_eq!(moment(0, now, 0), "1 Jan 00:00:00");
+        assert_eq!(moment(1_709_164_800_000, now, 0), "29 Feb 2024 00:00:00");
+        assert_eq!(moment(1_709_251_200_000, now, 0), "1 Mar 2024 00:00:00");
+        assert_eq!(moment(0, now, 0), "1 Jan 1970 00:00:00");
     }
 
     #[test]

@@ -60,7 +60,7 @@ pub(super) struct TraceArgs {
     command: Option<TraceCommand>,
 
     /// Trace to show; every HTTP response has its ID in the `x-trace-id` header
-    #[arg(conflicts_with_all = FILTERS, conflicts_with = "sort")]
+    #[arg(conflicts_with_all = FILTERS, conflicts_with = "sort", value_parser = parse_id)]
     id: Option<TraceId>,
 
     /// Import files and folders with JSON of OTLP, Jaeger or Zipkin, also as gzip. A damaged file is skipped; the exit code is then 1
@@ -91,6 +91,7 @@ enum TraceCommand {
     /// Show a trace with its spans and log lines
     Show {
         /// ID of the trace; every HTTP response has it in the `x-trace-id` header
+        #[arg(value_parser = parse_id)]
         id: TraceId,
 
         /// Write it to a file as OTLP JSON
@@ -370,4 +371,23 @@ fn line(trace: &TraceSummary) -> String {
         noun(nodes.into(), "node", "nodes"),
         escape(&trace.name)
     )
+}
+
+/// Also takes the 64-bit ids of Jaeger and Zipkin, which an import pads with zeros.
+fn parse_id(text: &str) -> Result<TraceId, cleave_protocol::trace::IdError> {
+    let padded = format!("{text:0>32}").parse().ok().filter(|_| text.len() == 16);
+    padded.map_or_else(|| text.parse(), Ok)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_have_64_or_128_bits() {
+        for text in ["00000000000000a1", "000000000000000000000000000000a1"] {
+            assert_eq!(parse_id(text).ok(), Some(TraceId(0xa1)));
+        }
+        assert!(parse_id("a1").is_err());
+    }
 }

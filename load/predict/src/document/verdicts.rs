@@ -257,10 +257,10 @@ pub(super) fn work_list(prediction: &Prediction) -> Vec<Section> {
         let (heading, subject) = match items[0].cause {
             WorkCause::Api => ("The future API", "function"),
             WorkCause::Loop => ("N+1 calls", "function"),
-            WorkCause::ForeignWrite => ("Writes to tables of other modules", "table"),
+            WorkCause::ForeignWrite => ("Writes across the boundary", "table"),
             WorkCause::Transaction => ("Shared transactions", "modules"),
             WorkCause::NotSerializable => ("Values that are not serializable", "type"),
-            WorkCause::ForeignRead => ("Reads of tables of other modules", "table"),
+            WorkCause::ForeignRead => ("Reads across the boundary", "table"),
         };
         let mut table = Table::new(&[
             (subject, "What needs work before the split."),

@@ -232,7 +232,9 @@ fn no_number(prediction: &Prediction, workload: &Workload, no_cost: &str) -> Str
         };
         format!("the overhead of {edges} is unknown ({})", lacks(prediction))
     } else {
-        format!("a change needs {requests_min} calls, and as many usable requests of an operation")
+        format!(
+            "an estimate needs at least {requests_min} calls, and {requests_min} timed requests of one operation"
+        )
     }
 }
 

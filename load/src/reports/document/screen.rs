@@ -93,10 +93,18 @@ pub(super) fn render(document: &Document) -> String {
         _ => "more".to_owned(),
     };
     let hint = format!(" · --details shows {rest}");
-    lines.push(format::truncated(&document.details, WIDTH - hint.chars().count()) + &hint);
+    lines.push(whole_parts(&document.details, WIDTH - hint.chars().count()) + &hint);
 
     let lines = lines.iter().map(|line| format::truncated(line.trim_end(), WIDTH));
     text::joined(lines.chain(document.next.clone()))
+}
+
+/// Shortens a line by its last parts, so that it does not end within a name.
+fn whole_parts(mut line: &str, width: usize) -> String {
+    while let Some((first, _)) = line.rsplit_once(" · ").filter(|_| line.chars().count() > width) {
+        line = first;
+    }
+    format::truncated(line, width)
 }
 
 /// Returns the heading, and each row as a sentence. Paths would make the columns of a table too wide.

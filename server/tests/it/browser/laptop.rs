@@ -143,6 +143,10 @@ fn waterfall_has_half_of_the_window_and_says_where_the_time_went() {
         Gallery::new().take(&mut page, "trace-filtered").await;
         page.click("[data-action='hide-others']").await;
         wait_for_spans(&mut page, "1,2").await;
+        page.click("[data-action='hide-others']").await;
+        wait_for_spans(&mut page, "1,5").await;
+        page.click("[data-action='show-cause']").await;
+        wait_for_spans(&mut page, "1,2").await;
 
         let complaints = page.take_console_errors().await;
         assert!(complaints.is_empty(), "{}", complaints.join("\n"));

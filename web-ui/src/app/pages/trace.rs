@@ -211,7 +211,13 @@ fn time_shares(state: TraceState) -> AnyView {
     };
     let show = move |_| {
         if let Some(span) = read_head(state, |head| head.highlighted_span) {
-            state.show(span);
+            // The search or the focus may hide its row.
+            state.edit(|view| {
+                view.matching = None;
+                view.focus = None;
+                view.span = Some(span);
+            });
+            state.with_chart(chart::Chart::sync_with_state);
         }
     };
     view! {

@@ -36,8 +36,8 @@ pub struct FirstSteps {
     started: RwSignal<Option<Result<u64, String>>>,
     /// A recent trace across processes.
     crossing: RwSignal<Option<TraceSummary>>,
-    /// False if no handler serves HTTP, so that a load test has no target.
-    serves_http: Memo<bool>,
+    /// True if a load test has a target: a handler that serves HTTP, or a scenario, which may call public functions.
+    has_target: Memo<bool>,
     is_split: Memo<bool>,
     /// `None` while a proposed change waits for its own button.
     next: Memo<Option<Step>>,
@@ -66,11 +66,12 @@ impl FirstSteps {
             toggle,
             started: RwSignal::new(None),
             crossing: RwSignal::new(None),
-            serves_http: Memo::new(move |_| {
-                live.handlers.with(|list| {
-                    list.ready()
-                        .is_none_or(|list| list.iter().any(|handler| handler.http))
-                })
+            has_target: Memo::new(move |_| {
+                traffic.has_scenario.get() == Some(true)
+                    || live.handlers.with(|list| {
+                        list.ready()
+                            .is_none_or(|list| list.iter().any(|handler| handler.http))
+                    })
             }),
             is_split,
             next,
@@ -129,7 +130,7 @@ impl FirstSteps {
         Some(match self.next.get()? {
             Step::Send => "Cleave runs WebAssembly handlers in one process or in many, with the same code, and measures what the split costs.".to_owned(),
             Step::Split => "“Split” gives each handler its own process, like microservices. Or drag one out of its box.".to_owned(),
-            Step::Measure if self.serves_http.get() => {
+            Step::Measure if self.has_target.get() => {
                 format!("“See the cost” compares {} in a load test.", traffic::names(&self.compared()?))
             }
             Step::Measure => "“See the cost” shows the overhead of each call between handlers.".to_owned(),
@@ -182,7 +183,7 @@ impl FirstSteps {
 
     fn send_button(self) -> AnyView {
         let class = self.class(Step::Send);
-        if !self.serves_http.get() {
+        if !self.has_target.get() {
             let title = "No handler serves HTTP. The page of each has a form for calls.";
             return view! { <a class=class data-action="call-function" href="/handlers" title=title>"Call a function"</a> }.into_any();
         }
@@ -246,7 +247,7 @@ impl FirstSteps {
 
     fn cost_button(self) -> AnyView {
         let class = self.class(Step::Measure);
-        if !self.serves_http.get() {
+        if !self.has_target.get() {
             return view! { <a class=class data-action="see-cost" href="/edges">"See the cost"</a> }
                 .into_any();
         }

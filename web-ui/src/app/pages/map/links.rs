@@ -106,7 +106,7 @@ impl MapLink {
     pub fn label(&self) -> String {
         match self.depth.filter(|_| self.transport == Transport::Queue) {
             _ if self.is_unused && self.transport == Transport::Queue => "queue".to_owned(),
-            _ if self.is_unused => "–".to_owned(),
+            _ if self.is_unused => "no calls".to_owned(),
             Some(0) => "queue · empty".to_owned(),
             Some(depth) => format!("queue · {} waiting", format::count(depth)),
             None if self.rate <= 0.0 => String::new(),

@@ -55,6 +55,8 @@ pub struct Traffic {
     pub test: CurrentTest,
     /// True if the application has no scenario, so that tests request one path. `None` until that is known.
     pub needs_path: Memo<Option<bool>>,
+    /// True if the project has a scenario file. `None` until that is known.
+    pub has_scenario: RwSignal<Option<bool>>,
     /// Path to request unless the user types one: the last one that was served.
     pub served_path: RwSignal<String>,
 }
@@ -150,6 +152,7 @@ impl Traffic {
                 let is_shop = live.handlers.map(|list| is_shop(list))?;
                 Some(!is_shop && !has_scenario.get()?)
             }),
+            has_scenario,
             served_path: RwSignal::new("/".to_owned()),
         }
     }

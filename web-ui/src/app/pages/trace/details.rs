@@ -229,7 +229,7 @@ fn external_card(span: &Span, callee: &HandlerName) -> AnyView {
 fn no_steps_card(span: &Span, callee: &HandlerName) -> AnyView {
     let text = match (&span.status, is_caller(span.kind)) {
         (SpanStatus::Failed { .. }, _) => "The call failed early, so no step timings were recorded.",
-        (_, true) => "No step timings: this is not a sampled handler call.",
+        (_, true) => "Only calls between handlers in Cleave have step timings.",
         _ => "Not a call between handlers, so there are no steps.",
     };
     let name = short_name(&span.name);
@@ -291,13 +291,7 @@ fn facts(title: &'static str, own: &SpanRow) -> AnyView {
             .map(|cold| fact("instance", if cold { "cold start" } else { "warm" }.to_owned())),
     );
     for (name, value) in &span.attributes {
-        // The arguments and stack traces have cards of their own.
-        if name.as_ref() != "cleave.args" && !name.ends_with(STACK_TRACE) {
-            rows.push(fact(
-                name.strip_prefix("cleave.span.").unwrap_or(name),
-                value.to_string(),
-            ));
-        }
+        rows.extend(attribute_label(name).map(|label| fact(label, value.to_string())));
     }
     view! {
         <section class="card">
@@ -306,6 +300,22 @@ fn facts(title: &'static str, own: &SpanRow) -> AnyView {
         </section>
     }
     .into_any()
+}
+
+/// Returns the name of an attribute without the prefix under which it is stored, or `None` if it gets no row.
+fn attribute_label(key: &str) -> Option<&str> {
+    let has_own_card = key == "cleave.args" || key.ends_with(STACK_TRACE);
+    if has_own_card || key == "cleave.event_lines" {
+        return None;
+    }
+    let of_event = key
+        .strip_prefix("cleave.")
+        .filter(|rest| rest.starts_with("event"));
+    Some(
+        of_event
+            .or_else(|| key.strip_prefix("cleave.span."))
+            .unwrap_or(key),
+    )
 }
 
 /// Returns a card for each stack trace of the call's exceptions.
@@ -327,27 +337,31 @@ fn stack_traces(spans: &[&SpanRow]) -> AnyView {
 }
 
 fn logs(spans: &[&SpanRow]) -> AnyView {
-    let mut lines: Vec<_> = spans.iter().flat_map(|row| &row.span.logs).collect();
-    lines.sort_by_key(|line| line.unix_ns);
+    let mut lines: Vec<_> = spans
+        .iter()
+        .flat_map(|row| row.span.logs.iter().map(|line| (&row.span.handler, line)))
+        .collect();
+    lines.sort_by_key(|(_, line)| line.unix_ns);
     let none = lines
         .is_empty()
         .then(|| view! { <p class="small soft">"No log lines."</p> });
     let rows: Vec<_> = lines
         .into_iter()
-        .map(|line| {
+        .map(|(handler, line)| {
             view! {
                 <li class=format!("log log-{}", line.level)>
                     <span class="num faint">{shell::time_of_day(line.unix_ns / 1_000_000)}</span>
                     <span class="log-level">{line.level.to_string()}</span>
-                    <span class="log-text" translate="no">{readable(&line.message)}</span>
+                    <span class="log-text" translate="no">
+                        <span class="log-handler">{badges::handler_label(handler)}</span>{readable(&line.message)}
+                    </span>
                 </li>
             }
         })
         .collect();
-    let handler = spans.last().map(|row| badges::handler_label(&row.span.handler));
     view! {
         <section class="card">
-            <div class="card-head"><h2>"Log"</h2>{handler}</div>
+            <div class="card-head"><h2>"Log"</h2></div>
             {none}
             <ol class="logs">{rows}</ol>
         </section>

@@ -157,6 +157,12 @@ impl SpanSearch {
         self.result.with(|found| match found {
             None => String::new(),
             Some(FetchState::Loading) => "…".to_owned(),
+            Some(FetchState::Failed(problem)) if problem.status == 400 => {
+                format!(
+                    "{} (to search for this text, put it in double quotes)",
+                    problem.detail
+                )
+            }
             Some(FetchState::Failed(problem)) => problem.detail.clone(),
             Some(FetchState::Ready(found)) if found.total == 0 => "no matches".to_owned(),
             Some(FetchState::Ready(found)) => {

@@ -71,8 +71,8 @@ pub fn draw_rows(chart: &mut Chart, pen: &Canvas) {
             hue: colours.for_handler(row_ref.handler()).to_owned(),
         };
         row.draw(row_ref, &colours);
-        let span = row_ref.row.key.span;
-        if chart.matches.contains(&span) && !row_ref.row.key.repeats {
+        let mut spans = row_ref.row.server.into_iter().chain([row_ref.row.key.span]);
+        if spans.any(|span| chart.matches.contains(&span)) && !row_ref.row.key.repeats {
             let (x, width) = row.bar_extent(row_ref.row.outer);
             pen.ring(x, y + 9.0, width, 15.0, &colours.focus);
         }
@@ -145,7 +145,7 @@ impl RowPainter<'_> {
             text += &format!(" → {}", format::queue_delay(later.wait_ns));
         }
         if row.moved_ns.is_some() {
-            text += ", moved";
+            text += ", clock corrected";
         }
         self.draw_label(text, (outer, inner), (colours, fill, 1.0));
     }
