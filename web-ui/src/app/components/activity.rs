@@ -156,6 +156,8 @@ pub fn chart(
     let label = format!("{name}: now {}, highest {}", value(last), value(highest));
     let now = if last <= 0.0 && highest > 0.0 { "none now".to_owned() } else { value(last) };
     let peak = (highest > 0.0).then(|| format!("peak {}", describe(highest)));
+    // A chart of failures without any is no alarm.
+    let class = if highest > 0.0 { class } else { "" };
     let line = curve(values, highest);
     let size = format!("0 0 {} 1", values.len().max(1));
     view! {

@@ -43,18 +43,9 @@ const COLUMNS: [Column<'static>; 6] = [
     ),
 ];
 
-/// Returns where the figures come from. Imported traces can be old, so the times have their year if it is not this one.
+/// Returns where the figures come from.
 pub fn source(edges: &ForeignEdges) -> String {
-    foreign::source(edges, |unix_ms| {
-        let year = js_sys::Date::new(&(unix_ms as f64).into()).get_full_year();
-        let moment = shell::moment(unix_ms);
-        match moment.rsplit_once(' ') {
-            Some((day, time)) if year != js_sys::Date::new_0().get_full_year() => {
-                format!("{day} {year} {time}")
-            }
-            _ => moment,
-        }
-    })
+    foreign::source(edges, shell::moment)
 }
 
 /// Returns the table. The edges with the most overhead come first.

@@ -258,7 +258,7 @@ impl CallForm {
                     None => view! { <span class="soft">"No result."</span> }.into_any(),
                 };
                 let json = serde_json::to_string_pretty(&reply.result).unwrap_or_default();
-                let took = format!("replied in {}", format::duration(reply.duration_ns));
+                let took = format!("responded in {}", format::duration(reply.duration_ns));
                 view! {
                     <div class="answer-head" data-answer="">
                         <b>{took}</b>
