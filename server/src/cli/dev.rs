@@ -214,6 +214,7 @@ async fn serve(
         config: project.config.clone(),
         placement: args.node.placement.clone(),
         handlers: project.builds.iter().map(|build| build.handler.clone()).collect(),
+        chosen: project.chosen().map(|build| build.handler.clone()).collect(),
         with_shop: args.shop,
         ui: args.node.ui,
         ingress: args.node.ingress,

@@ -3,6 +3,7 @@
 //! The builds only copy prebuilt components, so these tests need no tools of other languages.
 
 mod install;
+mod queues;
 
 use std::path::Path;
 use std::process::{Command, Stdio};

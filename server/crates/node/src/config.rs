@@ -123,6 +123,8 @@ pub struct Config {
     pub dev: Vec<Dev>,
     /// Handlers that have settings, but are deployed only on request: the participants of the labs in a demo.
     pub(crate) lab_handlers: BTreeSet<HandlerName>,
+    /// Handlers that `cleave dev` builds and deploys after the start of the node.
+    pub(crate) dev_handlers: BTreeSet<HandlerName>,
     /// Path of the file and its text encoding, for error messages.
     file: Option<(PathBuf, &'static str)>,
     /// The places in the file that name a handler.

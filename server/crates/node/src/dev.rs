@@ -30,6 +30,8 @@ pub struct DevNode {
     pub placement: Option<String>,
     /// Handlers that the project builds.
     pub handlers: Vec<HandlerName>,
+    /// Those of them that this run builds.
+    pub chosen: Vec<HandlerName>,
     /// Adds the handlers of the demo shop.
     pub with_shop: bool,
     /// Address of the UI and the API. By default, the next free port is used.
@@ -50,6 +52,7 @@ pub async fn run<F: Future>(
     for handler in &node.handlers {
         node.config.expect_handler(handler);
     }
+    node.config.dev_handlers.extend(node.chosen.iter().cloned());
     node.config.ingress.shows_stacks = true;
     if node.with_shop {
         let shop = Config::parse(embedded::demo_config()).expect("the shop is tested with its configuration");

@@ -27,6 +27,10 @@ pub(super) fn handler_problems(config: &Config, handlers: &Handlers) -> BTreeMap
             (None, _) if loading.contains(handler) => {
                 HandlerProblem::Loading(format!("`{handler}` is still being compiled"))
             }
+            // `cleave dev` itself reports a build that fails.
+            (None, _) if config.dev_handlers.contains(handler) => {
+                HandlerProblem::Loading(format!("`cleave dev` has not deployed `{handler}` yet"))
+            }
             (None, _) if config.lab_handlers.contains(handler) => HandlerProblem::NotRequested,
             (Some(_), Some(missing)) => HandlerProblem::Loading(format!(
                 "`{handler}` calls `{}`, whose handler may still be being compiled",

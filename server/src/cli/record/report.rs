@@ -98,6 +98,7 @@ pub(super) async fn serve(recording: &Path, data: PathBuf) -> Result<(), Error> 
         config: Config::default(),
         placement: None,
         handlers: Vec::new(),
+        chosen: Vec::new(),
         with_shop: false,
         ui: free_port,
         ingress: free_port,
