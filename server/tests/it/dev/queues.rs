@@ -1,7 +1,7 @@
 //! What `cleave dev` prints about the queues of a project.
 
 use super::{FREE_PORTS, api_address, counted_build, start_dev, write};
-use crate::support::Slot;
+use crate::support::{Slot, cleave_in};
 
 const QUEUES: &str = r#"
 [handler.relay]
@@ -37,4 +37,29 @@ fn only_a_consumer_that_is_not_being_built_is_missed() {
     api_address(&mut dev, "relay");
     let output = dev.output();
     assert!(!output.contains("`requests` are not processed"), "{output}");
+}
+
+#[test]
+#[ignore = "needs components"]
+fn rejected_message_is_printed_as_a_failure() {
+    let _slot = Slot::take();
+    let project = tempfile::tempdir().unwrap();
+    let root = project.path();
+    let config = counted_build(root, "relay", "guests/message-relay") + QUEUES;
+    write(&root.join("cleave.toml"), config);
+    let mut dev = start_dev(root, &FREE_PORTS);
+    let server = format!("http://{}", api_address(&mut dev, "relay"));
+    let publish = |text: &str| {
+        cleave_in(root, &["queue", "publish", "requests", text, "--server", &server]).ok();
+    };
+
+    publish("hello");
+    dev.wait_for_output(&format!("{server}/traces/"));
+    assert!(!dev.output().contains("the attempt failed"), "{}", dev.output());
+
+    publish("again");
+    let error = dev.wait_for_output("the attempt failed: ");
+    // The trace can arrive before the attempt is stored.
+    let expected = ["not yet", "the handler returned an error"];
+    assert!(expected.contains(&error.trim()), "{error}");
 }
