@@ -33,6 +33,18 @@ fn greeting(home: &Home) -> Value {
 }
 
 #[test]
+fn page_of_a_node_without_handlers_says_how_to_deploy() {
+    let home = Home::with(&[]).start();
+    let page = home.ingress.send(Req::get("/"));
+    assert_eq!(page.status.as_u16(), 404);
+    let text = page.text();
+    assert!(
+        text.contains("cleave deploy") && !text.contains("frontend"),
+        "{text}"
+    );
+}
+
+#[test]
 #[ignore = "needs components"]
 fn serves_added_files_and_stops_removed_ones() {
     let home = Home::with(&[]).start();

@@ -223,6 +223,10 @@ impl HomeState for FakeHome {
         vec![self.till_handler()]
     }
 
+    fn has_handlers(&self) -> bool {
+        true
+    }
+
     fn public_api(&self) -> Arc<PublicApi> {
         Arc::default()
     }

@@ -60,6 +60,9 @@ const X_TRACE_ID: HeaderName = HeaderName::from_static("x-trace-id");
 const SPAN_NAME_BYTES_MAX: usize = 128;
 /// Maximum length of the path in a span's attributes, in bytes.
 const SPAN_PATH_BYTES_MAX: usize = 1_024;
+/// Reason why a node without handlers serves no request.
+const NO_HANDLERS: &str =
+    "no module is deployed yet; drop a `.wasm` file on the web UI, or run `cleave deploy FILE.wasm`";
 
 /// Result of a request.
 enum RequestOutcome {
@@ -323,7 +326,11 @@ async fn dispatch(
         }
     };
     answered.map_err(|error| {
-        let error = redact_error(context.recorder.secrets(), error);
+        let mut error = redact_error(context.recorder.secrets(), error);
+        // The router would name the default of `root`, which the user has never heard of.
+        if error.code == ErrorCode::NotFound && was_ready && !context.home.has_handlers() {
+            NO_HANDLERS.clone_into(&mut error.message);
+        }
         let failure = match error.code {
             // A missing handler may still be loading.
             ErrorCode::NotFound if !was_ready => Failure::not_ready(),

@@ -106,6 +106,9 @@ pub trait HomeState: Send + Sync + 'static {
     /// Returns all handlers, sorted by name.
     fn handlers(&self) -> Vec<Handler>;
 
+    /// Returns true if there is a handler in any state. It is cheap enough for each request.
+    fn has_handlers(&self) -> bool;
+
     /// Finds a function. `interface` may lack a version; `handler` restricts the search to one handler.
     fn function(
         &self,

@@ -234,6 +234,10 @@ impl HomeState for Home {
         self.add_live_stats(self.handlers.list())
     }
 
+    fn has_handlers(&self) -> bool {
+        !self.handlers.names().is_empty()
+    }
+
     fn public_api(&self) -> Arc<PublicApi> {
         self.handlers.public_api()
     }
