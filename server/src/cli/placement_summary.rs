@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use cleave_protocol::NodeName;
 use cleave_protocol::api::placement::PlacementStatus;
 
+use super::table::Table;
+
 /// Returns the applied and the pending placement, then each node with its handlers. A handler that is not serving has
 /// its state in parentheses.
 pub fn summary(status: &PlacementStatus) -> String {
@@ -26,16 +28,13 @@ pub fn summary(status: &PlacementStatus) -> String {
     lines.extend(edges.map(|(edge, options)| format!("edge {edge}: {options}")));
     lines.extend(status.notes.iter().map(|note| format!("note: {note}")));
     let nodes = handlers_by_node(status);
-    let width = nodes
-        .iter()
-        .map(|(name, _)| name.as_str().len())
-        .max()
-        .unwrap_or_default();
-    for (name, handlers) in nodes {
-        let handlers = if handlers.is_empty() { "no handlers".to_owned() } else { handlers.join(" ") };
-        lines.push(format!("{:width$}  {handlers}", name.as_str()));
-    }
-    lines.join("\n") + "\n"
+    let table =
+        Table::new(&nodes)
+            .left("NODE", |(name, _)| name.as_str())
+            .left("HANDLERS", |(_, handlers)| {
+                if handlers.is_empty() { "no handlers".to_owned() } else { handlers.join(" ") }
+            });
+    format!("{}\n{}", lines.join("\n"), table.render())
 }
 
 /// Lists the handlers of each node: the home node first, then the child nodes by name.
@@ -136,12 +135,13 @@ mod tests {
             .values_mut()
             .for_each(|place| place.state = "down".to_owned());
         status.generation = 3;
-        let moving = "placement 3 (together) is in progress; 2 (together) is active\nhome  cart (down)\n";
+        let moving = "placement 3 (together) is in progress; 2 (together) is active\nNODE  HANDLERS\nhome  cart (down)\n";
         assert_eq!(summary(&status), moving);
         status.error = Some("node `cart`: port in use".to_owned());
         assert_eq!(
             summary(&status),
-            "placement 3 (together) failed; 2 (together) is active\nerror: node `cart`: port in use\nhome  cart (down)\n"
+            "placement 3 (together) failed; 2 (together) is active\nerror: node `cart`: port in use\n\
+             NODE  HANDLERS\nhome  cart (down)\n"
         );
         status.error = None;
         status.actual_generation = 3;
@@ -158,7 +158,7 @@ mod tests {
         status.desired.edges.extend([rule]);
         assert_eq!(
             summary(&status),
-            "placement 3 (together+uds+2ms) is active\nedge cart -> shop:ad/ad: tcp\nhome  cart (down)\n"
+            "placement 3 (together+uds+2ms) is active\nedge cart -> shop:ad/ad: tcp\nNODE  HANDLERS\nhome  cart (down)\n"
         );
         status.desired = Placement::default();
         status.error = Some("node `cart`: port in use".to_owned());
