@@ -145,6 +145,22 @@ fn first_call_after_an_upload_reaches_the_new_version() {
 }
 
 #[test]
+fn upload_reports_its_compile_time_unless_the_code_was_cached() {
+    let home = Home::with(&[]).start();
+    // With a section of its own, so that no other test has compiled it.
+    let mut wasm = read_component("currency");
+    wasm.extend(b"\0\x06\x05timed");
+    let put = |name: &str| -> Handler {
+        let request = Req::new(Method::PUT, &format!("/api/v1/handlers/{name}"));
+        home.api
+            .send(request.body("application/wasm", wasm.clone()))
+            .expect()
+    };
+    assert_ne!(put("first").compile_ms, 0);
+    assert_eq!(put("second").compile_ms, 0);
+}
+
+#[test]
 #[ignore = "needs components"]
 fn handlers_are_put_and_deleted() {
     let home = Home::with(&[]).start();

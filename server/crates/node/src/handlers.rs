@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::SystemTime;
 
 use cleave_call::rejection::Rejection;
 use cleave_common::clock::Clock;
@@ -47,6 +46,7 @@ use file_names::MisnamedFile;
 use loading::{Loading, READS_MAX};
 use migration::MigrationState;
 use public::PublicInterfaces;
+use upload::Upload;
 
 /// A component that can be served.
 #[derive(Clone)]
@@ -104,9 +104,8 @@ struct HandlerTable {
     /// Files that are rejected for their names.
     misnamed_files: BTreeMap<PathBuf, MisnamedFile>,
     resolution: Resolution,
-    /// Modification times of the last uploaded files, whose uploads have migrated the databases. A new handler has no
-    /// entry yet.
-    uploaded: BTreeMap<HandlerName, SystemTime>,
+    /// The last upload of each handler, which has migrated the databases. A new handler has no entry yet.
+    uploaded: BTreeMap<HandlerName, Upload>,
     /// Handlers and hashes of pending versions whose migrations are to be started.
     due_migrations: Vec<(HandlerName, String)>,
     /// Last known provider of each import, kept after the provider was removed.

@@ -145,7 +145,13 @@ impl Handlers {
                 self.compile(&progress, compile).await
             }
         };
-        let accepted = compiled.unwrap_or_else(|| Err(unexpected_failure()))?;
+        let mut accepted = compiled.unwrap_or_else(|| Err(unexpected_failure()))?;
+        // The check of an upload compiles the component, so the load of its file always finds the code in the cache.
+        if accepted.compile_ms == 0
+            && let Some(compile_ms) = self.upload_compile_ms(name, &accepted.artifact.hash)
+        {
+            accepted.compile_ms = compile_ms;
+        }
         let artifact = &accepted.artifact;
         self.runtime.try_start(name, artifact, terms).await?;
         Ok(Version {

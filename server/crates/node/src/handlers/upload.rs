@@ -9,6 +9,15 @@ use cleave_protocol::HandlerName;
 
 use super::{Handlers, Version};
 
+/// What the load of an uploaded file needs to know about its upload.
+pub(super) struct Upload {
+    /// Modification time of the file.
+    modified: SystemTime,
+    /// Content hash of the artifact.
+    hash: String,
+    compile_ms: u64,
+}
+
 /// A file that is deleted on drop, unless it was renamed.
 pub(super) struct TemporaryFile(PathBuf);
 
@@ -37,7 +46,12 @@ impl Handlers {
         };
 
         if let Some(modified) = modified_time(&temporary.0).await {
-            self.table.write().uploaded.insert(name.clone(), modified);
+            let upload = Upload {
+                modified,
+                hash: version.artifact().hash.clone(),
+                compile_ms: version.accepted.compile_ms,
+            };
+            self.table.write().uploaded.insert(name.clone(), upload);
         }
         // Without an await, so that a cancelled upload cannot end between these two steps.
         self.replace_file(name, &temporary)?;
@@ -54,8 +68,15 @@ impl Handlers {
 
     /// Returns true if a handler's file is that of its last upload.
     pub(super) async fn is_uploaded(&self, name: &HandlerName, path: &Path) -> bool {
-        let uploaded = self.table.read().uploaded.get(name).copied();
+        let uploaded = self.table.read().uploaded.get(name).map(|upload| upload.modified);
         uploaded.is_some() && uploaded == modified_time(path).await
+    }
+
+    /// Returns the time for which the last upload of a handler compiled, if it had the artifact with this hash.
+    pub(super) fn upload_compile_ms(&self, name: &HandlerName, hash: &str) -> Option<u64> {
+        let table = self.table.read();
+        let upload = table.uploaded.get(name)?;
+        (upload.hash == hash).then_some(upload.compile_ms)
     }
 
     /// Loads a component from a hidden file in `folder`, without activating it.
