@@ -280,6 +280,18 @@ sys.exit(sum(got))
 }
 
 #[test]
+fn interrupt_for_cleave_alone_reaches_an_application_behind_a_shell() {
+    let project = project(&[("pyproject.toml", "")]);
+    // The application ends by itself only with the project.
+    let application = "trap 'touch interrupted; exit' INT; touch ready; \
+                       while [ -e pyproject.toml ]; do sleep 1; done";
+    let child = start(&project, &["--", "sh", "-c", "sh -c \"$0\"; true", application]);
+    send_signal(child.id(), libc::SIGINT);
+    exit_code(child);
+    assert!(project.path().join("interrupted").exists());
+}
+
+#[test]
 fn wrong_arguments_are_explained_and_delete_nothing() {
     let project = project(&[("package.json", "{}"), ("data/own.jsonl", "mine")]);
     assert_has(

@@ -2,7 +2,11 @@
 //!
 //! Invariant: a signal reaches it once. One for the whole group, such as Ctrl-C, is not forwarded. A signal does not tell
 //! whether it was sent to a group, so an idle witness runs in the group: only such a signal ends it.
+//!
+//! A SIGINT for Cleave alone goes to the program's descendants too, as Ctrl-C does. A shell that has started the
+//! application does not pass it on, and waits for the application.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::future::poll_fn;
 use std::io;
@@ -101,9 +105,33 @@ impl Program {
         if let Some(pid) = pid(&self.child)
             && !(is_for_group && getpgid(Some(pid)) == Ok(getpgrp()))
         {
-            let _ = kill_process(pid, signal);
+            let receivers = if signal == Signal::INT { with_descendants(pid) } else { vec![pid] };
+            for receiver in receivers {
+                let _ = kill_process(receiver, signal);
+            }
         }
     }
+}
+
+/// Returns a process and its descendants in the same process group. The whole group would include the script that has
+/// started Cleave.
+fn with_descendants(root: Pid) -> Vec<Pid> {
+    let processes = cleave_os::system().processes().unwrap_or_default();
+    let mut found = vec![root.as_raw_nonzero().get().cast_unsigned()];
+    // The list is not read at one moment, so reused ids could form a cycle.
+    let mut seen = BTreeSet::from([found[0]]);
+    let mut receivers = vec![root];
+    let group = getpgid(Some(root));
+    while let Some(parent) = found.pop() {
+        for process in &processes {
+            if process.parent == parent && seen.insert(process.pid) {
+                found.push(process.pid);
+                let pid = Pid::from_raw(process.pid.cast_signed());
+                receivers.extend(pid.filter(|pid| group.is_ok() && getpgid(Some(*pid)) == group));
+            }
+        }
+    }
+    receivers
 }
 
 /// Starts a process that waits for its input. The input is a pipe from Cleave, so both end together.
