@@ -135,7 +135,8 @@ mod tests {
             .values_mut()
             .for_each(|place| place.state = "down".to_owned());
         status.generation = 3;
-        let moving = "placement 3 (together) is in progress; 2 (together) is active\nNODE  HANDLERS\nhome  cart (down)\n";
+        let moving = "placement 3 (together) is in progress; 2 (together) is active\n\
+                      NODE  HANDLERS\nhome  cart (down)\n";
         assert_eq!(summary(&status), moving);
         status.error = Some("node `cart`: port in use".to_owned());
         assert_eq!(
@@ -158,7 +159,8 @@ mod tests {
         status.desired.edges.extend([rule]);
         assert_eq!(
             summary(&status),
-            "placement 3 (together+uds+2ms) is active\nedge cart -> shop:ad/ad: tcp\nNODE  HANDLERS\nhome  cart (down)\n"
+            "placement 3 (together+uds+2ms) is active\nedge cart -> shop:ad/ad: tcp\n\
+             NODE  HANDLERS\nhome  cart (down)\n"
         );
         status.desired = Placement::default();
         status.error = Some("node `cart`: port in use".to_owned());
