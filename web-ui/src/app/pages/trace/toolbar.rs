@@ -67,7 +67,7 @@ pub fn toolbar(state: TraceState) -> AnyView {
             <span class="wf-steps">
                 {zoom("zoom-in", "+", "Zoom in: W", |chart| chart.zoom_by(0.5))}
                 {zoom("zoom-out", "−", "Zoom out: S", |chart| chart.zoom_by(2.0))}
-                {zoom("zoom-all", "fit", "Reset zoom: 0", Chart::reset_zoom)}
+                {zoom("zoom-all", "fit", "Fit the whole trace: 0", Chart::reset_zoom)}
             </span>
             {level(state)}
             {focus(state)}
