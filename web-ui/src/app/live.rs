@@ -5,7 +5,7 @@
 //! sufficient.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cleave_protocol::api::edges::Edge;
@@ -111,8 +111,10 @@ pub struct Live {
     pub disconnected_since: RwSignal<Option<f64>>,
     /// Number of reconnects. Pages refetch their own data when it changes.
     pub reconnects: RwSignal<u32>,
-    /// Colours of the handlers.
+    /// Colours of the handlers, and of the services in `traced_names`.
     pub palette: Memo<Palette>,
+    /// Handlers and external services in the traces that this tab has opened.
+    traced_names: RwSignal<BTreeSet<HandlerName>>,
     /// CPU usage of each node between the last two snapshots, as a share of one core.
     pub cpu: RwSignal<BTreeMap<NodeName, f64>>,
     /// History of each node since the page was opened: CPU as a share of one core, and memory in bytes.
@@ -128,6 +130,7 @@ impl Live {
     /// Fetches all lists and connects the event stream.
     pub fn start() -> Self {
         let handlers: LiveList<Handler> = RwSignal::new(FetchState::Loading);
+        let traced_names = RwSignal::new(BTreeSet::new());
         let live = Self {
             handlers,
             nodes: RwSignal::new(FetchState::Loading),
@@ -142,16 +145,19 @@ impl Live {
             palette: Memo::new(move |before: Option<&Palette>| {
                 let stored = browser_storage::stored(COLOURS_KEY);
                 let before = before.cloned().unwrap_or_else(|| Palette::parse(&stored));
-                handlers.with(|list| match list.ready() {
-                    Some(list) if !list.is_empty() => {
-                        let names = || list.iter().map(|handler| &handler.name);
-                        let palette = before.extended(names());
+                let traced: BTreeSet<HandlerName> = traced_names.get();
+                handlers.with(|list| {
+                    let Some(list) = list.ready() else { return before };
+                    let names = || list.iter().map(|handler| &handler.name);
+                    // Handlers choose first, so that an open trace does not change their colours.
+                    let palette = before.extended(names()).extended(names().chain(&traced));
+                    if !list.is_empty() {
                         browser_storage::store(COLOURS_KEY, &palette.to_text(names()));
-                        palette
                     }
-                    _ => before,
+                    palette
                 })
             }),
+            traced_names,
             cpu: RwSignal::new(BTreeMap::new()),
             usage: RwSignal::new(BTreeMap::new()),
         };
@@ -208,6 +214,12 @@ impl Live {
                 .find(|handler| handler.name == *name)
                 .map(read)
         })
+    }
+
+    /// Gives distinct colours to the handlers and services of a trace. Without that, two services often share the colour
+    /// to which their names hash.
+    pub fn assign_colours(self, names: Vec<HandlerName>) {
+        self.traced_names.update(|known| known.extend(names));
     }
 
     /// Returns the CSS class of a handler's colour, as a function for views.

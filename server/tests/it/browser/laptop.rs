@@ -75,12 +75,6 @@ fn imported_trace() -> Value {
             "attributes": [{ "key": "item", "value": { "stringValue": format!("/items?sku={id}") } }],
         })
     };
-    let service = |name: &str, spans: Vec<Value>| {
-        json!({
-            "resource": { "attributes": [{ "key": "service.name", "value": { "stringValue": name } }] },
-            "scopeSpans": [{ "spans": spans }],
-        })
-    };
     let event = |name: &str, ms| json!({ "name": name, "timeUnixNano": at(ms) });
 
     let mut web = vec![span(1, 0, 2, "GET /", (0, 100)), span(2, 1, 3, "GET", (10, 80))];
@@ -88,7 +82,24 @@ fn imported_trace() -> Value {
     web[0]["events"] = json!([event("received", 1), event("sent", 99)]);
     let mut stock = span(3, 2, 2, "GET /stock", (40, 60));
     stock["events"] = json!([event("cache miss", 50)]);
-    json!({ "resourceSpans": [service("web", web), service("stock", vec![stock])] })
+    json!({ "resourceSpans": [resource_spans("web", &web), resource_spans("stock", &[stock])] })
+}
+
+fn resource_spans(service: &str, spans: &[Value]) -> Value {
+    json!({
+        "resource": { "attributes": [{ "key": "service.name", "value": { "stringValue": service } }] },
+        "scopeSpans": [{ "spans": spans }],
+    })
+}
+
+/// Starts a node without handlers, and imports these traces.
+fn home_with(traces: &Value) -> Home {
+    let home = Home::with(&[]).start();
+    let response = home
+        .api
+        .send(Req::new(Method::POST, "/api/v1/traces/import").json(traces));
+    assert!(response.status.is_success(), "{}", response.text());
+    home
 }
 
 async fn wait_for_spans(page: &mut Page, ids: &str) {
@@ -103,11 +114,7 @@ async fn wait_for_spans(page: &mut Page, ids: &str) {
 #[test]
 #[ignore = "needs browser"]
 fn waterfall_has_half_of_the_window_and_says_where_the_time_went() {
-    let home = Home::with(&[]).start();
-    let response = home
-        .api
-        .send(Req::new(Method::POST, "/api/v1/traces/import").json(&imported_trace()));
-    assert!(response.status.is_success(), "{}", response.text());
+    let home = home_with(&imported_trace());
     run_scenario(async {
         let mut chromium = Chromium::start(screenshots_dir()).await;
         let mut page = open(&mut chromium, &format!("{}/traces/{TRACE}", home.url())).await;
@@ -150,5 +157,62 @@ fn waterfall_has_half_of_the_window_and_says_where_the_time_went() {
 
         let complaints = page.take_console_errors().await;
         assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+    });
+}
+
+/// Double-clicks the right end of the time axis, at the height of an element.
+async fn double_click_beside(page: &mut Page, selector: &str) {
+    let place = format!(
+        "(box => [innerWidth * 0.9, box.top + box.height / 2])(document.querySelector({}).getBoundingClientRect())",
+        json!(selector)
+    );
+    let [x, y]: [f64; 2] = serde_json::from_value(page.evaluate(&place).await).unwrap();
+
+    for count in [1, 2] {
+        for kind in ["mousePressed", "mouseReleased"] {
+            let event = json!({ "type": kind, "x": x, "y": y, "button": "left", "clickCount": count });
+            page.command("Input.dispatchMouseEvent", event).await;
+        }
+        page.wait_for(".trace-details").await;
+    }
+}
+
+#[test]
+#[ignore = "needs browser"]
+fn double_click_zooms_although_the_details_open_under_the_pointer() {
+    let home = home_with(&imported_trace());
+    run_scenario(async {
+        let mut chromium = Chromium::start(screenshots_dir()).await;
+        let mut page = open(&mut chromium, &format!("{}/traces/{TRACE}", home.url())).await;
+        wait_for_spans(&mut page, "1,2").await;
+
+        double_click_beside(&mut page, "[data-span='0000000000000002']").await;
+
+        // The call lasts from 10 to 80 ms, and gets a margin of a twentieth.
+        let is_zoomed = "location.search.includes('zoom=6499999-83500001')";
+        page.wait_until("the range of the call", is_zoomed).await;
+    });
+}
+
+#[test]
+#[ignore = "needs browser"]
+fn ten_services_of_a_trace_have_ten_colours() {
+    let zero = Clock::system().unix_ns() - 10_000_000_000;
+    let service = |id: u64| {
+        let span = json!({
+            "traceId": TRACE, "spanId": format!("{id:016x}"), "name": "work", "kind": 2,
+            "parentSpanId": if id == 1 { String::new() } else { format!("{:016x}", id - 1) },
+            "startTimeUnixNano": (zero + id).to_string(), "endTimeUnixNano": (zero + 100 - id).to_string(),
+        });
+        resource_spans(&format!("service-{id}"), &[span])
+    };
+    let home = home_with(&json!({ "resourceSpans": Vec::from_iter((1..=10).map(service)) }));
+    run_scenario(async {
+        let mut chromium = Chromium::start(screenshots_dir()).await;
+        let mut page = open(&mut chromium, &format!("{}/traces/{TRACE}", home.url())).await;
+
+        let colours = "Array.from(document.querySelectorAll('.wf-row .dot'), dot => getComputedStyle(dot).backgroundColor)";
+        page.wait_until("ten colours", &format!("new Set({colours}).size === 10"))
+            .await;
     });
 }

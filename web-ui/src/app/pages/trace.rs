@@ -28,12 +28,13 @@ use cleave_protocol::{SpanKind, TraceId};
 use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use web_sys::MouseEvent;
 
 pub use self::chart::{CHAR_WIDTH, Canvas, Colours, TextStyle, capture_palette, class};
 use self::state::TraceState;
 use crate::app::components::{async_state, badges, prose};
 use crate::app::keyboard;
-use crate::app::live::{fetch_on_connect, store_result};
+use crate::app::live::{fetch_on_connect, live, store_result};
 use crate::app::optional::OptionalSignal;
 use crate::app::while_shown;
 use crate::app::{api, focus, shell};
@@ -167,13 +168,30 @@ fn body(state: TraceState) -> AnyView {
     let mode = Memo::new(move |_| state.view.with(|view| view.mode));
     let has_selection = Memo::new(move |_| state.selected.get().is_some());
     let linked = Memo::new(move |_| read_head(state, |head| head.linked.clone()));
+    let press = move |event: MouseEvent| {
+        if event.detail() == 1 {
+            state.clicked_range.set_value(None);
+        } else if state.clicked_range.get_value().is_some() {
+            // Otherwise, a double click would select text of the details.
+            event.prevent_default();
+        }
+    };
+    let zoom_to_bar = move |_| {
+        if let Some((start, end)) = state.clicked_range.get_value() {
+            state.with_chart(|chart| chart.set_range(start, end));
+        }
+    };
+
+    let live = live();
+    Effect::new(move |_| live.assign_colours(read_head(state, |head| head.summary.handlers.clone())));
+
     view! {
         {badges::page_header(move || title.get(), move || read_head(state, subtitle), toolbar::header_actions(state))}
         {time_shares(state)}
         {failure}
         {gone}
         {move || linked.with(|linked| linked_traces("Linked traces", linked))}
-        <div class="trace-layout">
+        <div class="trace-layout" on:mousedown=press on:dblclick=zoom_to_bar>
             <div class="stack">
                 <section class="card flush waterfall-card">
                     {toolbar::toolbar(state)}

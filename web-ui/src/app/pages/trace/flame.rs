@@ -61,15 +61,12 @@ pub fn view(state: TraceState) -> AnyView {
         }
     };
     let press = move |event: MouseEvent| {
-        if let Some((run, _)) = find(&event)
-            && let Some(span) = run.span
-        {
+        let Some((run, _)) = find(&event).filter(|_| event.detail() <= 1) else {
+            return;
+        };
+        state.clicked_range.set_value(run.outer);
+        if let Some(span) = run.span {
             state.select(span);
-        }
-    };
-    let onto = move |event: MouseEvent| {
-        if let Some((start, end)) = find(&event).and_then(|(run, _)| run.outer) {
-            state.with_chart(|chart| chart.set_range(start, end));
         }
     };
     let wheel = move |event: WheelEvent| {
@@ -90,7 +87,6 @@ pub fn view(state: TraceState) -> AnyView {
                 on:pointermove=point
                 on:pointerleave=move |_| tip.set(String::new())
                 on:click=press
-                on:dblclick=onto
                 on:wheel=wheel
             ></canvas>
             <p class="flame-words small soft num-left" role="status">

@@ -32,6 +32,9 @@ pub struct TraceState {
     pub view: RwSignal<TraceView>,
     /// Span whose details are open.
     pub selected: Memo<Option<SpanId>>,
+    /// Time range of the bar that the last single click hit, in ns. A double click zooms to it. Its second click can hit
+    /// something else, because the first one opens the details.
+    pub clicked_range: StoredValue<Option<(u64, u64)>>,
     chart: StoredValue<Rc<RefCell<Chart>>, LocalStorage>,
     navigation: Navigation,
     /// Incremented with each change, so that only the last of several is written to the address.
@@ -55,6 +58,7 @@ impl TraceState {
             is_deleted: RwSignal::new(false),
             view,
             selected: chosen,
+            clicked_range: StoredValue::new(None),
             chart: StoredValue::new_local(Rc::new(RefCell::new(Chart::default()))),
             navigation,
             address_version: Version::default(),

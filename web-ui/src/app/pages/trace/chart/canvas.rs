@@ -69,6 +69,11 @@ impl Canvas {
         self.context.fill_rect(x, y, width, height);
     }
 
+    /// Makes a rectangle transparent.
+    pub fn clear(&self, x: f64, y: f64, width: f64, height: f64) {
+        self.context.clear_rect(x, y, width, height);
+    }
+
     /// Adds a rectangle with rounded corners, clipped to the visible area.
     pub fn bar(&self, x: f64, y: f64, width: f64, height: f64, radius: f64) {
         let left = x.max(-20.0);

@@ -193,13 +193,19 @@ impl RowPainter<'_> {
             pen.text(&text, inner.0.max(0.0) + 7.0, y, TextStyle::Bold);
             return;
         } else {
-            (outer.0 + 7.0).min(pen.width - width).max(0.0)
+            let x = (outer.0 + 7.0).min(pen.width - width).max(0.0);
+            self.draw_label_over_bar(&text, (x, width), colours);
+            return;
         };
-        self.draw_boxed_label(&text, (x, width), colours);
+
+        // No line of the grid or of the critical path may cross the label.
+        pen.clear(x - 3.0, y - 8.0, width + 6.0, 16.0);
+        pen.fill(&colours.soft);
+        pen.text(&text, x, y, TextStyle::Plain);
     }
 
-    /// Draws a label on a background, so that no line crosses it.
-    fn draw_boxed_label(&self, text: &str, (x, width): (f64, f64), colours: &Colours) {
+    /// Draws a label on a background through which the bar stays visible.
+    fn draw_label_over_bar(&self, text: &str, (x, width): (f64, f64), colours: &Colours) {
         let pen = self.pen;
         let y = self.y + ROW_HEIGHT / 2.0;
         pen.fill(&colours.surface);

@@ -91,7 +91,7 @@ pub fn view(state: TraceState) -> AnyView {
                         on:pointermove=move |event| continue_drag(state, drag, &event)
                         on:pointerup=move |event| end_drag(state, drag, &event)
                         on:pointerleave=move |_| { state.with_chart(|chart| chart.set_hover(None)); }
-                        on:dblclick=move |event| { state.with_chart(|chart| chart.zoom_to_row(&event)); }
+                        on:click=move |event| note_clicked_bar(state, &event)
                     >
                         <canvas class="wf-bars" aria-hidden="true"></canvas>
                     </div>
@@ -163,6 +163,13 @@ fn end_drag(state: TraceState, drag: StoredValue<Option<Drag>>, event: &PointerE
         if let Some(span) = pressed {
             state.select(span);
         }
+    }
+}
+
+fn note_clicked_bar(state: TraceState, event: &MouseEvent) {
+    if event.detail() == 1 {
+        let range = state.with_chart(|chart| chart.bar_range_at(event));
+        state.clicked_range.set_value(range.flatten());
     }
 }
 
@@ -413,18 +420,17 @@ impl Chart {
         found.map(|(_, row_ref)| row_ref.row.key.span)
     }
 
-    /// Handles a double click: zooms to the clicked call.
-    fn zoom_to_row(&mut self, event: &MouseEvent) {
-        let place = self.row_at(f64::from(event.client_y()));
-        let is_lane = f64::from(event.client_x())
-            > self.dom.as_ref().map_or(0.0, |dom| {
-                dom.viewport.get_bounding_client_rect().left() + self.lane.0
-            });
-        if let Some(row_ref) = place.and_then(|place| self.rows.get(place)).filter(|_| is_lane) {
-            let (start, end) = row_ref.row.outer;
-            let room = (end - start) / 20 + 1;
-            self.set_range(start.saturating_sub(room), end.saturating_add(room));
+    /// Returns the time range of the call under the pointer, with a margin. The names beside the bars have none.
+    fn bar_range_at(&self, event: &MouseEvent) -> Option<(u64, u64)> {
+        let lane_left = self.dom.as_ref()?.viewport.get_bounding_client_rect().left() + self.lane.0;
+        if f64::from(event.client_x()) <= lane_left {
+            return None;
         }
+
+        let place = self.row_at(f64::from(event.client_y()))?;
+        let (start, end) = self.rows.get(place)?.row.outer;
+        let margin = (end - start) / 20 + 1;
+        Some((start.saturating_sub(margin), end.saturating_add(margin)))
     }
 
     /// Sets the pointer position.
