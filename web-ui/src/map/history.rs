@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use cleave_protocol::NodeName;
 use cleave_protocol::api::edges::{Edge, Latency};
-use cleave_protocol::api::history::{EdgeHistory, History, NodeChange, NodeEvent};
+use cleave_protocol::api::history::{EdgeHistory, History, NodeChange, NodeEvent, PlacementSnapshot};
 
 /// Returns the bucket of a moment.
 pub fn bucket(history: &History, unix_ms: u64) -> Option<u32> {
@@ -112,6 +112,17 @@ pub fn curve(totals: &[f64], most: f64) -> String {
     path
 }
 
+/// Returns the snapshots with another mode than before, or in which a handler has moved. The others only add or remove
+/// handlers.
+pub fn placement_changes(history: &History) -> impl Iterator<Item = &PlacementSnapshot> {
+    let pairs = history.places.iter().zip(history.places.iter().skip(1));
+    pairs.filter_map(|(before, after)| {
+        let mut handlers = after.handlers.iter();
+        let has_moved = handlers.any(|(name, node)| before.handlers.get(name).is_some_and(|old| old != node));
+        (has_moved || before.placement != after.placement).then_some(after)
+    })
+}
+
 /// Describes a node event: `process payment stopped unexpectedly: exit code 137`.
 pub fn describe_event(event: &NodeEvent) -> String {
     // A child process has the name of its handler, which is not what starts or ends.
@@ -182,6 +193,33 @@ mod tests {
             ..history.edges[0].clone()
         });
         assert_eq!(requests(&history, 125_000), Some((158.0, 200.0)));
+    }
+
+    #[test]
+    fn deployment_is_no_change_of_the_placement() {
+        let snapshot = |unix_ms, placement: &str, handlers: &[(&str, &str)]| {
+            let parse = |(name, node): &(&str, &str)| {
+                (HandlerName::parse(name).unwrap(), NodeName::parse(node).unwrap())
+            };
+            PlacementSnapshot {
+                unix_ms,
+                placement: placement.to_owned(),
+                handlers: handlers.iter().map(parse).collect(),
+            }
+        };
+        let history = History {
+            places: vec![
+                snapshot(1, "together", &[("cart", "home")]),
+                snapshot(2, "together", &[("cart", "home"), ("ad", "home")]),
+                snapshot(3, "groups", &[("cart", "home"), ("ad", "one")]),
+                snapshot(4, "groups", &[("cart", "one"), ("ad", "one")]),
+                snapshot(5, "groups", &[("cart", "one")]),
+            ],
+            ..History::default()
+        };
+
+        let times = Vec::from_iter(placement_changes(&history).map(|snapshot| snapshot.unix_ms));
+        assert_eq!(times, [3, 4]);
     }
 
     #[test]

@@ -37,7 +37,7 @@ use crate::format;
 use crate::route::Route;
 
 use self::live_tail::Pause;
-pub use self::row::summary_row;
+pub use self::row::{COLUMNS, summary_row};
 use self::selection::SelectedTrace;
 
 /// Number of traces per page.

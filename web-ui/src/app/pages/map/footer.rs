@@ -13,10 +13,10 @@ use super::MapState;
 use super::first_steps::FirstSteps;
 use crate::activity::Subject;
 use crate::app::components::hold::Hold;
-use crate::app::components::{async_state, prose};
+use crate::app::components::{async_state, prose, table};
 use crate::app::live::{FetchState, Live, fetch_into, fetch_repeatedly, store_result};
 use crate::app::optional::{ListSignal, OptionalSignal};
-use crate::app::pages::traces::summary_row;
+use crate::app::pages::traces::{COLUMNS, summary_row};
 use crate::app::{api, shell};
 use crate::backlog::Backlog;
 use crate::headlines::{self, HealthIssue};
@@ -43,9 +43,7 @@ pub fn events(view: MapState) -> AnyView {
                     event.change == cleave_protocol::api::history::NodeChange::Down,
                 )
             });
-            let placed = history
-                .places
-                .iter()
+            let placed = history::placement_changes(history)
                 .map(|placed| (placed.unix_ms, format!("placement: {}", placed.placement), false));
             let mut all: Vec<_> = nodes.chain(placed).filter(|(at, ..)| *at <= until).collect();
             all.sort_by_key(|(at, ..)| std::cmp::Reverse(*at));
@@ -245,6 +243,6 @@ fn trace_rows(list: RwSignal<FetchState<Vec<TraceSummary>>>) -> AnyView {
         let trace = untrack(|| list.find_item(|trace| trace.trace_id == id));
         trace.map_or_else(|| ().into_any(), |trace| summary_row(&trace, longest))
     };
-    view! { <table class="rows compact"><tbody><For each=keys key=|id| *id children=row /></tbody></table> }
-        .into_any()
+    let rows = view! { <For each=keys key=|id| *id children=row /> };
+    table::table("rows compact", &COLUMNS, rows)
 }

@@ -161,10 +161,7 @@ fn curve(history: &History) -> AnyView {
         format!("{:.2}", since.min(f64::from(width)))
     };
     let within = |unix_ms: &u64| *unix_ms > history.first_unix_ms;
-    let placed = history
-        .places
-        .iter()
-        .skip(1)
+    let placed = history::placement_changes(history)
         .filter(|placed| within(&placed.unix_ms))
         .map(|placed| view! { <line class="mark-placed" x1=x(placed.unix_ms) x2=x(placed.unix_ms) y1="0" y2="1"></line> })
         .collect_view();

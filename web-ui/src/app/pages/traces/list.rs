@@ -10,61 +10,18 @@ use leptos::prelude::*;
 use wasm_bindgen::JsCast;
 
 use super::TracesState;
-use super::row::cells;
+use super::row::{COLUMNS, cells};
 use crate::app::components::table::{self, Column};
 use crate::app::live::follow;
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::while_shown;
 use crate::viewport::Viewport;
 
-const COLUMNS: [Column<'static>; 10] = [
-    Column::new(
-        "compare",
-        "choice unnamed",
-        "Tick two traces to compare them call by call.",
-    ),
-    Column::new(
-        "ended",
-        "when",
-        "When the last span of the trace ended, in your time zone.",
-    ),
-    Column::new(
-        "trace",
-        "",
-        "The name of the root span, and the error if the trace failed.",
-    ),
-    Column::new(
-        "status",
-        "num wide http",
-        "Status of the HTTP response, if the root span has one.",
-    ),
-    Column::new(
-        "duration",
-        "num took",
-        "Time from the start of the first span to the end of the last one.",
-    ),
-    Column::new(
-        "length",
-        "wider length unnamed",
-        "The duration as a bar, relative to the longest trace in the list.",
-    ),
-    Column::new("spans", "num wide count", "Number of recorded spans."),
-    Column::new(
-        "nodes",
-        "num wide count nodes",
-        "Number of nodes that took part. Only wide windows show this column.",
-    ),
-    Column::new(
-        "placement",
-        "wide placed",
-        "How the handlers were placed: together (a monolith), apart (microservices) or in groups.",
-    ),
-    Column::new(
-        "handlers",
-        "wide taking",
-        "One dot for each handler or external service that took part, in its colour.",
-    ),
-];
+const CHOICE: Column<'static> = Column::new(
+    "compare",
+    "choice unnamed",
+    "Tick two traces to compare them call by call.",
+);
 
 /// Height of a row until one is measured, in px.
 const ROW_HEIGHT_DEFAULT: f64 = 34.0;
@@ -87,6 +44,10 @@ struct VirtualList {
     range: RwSignal<(usize, usize)>,
     row_height: RwSignal<f64>,
     is_frame_requested: StoredValue<bool>,
+}
+
+fn columns() -> Vec<Column<'static>> {
+    [CHOICE].into_iter().chain(COLUMNS).collect()
 }
 
 /// Returns the table.
@@ -128,7 +89,7 @@ pub fn view(traces: TracesState) -> AnyView {
         })
     });
     // The list grows while the user scrolls, so the explanations come first.
-    view! { {table::explanations(&COLUMNS)}{frame.table(count, seen, longest)}{end(traces)} }.into_any()
+    view! { {table::explanations(&columns())}{frame.table(count, seen, longest)}{end(traces)} }.into_any()
 }
 
 /// Returns the content below the last row.
@@ -207,7 +168,7 @@ impl VirtualList {
         };
         view! {
             <table class="rows traces" aria-rowcount=rows>
-                <thead><tr aria-rowindex="1">{table::headers(&COLUMNS)}</tr></thead>
+                <thead><tr aria-rowindex="1">{table::headers(&columns())}</tr></thead>
                 <tbody node_ref=frame.body>
                     <tr class="gap" aria-hidden="true"><td style:height=before></td></tr>
                     <For each=move || seen.get() key=|row| (row.id, row.revision) children=move |row| frame.row(&row, seen, longest) />

@@ -3,10 +3,56 @@
 use cleave_protocol::api::traces::TraceSummary;
 use leptos::prelude::*;
 
+use crate::app::components::table::Column;
 use crate::app::live::live;
 use crate::app::shell;
 use crate::format;
 use crate::route::Route;
+
+/// The columns of [`cells`].
+pub const COLUMNS: [Column<'static>; 9] = [
+    Column::new(
+        "ended",
+        "when",
+        "When the last span of the trace ended, in your time zone.",
+    ),
+    Column::new(
+        "trace",
+        "",
+        "The name of the root span, and the error if the trace failed.",
+    ),
+    Column::new(
+        "status",
+        "num wide http",
+        "Status of the HTTP response, if the root span has one.",
+    ),
+    Column::new(
+        "duration",
+        "num took",
+        "Time from the start of the first span to the end of the last one.",
+    ),
+    Column::new(
+        "length",
+        "wide length unnamed",
+        "The duration as a bar, relative to the longest trace in the list.",
+    ),
+    Column::new("spans", "num wide count", "Number of recorded spans."),
+    Column::new(
+        "nodes",
+        "num wide count nodes",
+        "Number of nodes that took part. Only wide windows show this column.",
+    ),
+    Column::new(
+        "placement",
+        "wide placed",
+        "How the handlers were placed: together (a monolith), apart (microservices) or in groups.",
+    ),
+    Column::new(
+        "handlers",
+        "wide taking",
+        "One dot for each handler or external service that took part, in its colour.",
+    ),
+];
 
 /// Returns a row for short tables.
 pub fn summary_row(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
