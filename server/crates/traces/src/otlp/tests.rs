@@ -311,11 +311,7 @@ fn foreign_span_keeps_its_data() {
         .collect();
     assert_eq!(
         lines,
-        [
-            "event cache miss",
-            "error KeyError: 'x'",
-            "event retry {\"attempt\":2}"
-        ]
+        ["event cache miss", "error KeyError: 'x'", "event retry attempt=2"]
     );
     let SpanStatus::Failed { message, .. } = &span.status else {
         panic!("{:?}", span.status)

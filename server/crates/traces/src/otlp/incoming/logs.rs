@@ -5,11 +5,10 @@
 
 use cleave_call::telemetry::fields;
 use cleave_protocol::span::{Attribute, LOG_BYTES_MAX, LOGS_MAX, Log};
-use serde_json::Value as Json;
 
 use super::super::conventions::{EVENT_LEVEL, EXCEPTION, LOG_EVENT};
 use super::super::model::{Event, find_text};
-use super::values::{BoundedAttributes, attributes_to_json, own_attribute, text_value};
+use super::values::{BoundedAttributes, own_attribute, text_value, value_to_json};
 use crate::store::span_limits::truncate;
 
 /// Maximum length of a level.
@@ -68,9 +67,8 @@ fn event_to_log(event: &Event, start_unix_ns: u64) -> Log {
         let message = text(fields::EXCEPTION_MESSAGE).unwrap_or_default();
         return line("error", &format!("{kind}: {message}"));
     }
-    if event.attributes.is_empty() {
-        return line(EVENT_LEVEL, &event.name);
-    }
-    let attributes = Json::Object(attributes_to_json(&event.attributes));
-    line(EVENT_LEVEL, &format!("{} {attributes}", event.name))
+    let pairs = event.attributes.iter();
+    let pairs = pairs.map(|pair| format!("{}={}", pair.key, value_to_json(pair.value.as_ref())));
+    let words: Vec<String> = std::iter::once(event.name.clone()).chain(pairs).collect();
+    line(EVENT_LEVEL, &words.join(" "))
 }

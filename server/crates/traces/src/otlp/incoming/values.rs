@@ -106,7 +106,7 @@ pub(super) fn value_to_json(value: Option<&AnyValue>) -> Json {
 }
 
 /// Converts attributes to a plain JSON object.
-pub(super) fn attributes_to_json(pairs: &[KeyValue]) -> Map<String, Json> {
+fn attributes_to_json(pairs: &[KeyValue]) -> Map<String, Json> {
     let pairs = pairs.iter();
     pairs
         .map(|pair| (pair.key.clone(), value_to_json(pair.value.as_ref())))
