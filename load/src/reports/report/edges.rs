@@ -50,7 +50,15 @@ pub(super) fn added(report: &Report, comparison: &Comparison, operation: &str) -
 pub(super) fn added_section(report: &Report, comparison: &Comparison, operation: &str) -> Option<Section> {
     let parts = added(report, comparison, operation);
     let total_ns: f64 = parts.iter().map(|part| part.ns).sum();
-    let mut table = Table::without_head(&[false, true, true, false]);
+    let mut table = Table::new(&[
+        ("calls", "The calling and the called handler."),
+        ("#added", "How much longer a request waits for these calls."),
+        ("#share", "Their share of the whole added time."),
+        (
+            "per request",
+            "How many of these calls go to another process while a request waits.",
+        ),
+    ]);
     for part in &parts {
         let calls = part.remote_calls.filter(|calls| *calls >= 0.05).map(remote_calls);
         table.row([

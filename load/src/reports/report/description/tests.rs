@@ -27,9 +27,10 @@ index  together ████████████                   1.00 ms
        apart    ██████████████████████████████ 2.50 ms  +1.5 ± 0.8 ms
 
 What apart adds to \"index\"
-frontend → catalog       +900 µs  60 %  2 remote calls
-frontend → cart          +450 µs  30 %  2 remote calls
-in handlers and waiting  +150 µs  10 %
+calls                      added  share  per request
+frontend → catalog       +900 µs   60 %  2 remote calls
+frontend → cart          +450 µs   30 %  2 remote calls
+in handlers and waiting  +150 µs   10 %
 
 CPU time per request: 1.00 ms → 3.00 ms (+2.0 ± 1.0 ms).
 Memory: 67.1 MB → 325 MB. Capacity: 800 → 300 requests/s.
