@@ -109,7 +109,7 @@ pub(super) fn handlers(handlers: &[Handler]) -> Table<'_, Handler> {
         .left("NODE", |handler| list(&handler.nodes))
         .left("VERSION", |handler| &handler.version)
         .right("SIZE", |handler| size(handler.size_bytes))
-        .left("POLICY", |handler| {
+        .left("REUSE", |handler| {
             handler.policy.map_or("-", InstancePolicy::as_str)
         })
         .right("CALLS/S", |handler| format!("{:.1}", handler.stats.rate_per_s))
@@ -125,7 +125,7 @@ pub(super) fn handlers(handlers: &[Handler]) -> Table<'_, Handler> {
             list(handler.http.then_some("HTTP").into_iter().chain(exports))
         })
         .notes(handler_notes)
-        .optional(&["START", "COLD", "SIZE", "POLICY", "EXPORTS", "VERSION", "CALLS/S"])
+        .optional(&["START", "COLD", "SIZE", "REUSE", "EXPORTS", "VERSION", "CALLS/S"])
 }
 
 fn handler_notes(handler: &Handler) -> Vec<String> {

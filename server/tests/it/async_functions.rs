@@ -61,7 +61,7 @@ fn plain_and_async_functions_call_each_other_together_and_apart() {
         );
     }
     let table = cleave(&["ls", "handlers", "--server", &home.url()]).ok().stdout;
-    assert!(table.contains("POLICY") && table.contains("shared"), "{table}");
+    assert!(table.contains("REUSE") && table.contains("shared"), "{table}");
 }
 
 #[test]
