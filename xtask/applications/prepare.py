@@ -107,9 +107,7 @@ def add_examples() -> None:
             insert_after("src/component.c", "(void)err;\n", found[1])
         case "rust-function":
             # `cargo xtask test` builds this example as a component, and calls it.
-            write(
-                "manual/Cargo.toml", found[0].replace('git = "URL"', f'path = "{ROOT}/handlers/sdk"') + "[workspace]\n"
-            )
+            write("manual/Cargo.toml", found[0].replace("../cleave", str(ROOT)) + "[workspace]\n")
             write("manual/wit/greeter.wit", found[1])
             write("manual/src/lib.rs", found[2])
             subprocess.run(["cargo", "test", "--quiet"], cwd=PROJECT / "manual", check=True)

@@ -21,9 +21,10 @@ pub fn build(project: &Project, wasm_std: &WasmStd) -> Result<()> {
     create_git_repository(project, &source)?;
     let handler = folder.join("greeter");
     let manual = std::fs::read_to_string(project.root.join(MANUAL)).context(MANUAL)?;
+    // The manual also offers the SDK from git, which has only the committed files.
     let manual = manual.replace(
-        "\"URL\" }",
-        &format!("\"file://{}\" }}\n[workspace]", source.display()),
+        "path = \"../cleave/handlers/sdk\" }",
+        &format!("git = \"file://{}\" }}\n[workspace]", source.display()),
     );
     for (path, language) in [
         ("Cargo.toml", "toml\n"),

@@ -42,7 +42,7 @@ export function createApp({ query, usage, users, fetch }) {
       headers: { "content-type": "application/json" },
       body: JSON.stringify({ text: await field(c, "text", 10_000) }),
     });
-    if (!rendered.ok) throw new Error(`render answered with ${rendered.status}`);
+    if (!rendered.ok) throw new Error(`render responded with ${rendered.status}`);
     const note = { id: crypto.randomUUID(), ...(await rendered.json()) };
     query("INSERT INTO notes VALUES (?, ?, ?)", user, note.id, JSON.stringify(note));
     usage.addWords(user, note.id, note.words);

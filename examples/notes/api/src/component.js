@@ -4,9 +4,9 @@ import * as users from "local:accounts/users@0.1.0";
 import { Connection } from "spin:sqlite/sqlite@3.0.0";
 import { createApp } from "./app.js";
 
-/** Runs a statement with texts as its parameters. Returns its rows as arrays. */
-function query(statement, ...texts) {
-  const { rows } = Connection.open("notes").execute(statement, texts.map((val) => ({ tag: "text", val })));
+/** Runs a statement with strings as its parameters. Returns its rows as arrays. */
+function query(statement, ...strings) {
+  const { rows } = Connection.open("notes").execute(statement, strings.map((val) => ({ tag: "text", val })));
   return rows.map((row) => row.values.map((value) => value.val));
 }
 
