@@ -78,9 +78,8 @@ impl Row<'_> {
         // A line such as `fresh: each call gets a new instance` explains one choice.
         let is_choice = |line: &str| {
             let choice = line.split_once(": ").map(|(choice, _)| choice);
-            choice.is_some_and(|choice| {
-                choice.contains("://") || choice.chars().all(|c| c.is_ascii_lowercase())
-            })
+            let is_value = |text: &str| text.starts_with(char::is_lowercase) && !text.contains(' ');
+            choice.is_some_and(|choice| choice.contains("://") || choice.split(" or ").all(is_value))
         };
         let mut text = String::new();
         let mut follows_choice = false;
