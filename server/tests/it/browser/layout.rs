@@ -62,7 +62,8 @@ const RECORD: &str = "(() => {
     };
 })()";
 
-/// Replays the recorded responses at the recorded time. There are no events.
+/// Replays the recorded responses at the recorded time. There are no events, and no page polls, however slow the
+/// machine is.
 const REPLAY: &str = "(() => {
     const FROZEN = {};
     const real = window.fetch;
@@ -75,6 +76,7 @@ const REPLAY: &str = "(() => {
         return new Response(text ?? '{}', { status: text === undefined ? 404 : 200 });
     };
     delete window.SharedWorker;
+    window.setInterval = () => 0;
     window.EventSource = class extends EventTarget { close() {} };
     const Clock = Date;
     window.Date = class extends Clock {

@@ -12,7 +12,8 @@ use crate::support::{Home, Req};
 const TRACES: u64 = 150;
 const STACK_TRACE: &str = "Traceback:\n  File \"库存.py\", line 7\nKeyError";
 
-/// Replaces every text by `<font>` elements, as the translator of Chrome does, also texts that appear later.
+/// Replaces every text by `<font>` elements, as the translator of Chrome does, also texts that appear later. Accessible
+/// names are translated too, because they must contain the visible text.
 pub(super) const TRANSLATE: &str = "(() => {
     const translate = () => {
         const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
@@ -24,6 +25,8 @@ pub(super) const TRANSLATE: &str = "(() => {
             node.before(font);
             node.parentNode.removeChild(node);
         }
+        for (const element of document.querySelectorAll('[aria-label]:not([aria-label^=译])'))
+            element.ariaLabel = `译${element.ariaLabel}`;
     };
     translate();
     setInterval(translate, 50);
