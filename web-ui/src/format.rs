@@ -114,6 +114,12 @@ pub fn moment(unix_ms: u64, now_ms: u64, offset_min: i64) -> String {
     format!("{day} {}{year} {}", MONTHS[month], time.get(..8).unwrap_or(&time))
 }
 
+/// Formats the day of a moment without its year: `22 Nov`.
+pub fn day_and_month(unix_ms: u64, offset_min: i64) -> String {
+    let Date { month, day, .. } = date((unix_ms as i64 + offset_min * 60_000).div_euclid(86_400_000));
+    format!("{day} {}", MONTHS[month])
+}
+
 /// Names a time zone by its offset in minutes: `UTC`, `UTC+8`, `UTC−3:30`.
 pub fn time_zone(offset_min: i64) -> String {
     let sign = if offset_min < 0 { '−' } else { '+' };

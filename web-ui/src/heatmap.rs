@@ -216,7 +216,8 @@ pub fn duration_ticks(heatmap: &Heatmap, height: f64) -> Vec<(u64, f64)> {
         .collect()
 }
 
-const WEEK_MS: u64 = 604_800_000;
+const DAY_MS: u64 = 86_400_000;
+const WEEK_MS: u64 = 7 * DAY_MS;
 
 /// Returns at most `most` ticks of the time axis, with their positions in columns.
 pub fn time_ticks(heatmap: &Heatmap, most: usize, offset_min: i64) -> Vec<(u64, f64)> {
@@ -242,10 +243,15 @@ pub fn time_ticks(heatmap: &Heatmap, most: usize, offset_min: i64) -> Vec<(u64, 
         .collect()
 }
 
-/// Formats a tick of the time axis as precisely as the distance between ticks requires.
+/// Formats a tick of the time axis as precisely as the distance between ticks requires. The sentence above the heat map
+/// has the whole date, and longer labels would overlap.
 pub fn time_tick_label(unix_ms: u64, heatmap: &Heatmap, here: TimeContext) -> String {
-    let text = format::moment(unix_ms, here.now_ms, here.offset_min);
     let span = column_start_ms(heatmap, heatmap.columns).saturating_sub(heatmap.from_unix_ms);
+    let mut text = format::moment(unix_ms, unix_ms, here.offset_min);
+    if span > DAY_MS {
+        text = format!("{} {text}", format::day_and_month(unix_ms, here.offset_min));
+    }
+
     // Omits the seconds if the ticks are minutes apart.
     match (span > 1_200_000, text.strip_suffix(":00")) {
         (true, Some(short)) => short.to_owned(),

@@ -113,7 +113,7 @@ pub struct Live {
     pub reconnects: RwSignal<u32>,
     /// Colours of the handlers, and of the services in `traced_names`.
     pub palette: Memo<Palette>,
-    /// Handlers and external services in the traces that this tab has opened.
+    /// Handlers and external services in the traces that this tab has shown.
     traced_names: RwSignal<BTreeSet<HandlerName>>,
     /// CPU usage of each node between the last two snapshots, as a share of one core.
     pub cpu: RwSignal<BTreeMap<NodeName, f64>>,
@@ -216,10 +216,14 @@ impl Live {
         })
     }
 
-    /// Gives distinct colours to the handlers and services of a trace. Without that, two services often share the colour
+    /// Gives distinct colours to the handlers and services of traces. Without that, two services often share the colour
     /// to which their names hash.
-    pub fn assign_colours(self, names: Vec<HandlerName>) {
-        self.traced_names.update(|known| known.extend(names));
+    pub fn assign_colours<'a>(self, names: impl IntoIterator<Item = &'a HandlerName>) {
+        self.traced_names.maybe_update(|known| {
+            let count = known.len();
+            known.extend(names.into_iter().cloned());
+            known.len() > count
+        });
     }
 
     /// Returns the CSS class of a handler's colour, as a function for views.

@@ -216,6 +216,25 @@ fn ticks_are_round_and_at_their_positions() {
 }
 
 #[test]
+fn ticks_of_old_traces_name_the_day_only_if_the_period_is_longer() {
+    // 20 June 2022, 19:35 UTC.
+    let from_unix_ms = 1_655_753_700_000;
+    let label = |column_ms| {
+        let heatmap = Heatmap {
+            from_unix_ms,
+            column_ms,
+            columns: 60,
+            ..Heatmap::default()
+        };
+        time_tick_label(from_unix_ms, &heatmap, HERE)
+    };
+
+    assert_eq!(label(2_000), "19:35:00");
+    assert_eq!(label(60_000), "19:35");
+    assert_eq!(label(3_600_000), "20 Jun 19:35");
+}
+
+#[test]
 fn describes_heatmap_as_text_and_table() {
     let mut heatmap = heatmap();
     let mut summary = SearchSummary {

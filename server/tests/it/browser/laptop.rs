@@ -209,10 +209,14 @@ fn ten_services_of_a_trace_have_ten_colours() {
     let home = home_with(&json!({ "resourceSpans": Vec::from_iter((1..=10).map(service)) }));
     run_scenario(async {
         let mut chromium = Chromium::start(screenshots_dir()).await;
-        let mut page = open(&mut chromium, &format!("{}/traces/{TRACE}", home.url())).await;
 
-        let colours = "Array.from(document.querySelectorAll('.wf-row .dot'), dot => getComputedStyle(dot).backgroundColor)";
-        page.wait_until("ten colours", &format!("new Set({colours}).size === 10"))
-            .await;
+        for (path, row) in [("", "tr[data-trace]"), (&*format!("/{TRACE}"), ".wf-row")] {
+            let mut page = open(&mut chromium, &format!("{}/traces{path}", home.url())).await;
+            let dots = format!("document.querySelectorAll('{row} .dot')");
+            let colours =
+                format!("new Set(Array.from({dots}, dot => getComputedStyle(dot).backgroundColor))");
+            page.wait_until("ten colours", &format!("{colours}.size === 10"))
+                .await;
+        }
     });
 }

@@ -168,6 +168,7 @@ fn body(state: TraceState) -> AnyView {
     let mode = Memo::new(move |_| state.view.with(|view| view.mode));
     let has_selection = Memo::new(move |_| state.selected.get().is_some());
     let linked = Memo::new(move |_| read_head(state, |head| head.linked.clone()));
+    let is_external = Memo::new(move |_| read_head(state, |head| head.summary.placement.is_empty()));
     let press = move |event: MouseEvent| {
         if event.detail() == 1 {
             state.clicked_range.set_value(None);
@@ -183,7 +184,7 @@ fn body(state: TraceState) -> AnyView {
     };
 
     let live = live();
-    Effect::new(move |_| live.assign_colours(read_head(state, |head| head.summary.handlers.clone())));
+    Effect::new(move |_| read_head(state, |head| live.assign_colours(&head.summary.handlers)));
 
     view! {
         {badges::page_header(move || title.get(), move || read_head(state, subtitle), toolbar::header_actions(state))}
@@ -191,7 +192,7 @@ fn body(state: TraceState) -> AnyView {
         {failure}
         {gone}
         {move || linked.with(|linked| linked_traces("Linked traces", linked))}
-        <div class="trace-layout" on:mousedown=press on:dblclick=zoom_to_bar>
+        <div class="trace-layout" class:external=is_external on:mousedown=press on:dblclick=zoom_to_bar>
             <div class="stack">
                 <section class="card flush waterfall-card">
                     {toolbar::toolbar(state)}

@@ -102,6 +102,11 @@ pub fn page() -> AnyView {
         is_outdated: StoredValue::new(false),
         refresh_due_ms: StoredValue::new(0.0),
     };
+    Effect::new(move |_| {
+        traces.list.with(|list| {
+            live.assign_colours(list.items().iter().flat_map(|trace| &trace.handlers));
+        });
+    });
     Effect::new(move |before: Option<TraceQuery>| {
         let query = traces.query.get();
         live.reconnects.track();

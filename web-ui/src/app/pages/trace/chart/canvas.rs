@@ -3,8 +3,8 @@
 use wasm_bindgen::{JsCast, JsValue};
 use web_sys::{CanvasRenderingContext2d, HtmlCanvasElement};
 
-/// Width of a character in the label font, in px.
-pub const CHAR_WIDTH: f64 = 6.65;
+/// Width of a character in the label font, in px. It is 6.6, but a browser may round it to whole pixels.
+pub const CHAR_WIDTH: f64 = 7.0;
 const FONT: &str = "11px \"JetBrains Mono\", ui-monospace, \"Cascadia Mono\", Menlo, monospace";
 const FONT_BOLD: &str = "600 11px \"JetBrains Mono\", ui-monospace, \"Cascadia Mono\", Menlo, monospace";
 const FONT_SMALL: &str = "10.5px \"JetBrains Mono\", ui-monospace, \"Cascadia Mono\", Menlo, monospace";
