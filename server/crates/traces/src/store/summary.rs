@@ -14,6 +14,9 @@ use cleave_protocol::{ErrorCode, HandlerName, Span, SpanId, SpanKind, SpanStatus
 
 use super::block::{Head, StringIds, flag};
 
+/// The attribute of the status in OpenTracing, and in OpenTelemetry before its HTTP conventions became stable.
+const LEGACY_HTTP_STATUS_CODE: &str = "http.status_code";
+
 /// Handler name of external requests.
 pub(crate) const INGRESS: &str = "ingress";
 
@@ -107,6 +110,7 @@ impl<'a> SpanFacts<'a> {
             failure,
             http_status: span
                 .int_attribute(fields::HTTP_RESPONSE_STATUS_CODE)
+                .or_else(|| span.int_attribute(LEGACY_HTTP_STATUS_CODE))
                 .and_then(|status| u16::try_from(status).ok()),
             is_sampled: span.stages.is_some() || span.is_external(),
             is_entry: span.kind == SpanKind::Consumer || span.handler.as_str() == INGRESS,

@@ -300,6 +300,18 @@ async fn http_status_of_the_root_survives_a_restart_and_later_spans() {
 }
 
 #[tokio::test]
+async fn http_status_is_also_read_from_its_legacy_attribute() {
+    let harness = Harness::new().await;
+    let mut root = span(1, 1, None);
+    root.attributes.push(("http.status_code".into(), Value::Int(404)));
+
+    harness.store(vec![root]).await;
+
+    let page = harness.traces.list(&TraceQuery::default()).await.unwrap();
+    assert_eq!(page.items[0].http_status, Some(404));
+}
+
+#[tokio::test]
 async fn list_and_tree_agree_on_duration_of_trace_with_clock_skew() {
     let harness = Harness::new().await;
     let client = Span {
