@@ -104,7 +104,7 @@ fn search_has_one_count_and_one_period() {
     let truth = json!({
         "coverage": "complete", "traces": 300, "failed": 30,
         "first_unix_ms": START_MS + 3_000, "last_unix_ms": START_MS + 900_000,
-        "p50_ns": 450 * MS, "p99_ns": 891 * MS, "max_ns": 900 * MS,
+        "p50_ns": (450 + 453) * MS / 2, "p99_ns": 891 * MS, "max_ns": 900 * MS,
     });
     assert_eq!(json!(result.summary), truth);
     for field in ["traces", "failed", "p50_ns", "p99_ns", "max_ns"] {

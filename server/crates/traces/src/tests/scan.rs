@@ -123,7 +123,7 @@ async fn full_search_moves_on_with_new_traces() {
         assert_eq!(summary.coverage, SearchCoverage::Limited);
         assert_eq!(
             [summary.traces, summary.p50_ns, summary.max_ns],
-            [limit, (newest - limit / 2) * 1_000, newest * 1_000]
+            [limit, (newest - limit / 2) * 1_000 + 500, newest * 1_000]
         );
     }
 }

@@ -11,7 +11,7 @@ mod outliers;
 
 use std::collections::BTreeMap;
 
-use cleave_common::statistics::percentile;
+use cleave_common::statistics::{median, percentile};
 use cleave_protocol::TraceId;
 use cleave_protocol::api::heatmap::{
     COLUMNS_DEFAULT, COLUMNS_MAX, Heatmap, HeatmapCell, HeatmapQuery, ROWS_DEFAULT, ROWS_MAX, TIME_STEPS_MS,
@@ -112,7 +112,7 @@ fn build_heatmap(points: &[Point], range: (Option<u64>, Option<u64>), columns: u
         cells: cells.into_values().collect(),
         traces: points.len() as u64,
         failed: points.iter().filter(|point| point.has_failed).count() as u64,
-        p50_ns: percentile(&mut durations, 500),
+        p50_ns: median(&mut durations),
         p99_ns: percentile(&mut durations, 990),
         max_ns: percentile(&mut durations, 1_000),
         bounds_ns,

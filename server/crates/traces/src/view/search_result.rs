@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use cleave_common::statistics::percentile;
+use cleave_common::statistics::{median, percentile};
 use cleave_protocol::api::facets::Facets;
 use cleave_protocol::api::heatmap::{Heatmap, HeatmapQuery};
 use cleave_protocol::api::search::{SearchCoverage, SearchResult, SearchSummary};
@@ -78,7 +78,7 @@ fn summary(scan: &Scan) -> SearchSummary {
         failed: traces().filter(|trace| trace.errors > 0).count() as u64,
         first_unix_ms: starts().min().unwrap_or(0),
         last_unix_ms: starts().max().unwrap_or(0),
-        p50_ns: percentile(&mut durations, 500),
+        p50_ns: median(&mut durations),
         p99_ns: percentile(&mut durations, 990),
         max_ns: percentile(&mut durations, 1_000),
     }
