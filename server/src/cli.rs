@@ -39,6 +39,7 @@ mod place;
 mod placement_summary;
 mod policy;
 mod predict;
+mod process_tree;
 mod progress_line;
 mod project;
 mod proto;

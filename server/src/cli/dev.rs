@@ -9,7 +9,6 @@ mod batch;
 mod build;
 mod install;
 mod packages;
-mod process_tree;
 mod rust_target;
 mod session;
 mod sources;

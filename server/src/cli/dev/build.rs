@@ -7,8 +7,9 @@ use cleave_runtime::componentize::componentize;
 use cleave_runtime::files::add_folders;
 use tokio::process::Command;
 
-use super::{process_tree, tools};
+use super::tools;
 use crate::cli::error::{Error, failed};
+use crate::cli::process_tree;
 use crate::cli::project::Build;
 use crate::cli::project::wit_packages::read_folder;
 

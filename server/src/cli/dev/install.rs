@@ -11,9 +11,10 @@ use std::process::{ExitStatus, Stdio};
 use tokio::process::Command;
 
 use super::packages::{Manager, Packages};
-use super::{process_tree, tools};
+use super::tools;
 use crate::cli::error::{Error, failed};
 use crate::cli::output::eprint_line;
+use crate::cli::process_tree;
 use crate::cli::project::{Build, Project};
 
 const RECORD: &str = ".cleave-installed";

@@ -6,7 +6,6 @@
 //! A SIGINT for Cleave alone goes to the program's descendants too, as Ctrl-C does. A shell that has started the
 //! application does not pass it on, and waits for the application.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::future::poll_fn;
 use std::io;
@@ -22,6 +21,7 @@ use tokio::time::{interval, sleep, timeout};
 
 use super::say;
 use crate::cli::error::Error;
+use crate::cli::process_tree;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 /// Time within which the witness ends, if it got a signal too.
@@ -116,22 +116,13 @@ impl Program {
 /// Returns a process and its descendants in the same process group. The whole group would include the script that has
 /// started Cleave.
 fn with_descendants(root: Pid) -> Vec<Pid> {
-    let processes = cleave_os::system().processes().unwrap_or_default();
-    let mut found = vec![root.as_raw_nonzero().get().cast_unsigned()];
-    // The list is not read at one moment, so reused ids could form a cycle.
-    let mut seen = BTreeSet::from([found[0]]);
-    let mut receivers = vec![root];
     let group = getpgid(Some(root));
-    while let Some(parent) = found.pop() {
-        for process in &processes {
-            if process.parent == parent && seen.insert(process.pid) {
-                found.push(process.pid);
-                let pid = Pid::from_raw(process.pid.cast_signed());
-                receivers.extend(pid.filter(|pid| group.is_ok() && getpgid(Some(*pid)) == group));
-            }
-        }
-    }
-    receivers
+    let descendants = process_tree::descendants(root.as_raw_nonzero().get().cast_unsigned());
+    let in_group = descendants
+        .into_iter()
+        .filter_map(|id| Pid::from_raw(id.cast_signed()))
+        .filter(|pid| group.is_ok() && getpgid(Some(*pid)) == group);
+    std::iter::once(root).chain(in_group).collect()
 }
 
 /// Starts a process that waits for its input. The input is a pipe from Cleave, so both end together.

@@ -1,4 +1,5 @@
 //! `ProcessTree`: a tool that `cleave dev` runs. If the wait for it is cancelled, it ends with all that it has started.
+//! `cleave record` finds the descendants of its program in the same way.
 //!
 //! Tools stay in the process group of Cleave, so that Ctrl-Z stops them and they can ask for a password. Their
 //! descendants are therefore found by their parents. One whose parent has ended, such as the daemon of a compiler, stays.
@@ -43,6 +44,21 @@ impl Drop for ProcessTree {
 
         send(stopped.iter().chain(&found), Signal::KILL);
     }
+}
+
+/// Returns the ids of the children of a process, of their children, and so on.
+pub(super) fn descendants(root: u32) -> BTreeSet<u32> {
+    let mut found = BTreeSet::from([root]);
+    for _ in 0..SEARCHES_MAX {
+        let children = new_children(&found);
+        if children.is_empty() {
+            break;
+        }
+        found.extend(children);
+    }
+
+    found.remove(&root);
+    found
 }
 
 fn new_children(parents: &BTreeSet<u32>) -> Vec<u32> {
