@@ -196,3 +196,26 @@ async fn dead_target_blames_nobody() {
     let text = report.to_document().to_text();
     assert!(text.contains("—") && !text.contains(" 0 ns"), "{text}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn run_without_a_due_request_does_not_blame_the_target() {
+    let fake = TestServer::start(Behaviour::default()).await;
+    let options = Options {
+        arrivals: Arrivals::Constant,
+        ..options(&fake, &fake.url)
+    };
+    let (_handle, stop) = stop::channel();
+    let sink: Sink = Arc::new(|_| {});
+
+    let duration = Duration::from_millis(100);
+    let report = run(&options, 1.0, Duration::ZERO, duration, &stop, &sink)
+        .await
+        .unwrap();
+
+    let title = report.to_document().title;
+    assert!(
+        title.starts_with("No request was due") && title.contains("--rate"),
+        "{title}"
+    );
+    assert_eq!(report.exit_code(), 1);
+}

@@ -17,7 +17,10 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
         return peak::sentences(peak);
     }
     if report.comparisons.is_empty() {
-        return report.placements.iter().flat_map(single).collect();
+        let placements = report.placements.iter();
+        return placements
+            .flat_map(|placement| single(report, placement))
+            .collect();
     }
     let knees = report.knee.iter().filter(|knee| !knee.knees.is_empty());
     let mut sentences =
@@ -226,7 +229,16 @@ fn unavoidable(report: &Report, comparison: &Comparison) -> Option<String> {
 }
 
 /// Describes a run without a comparison.
-fn single(placement: &PlacementResult) -> Vec<String> {
+fn single(report: &Report, placement: &PlacementResult) -> Vec<String> {
+    if placement.requests == 0 {
+        let reason = if report.interrupted {
+            "The run was stopped before it measured a request."
+        } else {
+            "No request was due in the measured time: raise --rate or --duration."
+        };
+        return vec![reason.to_owned()];
+    }
+
     let name = &placement.name;
     let latency = placement
         .latency_ns
