@@ -12,7 +12,7 @@ use cleave_protocol::TraceId;
 use cleave_protocol::api::advice::{CalledFunction, SourceModule, TableAccess, UsedTable};
 use cleave_protocol::api::predictions::{CallLoop, RankedBoundary};
 
-pub(crate) use self::verdict::share;
+pub(crate) use self::verdict::{share, the_tables, written_across};
 
 /// Stands for all middleware as the user of a table.
 pub(crate) const MIDDLEWARE: &str = "(middleware)";

@@ -8,6 +8,7 @@ use cleave_protocol::api::predictions::{
 };
 use cleave_protocol::format::rough_duration;
 
+use crate::advice::{the_tables, written_across};
 use crate::engine::outcome::most_changed;
 use crate::systems::list;
 
@@ -120,7 +121,7 @@ fn of_splits(splits: &[RankedBoundary], mean_ns: u64) -> Option<String> {
     }
 
     let cost = match best.change_ns {
-        _ if best.calls_per_request == 0.0 => without_calls(advice),
+        _ if best.calls_per_request == 0.0 => " No function call becomes remote.".to_owned(),
         Some(ChangeRange { high: 0, .. }) => " No response waits for its remote calls.".to_owned(),
         Some(change) => format!(" The split {}.", effect(change, mean_ns, AVERAGE)),
         None => String::new(),
@@ -134,20 +135,23 @@ fn of_splits(splits: &[RankedBoundary], mean_ns: u64) -> Option<String> {
         .map(|row| format!(", in a tie with {}", names(&row.names)))
         .unwrap_or_default();
     Some(format!(
-        "The best candidate to split off is {}{tie}: {}.{cost}",
+        "The best candidate to split off is {}{tie}: {}.{cost}{}",
         together(&best.names),
-        advice.reason
+        advice.reason,
+        shared_tables(advice)
     ))
 }
 
-/// Describes a split that no call crosses. Tables that both sides use still connect them.
-fn without_calls(advice: &SplitAdvice) -> String {
-    match advice.foreign_tables_read.len() as u64 {
-        0 if advice.tables_written_across.is_empty() => " No function call becomes remote.".to_owned(),
-        0 => " No function call becomes remote, but tables are written across its boundary.".to_owned(),
-        read => format!(
-            " No function call becomes remote, but it reads {} of other modules.",
-            format::plural(read, "table", "tables")
+/// Names the tables that still connect a candidate with other modules, because the estimate covers only calls.
+fn shared_tables(advice: &SplitAdvice) -> String {
+    match (&advice.tables_written_across[..], &advice.foreign_tables_read[..]) {
+        ([], []) => String::new(),
+        ([], read) => format!(" But it reads {} across its boundary.", the_tables(read)),
+        (written, []) => format!(" But {}.", written_across(written)),
+        (written, read) => format!(
+            " But {}, and it reads {}.",
+            written_across(written),
+            the_tables(read)
         ),
     }
 }

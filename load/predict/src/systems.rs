@@ -132,7 +132,13 @@ impl Analysis {
             loops: profile.loops.clone(),
             cycles: cycles::cycles(workload),
             gaps: gaps::explain(workload),
-            warnings: set.warnings.iter().cloned().chain(connections).collect(),
+            warnings: set
+                .warnings
+                .iter()
+                .cloned()
+                .chain(connections)
+                .chain(workload.cold_warning())
+                .collect(),
             recording: set.summary.clone(),
             ..Prediction::default()
         }

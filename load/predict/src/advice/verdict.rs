@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use cleave_load::format::{count, list, plural};
+use cleave_load::format::{count, list, noun, plural};
 use cleave_load::statistics::statements::LOOP_MIN;
 use cleave_protocol::api::advice::{CalledFunction, SplitAdvice, SplitVerdict};
 
@@ -201,16 +201,9 @@ impl Side<'_> {
             .chain(&facts.tables_written_across);
         if BTreeSet::from_iter(tangled).len() * TABLES_PER_TANGLE > own {
             let partners = BTreeSet::from_iter(partners.iter().map(|writer| &writer.module));
-            let without_schema = facts
-                .tables_written_across
-                .iter()
-                .filter_map(|table| table.rsplit('.').next());
-            return Some(match &Vec::from_iter(without_schema)[..] {
+            return Some(match &facts.tables_written_across[..] {
                 [] => format!("it shares transactions with {}", some_of(partners)),
-                [table] if partners.is_empty() => format!("the table {table} is written across its boundary"),
-                tables if partners.is_empty() => {
-                    format!("the tables {} are written across its boundary", some_of(tables))
-                }
+                tables if partners.is_empty() => written_across(tables),
                 tables => format!(
                     "it shares transactions with {}, and {} written across",
                     some_of(partners),
@@ -279,6 +272,17 @@ fn what_moves(facts: &SplitAdvice) -> String {
             .map(|(count, one, many)| plural(count as u64, one, many)),
     );
     format!("it moves {}", list(&moved))
+}
+
+/// Names tables without their schema: `the tables posts and users`.
+pub(crate) fn the_tables(tables: &[String]) -> String {
+    let names = some_of(tables.iter().filter_map(|table| table.rsplit('.').next()));
+    format!("the {} {names}", noun(tables.len() as u64, "table", "tables"))
+}
+
+pub(crate) fn written_across(tables: &[String]) -> String {
+    let verb = if tables.len() == 1 { "is" } else { "are" };
+    format!("{} {verb} written across its boundary", the_tables(tables))
 }
 
 /// Lists the first names, and counts the others.

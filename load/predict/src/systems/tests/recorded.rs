@@ -132,6 +132,27 @@ fn cold_requests_are_set_apart_unless_they_are_needed() {
 }
 
 #[test]
+fn slow_cold_request_that_stays_gets_a_warning() {
+    let warnings = |duration_us: u64| {
+        let login = format!(
+            "1 0 server shop 1 {duration_us} name=login otel.scope.name=cleave.record record.cold=true"
+        );
+        let spans = [
+            recorded(1..10, &[ROOT, ORDERS]),
+            recorded(50..51, &[&login, ORDERS]),
+        ];
+        ask(&spans.concat(), serde_json::json!({})).warnings
+    };
+
+    // The nine other requests take 45 ms together.
+    assert_eq!(
+        warnings(15_001),
+        ["1 cold request took 25 % of the time. Repeat rare requests."]
+    );
+    assert!(warnings(5_001).is_empty());
+}
+
+#[test]
 fn operation_with_only_cold_requests_keeps_its_calls() {
     let job = [
         "1 0 consumer shop 1 901 name=job record.cold=true",

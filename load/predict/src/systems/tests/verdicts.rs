@@ -188,11 +188,31 @@ fn time_of_folded_calls_counts_for_their_module_and_that_of_callbacks_for_their_
 }
 
 #[test]
-fn split_without_calls_names_its_reads_of_other_tables() {
-    let read = [statement(10, 2, "SELECT 1 FROM blog_3")];
-    let headline = rank(&[(10, route("cart", 6_001, &read)), (10, route("blog", 4_001, &[]))]).headline;
-    assert!(
-        headline.contains("but it reads 1 table of other modules."),
-        "{headline}"
-    );
+fn headline_names_the_tables_that_its_candidate_shares() {
+    let read = statement(10, 2, "SELECT 1 FROM blog_3");
+    let write = statement(11, 2, "DELETE FROM blog_4");
+    let call = "12 2 internal shop 121 5 module=blog name=latest".to_owned();
+    let cases = [
+        (
+            vec![read.clone()],
+            "But it reads the table blog_3 across its boundary.",
+        ),
+        (
+            vec![write.clone()],
+            "But the table blog_4 is written across its boundary.",
+        ),
+        (
+            vec![read, write],
+            "But the table blog_4 is written across its boundary, and it reads the table blog_3.",
+        ),
+    ];
+    let headline =
+        |more: &[String]| rank(&[(10, route("cart", 6_001, more)), (10, route("blog", 4_001, &[]))]).headline;
+
+    assert!(headline(&[]).ends_with("No function call becomes remote."));
+    for (mut spans, end) in cases {
+        assert!(headline(&spans).ends_with(end), "{}", headline(&spans));
+        spans.push(call.clone());
+        assert!(headline(&spans).ends_with(end), "{}", headline(&spans));
+    }
 }

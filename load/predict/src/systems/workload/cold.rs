@@ -3,9 +3,12 @@
 
 use std::collections::HashMap;
 
+use cleave_common::statistics::MARGIN;
+use cleave_load::format::plural;
 use cleave_traces::service_calls::Name;
 
 use super::{Request, Workload};
+use crate::advice::share;
 
 impl Workload {
     /// Keeps them if no others can stand for them.
@@ -31,5 +34,21 @@ impl Workload {
             self.cold = (self.requests.len() - remaining) as u64;
             self.requests.retain(stays);
         }
+    }
+
+    /// Warns if the cold requests that had to stay have clearly more of the time than their number explains.
+    pub(in crate::systems) fn cold_warning(&self) -> Option<String> {
+        let time_ns = |request: &Request| request.times.iter().map(|time| f64::from(time.ns)).sum::<f64>();
+        let cold = || self.requests.iter().filter(|request| request.is_cold);
+        let of_time = cold().map(time_ns).sum::<f64>() / self.requests.iter().map(time_ns).sum::<f64>();
+        let of_count = cold().count() as f64 / self.requests.len() as f64;
+
+        (of_time - of_count > MARGIN).then(|| {
+            format!(
+                "{} took {} of the time. Repeat rare requests.",
+                plural(cold().count() as u64, "cold request", "cold requests"),
+                share(of_time)
+            )
+        })
     }
 }
