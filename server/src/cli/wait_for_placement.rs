@@ -76,7 +76,7 @@ fn pending(status: &PlacementStatus) -> String {
 pub(super) fn print_status(remote: &Remote, status: &PlacementStatus) -> Result<(), Error> {
     if !remote.json && status.file != status.desired {
         eprint_line(&format!(
-            "temporary: cleave.toml has {}, which applies again after a restart",
+            "temporary: the configuration has {}, which applies again after a restart",
             status.file
         ));
     }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::HandlerState;
 use cleave_protocol::api::placement::Accepted;
 use http::Method;
@@ -245,7 +246,9 @@ fn a_handler_is_scaled_and_a_node_drained_by_command() {
     let scaled = at(&["scale", "catalog=2"]).ok();
     assert!(scaled.stdout.contains("catalog-2"), "{}", scaled.stdout);
     assert!(
-        scaled.stderr.contains("cleave.toml has together, currency ×2"),
+        scaled
+            .stderr
+            .contains("the configuration has together, currency ×2"),
         "{}",
         scaled.stderr
     );
@@ -253,7 +256,15 @@ fn a_handler_is_scaled_and_a_node_drained_by_command() {
     let before = home.node("catalog-2");
     let drained = at(&["drain", "catalog-2"]).ok();
     assert!(drained.stderr.contains("applied after"), "{}", drained.stderr);
-    assert!(home.node("catalog-2").incarnation > before.incarnation);
+    let after = home.node("catalog-2");
+    assert!(after.incarnation > before.incarnation);
+    // The map reports a crash if a new process comes with an error.
+    assert_eq!(after.last_error, None);
+    let events = home.api.fetch(&endpoints::EVENT_LOG).items;
+    assert!(
+        !events.iter().any(|event| event.text.contains("restarted")),
+        "{events:?}"
+    );
     let json = at(&["scale", "catalog=1", "--json"]).ok().json();
     assert_eq!(json["desired"]["replicas"], json!({"currency": 2}));
     let together = at(&["place", "together"]).ok();

@@ -172,10 +172,9 @@ impl NodeRegistry {
                 address,
                 pid,
             } => {
-                let text = match start_of(incarnation) {
-                    ..=1 => "started",
-                    _ => "restarted",
-                };
+                let follows_crash = |entry: &ChildState| entry.state == NodeState::Down;
+                let is_restart = self.child_states.lock().get(&node).is_some_and(follows_crash);
+                let text = if is_restart { "restarted" } else { "started" };
                 self.event_log
                     .record_node(&node, EventKind::NodeStarted, format!("{text} as process {pid}"));
                 self.instance_totals.lock().add(&node, &[]);

@@ -124,12 +124,14 @@ impl History {
             if previous == Some(current) {
                 continue;
             }
-            // The node died and restarted between two calls.
+            // The process ended and another one started between two calls.
             let has_restarted = previous.is_some_and(|(incarnation, state)| {
                 incarnation < node.incarnation && state != NodeState::Down && node.state != NodeState::Down
             });
             if has_restarted {
-                self.record_node_change(unix_ms, node, NodeChange::Down);
+                // Only a crash leaves an error. A comparison of placements replaces processes on purpose.
+                let end = if node.last_error.is_some() { NodeChange::Down } else { NodeChange::Gone };
+                self.record_node_change(unix_ms, node, end);
             }
             self.record_node_change(unix_ms, node, node_change(node.state));
         }

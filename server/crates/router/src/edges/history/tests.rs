@@ -196,6 +196,22 @@ fn restart_between_samples_records_both_events() {
 }
 
 #[test]
+fn planned_replacement_between_samples_is_no_crash() {
+    let mut history = History::default();
+    let status = placement_status("cart", "cart");
+    for incarnation in [1, 2] {
+        let node = Node {
+            last_error: None,
+            ..node("cart", incarnation, NodeState::Ready)
+        };
+        history.record_topology(incarnation * 1_000, &[node], &status);
+    }
+
+    let changes = Vec::from_iter(history.events.iter().map(|event| event.change));
+    assert_eq!(changes, [NodeChange::Ready, NodeChange::Gone, NodeChange::Ready]);
+}
+
+#[test]
 fn placement_is_known_for_every_moment() {
     let mut history = History::default();
     history.record_topology(1_000, &[], &placement_status("cart", "home"));
