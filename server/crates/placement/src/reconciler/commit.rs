@@ -43,8 +43,7 @@ impl<F: NodeManager> Reconciler<F> {
             }
             _ => transition.desired.generation,
         };
-        let nodes = self.serving.len() + 1;
-        self.applied = Some(AppliedState {
+        let previous = self.applied.replace(AppliedState {
             generation,
             placement: transition.placement,
             inventory: transition.desired.inventory,
@@ -53,11 +52,10 @@ impl<F: NodeManager> Reconciler<F> {
             load_failures,
         });
         self.publish_routes().await;
-        tracing::info!(
-            generation,
-            nodes,
-            "placement {generation} is active; nodes: {nodes}"
-        );
+        // Each deployment applies the same placement again.
+        if previous.is_none_or(|previous| previous.generation != generation) {
+            tracing::info!(generation, "placement {generation} is active");
+        }
         to_drain.into_iter().for_each(|name| self.launch_drain(name));
         if is_halfway {
             self.drained_for_restart.extend(transition.to_restart);
