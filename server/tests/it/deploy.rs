@@ -45,6 +45,35 @@ fn page_of_a_node_without_handlers_says_how_to_deploy() {
 }
 
 #[test]
+fn page_of_a_node_without_a_root_handler_says_where_handlers_are() {
+    let home = Home::with(&["currency"]).start();
+    let text_at = |path: &str| {
+        let page = home.ingress.send(Req::get(path));
+        assert_eq!(page.status.as_u16(), 404);
+        page.text()
+    };
+
+    let root = text_at("/");
+    assert!(root.contains("~NAME") && !root.contains("frontend"), "{root}");
+    // Anybody can read this page.
+    assert!(!root.contains("currency"), "{root}");
+
+    let named = text_at("/~frontend/");
+    assert!(named.contains("is not running"), "{named}");
+}
+
+#[test]
+fn deployment_is_not_logged_as_a_new_placement() {
+    let mut home = Home::with(&["currency"]).start();
+    home.install_component("ad", "ad");
+    home.wait_serving("ad");
+
+    let (_, log) = home.interrupt();
+    let lines = log.iter().filter(|line| line.contains("placement 1 is active"));
+    assert_eq!(lines.count(), 1, "{log:#?}");
+}
+
+#[test]
 #[ignore = "needs components"]
 fn serves_added_files_and_stops_removed_ones() {
     let home = Home::with(&[]).start();

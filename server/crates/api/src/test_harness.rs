@@ -223,7 +223,7 @@ impl HomeState for FakeHome {
         vec![self.till_handler()]
     }
 
-    fn has_handlers(&self) -> bool {
+    fn has_handler(&self, _name: &str) -> bool {
         true
     }
 

@@ -51,7 +51,7 @@ use super::{forwarded, headers};
 pub use admission::Admission;
 pub use origins::Origins;
 pub use route_limits::RouteLimits;
-pub use routes::{IngressRoutes, RoutePattern};
+pub use routes::{DEFAULT_ROOT, IngressRoutes, RoutePattern};
 pub(super) use shutdown_responder::{duplicate_listener, refuse_connections};
 
 /// Response header with the trace id.
@@ -60,9 +60,9 @@ const X_TRACE_ID: HeaderName = HeaderName::from_static("x-trace-id");
 const SPAN_NAME_BYTES_MAX: usize = 128;
 /// Maximum length of the path in a span's attributes, in bytes.
 const SPAN_PATH_BYTES_MAX: usize = 1_024;
-/// Reason why a node without handlers serves no request.
-const NO_HANDLERS: &str =
-    "no module is deployed yet; drop a `.wasm` file on the web UI, or run `cleave deploy FILE.wasm`";
+/// Reason why a request without a route is not served. It names no handler, because anybody can read it.
+const NO_ROOT: &str = "no handler serves this path. After `cleave deploy FILE.wasm`, a web handler is at `/~NAME/`; \
+    `root` under `[ingress]` in cleave.toml chooses the one for `/`";
 
 /// Result of a request.
 enum RequestOutcome {
@@ -229,6 +229,7 @@ async fn forward_to_handler(
     {
         return refusal;
     }
+    let is_for_default_root = prefix == outer_prefix && handler.as_str() == DEFAULT_ROOT;
     let kept_prefix = match prefix.strip_prefix(outer_prefix) {
         Some(own) if context.ingress_routes.keeps_prefix(&handler) => own.to_owned(),
         _ => String::new(),
@@ -266,7 +267,7 @@ async fn forward_to_handler(
     if let Err(error) = context.admission.check(&context.router, request, &call, began) {
         return RequestOutcome::Failed(Failure::from_call_error(&error), Some(error));
     }
-    match dispatch(context, call, client.as_deref()).await {
+    match dispatch(context, call, client.as_deref(), is_for_default_root).await {
         Ok(reply) => match HandlerResponse::from_reply(reply) {
             Ok(answer) => RequestOutcome::Answered(answer),
             Err(failure) => failure.into(),
@@ -307,6 +308,7 @@ async fn dispatch(
     context: &Context,
     call: Call,
     client: Option<&ClientState>,
+    is_for_default_root: bool,
 ) -> Result<Reply, RequestOutcome> {
     // Read first, because the handler can arrive between the lookup of its route and the response.
     let was_ready = context.home.is_ready();
@@ -328,8 +330,12 @@ async fn dispatch(
     answered.map_err(|error| {
         let mut error = redact_error(context.recorder.secrets(), error);
         // The router would name the default of `root`, which the user has never heard of.
-        if error.code == ErrorCode::NotFound && was_ready && !context.home.has_handlers() {
-            NO_HANDLERS.clone_into(&mut error.message);
+        if error.code == ErrorCode::NotFound
+            && was_ready
+            && is_for_default_root
+            && !context.home.has_handler(DEFAULT_ROOT)
+        {
+            NO_ROOT.clone_into(&mut error.message);
         }
         let failure = match error.code {
             // A missing handler may still be loading.

@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use ingress::{Admission, IngressRoutes, Origins, RouteLimits, RoutePattern};
+pub use ingress::{Admission, DEFAULT_ROOT, IngressRoutes, Origins, RouteLimits, RoutePattern};
 pub use ip_network::{IpNetwork, any_contains};
 pub use listener::Listener;
 pub use websocket::{WebsocketLimits, WebsocketService};
@@ -106,8 +106,8 @@ pub trait HomeState: Send + Sync + 'static {
     /// Returns all handlers, sorted by name.
     fn handlers(&self) -> Vec<Handler>;
 
-    /// Returns true if there is a handler in any state. It is cheap enough for each request.
-    fn has_handlers(&self) -> bool;
+    /// Returns true if this handler exists, in any state. It is cheap enough for each request.
+    fn has_handler(&self, name: &str) -> bool;
 
     /// Finds a function. `interface` may lack a version; `handler` restricts the search to one handler.
     fn function(

@@ -130,6 +130,9 @@ fn normalize(path: &str) -> Cow<'_, str> {
     Cow::Owned(normal)
 }
 
+/// The handler for requests without a route, unless the configuration names another one.
+pub const DEFAULT_ROOT: &str = "frontend";
+
 /// The handlers that serve the requests of the ingress.
 #[derive(Debug, Clone)]
 pub struct IngressRoutes {

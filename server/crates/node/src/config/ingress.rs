@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cleave_common::toml_document::values::{path, text};
 use cleave_common::toml_document::{Item, Located, Section};
-use cleave_ingress::{IngressRoutes, IpNetwork, Origins, RouteLimits, RoutePattern};
+use cleave_ingress::{DEFAULT_ROOT, IngressRoutes, IpNetwork, Origins, RouteLimits, RoutePattern};
 use cleave_protocol::HandlerName;
 use cleave_protocol::policy::RateLimit;
 
@@ -48,7 +48,7 @@ pub struct Ingress {
 impl Default for Ingress {
     fn default() -> Self {
         Self {
-            root: HandlerName::parse("frontend").expect("`frontend` is a handler name"),
+            root: HandlerName::parse(DEFAULT_ROOT).expect("the default is a handler name"),
             routes: Vec::new(),
             rate_limits: Vec::new(),
             folders: Vec::new(),

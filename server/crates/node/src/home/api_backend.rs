@@ -234,8 +234,8 @@ impl HomeState for Home {
         self.add_live_stats(self.handlers.list())
     }
 
-    fn has_handlers(&self) -> bool {
-        !self.handlers.names().is_empty()
+    fn has_handler(&self, name: &str) -> bool {
+        self.handlers.names().iter().any(|known| known.as_str() == name)
     }
 
     fn public_api(&self) -> Arc<PublicApi> {
