@@ -19,6 +19,7 @@ use cleave_protocol::format::{plural, size};
 use super::Remote;
 use super::error::{Error, INTERRUPTED, failed, usage};
 use super::output::{eprint_line, list, print, print_json, time};
+use super::project::DATA_FOLDER;
 
 /// Time between two lines about the same step.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -141,10 +142,14 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Error> {
     for warning in &restored.warnings {
         eprint_line(&format!("warning: {warning}"));
     }
-    print(&format!(
-        "start it with `cleave up --data {}`\n",
-        quoted(&args.data)
-    ))
+    print(&format!("start it with `{}`\n", start_command(&args.data)))
+}
+
+fn start_command(data: &Path) -> String {
+    if data.ends_with(Path::new(DATA_FOLDER).join("node")) {
+        return "cleave dev".to_owned();
+    }
+    format!("cleave up --data {}", quoted(data))
 }
 
 fn destination(args: &BackupArgs) -> Result<Destination, Error> {
@@ -303,4 +308,15 @@ fn left_out(manifest: &Manifest) -> String {
         None => ", and the data in the servers that it names".to_owned(),
     };
     format!("not in the backup: cleave.toml{servers}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restored_project_starts_with_its_own_command() {
+        assert_eq!(start_command(Path::new("./.cleave/node/")), "cleave dev");
+        assert_eq!(start_command(Path::new("node")), "cleave up --data node");
+    }
 }

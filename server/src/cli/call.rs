@@ -124,7 +124,10 @@ fn interface(text: &str) -> anyhow::Result<String> {
 
 fn function(text: &str) -> anyhow::Result<String> {
     let is_name = !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-    ensure!(is_name, "a function name consists of letters, digits and `-`");
+    ensure!(
+        is_name,
+        "a function name consists of letters, digits and `-`; write `add-two` for `add_two`"
+    );
     Ok(text.to_owned())
 }
 

@@ -15,6 +15,9 @@ use cleave_protocol::HandlerName;
 use super::error::{Error, failed, usage};
 use super::output::list;
 
+/// The folder of a project in which `cleave dev` keeps its data.
+pub(super) const DATA_FOLDER: &str = ".cleave";
+
 /// Configuration file of a project.
 pub(super) const CONFIG: &str = "cleave.toml";
 
@@ -102,7 +105,7 @@ impl Project {
 
     /// Returns the directory for the data of `cleave dev`.
     pub(super) fn data(&self) -> PathBuf {
-        self.root.join(".cleave")
+        self.root.join(DATA_FOLDER)
     }
 
     /// Returns the text of the configuration file, and the name of its encoding.
