@@ -160,10 +160,10 @@ fn waterfall_has_half_of_the_window_and_says_where_the_time_went() {
     });
 }
 
-/// Double-clicks the right end of the time axis, at the height of an element.
-async fn double_click_beside(page: &mut Page, selector: &str) {
+/// Double-clicks a point. `point` is a script that computes it from the `box` of an element.
+async fn double_click(page: &mut Page, selector: &str, point: &str) {
     let place = format!(
-        "(box => [innerWidth * 0.9, box.top + box.height / 2])(document.querySelector({}).getBoundingClientRect())",
+        "(box => {point})(document.querySelector({}).getBoundingClientRect())",
         json!(selector)
     );
     let [x, y]: [f64; 2] = serde_json::from_value(page.evaluate(&place).await).unwrap();
@@ -173,7 +173,9 @@ async fn double_click_beside(page: &mut Page, selector: &str) {
             let event = json!({ "type": kind, "x": x, "y": y, "button": "left", "clickCount": count });
             page.command("Input.dispatchMouseEvent", event).await;
         }
-        page.wait_for(".trace-details").await;
+        // An element that is replaced during a click does not get that click.
+        page.wait_for("[data-details]").await;
+        page.wait_until_idle().await;
     }
 }
 
@@ -186,11 +188,28 @@ fn double_click_zooms_although_the_details_open_under_the_pointer() {
         let mut page = open(&mut chromium, &format!("{}/traces/{TRACE}", home.url())).await;
         wait_for_spans(&mut page, "1,2").await;
 
-        double_click_beside(&mut page, "[data-span='0000000000000002']").await;
+        let end_of_row = "[innerWidth * 0.9, box.top + box.height / 2]";
+        double_click(&mut page, "[data-span='0000000000000002']", end_of_row).await;
 
         // The call lasts from 10 to 80 ms, and gets a margin of a twentieth.
         let is_zoomed = "location.search.includes('zoom=6499999-83500001')";
         page.wait_until("the range of the call", is_zoomed).await;
+
+        let mut page = open(
+            &mut chromium,
+            &format!("{}/traces/{TRACE}?view=flame", home.url()),
+        )
+        .await;
+        // The graph gets the height of its three levels when its bars arrive.
+        let has_bars = "document.querySelector('.flame-canvas')?.clientHeight === 104";
+        page.wait_until("the flame graph", has_bars).await;
+        page.wait_until_idle().await;
+
+        let end_of_bar = "[box.left + box.width * 0.75, box.top + 62]";
+        double_click(&mut page, ".flame-canvas", end_of_bar).await;
+        let fills_the_width = "location.search.includes('zoom=10000000-80000000')";
+        page.wait_until("the call without a margin", fills_the_width)
+            .await;
     });
 }
 
