@@ -64,7 +64,7 @@ fn shop_runs_on_three_hosts_over_ipv6() {
     assert!(checked.stdout.contains("[fd21:3::3]:7443"), "{}", checked.stdout);
     let (target, server) = (format!("http://{}", home.ingress.address()), home.url());
     let load = ["load", "--target", &target, "--server", &server, "--json", "-"];
-    let short = ["--rate", "20", "--warmup", "100ms", "--duration", "500ms"];
+    let short = ["--rate=20", "--seed=1", "--warmup=100ms", "--duration=500ms"];
     let report = cleave(&[&load[..], &short].concat()).json();
     let measured = &report["placements"]["apart"];
     assert_eq!(measured["other_machines"], 2, "{report}");

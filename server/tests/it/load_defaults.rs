@@ -72,7 +72,7 @@ fn split_is_measured_from_a_complete_split_which_is_restored() {
     let all = "ad,cart,catalog,checkout,currency,email,frontend,payment,recommendation,shipping";
     let placed = run(&format!("place --split {all} --json")).ok().json();
 
-    let report = run("load --split ad --target / --rate 10 --duration 1s --no-save --json -").json();
+    let report = run("load --split ad --target / --rate 10 --seed 1 --duration 1s --no-save --json -").json();
     let comparison = &report["comparisons"][0];
     assert_eq!(
         [&comparison["base"], &comparison["other"]],

@@ -58,6 +58,7 @@ fn shop_runs_apart_and_reports_no_figure_that_it_lacks() {
             "--json=-",
             "--no-save",
             "--rate=10",
+            "--seed=1",
             "--duration=2s",
             "--warmup=0s",
         ])

@@ -25,8 +25,8 @@ fn predicts_a_split_and_measures_its_error() {
     let load = [
         "--target",
         &target,
-        "--rate",
-        "40",
+        "--rate=40",
+        "--seed=1",
         "--duration",
         "3s",
         "--warmup",

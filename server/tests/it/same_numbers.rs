@@ -250,8 +250,8 @@ fn own_status_of_an_application_is_its_failure_everywhere() {
     std::fs::write(&scenario, text).expect("a file");
     let scenario = scenario.display().to_string();
     let load = ["load", "--scenario", &scenario, "--no-save", "--json", "-"];
-    let short = ["--rate", "10", "--duration", "1s", "--warmup", "0s"];
-    let report = run_against(&home, &[load, short].concat()).json();
+    let short = ["--rate=10", "--seed=1", "--duration=1s", "--warmup=0s"];
+    let report = run_against(&home, &[&load[..], &short].concat()).json();
     let placement = report["placements"]
         .as_object()
         .and_then(|all| all.values().next());

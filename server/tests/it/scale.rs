@@ -55,7 +55,7 @@ fn load_starts_a_demo_shop_for_each_run_that_leaves_no_files() {
         assert_eq!(files.count(), 0, "{}", output.stderr);
         report
     };
-    let short = ["--rate", "20", "--warmup", "100ms", "--duration", "500ms"];
+    let short = ["--rate=20", "--seed=1", "--warmup=100ms", "--duration=500ms"];
     let first = measure(&[&["--demo"][..], &short].concat());
     let second = measure(&["repeat", "last"]);
     assert_eq!(second["plan"]["schedule_hash"], first["plan"]["schedule_hash"]);

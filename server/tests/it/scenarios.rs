@@ -11,7 +11,7 @@ use crate::call_measurements::PUBLIC_CATALOG;
 use crate::support::{CommandOutput, Home, Req, finish, wait_for};
 
 const SECRET: &str = "pelican-7714";
-const SHORT: &str = "--rate 40 --duration 1s --warmup 0s --users 3";
+const SHORT: &str = "--rate 40 --seed 1 --duration 1s --warmup 0s --users 3";
 
 /// The operation succeeds only with the cookie and the captured product of the user's setup.
 const SCENARIO: &str = r#"
@@ -258,7 +258,7 @@ fn thresholds_name_operations_whose_pauses_are_not_measured() {
     std::fs::write(folder.join("scenario.toml"), scenario).unwrap();
     std::fs::write(folder.join("rows.csv"), b"Name;PRICE\r\nJ\xf6rg;1,5\r\n").unwrap();
     let load = format!(
-        "load --scenario scenario.toml --server {} --rate 40 --duration 500ms --warmup 0s --json -",
+        "load --scenario scenario.toml --server {} --rate 40 --seed 1 --duration 500ms --warmup 0s --json -",
         home.url()
     );
 

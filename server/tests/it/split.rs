@@ -27,7 +27,7 @@ fn known_delay_is_put_on_the_call_that_a_request_waits_for() {
     let placed = run("place --split payment,email --delay 50ms --json").ok().json();
     assert_eq!(placed["actual"]["groups"], json!([["payment"], ["email"]]));
 
-    let load = format!("load --split payment,email --target {target} --no-save");
+    let load = format!("load --split payment,email --target {target} --seed 1 --no-save");
     // New processes open their connections during the warm-up, which takes several round trips.
     let report = run(&format!("{load} --rate 30 --duration 1s --warmup 1s --json -")).json();
     let summary: LoadSummary = serde_json::from_value(report["summary"].clone()).expect("it has a summary");
@@ -98,7 +98,7 @@ fn injected_faults_are_named() {
         let line = format!("{line} --server {}", home.url());
         cleave_in(folder.path(), &line.split(' ').collect::<Vec<_>>())
     };
-    let load = "load --rate 10 --duration 1s --warmup 100ms --no-save";
+    let load = "load --rate 10 --seed 1 --duration 1s --warmup 100ms --no-save";
     run("fault set ad --delay 10ms").ok();
     let screen = run(load).stdout;
     assert!(

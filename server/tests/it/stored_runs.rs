@@ -64,7 +64,7 @@ impl Bench {
     }
 }
 
-const SHORT: [&str; 6] = ["--rate", "40", "--duration", "2s", "--warmup", "200ms"];
+const SHORT: [&str; 4] = ["--rate=40", "--seed=1", "--duration=2s", "--warmup=200ms"];
 
 #[test]
 fn run_is_stored_shown_repeated_and_deleted() {

@@ -125,7 +125,7 @@ fn check_trace_list(terminal: &Terminal, trace: &str) {
 fn check_target_of_load(terminal: &Terminal, ingress: &str) {
     // The exit code depends on the speed of the machine.
     let report = terminal
-        .run("load --rate 10 --duration 500ms --warmup 0s --no-save --json")
+        .run("load --rate 10 --seed 1 --duration 500ms --warmup 0s --no-save --json")
         .json();
     assert_eq!(report["plan"]["target"], format!("http://{ingress}"));
 

@@ -84,8 +84,12 @@ fn differences(before: &Value, after: &Value, path: &str, found: &mut BTreeSet<S
 /// Gives the node something of each kind. Returns the ids of a trace and of one of its spans.
 fn fill(home: &Home) -> (String, String) {
     home.visitor().buy_something();
-    let load = ["load", "--duration", "1s", "--rate", "5", "--server", &home.url()];
-    cleave(&load).ok();
+
+    let short = ["--rate=5", "--arrivals=constant", "--duration=1s"];
+    let load = cleave(&[&["load", "--server", &home.url()], &short[..]].concat());
+    // On a busy machine, the load generator may be the bottleneck.
+    assert!(matches!(load.code, Some(0 | 4)), "{load:?}");
+
     let post = |request: Req, body: Value| home.api.send(request.json(&body)).expect::<Value>();
     post(
         Req::to(&endpoints::SEND_MESSAGE.at("notes")),
