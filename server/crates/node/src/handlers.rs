@@ -308,6 +308,15 @@ impl Handlers {
         self.table.read().entries.keys().cloned().collect()
     }
 
+    /// Returns true if this handler exists, in any state.
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.table
+            .read()
+            .entries
+            .keys()
+            .any(|known| known.as_str() == name)
+    }
+
     /// Returns the content hashes of all active and pending versions.
     pub(super) fn hashes(&self) -> HashSet<String> {
         let table = self.table.read();

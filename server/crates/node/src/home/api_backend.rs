@@ -235,7 +235,7 @@ impl HomeState for Home {
     }
 
     fn has_handler(&self, name: &str) -> bool {
-        self.handlers.names().iter().any(|known| known.as_str() == name)
+        self.handlers.contains(name)
     }
 
     fn public_api(&self) -> Arc<PublicApi> {
