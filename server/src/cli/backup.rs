@@ -19,7 +19,7 @@ use cleave_protocol::format::{plural, size};
 use super::Remote;
 use super::error::{Error, INTERRUPTED, failed, usage};
 use super::output::{eprint_line, list, print, print_json, time};
-use super::project::DATA_FOLDER;
+use super::project::{DATA_FOLDER, NODE_FOLDER};
 
 /// Time between two lines about the same step.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -146,7 +146,7 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Error> {
 }
 
 fn start_command(data: &Path) -> String {
-    if data.ends_with(Path::new(DATA_FOLDER).join("node")) {
+    if data.ends_with(Path::new(DATA_FOLDER).join(NODE_FOLDER)) {
         return "cleave dev".to_owned();
     }
     format!("cleave up --data {}", quoted(data))

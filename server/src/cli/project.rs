@@ -17,6 +17,8 @@ use super::output::list;
 
 /// The folder of a project in which `cleave dev` keeps its data.
 pub(super) const DATA_FOLDER: &str = ".cleave";
+/// The data directory of the project's own node, within [`DATA_FOLDER`].
+pub(super) const NODE_FOLDER: &str = "node";
 
 /// Configuration file of a project.
 pub(super) const CONFIG: &str = "cleave.toml";

@@ -22,7 +22,7 @@ use crate::cli::client::{Client, default_server, for_server, option_for};
 use crate::cli::deploy;
 use crate::cli::error::{ApiError, Error};
 use crate::cli::output::{eprint_line, list, log_text, print};
-use crate::cli::project::{Build, Project, wit_deps};
+use crate::cli::project::{Build, NODE_FOLDER, Project, wit_deps};
 
 /// The node that serves a project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl Target {
     pub(super) fn data(self, project: &Project) -> PathBuf {
         project
             .data()
-            .join(if self == Self::WithShop { "shop" } else { "node" })
+            .join(if self == Self::WithShop { "shop" } else { NODE_FOLDER })
     }
 }
 
