@@ -85,10 +85,11 @@ fn differences(before: &Value, after: &Value, path: &str, found: &mut BTreeSet<S
 fn fill(home: &Home) -> (String, String) {
     home.visitor().buy_something();
 
-    let short = ["--rate=5", "--arrivals=constant", "--duration=1s"];
+    let short = ["--rate=5", "--arrivals=constant", "--duration=1s", "--json=-"];
     let load = cleave(&[&["load", "--server", &home.url()], &short[..]].concat());
     // On a busy machine, the load generator may be the bottleneck.
-    assert!(matches!(load.code, Some(0 | 4)), "{load:?}");
+    let is_limited = load.json()["generator"]["limited"] == json!(true);
+    load.failed(if is_limited { 4 } else { 0 });
 
     let post = |request: Req, body: Value| home.api.send(request.json(&body)).expect::<Value>();
     post(
