@@ -127,6 +127,7 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
         });
     }
     let mut report = Report::new(predict, estimate, &costs);
+    report.build = status.build;
     report.warnings = warnings;
     report.notes = notes;
     stored.statements.move_handlers(&predict.target.nodes);

@@ -12,6 +12,7 @@ use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
 use cleave_load_generator::worker_thread;
 use cleave_load_generator::workload::Workload;
+use cleave_protocol::api::Build;
 use cleave_protocol::api::placement::Placement;
 
 use crate::experiments::run::{Options, prepare};
@@ -39,6 +40,8 @@ pub struct Driver<'d> {
     pub meter: StatsReader,
     /// Sampling mode of the server's traces.
     pub sampling: String,
+    /// Kind of build of the server, if it is known.
+    pub build: Option<Build>,
     pub threads: usize,
     pub stop: &'d Stop,
     pub sink: &'d Sink,
@@ -58,6 +61,7 @@ impl<'d> Driver<'d> {
             meter: StatsReader::new(api.clone()),
             api,
             sampling: UNKNOWN_SAMPLING.to_owned(),
+            build: None,
             threads: worker_thread::thread_count(),
             stop,
             sink,
@@ -73,10 +77,15 @@ impl<'d> Driver<'d> {
     ) -> anyhow::Result<(Self, Placement)> {
         let api = Api::new(&options.server);
         let found = api.placement().await.context("read the placement")?.desired;
-        let sampling = api.status().await.context("read the status")?.sampling;
+        let status = api.status().await.context("read the status")?;
         api.check_target(&options.target).await?;
-        let driver = Self::new(options, stop, sink).await?;
-        Ok((Self { sampling, ..driver }, found))
+
+        let driver = Self {
+            sampling: status.sampling,
+            build: status.build,
+            ..Self::new(options, stop, sink).await?
+        };
+        Ok((driver, found))
     }
 
     /// Returns the name of the placement. If the API is not that of the target, returns `target`, and the meter no
@@ -90,8 +99,8 @@ impl<'d> Driver<'d> {
         })
     }
 
-    /// Reads the sampling mode and returns the name of the placement. Fails if no Cleave answers, or another server than
-    /// the target.
+    /// Reads the sampling mode and the kind of build, and returns the name of the placement. Fails if no Cleave answers,
+    /// or another server than the target.
     async fn read_server(&mut self) -> anyhow::Result<String> {
         let status = self.api.status().await?;
         ensure!(
@@ -101,6 +110,7 @@ impl<'d> Driver<'d> {
         );
         let mode = self.api.placement().await?.actual.mode;
         self.sampling = status.sampling;
+        self.build = status.build;
         Ok(mode.as_str().to_owned())
     }
 
@@ -195,6 +205,7 @@ impl<'d> Driver<'d> {
             plan: Some(plan),
             generator: Generator::assess(totals, self.threads, options.users),
             sampling: self.sampling.clone(),
+            build: self.build,
             interrupted: self.stop.is_stopped(),
             notes: self.notes.clone(),
             ..Report::default()

@@ -329,6 +329,7 @@ impl Run<'_> {
             seed: options.seed,
             impacts: self.impacts,
             machine: self.driver.machine,
+            build: self.driver.build,
             interrupted: self.driver.stop.is_stopped(),
             notes: self.driver.notes,
         }

@@ -81,6 +81,7 @@ pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<Ve
         scenario: options.scenario.name.clone(),
         target: options.target.clone(),
         seed: options.seed,
+        build: run.driver.build,
         placements: names.clone().collect(),
         visits: *visits,
         requests: run.plan.requests.len(),

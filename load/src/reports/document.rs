@@ -12,6 +12,8 @@ mod module_map;
 mod screen;
 mod text;
 
+use cleave_protocol::api::Build;
+
 pub use bars::{Bar, BarGroup, BarPart};
 pub use chart::{Axis, Chart, Series, Style};
 pub use module_map::{MapModule, ModuleMap};
@@ -35,6 +37,8 @@ pub struct Document {
     pub summary: Vec<String>,
     /// How the result was measured, in one line.
     pub details: String,
+    /// Kind of build of the Cleave that was measured.
+    pub build: Option<Build>,
     /// The parts of the report, the most important first.
     pub sections: Vec<Section>,
     pub map: Option<ModuleMap>,
@@ -105,6 +109,12 @@ pub enum Tone {
     Bad,
 }
 
+/// Returns the line that a report has unless it has measured a release build.
+pub fn build_caveat(build: Option<Build>) -> Option<String> {
+    let caveat = "Cleave ran as a debug build. With `cargo run --release`, its calls cost less.";
+    (build == Some(Build::Debug)).then(|| caveat.to_owned())
+}
+
 impl Document {
     /// Renders the most important parts for a terminal with 24 lines and 80 columns.
     pub fn to_screen(&self) -> String {
@@ -124,6 +134,16 @@ impl Document {
     /// Renders the document as GitHub-flavoured Markdown.
     pub fn to_markdown(&self) -> String {
         without_controls(&markdown::render(self))
+    }
+
+    /// Returns the lines that say how the result was measured. They name the kind of build once, and end with the details.
+    fn method_lines(&self) -> Vec<String> {
+        let details = match self.build {
+            // At the start, because a screen cuts off the end.
+            Some(build @ Build::Release) => format!("{} · {}", build.label(), self.details),
+            _ => self.details.clone(),
+        };
+        build_caveat(self.build).into_iter().chain([details]).collect()
     }
 
     /// Returns the sections with the work list before the first detail, each with whether HTML folds it.

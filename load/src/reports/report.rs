@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 
 use cleave_load_generator::recorder::OperationRecord;
 use cleave_load_model::schedule::Arrivals;
+use cleave_protocol::api::Build;
 use cleave_protocol::api::load_tests::LoadSummary;
 use cleave_protocol::{InvalidInput, invalid};
 use hdrhistogram::Histogram;
@@ -101,6 +102,9 @@ pub struct Report {
     pub sampling: String,
     /// Machine of the load generator.
     pub machine: Machine,
+    /// Kind of build of the server, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<Build>,
     /// Median time of a bare UDP round trip on that machine. Only comparisons with remote calls on it have one, unless
     /// they emulate a network.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -8,6 +8,7 @@ use cleave_load::reports::document::{Cell, Document, Section};
 use cleave_load::reports::report::{indented_json, warnings};
 use cleave_load::statistics::statements::SharedTable;
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::Build;
 use cleave_protocol::api::load_tests::LoadWarning;
 use cleave_protocol::api::predictions::{Assumption, ChangeRange, CommonTable, LatencyQuantiles, Prediction};
 use serde::Serialize;
@@ -33,6 +34,9 @@ pub struct Report {
     pub requests: usize,
     /// Seed of the schedule and of the replay.
     pub seed: u64,
+    /// Kind of build of the server, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<Build>,
     /// All requests.
     pub total: Row,
     /// Requests by name, the most frequent first.
@@ -155,6 +159,7 @@ impl Report {
             to: predict.target.placement.to_string(),
             requests: total.count as usize,
             seed: predict.options.seed,
+            build: None,
             transports: transports.collect(),
             total: Row::new(ALL_REQUESTS, &estimate.outcome.total()),
             operations: rows,
@@ -200,6 +205,7 @@ impl Report {
         let mut document = document::describe(&prediction);
         document.title = warnings::headline(result, &self.warnings);
         document.warnings = warnings::texts(&self.warnings);
+        document.build = self.build;
         document.details = format!("now {} · {}", self.from, document.details);
         document
             .summary

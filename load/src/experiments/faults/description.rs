@@ -41,6 +41,7 @@ pub(super) fn describe(report: &FaultReport) -> Document {
         title: headline(title(report, &kinds), &report.warnings),
         warnings: texts(&report.warnings),
         details: details(report),
+        build: report.build,
         summary: format::sentences(&report.notes)
             .into_iter()
             .chain(sentences.flatten())
@@ -238,6 +239,7 @@ mod tests {
             seed: 7,
             impacts,
             machine: Machine::detect(true),
+            build: None,
             interrupted: false,
             notes: Vec::new(),
         }

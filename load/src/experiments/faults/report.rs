@@ -1,5 +1,6 @@
 //! The result of a comparison of placements under faults, as JSON (schema 1) or as a document.
 
+use cleave_protocol::api::Build;
 use cleave_protocol::api::load_tests::LoadWarning;
 use serde::Serialize;
 
@@ -33,6 +34,9 @@ pub struct FaultReport {
     pub impacts: Vec<Impact>,
     /// Machine of the load generator.
     pub machine: Machine,
+    /// Kind of build of the server, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<Build>,
     /// True if the run was stopped early.
     pub interrupted: bool,
     /// Remarks that limit the validity of the result.

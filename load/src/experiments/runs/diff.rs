@@ -154,9 +154,22 @@ impl RunDiff {
                         run.interrupted.then_some("ended early").or(label)?
                     ))
                 })
+                .chain(mixed_builds(baseline, run))
                 .collect(),
         })
     }
+}
+
+/// Names the kinds of build if they are known to differ.
+fn mixed_builds(baseline: &Baseline, run: &Report) -> Option<String> {
+    let now = run.build?;
+    let mut builds = baseline.runs.iter().filter_map(|earlier| earlier.build);
+    let before = builds.find(|build| *build != now)?;
+    Some(format!(
+        "this run (a {}, compared with a {})",
+        now.label(),
+        before.label()
+    ))
 }
 
 /// Returns each placement of a run with its earlier results. Two plain runs are compared whatever their placement.

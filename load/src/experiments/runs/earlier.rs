@@ -50,6 +50,7 @@ fn is_repetition(earlier: &Report, report: &Report) -> bool {
             focus,
             run.faults.clone(),
             run.machine.model.clone(),
+            run.build,
         ))
     };
     let is_same_rate = (earlier.rate_per_s / report.rate_per_s - 1.0).abs() <= 0.2;

@@ -22,6 +22,7 @@ pub(super) fn describe(report: &ScaleReport) -> Document {
         title: headline(title(report), &report.warnings),
         warnings: texts(&report.warnings),
         details: details(report),
+        build: report.build,
         summary: [sentences(&report.notes), summary(report)].concat(),
         sections,
         ..Document::default()

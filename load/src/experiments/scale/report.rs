@@ -4,6 +4,7 @@
 
 use cleave_common::statistics::{Difference, OBSERVATIONS_MIN, Test, Verdict};
 use cleave_os::MachineTime;
+use cleave_protocol::api::Build;
 use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind};
 use serde::Serialize;
 
@@ -56,6 +57,9 @@ pub struct ScaleReport {
     pub too_few_cores: bool,
     /// Machine of the load generator and the server.
     pub machine: Machine,
+    /// Kind of build of the server, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<Build>,
     /// True if the run was stopped early.
     pub interrupted: bool,
     /// Remarks that limit the validity of the numbers.
@@ -182,6 +186,7 @@ impl Run<'_> {
             too_few_cores: scaled.cores + scaled.generator_cores >= CORES_BUSY * machine.cores as f64,
             variants,
             machine,
+            build: self.driver.build,
             interrupted: self.driver.stop.is_stopped(),
             notes,
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cleave_protocol::api::Build;
 use serde::Serialize;
 
 use super::finding::{Finding, FindingKind};
@@ -27,6 +28,9 @@ pub struct VerifyReport {
     pub target: String,
     /// Seed of the requests.
     pub seed: u64,
+    /// Kind of build of the server, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<Build>,
     /// Names of the placements. The others are compared with the first.
     pub placements: Vec<String>,
     /// Number of visits in a replay.
@@ -86,6 +90,7 @@ impl VerifyReport {
                 "{} scenario · {} · {visits} with {requests}, three times in each placement · seed {}",
                 self.scenario, self.target, self.seed
             ),
+            build: self.build,
             sections,
             ..Document::default()
         }

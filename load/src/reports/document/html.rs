@@ -58,11 +58,10 @@ pub(super) fn render(document: &Document) -> String {
     for text in &document.summary {
         let _ = writeln!(out, "<p class=\"summary\">{}</p>", with_code(text));
     }
-    let _ = writeln!(
-        out,
-        "<p class=\"soft\">{}</p>\n</div>",
-        with_code(&document.details)
-    );
+    for line in document.method_lines() {
+        let _ = writeln!(out, "<p class=\"soft\">{}</p>", with_code(&line));
+    }
+    out.push_str("</div>\n");
     if let Some(map) = &document.map {
         map.render(&mut out);
     }

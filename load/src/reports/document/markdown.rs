@@ -10,8 +10,7 @@ pub(super) fn render(document: &Document) -> String {
     if !document.bars.is_empty() {
         table_text(&bars::table(&document.bars), &mut out);
     }
-    let details = [&document.details];
-    for text in document.summary.iter().chain(details) {
+    for text in document.summary.iter().chain(&document.method_lines()) {
         paragraph(text, &mut out);
     }
     for section in &document.sections {

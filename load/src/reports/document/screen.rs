@@ -65,7 +65,8 @@ pub(super) fn render(document: &Document) -> String {
         .iter()
         .filter(|list| list.has_gap && !list.items.is_empty())
         .count();
-    let mut room = HEIGHT.saturating_sub(head.len() + gaps + 1 + wrapped);
+    let mut method = document.method_lines();
+    let mut room = HEIGHT.saturating_sub(head.len() + gaps + method.len() + wrapped);
     for turn in 0..HEIGHT {
         let mut order = Vec::from_iter(&mut lists);
         // Memory and capacity, which the second sentence usually has, matter more than a second operation.
@@ -93,7 +94,9 @@ pub(super) fn render(document: &Document) -> String {
         _ => "more".to_owned(),
     };
     let hint = format!(" · --details shows {rest}");
-    lines.push(whole_parts(&document.details, WIDTH - hint.chars().count()) + &hint);
+    let details = method.pop().unwrap_or_default();
+    lines.extend(method);
+    lines.push(whole_parts(&details, WIDTH - hint.chars().count()) + &hint);
 
     let lines = lines.iter().map(|line| format::truncated(line.trim_end(), WIDTH));
     text::joined(lines.chain(document.next.clone()))

@@ -209,3 +209,37 @@ fn long_routes_keep_different_labels() {
     let screen = both.to_screen();
     assert!(routes.into_iter().all(|route| screen.contains(route)), "{screen}");
 }
+
+#[test]
+fn every_format_names_the_kind_of_build_once() {
+    let formats = [
+        Document::to_screen,
+        Document::to_text,
+        Document::to_html,
+        Document::to_markdown,
+    ];
+    for build in [None, Some(Build::Release), Some(Build::Debug)] {
+        let crowded = Document {
+            build,
+            summary: vec!["A sentence.".to_owned(); 40],
+            details: ["a detail"; 20].join(" · "),
+            ..Document::default()
+        };
+        assert_eq!(crowded.to_screen().lines().count(), 23);
+
+        for text in formats.map(|render| render(&crowded)) {
+            for kind in [Build::Release, Build::Debug] {
+                assert_eq!(
+                    text.matches(kind.label()).count(),
+                    usize::from(build == Some(kind)),
+                    "{text}"
+                );
+            }
+            assert_eq!(
+                text.contains("its calls cost less"),
+                build == Some(Build::Debug),
+                "{text}"
+            );
+        }
+    }
+}

@@ -19,7 +19,7 @@ pub(super) fn render(document: &Document) -> String {
     let mut lines = head(document, WIDTH);
     lines.extend(bars::lines(&document.bars, WIDTH).concat());
     lines.extend(paragraphs(&document.summary));
-    lines.extend(paragraphs(std::slice::from_ref(&document.details)));
+    lines.extend(paragraphs(&document.method_lines()));
     let mut explained = Vec::new();
     let sections = document.all_sections().map(|(section, _)| section);
     for section in sections.filter(|section| section.table.is_some() || !section.paragraphs.is_empty()) {

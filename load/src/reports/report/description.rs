@@ -10,7 +10,7 @@ use super::{
 };
 use crate::format;
 use crate::reports::diff::RunDiff;
-use crate::reports::document::{Document, Section};
+use crate::reports::document::{Document, Section, build_caveat};
 
 impl Report {
     /// Returns the result in a few sentences, with which every format begins.
@@ -20,6 +20,7 @@ impl Report {
         summary
             .sentences
             .extend(summary::cause(self).into_iter().chain(summary::remarks(self)));
+        summary.sentences.extend(build_caveat(self.build));
         summary
     }
 
@@ -80,6 +81,7 @@ impl Report {
             bars: answers::bars(self),
             summary: summary.sentences,
             details: self.details(),
+            build: self.build,
             sections: self.leading_section().into_iter().chain(details).collect(),
             ..Document::default()
         }

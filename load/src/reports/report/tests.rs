@@ -215,6 +215,7 @@ pub(crate) fn comparison() -> Report {
             queued: 0,
         },
         sampling: "100/s".to_owned(),
+        build: None,
         machine: Machine {
             cores: 2,
             model: "Example CPU".to_owned(),

@@ -64,6 +64,9 @@ pub struct Page<T> {
 pub struct Status {
     /// Version of Cleave.
     pub version: String,
+    /// Kind of build of the home node. Absent in older versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<Build>,
     /// Path of the data directory.
     pub data: String,
     /// Absolute path of the folder from which handlers are loaded.
@@ -103,6 +106,29 @@ pub struct Status {
     /// Databases that cannot be written or are damaged, and queue engines that cannot store messages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub store_faults: Vec<StoreFault>,
+}
+
+/// How a binary was compiled. Times of different kinds are not comparable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Build {
+    /// From a package, `cargo install` or `--release`.
+    Release,
+    /// From cargo's default profile, which has debug assertions and optimizes less.
+    Debug,
+}
+
+impl Build {
+    /// The kind of this binary.
+    pub const CURRENT: Self = if cfg!(debug_assertions) { Self::Debug } else { Self::Release };
+
+    /// Returns the name for people.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Release => "release build",
+            Self::Debug => "debug build",
+        }
+    }
 }
 
 /// A database that cannot be written or is damaged, or a queue engine that cannot store messages. Cleave tries again by

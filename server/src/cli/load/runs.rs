@@ -222,7 +222,8 @@ fn diff(args: &DiffArgs) -> Result<(), Error> {
         Some(info) => format!("run {}", info.id),
         None => format!("`{}`", args.run),
     };
-    let document = diff.to_document(&name);
+    let mut document = diff.to_document(&name);
+    document.build = run.build;
     print(&if args.markdown {
         document.to_markdown()
     } else {

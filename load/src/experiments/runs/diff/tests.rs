@@ -1,5 +1,7 @@
 //! Comparisons of constructed runs.
 
+use cleave_protocol::api::Build;
+
 use super::*;
 use crate::reports::calls::EdgeCalls;
 use crate::reports::report::{BlockStats, Latency};
@@ -152,8 +154,16 @@ fn several_earlier_runs_show_the_usual_spread() {
         (several.between_runs.unwrap() - 0.2264).abs() < 0.001,
         "{several:?}"
     );
-    // The interval still describes the runs themselves.
-    assert!(several.interval.unwrap().0 == 0.0 && one.between_runs.is_none());
+    assert_eq!(one.between_runs, None);
+
+    // The runs differ by 350 µs. A larger spread between the earlier runs extends that interval down to 0.
+    let (low, high) = one.interval.unwrap();
+    assert!(
+        (3e5..=3.5e5).contains(&low) && (3.5e5..4e5).contains(&high),
+        "{one:?}"
+    );
+    let (low, high) = several.interval.unwrap();
+    assert!(low == 0.0 && (3.5e5..4e5).contains(&high), "{several:?}");
 }
 
 #[test]
@@ -251,4 +261,18 @@ fn placements_are_compared_by_name() {
     assert_eq!(diff.placements[0].name, "apart");
     let error = RunDiff::new(&before, &both(["x", "y"])).unwrap_err().reason;
     assert!(error.contains("measured together, apart"), "{error}");
+}
+
+#[test]
+fn comparison_of_two_kinds_of_build_is_not_reliable() {
+    let of = |build| Report { build, ..run(1.0) };
+    let summary = |earlier: &[Option<Build>]| {
+        let runs = earlier.iter().copied().map(of).collect();
+        compare(&baseline(runs), &of(Some(Build::Debug))).summary()
+    };
+
+    let warning = "Not reliable: this run (a debug build, compared with a release build).";
+    assert!(summary(&[Some(Build::Release)]).ends_with(warning));
+    assert!(summary(&[Some(Build::Debug), Some(Build::Release)]).ends_with(warning));
+    assert!(!summary(&[Some(Build::Debug), None]).contains("Not reliable"));
 }

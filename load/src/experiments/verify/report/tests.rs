@@ -11,6 +11,7 @@ fn report(findings: Vec<Finding>) -> VerifyReport {
         scenario: "tickets".to_owned(),
         target: "http://127.0.0.1:8080".to_owned(),
         seed: 7,
+        build: None,
         placements: vec!["together".to_owned(), "apart".to_owned()],
         visits: 20,
         requests: 120,

@@ -16,6 +16,7 @@ use cleave_common::error_chain;
 use cleave_grpc::public::PublicApi;
 use cleave_ingress::{CallableFunction, HomeState};
 use cleave_placement::Inventory;
+use cleave_protocol::api::Build;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::canaries::{Canary, CanaryState};
 use cleave_protocol::api::edges::Delivery;
@@ -249,6 +250,7 @@ impl HomeState for Home {
         let (requests_per_s, failed_requests_per_s) = self.edges.request_rates();
         Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            build: Some(Build::CURRENT),
             data: self.data.display().to_string(),
             handlers_folder: folder.display().to_string(),
             ui: self.addresses.ui.to_string(),
