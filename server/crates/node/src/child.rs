@@ -22,11 +22,11 @@ use cleave_protocol::control::{Control, NodeBootstrap, NodeMetrics, Routes, With
 use cleave_protocol::policy::PolicyMetrics;
 use cleave_router::Router;
 use cleave_router::edges::Edges;
+use cleave_runtime::local_dispatch::LocalDispatch;
 use cleave_transport as transport;
 use cleave_transport::{Identity, PeerTransport};
 use tokio::sync::mpsc;
 
-use super::local_dispatch::LocalDispatch;
 use super::local_node::LocalNode;
 use crate::cluster::CONNECTIONS_MAX;
 use metrics_timer::MetricsTimer;

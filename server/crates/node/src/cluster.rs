@@ -29,13 +29,13 @@ use cleave_protocol::api::placement::Placement;
 use cleave_protocol::control::{Control, NodeRoute, Routes, incarnation};
 use cleave_router::Router;
 use cleave_router::edges::Edges;
+use cleave_runtime::local_dispatch::LocalDispatch;
 use cleave_transport as transport;
 use cleave_transport::{CertificateAuthority, PeerTransport};
 use tokio::sync::mpsc;
 
 use super::cert_rotation;
 use super::event_log::EventLog;
-use super::local_dispatch::LocalDispatch;
 use super::local_node::LocalNode;
 use super::nodes::NodeRegistry;
 use super::services::{Services, built_in_exports};
@@ -163,7 +163,7 @@ impl ClusterConfig<'_> {
             None => runtime,
         });
         runtime.start_maintenance(self.tasks);
-        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(services));
+        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(Arc::new(services)));
         let (control, control_messages) = mpsc::channel(CONTROL_QUEUE_MAX);
         let endpoint = transport::Config {
             socket_directory: Some(sockets.to_owned()),

@@ -34,7 +34,6 @@ mod handler_files;
 mod handlers;
 mod home;
 mod listen;
-mod local_dispatch;
 mod local_node;
 pub mod next_steps;
 mod nodes;

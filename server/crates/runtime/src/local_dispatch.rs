@@ -4,20 +4,19 @@ use std::sync::Arc;
 
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, ReplyFuture};
 use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName};
-use cleave_runtime::Runtime;
 
-use super::services::Services;
+use crate::Runtime;
 
 /// Dispatcher for callees in this process.
-pub(super) struct LocalDispatch {
+pub struct LocalDispatch {
     runtime: Arc<Runtime>,
     /// Only home has them.
-    services: Option<Services>,
+    services: Option<Dispatcher>,
     service_names: [HandlerName; 2],
 }
 
 impl LocalDispatch {
-    pub(super) fn dispatcher(runtime: Arc<Runtime>, services: Option<Services>) -> Dispatcher {
+    pub fn dispatcher(runtime: Arc<Runtime>, services: Option<Dispatcher>) -> Dispatcher {
         Arc::new(Self {
             runtime,
             services,
