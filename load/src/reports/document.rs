@@ -22,6 +22,8 @@ pub use text::wrap;
 /// Heading of the explanations below a table.
 const LEGEND: &str = "What the columns mean";
 
+const DEBUG_CAVEAT: &str = "Cleave ran as a debug build. With `cargo run --release`, its calls cost less.";
+
 /// A report.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Document {
@@ -109,12 +111,6 @@ pub enum Tone {
     Bad,
 }
 
-/// Returns the line that a report has unless it has measured a release build.
-pub fn build_caveat(build: Option<Build>) -> Option<String> {
-    let caveat = "Cleave ran as a debug build. With `cargo run --release`, its calls cost less.";
-    (build == Some(Build::Debug)).then(|| caveat.to_owned())
-}
-
 impl Document {
     /// Renders the most important parts for a terminal with 24 lines and 80 columns.
     pub fn to_screen(&self) -> String {
@@ -138,12 +134,13 @@ impl Document {
 
     /// Returns the lines that say how the result was measured. They name the kind of build once, and end with the details.
     fn method_lines(&self) -> Vec<String> {
-        let details = match self.build {
+        let details = self.details.clone();
+        match self.build {
             // At the start, because a screen cuts off the end.
-            Some(build @ Build::Release) => format!("{} · {}", build.label(), self.details),
-            _ => self.details.clone(),
-        };
-        build_caveat(self.build).into_iter().chain([details]).collect()
+            Some(build @ Build::Release) => vec![format!("{} · {details}", build.label())],
+            Some(Build::Debug) => vec![DEBUG_CAVEAT.to_owned(), details],
+            None => vec![details],
+        }
     }
 
     /// Returns the sections with the work list before the first detail, each with whether HTML folds it.

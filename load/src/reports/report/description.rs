@@ -10,7 +10,7 @@ use super::{
 };
 use crate::format;
 use crate::reports::diff::RunDiff;
-use crate::reports::document::{Document, Section, build_caveat};
+use crate::reports::document::{Document, Section};
 
 impl Report {
     /// Returns the result in a few sentences, with which every format begins.
@@ -20,7 +20,6 @@ impl Report {
         summary
             .sentences
             .extend(summary::cause(self).into_iter().chain(summary::remarks(self)));
-        summary.sentences.extend(build_caveat(self.build));
         summary
     }
 
