@@ -149,13 +149,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     if matches!(name, HTTP | SQL) && !project.components_dir().join("guests/http-echo.wasm").exists() {
         bail!("the handler of this benchmark is not built: run `cargo xtask build --guests` first");
     }
-    if matches!(
-        name,
-        CALIBRATION | HTTP | "predict" | QUEUE | "record" | "shop" | SQL | "ui"
-    ) {
-        // With the benchmarks, so that both builds give dependencies the same features.
-        server::build(project, &["--bin", "shop-native", "--bench", "benchmarks"])?;
-    }
+    server::build(project, &["--bin", "shop-native"])?;
     if name == "ui" {
         needs::find(project, needs::BROWSER)?;
     }

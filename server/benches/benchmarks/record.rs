@@ -76,7 +76,7 @@ impl Shop {
         let mut process = command
             .current_dir(
                 Path::new(env!("CARGO_MANIFEST_DIR"))
-                    .join("tracers/benchmark")
+                    .join("../tracers/benchmark")
                     .join(folder),
             )
             .env("NODE_PATH", packages.join("node_modules"))

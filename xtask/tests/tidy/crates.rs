@@ -18,9 +18,14 @@ struct Crate<'t> {
 pub fn check(tree: &Tree, report: &mut Report) {
     let manifests = tree.files.iter().filter(|file| {
         let is_product = file.path.starts_with("server/") || file.path.starts_with("load/");
-        let is_for_tests = ["server/crates/chromium/", "server/fuzz/"]
-            .iter()
-            .any(|folder| file.path.starts_with(folder));
+        let is_for_tests = [
+            "server/benches/",
+            "server/crates/chromium/",
+            "server/crates/workspace-hack/",
+            "server/fuzz/",
+        ]
+        .iter()
+        .any(|folder| file.path.starts_with(folder));
         is_product
             && !is_for_tests
             && file.path.ends_with("/Cargo.toml")
