@@ -50,6 +50,9 @@ jobs:
           apt-get install --yes clang lld wasi-libc libclang-rt-dev-wasm32
           cargo install --locked wit-bindgen-cli@0.61.1
       - run: cargo xtask ${{ matrix.command }}
+        env:
+          # Other inputs for property tests and load tests in each run. The same value repeats them.
+          PROPTEST_RNG_SEED: ${{ github.run_number }}
 
   fuzz:
     strategy:

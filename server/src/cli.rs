@@ -48,6 +48,7 @@ mod record;
 mod run;
 mod scale;
 mod schedule;
+mod seed;
 mod show;
 mod split;
 mod status;

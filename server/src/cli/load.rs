@@ -167,7 +167,8 @@ pub struct LoadArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=USERS_MAX as i64))]
     users: Option<u32>,
 
-    /// Random seed for the schedule and the order of blocks; always part of the report [default: random]
+    /// Random seed for the schedule and the order of blocks; always part of the report [default: CLEAVE_LOAD_SEED, or
+    /// random]
     #[arg(long, value_name = "N")]
     seed: Option<u32>,
 
@@ -470,8 +471,8 @@ fn check_sides(option: &str, sides: &[Side]) -> Result<(), InvalidInput> {
 }
 
 /// Returns the options that every kind of run has.
-fn options(args: &LoadArgs, scenario: Scenario) -> Options {
-    Options {
+fn options(args: &LoadArgs, scenario: Scenario) -> Result<Options, Error> {
+    Ok(Options {
         target: args.target(),
         server: client::for_server(&args.server),
         scenario,
@@ -481,9 +482,9 @@ fn options(args: &LoadArgs, scenario: Scenario) -> Options {
         },
         users: args.users.map_or(USERS, |users| users as usize),
         adds_users: args.users.is_none(),
-        seed: u64::from(args.seed.unwrap_or_else(rand::random)),
+        seed: super::seed::choose(args.seed)?,
         thresholds: args.results.threshold.clone(),
-    }
+    })
 }
 
 /// Returns the receiver of progress events of a command without `--progress`. `is_quiet` is true if the output goes to a

@@ -180,8 +180,8 @@ pub struct PredictArgs {
     #[arg(long, value_name = "FILE", requires = "run")]
     scenario: Option<PathBuf>,
 
-    /// Random seed of the requests and of the replay; always part of the report [default: random for handlers, 0 for
-    /// external services]
+    /// Random seed of the requests and of the replay; always part of the report [default: CLEAVE_LOAD_SEED or random for
+    /// handlers, 0 for external services]
     #[arg(long, value_name = "N")]
     seed: Option<u32>,
 
@@ -317,7 +317,7 @@ fn prediction(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Er
             arrivals: Arrivals::Poisson,
             users: USERS,
             adds_users: true,
-            seed: u64::from(args.seed.unwrap_or_else(rand::random)),
+            seed: super::seed::choose(args.seed)?,
             thresholds: Vec::new(),
         },
         current,

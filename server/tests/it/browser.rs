@@ -252,7 +252,7 @@ fn compares_two_stored_load_tests() {
 /// Scenario: a user completes the whole tour by keyboard and undoes its changes. Then the user repeats a step and opens
 /// another page.
 #[test]
-#[ignore = "needs browser; slow"]
+#[ignore = "needs browser, quiet; slow"]
 fn the_tour_is_walked_by_keyboard_alone() {
     let home = Home::shop().more_rules(PUBLIC_CATALOG).start();
     let mut shown = None;

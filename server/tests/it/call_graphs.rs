@@ -429,7 +429,7 @@ fn report_and_prediction_have_exactly_the_calls_and_the_delay() {
     };
 
     // A prediction needs 30 requests, and a slow machine may shed some.
-    let prediction = run("predict --split beta --run --rate 15 --seed 1 --duration 6s --warmup 500ms --json");
+    let prediction = run("predict --split beta --run --rate 15 --duration 6s --warmup 500ms --json");
     assert_eq!(
         calls_per_request(&prediction["edges"]),
         operation.calls_by_pair(),
@@ -437,7 +437,7 @@ fn report_and_prediction_have_exactly_the_calls_and_the_delay() {
     );
 
     home.place(&json!({ "mode": "together", "delay": "25ms" }));
-    let report = run("load --split beta --rate 15 --seed 1 --duration 1s --warmup 300ms --no-save --json -");
+    let report = run("load --split beta --rate 15 --duration 1s --warmup 300ms --no-save --json -");
     let placements = report["placements"].as_object().expect("placements");
     assert_eq!(placements.len(), 2, "{report}");
     for (name, placement) in placements {

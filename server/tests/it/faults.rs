@@ -379,7 +379,6 @@ fn load_shows_what_a_crash_breaks_together_and_apart() {
         "frontend,cart",
         "--scenario=cheap.toml",
         "--rate=50",
-        "--seed=1",
     ];
     let addresses = ["--target", &target, "--server", &home.url(), "--json", "-"];
     let report = cleave_in(folder.path(), &[&arguments[..], &addresses].concat())

@@ -1,10 +1,11 @@
 //! The client of `cleave load` against a small application with a login: `--once`, shed and expired logins, and statuses.
 
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, Response, Uri};
+use cleave_common::test_seed::seeded_command;
 use parking_lot::Mutex;
 use serde_json::json;
 use tempfile::TempDir;
@@ -121,7 +122,7 @@ impl Application {
         std::fs::write(self.folder.path().join("s.toml"), scenario).expect("the test prepares this");
         self.state.lock().paths.clear();
         finish(
-            Command::new(env!("CARGO_BIN_EXE_cleave"))
+            seeded_command(env!("CARGO_BIN_EXE_cleave"))
                 .args([
                     "load",
                     "--scenario",

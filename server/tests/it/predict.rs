@@ -26,7 +26,6 @@ fn predicts_a_split_and_measures_its_error() {
         "--target",
         &target,
         "--rate=40",
-        "--seed=1",
         "--duration",
         "3s",
         "--warmup",

@@ -102,7 +102,7 @@ fn load_test_counts_queries_exactly_in_child_processes() {
     let home = start("apart");
     let report = run(
         &home,
-        "load --no-save --rate 20 --seed 1 --duration 1s --warmup 300ms --json -",
+        "load --no-save --rate 20 --duration 1s --warmup 300ms --json -",
     )
     .json();
     let measured = &report["placements"]["apart"];

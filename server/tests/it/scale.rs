@@ -1,7 +1,8 @@
 //! `cleave load --scale` against a real home node, and `cleave load --demo`.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
+use cleave_common::test_seed::seeded_command;
 use cleave_protocol::api::placement::Mode;
 
 use crate::demo::DemoProcess;
@@ -11,9 +12,9 @@ use crate::support::{Home, Slot, finish, wait_for};
 fn ctrl_c_restores_the_placement() {
     let home = Home::shop().start();
     let before = home.placement().desired;
-    let mut load = Command::new(env!("CARGO_BIN_EXE_cleave"));
+    let mut load = seeded_command(env!("CARGO_BIN_EXE_cleave"));
     // With this seed, the placement with replicas comes first.
-    load.args(["load", "--scale", "catalog=2", "--seed", "1"])
+    load.args(["load", "--scale", "catalog=2"])
         .args(["--target", &format!("http://{}", home.ingress.address())])
         .args(["--server", &home.url()])
         .env_remove("RUST_LOG")
@@ -39,7 +40,7 @@ fn load_starts_a_demo_shop_for_each_run_that_leaves_no_files() {
     let _slot = Slot::take();
     let [temporary, runs] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
     let measure = |arguments: &[&str]| {
-        let mut load = Command::new(env!("CARGO_BIN_EXE_cleave"));
+        let mut load = seeded_command(env!("CARGO_BIN_EXE_cleave"));
         load.arg("load")
             .args(arguments)
             .args(["--json", "-", "--runs-dir"])

@@ -1,8 +1,9 @@
 //! Scenarios with a setup, captures, files and secrets, sent by the command line and through the API.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
+use cleave_common::test_seed::seeded_command;
 use cleave_protocol::api::load_tests::{LoadTest, LoadTestState, LoadTestStatus};
 use http::Method;
 use serde_json::{Value, json};
@@ -11,7 +12,7 @@ use crate::call_measurements::PUBLIC_CATALOG;
 use crate::support::{CommandOutput, Home, Req, finish, wait_for};
 
 const SECRET: &str = "pelican-7714";
-const SHORT: &str = "--rate 40 --seed 1 --duration 1s --warmup 0s --users 3";
+const SHORT: &str = "--rate 40 --duration 1s --warmup 0s --users 3";
 
 /// The operation succeeds only with the cookie and the captured product of the user's setup.
 const SCENARIO: &str = r#"
@@ -32,7 +33,7 @@ steps = [
 
 /// Runs `cleave` in a folder, with the secret in its environment and trust in the folder's certificate.
 fn cleave(folder: &Path, arguments: &str) -> CommandOutput {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cleave"));
+    let mut command = seeded_command(env!("CARGO_BIN_EXE_cleave"));
     command
         .args(arguments.split(' '))
         .current_dir(folder)
@@ -258,7 +259,7 @@ fn thresholds_name_operations_whose_pauses_are_not_measured() {
     std::fs::write(folder.join("scenario.toml"), scenario).unwrap();
     std::fs::write(folder.join("rows.csv"), b"Name;PRICE\r\nJ\xf6rg;1,5\r\n").unwrap();
     let load = format!(
-        "load --scenario scenario.toml --server {} --rate 40 --seed 1 --duration 500ms --warmup 0s --json -",
+        "load --scenario scenario.toml --server {} --rate 40 --duration 500ms --warmup 0s --json -",
         home.url()
     );
 

@@ -27,7 +27,7 @@ fn known_delay_is_put_on_the_call_that_a_request_waits_for() {
     let placed = run("place --split payment,email --delay 50ms --json").ok().json();
     assert_eq!(placed["actual"]["groups"], json!([["payment"], ["email"]]));
 
-    let load = format!("load --split payment,email --target {target} --seed 1 --no-save");
+    let load = format!("load --split payment,email --target {target} --no-save");
     // New processes open their connections during the warm-up, which takes several round trips.
     let report = run(&format!("{load} --rate 30 --duration 1s --warmup 1s --json -")).json();
     let summary: LoadSummary = serde_json::from_value(report["summary"].clone()).expect("it has a summary");
@@ -44,14 +44,10 @@ fn known_delay_is_put_on_the_call_that_a_request_waits_for() {
             .starts_with("With email and payment in processes of their own"),
         "{summary:#?}"
     );
-    // The width of the interval depends on the machine. The tests of `cleave-load` check it with given times.
-    assert!(answer.other_ns >= Some(ROUND_TRIP_NS), "{summary:#?}");
-    assert!(answer.other_ns > answer.base_ns, "{summary:#?}");
-    assert_eq!(
-        answer.change == OperationChange::Longer,
-        answer.added_ns.is_some_and(|(low, _)| low > 0),
-        "{summary:#?}"
-    );
+    // One call has the delay in both directions.
+    let added_ns = answer.other_ns.expect("it ran") - answer.base_ns.expect("it ran");
+    assert_eq!(answer.change, OperationChange::Longer, "{summary:#?}");
+    assert!((75_000_000..150_000_000).contains(&added_ns), "{summary:#?}");
     let apart = &report["placements"][&answer.placement];
     let path = apart["operations"][5]["critical_path"]
         .as_array()

@@ -1,7 +1,8 @@
 //! Stored load tests: they are listed, shown, repeated, and used as a baseline.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
+use cleave_common::test_seed::seeded_command;
 use serde_json::{Value, json};
 
 use crate::support::{CommandOutput, Home, cleave_in, wait_for};
@@ -45,7 +46,7 @@ impl Bench {
     /// Sends a short load whose standard output has no reader, as after `| head`.
     fn measure_unread(&self) {
         let target = format!("http://{}", self.home.ingress.address());
-        let mut running = Command::new(env!("CARGO_BIN_EXE_cleave"))
+        let mut running = seeded_command(env!("CARGO_BIN_EXE_cleave"))
             .args(["load", "--runs-dir", "runs", "--target", &target])
             .args(["--server", &self.home.url()])
             .args(SHORT)
@@ -64,7 +65,7 @@ impl Bench {
     }
 }
 
-const SHORT: [&str; 4] = ["--rate=40", "--seed=1", "--duration=2s", "--warmup=200ms"];
+const SHORT: [&str; 3] = ["--rate=40", "--duration=2s", "--warmup=200ms"];
 
 #[test]
 fn run_is_stored_shown_repeated_and_deleted() {

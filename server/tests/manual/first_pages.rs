@@ -7,34 +7,62 @@ use std::path::Path;
 use std::time::Instant;
 
 use cleave_common::polling::wait_for;
+use cleave_common::test_port::reserve_address;
+use cleave_common::test_seed::seed;
+use cleave_protocol::api::Build;
 use serde_json::{Value, json};
 
 use crate::page::{Step, steps};
-use crate::reader::{Reader, unused_address};
+use crate::reader::Reader;
 
+const README: &str = "../README.md";
 const FIRST_HANDLER: &str = "../docs/first-handler.md";
+/// The first section of the README that needs more than the binary.
+const AFTER_MAIN_USES: &str = "## Start from existing code";
 /// The only command that does not run, because it runs these tests.
-const NOT_RUN: &str = "cargo xtask test";
+const NOT_RUN: &str = "cargo test";
 /// The binary under test takes the place of this command, which would compile another one.
-const CARGO_RUN: &str = "cargo run --release --";
+const CARGO_RUN: &str = "cargo run --";
 /// Stands for the reader's own application.
 const DJANGO_PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/manual/django_project");
 /// The exit code of a complete load test whose generator got too little CPU time.
 const GENERATOR_WAS_LATE: u8 = 4;
 
 #[test]
-#[ignore = "needs python3, curl"]
-fn commands_of_the_readme_work_in_their_order() {
-    follow("../README.md");
+fn readme_drops_in_a_module_shows_a_trace_and_measures_a_split() {
+    let page = read(README);
+    let (main_uses, _) = page
+        .split_once(AFTER_MAIN_USES)
+        .expect("the README has this section");
+    let printed = follow(README, main_uses);
+
+    for expected in [
+        "\"EUR\"",
+        "list-products",
+        "With checkout in ",
+        Build::CURRENT.label(),
+    ] {
+        assert!(printed.contains(expected), "no `{expected}` in:\n{printed}");
+    }
+}
+
+#[test]
+#[ignore = "needs pypi, curl"]
+fn further_commands_of_the_readme_work_in_their_order() {
+    let page = read(README);
+    let (_, rest) = page
+        .split_once(AFTER_MAIN_USES)
+        .expect("the README has this section");
+    follow(README, rest);
 }
 
 #[test]
 #[ignore = "needs curl"]
 fn commands_of_the_demo_work_in_their_order() {
-    let page = "../docs/demo.md";
-    let printed = follow(page);
+    let path = "../docs/demo.md";
+    let page = read(path);
+    let printed = follow(path, &page);
 
-    let page = fs::read_to_string(page).expect("the page exists");
     for number in 1..=3 {
         let (_, step) = page
             .split_once(&format!("\n{number}. **"))
@@ -48,9 +76,9 @@ fn commands_of_the_demo_work_in_their_order() {
 }
 
 #[test]
-#[ignore = "needs python3, curl"]
+#[ignore = "needs pypi, curl"]
 fn commands_of_the_first_handler_work_in_their_order() {
-    let printed = follow(FIRST_HANDLER);
+    let printed = follow(FIRST_HANDLER, &read(FIRST_HANDLER));
 
     assert!(printed.contains("cleave call greeter greet"), "{printed}");
     assert!(
@@ -59,14 +87,18 @@ fn commands_of_the_first_handler_work_in_their_order() {
     );
 }
 
-/// Follows a page, and returns all that its commands have printed.
-fn follow(page: &str) -> String {
+fn read(page: &str) -> String {
+    fs::read_to_string(page).expect("the page exists")
+}
+
+/// Follows the text of a page, and returns all that its commands have printed.
+fn follow(page: &str, text: &str) -> String {
     let mut reader = Reader::new();
     reader
         .terminal
         .run(r#"curl() { command curl --fail --silent --show-error "$@"; }"#);
 
-    for step in steps(&fs::read_to_string(page).expect("the page exists")) {
+    for step in steps(text) {
         let Step::Run(block, None) = &step else {
             reader.follow(&step);
             continue;
@@ -103,7 +135,7 @@ fn commands(block: &str) -> Vec<String> {
 /// Returns true for exactly the commands of the first handler, without its requests. A second build would cost minutes.
 fn repeats_first_handler(block: &[String]) -> bool {
     let mut original = Vec::new();
-    for step in steps(&fs::read_to_string(FIRST_HANDLER).expect("the page exists")) {
+    for step in steps(&read(FIRST_HANDLER)) {
         match step {
             Step::Run(block, _) => original.extend(commands(&block)),
             Step::Write { .. } => return false,
@@ -142,10 +174,14 @@ fn measure(reader: &mut Reader, command: &str) {
     let report = ask(reader, "cleave load show last");
     let placements = report["placements"].as_object().expect("the run is stored");
     assert!(placements.len() >= 2, "{placements:?}");
+    assert_eq!(report["seed"], seed());
+    assert_eq!(report["build"], json!(Build::CURRENT));
     for (name, placement) in placements {
-        // A busy machine can shed some requests. A wrong scenario fails most of them.
-        let [requests, errors] = ["requests", "errors"].map(|key| placement[key].as_u64().expect("a count"));
-        assert!(2 * errors < requests, "{name}: {}", placement["errors_by_kind"]);
+        // A busy machine can shed some requests. No request may fail for another reason.
+        let [requests, errors, shed] =
+            ["requests", "errors", "shed"].map(|key| placement[key].as_u64().unwrap_or(0));
+        assert_eq!(errors, shed, "{name}: {}", placement["errors_by_kind"]);
+        assert!(2 * shed < requests, "{name}: {shed} of {requests} were shed");
     }
 }
 
@@ -160,7 +196,7 @@ fn ask(reader: &mut Reader, command: &str) -> Value {
 
 /// Sends a request, and returns the id of the newest trace.
 fn visit_home_page(reader: &mut Reader) -> String {
-    reader.run("curl --output /dev/null http://127.0.0.1:8080/", None);
+    reader.open_home_page();
     wait_for("a trace", || {
         let traces = ask(reader, "cleave trace ls");
         let id = traces["items"][0]["trace_id"].as_str();
@@ -183,7 +219,7 @@ fn serve_file(reader: &mut Reader, command: &str) {
 
 /// Runs the command in a Django project, uses the application, and presses Ctrl-C.
 fn record_django(reader: &mut Reader, command: &str) {
-    let address = unused_address();
+    let address = reserve_address();
     let mut terminal = reader.open_terminal();
     terminal.run(&format!(
         "cp -R '{DJANGO_PROJECT}' .; cd django_project

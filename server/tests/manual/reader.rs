@@ -1,9 +1,12 @@
 //! `Reader`: follows the steps of a page, with one terminal for its commands and one for the node.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+
+use cleave_common::test_port::reserve_address;
 
 use crate::page::Step;
 use crate::terminal::Terminal;
@@ -38,7 +41,7 @@ impl Reader {
         terminal.run(&format!("cp '{}' bin/cleave", env!("CARGO_BIN_EXE_cleave")));
 
         // Until a node runs, nothing answers.
-        let unused = format!("http://{}", unused_address());
+        let unused = format!("http://{}", reserve_address());
         terminal.run(&format!("export CLEAVE_SERVER={unused}"));
         Self {
             terminal,
@@ -102,6 +105,22 @@ impl Reader {
         self.output.push(output);
     }
 
+    /// Opens the home page of the application, as a browser would.
+    pub fn open_home_page(&self) {
+        let host = self.ingress.trim_start_matches("http://");
+        let mut stream = TcpStream::connect(host).expect("the ingress listens");
+        write!(
+            stream,
+            "GET / HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n"
+        )
+        .expect("it reads the request");
+
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).expect("it responds");
+        let response = String::from_utf8_lossy(&response);
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    }
+
     /// Presses Ctrl-C in the terminal of the node, if one runs.
     pub fn stop_node(&mut self) {
         if let Some(mut node) = self.node.take() {
@@ -141,11 +160,6 @@ impl Reader {
         self.server = address(server_label).expect("the node prints its address");
         self.terminal.run(&format!("CLEAVE_SERVER={}", self.server));
     }
-}
-
-pub fn unused_address() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("it is bound")
 }
 
 /// Opens a terminal that keeps its files in the reader's folder, `$HERE`, and opens no browser.

@@ -2,10 +2,11 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
+use cleave_common::test_seed::seeded_command;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 /// Maximum time for one block of commands, which can install packages or compile three interpreters.
@@ -21,7 +22,7 @@ pub struct Terminal {
 
 impl Terminal {
     pub fn open() -> Self {
-        let mut command = Command::new("sh");
+        let mut command = seeded_command("sh");
         command.arg("-e").env_remove("RUST_LOG").process_group(0);
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut shell = command.spawn().expect("there is a shell");

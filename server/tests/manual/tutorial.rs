@@ -106,7 +106,7 @@ fn check_example(reader: &mut Reader) {
 }
 
 #[test]
-#[ignore = "needs node, npm, python3, curl; soak: builds components for minutes, then measures"]
+#[ignore = "needs node, npm, pypi, curl; soak: builds components for minutes, then measures"]
 fn tutorial_ends_with_a_correct_verdict_and_its_trace() {
     for _ in 0..std::env::var("CLEAVE_TUTORIALS").map_or(1, |count| count.parse().expect("a number")) {
         follow_tutorial();

@@ -80,7 +80,6 @@ pub fn check(file: &File, report: &mut Report) {
     check_header(file, report);
     check_size(file, report);
     check_portability(file, report);
-    check_load_schedule(file, report);
     if is_server_code(&file.path) {
         check_confined_code(file, report);
     }
@@ -235,26 +234,6 @@ fn check_portability(file: &File, report: &mut Report) {
     }
 }
 
-/// Without a seed, a short load test has another number of requests in each run, and sometimes none.
-fn check_load_schedule(file: &File, report: &mut Report) {
-    let find = |options: &[&str]| {
-        let mut lines = file.lines.iter();
-        lines.position(|line| options.iter().any(|option| line.contains(option)))
-    };
-
-    if file.path.starts_with("server/tests/")
-        && let Some(index) = find(&["\"--rate\"", "\"--rate=", "--rate "])
-        && find(&["--seed", "--arrivals"]).is_none()
-    {
-        report.add(
-            file,
-            index + 1,
-            "seed",
-            "a test with `--rate` needs `--seed` or `--arrivals constant`",
-        );
-    }
-}
-
 /// Checks code that is allowed in only one place.
 fn check_confined_code(file: &File, report: &mut Report) {
     let is_store = file.path.ends_with("/store.rs")
@@ -369,18 +348,4 @@ fn reports_retired_terms_only_in_the_manual() {
     assert_eq!(violations("README.md", page), [(2, "term"), (2, "term")]);
     assert_eq!(violations("docs/measure/a.md", page), [(2, "term"), (2, "term")]);
     assert_eq!(violations("docs/internals/a.md", page), []);
-}
-
-#[test]
-fn reports_load_tests_with_a_random_schedule() {
-    let of = |options: &str| {
-        violations(
-            "server/tests/it/a.rs",
-            &format!("//! Head.\nrun(\"{options}\");\n"),
-        )
-    };
-    assert_eq!(of("load --rate 5"), [(2, "seed")]);
-    assert_eq!(of("--rate=5"), [(2, "seed")]);
-    assert_eq!(of("load --rate 5 --seed 1"), []);
-    assert_eq!(of("policy set / --rate-limit 1/s"), []);
 }

@@ -215,8 +215,10 @@ fn ranking_names_the_best_boundaries_and_what_ties_them() {
     );
     let shop = predict(&traces(0..30, &lines), r#"{"call_cost_ns": 100000}"#).unwrap();
     assert_eq!(
-        Vec::from_iter(BTreeSet::from_iter(ranked(&shop.splits))),
-        ["billing 300", "billing+orders 100", "mail 0", "orders 400"]
+        ranked(&shop.splits),
+        ["mail 0", "orders 400", "billing 300", "billing+orders 100"],
+        "{:#?}",
+        shop.splits
     );
     assert_eq!(shop.cycles, [["billing", "orders"]]);
     let found = &shop.loops[0];

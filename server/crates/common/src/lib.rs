@@ -32,6 +32,10 @@ pub mod shutdown;
 pub mod shutdown_signals;
 pub mod splitmix64;
 pub mod statistics;
+#[cfg(feature = "test-util")]
+pub mod test_port;
+#[cfg(feature = "test-util")]
+pub mod test_seed;
 pub mod text;
 pub mod toml_document;
 pub mod wake_clock;

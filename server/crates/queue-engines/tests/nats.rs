@@ -11,13 +11,13 @@ mod losses;
 #[path = "nats/start.rs"]
 mod start;
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::jetstream::{self, stream::Config};
 use bytes::Bytes;
 use cleave_common::polling::eventually;
+use cleave_common::test_port::reserve_address;
 use cleave_protocol::{HandlerName, QueueName};
 use cleave_queue_engines::conformance::servers::{self, Server};
 use cleave_queue_engines::{
@@ -98,13 +98,6 @@ async fn edit_stream(server: &Server, stream: &str, edit: impl FnOnce(&mut Confi
         .clone();
     edit(&mut config);
     operator.update_stream(config).await.unwrap();
-}
-
-/// Returns a free address for a further port of a server. On 127.0.0.1, other tests could take the port first.
-fn free_address() -> String {
-    let host = Ipv4Addr::new(127, rand::random_range(1..255), rand::random(), 1);
-    let listener = TcpListener::bind((host, 0)).unwrap();
-    listener.local_addr().unwrap().to_string()
 }
 
 async fn restart(mut server: Server) -> Server {
@@ -212,7 +205,7 @@ async fn another_machine_reads_a_stream_with_several_files() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs nats"]
 async fn weak_durability_is_refused_with_the_setting_to_change() {
-    let monitor = free_address();
+    let monitor = reserve_address().to_string();
     let http = format!("\"{monitor}\"");
     let settings = [("http", http.as_str()), ("jetstream.sync_interval", "\"10s\"")];
     let server = servers::nats(&settings);
@@ -235,7 +228,7 @@ async fn weak_durability_is_refused_with_the_setting_to_change() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs nats"]
 async fn durability_is_read_from_the_monitoring_endpoint() {
-    let monitor = free_address();
+    let monitor = reserve_address().to_string();
     let http = format!("\"{monitor}\"");
     let server = servers::nats(&[("http", &http)]);
     let url = format!("{}?monitor={monitor}", server.url());

@@ -66,7 +66,7 @@ pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> Result<ExitCode,
     kinds.sort_unstable();
     kinds.dedup();
 
-    let options = options(args, scenario);
+    let options = options(args, scenario)?;
     let report = interruptible(async |stop| {
         let plan = FaultPlan {
             rate_per_s: args.single_rate(&options, stop).await?,

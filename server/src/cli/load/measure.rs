@@ -64,7 +64,7 @@ pub(super) async fn measure(args: &LoadArgs, scenario: Scenario, stop: &Stop) ->
             server: client::for_server(&args.server),
             ..plan.options(scenario, args.results.threshold.clone())
         },
-        None => options(args, scenario),
+        None => options(args, scenario)?,
     };
     let mut faults = active_faults(&options).await;
     let mut report = send_load(args, options.clone(), stop).await?;

@@ -15,7 +15,7 @@ pub(super) const OPTIONS: [&str; 8] = [
 
 /// Sends each step once. Fails after the output if a step did.
 pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> Result<ExitCode, Error> {
-    let report = cleave_load::experiments::once::run(options(args, scenario)).await?;
+    let report = cleave_load::experiments::once::run(options(args, scenario)?).await?;
     let json = cleave_load::reports::report::indented_json(&report);
     let mut text = String::new();
     for step in &report.steps {

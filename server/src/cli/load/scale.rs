@@ -48,7 +48,7 @@ pub(super) async fn run(
 ) -> Result<ExitCode, Error> {
     let timing = ScaleTiming::default();
     let scale = Scale {
-        options: options(args, scenario),
+        options: options(args, scenario)?,
         handler,
         replicas,
         children_max: CHILDREN_MAX,

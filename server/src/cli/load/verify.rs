@@ -55,7 +55,7 @@ impl VerifyArgs {
 /// Runs the verification and writes its report.
 pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> Result<ExitCode, Error> {
     let verify = Verify {
-        options: options(args, scenario),
+        options: options(args, scenario)?,
         sides: args.verify.verify.clone(),
         visits: args.verify.visits as usize,
     };

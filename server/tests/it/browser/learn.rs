@@ -13,16 +13,11 @@ pub(super) async fn complete_tutorial(page: &mut Page) {
     page.wait_for("main[data-page='map']").await;
     page.type_char('g').await;
     page.type_char('l').await;
-    let mut completed = 0;
     for step in 1..=10 {
         page.wait_for(&format!("[data-step='{step}']")).await;
         page.press_by_keyboard("[data-action='do']").await;
-        if wait_step_result(page, step).await {
-            check_claim(page, step).await;
-            completed += 1;
-        } else {
-            check_miss(page, step).await;
-        }
+        wait_step_result(page, step).await;
+        check_claim(page, step).await;
         if [1, 5, 10].contains(&step) {
             gallery.take(page, &format!("learn-{step}")).await;
         }
@@ -31,7 +26,7 @@ pub(super) async fn complete_tutorial(page: &mut Page) {
         }
     }
     let done = page.texts(".lesson-list a.done").await;
-    assert_eq!(done.len(), completed, "{done:?}");
+    assert_eq!(done.len(), 10, "{done:?}");
     assert_eq!(page.evaluate("location.pathname").await, "/learn/10");
     page.press_by_keyboard("[data-action='undo']").await;
     page.wait_until(
@@ -109,34 +104,6 @@ async fn check_claim(page: &mut Page, step: u8) {
     assert!(is_shown, "step {step}: {}", page.text(".proof").await);
 }
 
-/// Checks a result without the effect. The scheduler decides the effect of two steps, so only these may have one. Their
-/// values must show the miss, and their other claims must hold.
-async fn check_miss(page: &mut Page, step: u8) {
-    let reason = page.text(".proof .lesson-words").await;
-    let is_shown = match step {
-        2 => {
-            let transit = shown(page, "steps 3 and 8").await;
-            let (together, apart) = transit.split_once(" → ").expect("two values");
-            let together_ms = to_ms(&shown(page, "together, median").await);
-            let apart_ms = to_ms(&shown(page, "apart, median").await);
-            reason.starts_with("The call apart was not slower.")
-                && to_ms(apart) > 0.0
-                && (apart_ms <= together_ms || to_ms(apart) <= to_ms(together))
-        }
-        4 => {
-            let processes = shown(page, "process ID before → now").await;
-            reason.starts_with("No call failed:")
-                && processes
-                    .split_once(" → ")
-                    .is_some_and(|(before, now)| before != now)
-                && shown(page, "failed calls of catalog").await.starts_with("0 of")
-                && shown(page, "failed calls of currency").await.starts_with("0 of")
-        }
-        _ => false,
-    };
-    assert!(is_shown, "step {step}: {}", page.text(".proof").await);
-}
-
 /// Returns the product of the last step, and the sizes of its request and response for each protocol.
 pub(super) async fn shown_sizes(page: &mut Page) -> (String, [[MessageSize; 2]; 3]) {
     assert_eq!(
@@ -175,7 +142,7 @@ pub(super) async fn leave_tutorial(page: &mut Page) {
     page.click(".lesson-list li:nth-child(3) a").await;
     page.wait_for("[data-step='3']").await;
     page.press_by_keyboard("[data-action='do']").await;
-    assert!(wait_step_result(page, 3).await, "{}", page.text(".proof").await);
+    wait_step_result(page, 3).await;
     // A link of the result that opens another tab does not leave the tour. The last listener keeps the test in one tab.
     page.evaluate(
         "(link => {
@@ -192,12 +159,11 @@ pub(super) async fn leave_tutorial(page: &mut Page) {
     .await;
 }
 
-/// Waits for the result of a step. Returns true if the page says that the effect occurred.
-async fn wait_step_result(page: &mut Page, step: u8) -> bool {
+/// Waits for the result of a step, in which the page must say that the effect occurred.
+async fn wait_step_result(page: &mut Page, step: u8) {
     let ended = "document.querySelector('[data-proof]:not([data-proof=doing])')?.dataset.proof";
     let proof = page.wait_until(&format!("the end of step {step}"), ended).await;
-    assert_ne!(proof, "failed", "step {step}: {}", page.text(".proof").await);
+    assert_eq!(proof, "done", "step {step}: {}", page.text(".proof").await);
     let links = page.attributes("[data-link]", "href").await;
     assert!(!links.is_empty(), "step {step} links what it did");
-    proof == "done"
 }

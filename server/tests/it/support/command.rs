@@ -4,6 +4,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use cleave_common::test_seed::seeded_command;
+
 use super::WATCHDOG;
 
 /// Output and exit status of a command.
@@ -53,7 +55,7 @@ pub(crate) fn cleave(arguments: &[&str]) -> CommandOutput {
 
 /// Runs `cleave` in a directory. Kills it after the watchdog. Load tests are not stored with those of the user.
 pub(crate) fn cleave_in(directory: &Path, arguments: &[&str]) -> CommandOutput {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cleave"));
+    let mut command = seeded_command(env!("CARGO_BIN_EXE_cleave"));
     command
         .args(arguments)
         .current_dir(directory)

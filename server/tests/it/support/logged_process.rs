@@ -2,6 +2,8 @@
 
 use std::process::{Child, Command, ExitStatus, Stdio};
 
+use cleave_common::test_seed::seeded_command;
+
 use super::output_lines::OutputLines;
 
 /// Number of log lines that a failed test prints.
@@ -13,9 +15,9 @@ pub(super) fn cleave_command(launcher: &[String]) -> Command {
     let given = std::env::var_os("CLEAVE_BINARY");
     let binary = given.unwrap_or_else(|| env!("CARGO_BIN_EXE_cleave").into());
     let Some((program, arguments)) = launcher.split_first() else {
-        return Command::new(binary);
+        return seeded_command(binary);
     };
-    let mut command = Command::new(program);
+    let mut command = seeded_command(program);
     command.args(arguments).arg(binary);
     command
 }

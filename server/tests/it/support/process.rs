@@ -3,13 +3,14 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
+use cleave_common::test_seed::seeded_command;
 use cleave_os::procfs::ProcessStat;
 use cleave_queue_engines::conformance::servers::wait_until_stopped;
 
 /// Returns a command whose process gets SIGHUP. Under `nohup`, it would inherit that the tests ignore this signal.
 #[expect(unsafe_code, reason = "the standard library cannot reset a signal")]
 pub(crate) fn command_with_hangup(program: &str) -> Command {
-    let mut command = Command::new(program);
+    let mut command = seeded_command(program);
     // SAFETY: signal(2) is async-signal-safe, so it may run between fork and exec.
     unsafe {
         command.pre_exec(|| {

@@ -11,12 +11,13 @@ pub mod zookeeper;
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use cleave_common::test_port::reserve_address;
 use cleave_os::procfs::ProcessStat;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tempfile::TempDir;
@@ -136,7 +137,7 @@ impl Server {
         }
         let mut log = String::new();
         for _ in 0..PORTS_TRIED {
-            server.port = free_port();
+            server.port = reserve_address().port();
             match server.launch() {
                 Ok(()) => return server,
                 Err(end) => log = end,
@@ -464,11 +465,6 @@ fn can_sync_each_message(executable: &Path) -> bool {
         .split('.')
         .map(|number| number.parse::<u32>().unwrap_or(u32::MAX));
     (numbers.next(), numbers.next()) >= (Some(2), Some(10))
-}
-
-fn free_port() -> u16 {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a loopback port is free");
-    listener.local_addr().expect("a listener has an address").port()
 }
 
 fn pause() {

@@ -6,8 +6,8 @@ use super::*;
 
 /// Starts three servers. Returns them with the URL of an engine.
 fn start() -> (Vec<Server>, String) {
-    let routes = [(); 3].map(|()| free_address());
-    let monitors = [(); 3].map(|()| free_address());
+    let routes = [(); 3].map(|()| reserve_address().to_string());
+    let monitors = [(); 3].map(|()| reserve_address().to_string());
     let all = routes
         .each_ref()
         .map(|route| format!("\"nats://{route}\""))

@@ -47,7 +47,7 @@ async fn unsuitable_server_is_refused_with_the_remedy() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs nats"]
 async fn leaf_node_reaches_the_streams_of_a_domain() {
-    let address = free_address();
+    let address = reserve_address().to_string();
     let hub = servers::nats(&[
         ("jetstream.domain", "hub"),
         ("leafnodes", &format!("{{ listen: \"{address}\" }}")),

@@ -1,7 +1,8 @@
 //! What a URL selects: installations on one server, TLS, and servers that cannot be used.
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::process::Command;
+
+use cleave_common::test_port::reserve_address;
 
 use super::*;
 
@@ -32,7 +33,7 @@ async fn names_and_databases_keep_installations_apart() {
 #[tokio::test]
 #[ignore = "needs redis"]
 async fn cluster_is_refused() {
-    let bus = free_port();
+    let bus = reserve_address().port().to_string();
     let server = servers::redis(&[("cluster-enabled", "yes"), ("cluster-port", &bus)]);
     assert_refused(&server.url(), "cluster-enabled no").await;
 }
@@ -56,7 +57,7 @@ async fn tls_uses_the_authority_and_the_certificate_of_the_url() {
             .output();
         assert!(output.as_ref().unwrap().status.success(), "{output:?}");
     }
-    let port = free_port();
+    let port = reserve_address().port().to_string();
     let ca = file("ca.pem");
     let certificate = file("own.pem");
     let key = file("own.key");
@@ -78,9 +79,4 @@ async fn tls_uses_the_authority_and_the_certificate_of_the_url() {
     let engine = open(&url, Durability::Disk).await.unwrap();
     engine.enqueue(message("encrypted")).await.unwrap();
     assert_eq!(process(&*engine).await, "encrypted");
-}
-
-fn free_port() -> String {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    listener.local_addr().unwrap().port().to_string()
 }

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use cleave_common::test_port::reserve_address;
+
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,7 +108,8 @@ fn create_certificates(folder: &Path, server: &str) {
 async fn expect_with_tls(client_auth: &str, cases: &[(&str, &str)]) {
     let directory = tempfile::tempdir().unwrap();
     let folder = directory.path().to_str().unwrap();
-    let (host, [port]) = servers::zookeeper::free_ports();
+    let address = reserve_address();
+    let (host, port) = (address.ip(), address.port());
     create_certificates(directory.path(), &host.to_string());
     let _server = servers::zookeeper::single(&[
         ("secureClientPortAddress", &host.to_string()),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Instant;
 
-use super::{PORTS_TRIED, START_TIMEOUT, Server, free_port, pause, postgres_user};
+use super::{PORTS_TRIED, START_TIMEOUT, Server, pause, postgres_user, reserve_address};
 
 /// A running pooler. Dropping it ends its process.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ impl Pooler {
         let debian = Path::new("/usr/sbin/pgbouncer");
         let program = if debian.exists() { debian } else { Path::new("pgbouncer") };
         for _ in 0..PORTS_TRIED {
-            let port = free_port();
+            let port = reserve_address().port();
             let log = server.write_private(&format!("pooler-{port}.log"), "");
             let config = format!(
                 "[databases]\npostgres = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\

@@ -5,11 +5,10 @@
 
 use std::fs;
 use std::io::Read;
-use std::net::{Ipv4Addr, TcpListener};
 use std::process::Command;
 use std::time::Duration;
 
-use super::{Program, Server};
+use super::{Program, Server, reserve_address};
 
 /// The server, whose manifest names most of its libraries.
 pub(super) const JAR: &str = "/usr/share/java/zookeeper.jar";
@@ -49,8 +48,8 @@ pub fn single(settings: &[(&str, &str)]) -> Server {
 /// Starts three servers. They have not necessarily elected a leader yet: see [`leader`].
 pub fn ensemble() -> Vec<Server> {
     let members = [(); 3].map(|()| {
-        let (host, [quorum, election]) = free_ports();
-        format!("{host}:{quorum}:{election}")
+        let (quorum, election) = (reserve_address(), reserve_address());
+        format!("{quorum}:{}", election.port())
     });
     let start = |id| {
         single(&[
@@ -87,14 +86,6 @@ pub fn sessions(server: &Server) -> Option<u32> {
         .lines()
         .find_map(|line| line.strip_prefix("zk_global_sessions"));
     number?.trim().parse().ok()
-}
-
-/// Returns an address of loopback with free ports. On 127.0.0.1, other tests could take them first.
-pub fn free_ports<const N: usize>() -> (Ipv4Addr, [u16; N]) {
-    let host = Ipv4Addr::new(127, rand::random_range(1..255), rand::random(), 1);
-    let listeners = [(); N].map(|()| TcpListener::bind((host, 0)).expect("a loopback port is free"));
-    let port = |listener: TcpListener| listener.local_addr().expect("a listener has an address").port();
-    (host, listeners.map(port))
 }
 
 /// Returns the answer to one of ZooKeeper's commands of four letters. It is empty if the server does not answer.
