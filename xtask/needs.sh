@@ -23,6 +23,11 @@ redis) has redis-server valkey-server || lacks "no redis-server found" redis-ser
 postgres) has postgres /usr/lib/postgresql/*/bin/postgres || lacks "no postgres found" postgresql ;;
 pgbouncer | openssl | curl) has "$1" || lacks "no $1 found" "$1" ;;
 mariadb) has mariadbd || lacks "no mariadbd found" mariadb-server-core ;;
+venv) python3 -c 'import ensurepip, venv' || lacks "no python3 with venv found" python3-venv ;;
+pypi)
+    { python3 -m venv "$2/pypi-probe" && "$2/pypi-probe/bin/python" -m pip download --quiet --no-cache-dir --no-deps \
+        --retries 2 --dest "$2/pypi-probe" wheel; } >&2 || lacks "pip cannot download from PyPI"
+    ;;
 # The drivers mysqlclient and sqlite3 are compiled.
 tracer-tools)
     has micromamba || lacks "no micromamba found"

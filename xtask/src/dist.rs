@@ -24,6 +24,7 @@ use self::binary::{Binary, Requirements};
 use self::licenses::{Licenses, StandardTexts};
 pub use self::tree::GZIP_LEVEL;
 use self::tree::{Tree, gz};
+pub use self::wheel::WHEEL;
 use crate::embedded::{self, Part};
 use crate::progress::{Progress, print_detail};
 use crate::project::Project;

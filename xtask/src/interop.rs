@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use crate::progress::print_detail;
 use crate::project::Project;
-use crate::python_tool::{NO_PYTHON, PythonTool};
+use crate::python_tool::PythonTool;
 use crate::{command, server};
 
 /// Details for `cargo xtask interop --help`.
@@ -60,7 +60,7 @@ pub fn run(project: &Project) -> Result<()> {
     let outcome = clients
         .into_iter()
         .try_for_each(|(sdk, script)| {
-            let installed = sdk.find_installed(project)?.context(NO_PYTHON)?;
+            let installed = sdk.find_installed(project)?;
             print_detail(&format!("running {script}"));
             let mut python = command::program(installed.with_file_name("python"));
             python.arg(project.root.join("server/tests/interop").join(script));
@@ -74,10 +74,7 @@ pub fn run(project: &Project) -> Result<()> {
 
 /// Compares rehearsals and estimates with real splits and merges, and prints the errors.
 fn validate_predictions(project: &Project, data: &Path) -> Result<()> {
-    let python = SHOPS
-        .find_installed(project)?
-        .context(NO_PYTHON)?
-        .with_file_name("python");
+    let python = SHOPS.find_installed(project)?.with_file_name("python");
     let applications = project.root.join("xtask/applications/splits");
     let packages = project.target.join("splits");
     std::fs::copy(applications.join("package.json"), packages.join("package.json"))

@@ -1,7 +1,7 @@
 //! `cargo xtask lint`: checks the format, clippy, the dependencies, the Kubernetes manifests and the scripts.
 //!
 //! Changes no source file. Clippy runs twice: on everything that compiles natively (including handlers), and on the
-//! pages of the web UI, which compile only to WASM. If the WASM standard library, its clippy, the advisory database or
+//! pages of the web UI, which compile only to WASM. If the WASM standard library, the advisory database or
 //! another tool is not available, a message says so and the other checks run. In CI, only the database may be missing.
 
 mod scripts;
@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::command::{self, ChildGuard};
 use crate::progress::{Progress, print_detail};
 use crate::project::Project;
-use crate::python_tool::{NO_PYTHON, PythonTool};
+use crate::python_tool::PythonTool;
 use crate::wasm_std::{TARGET, WasmStd};
 use crate::{debian, web_ui};
 
@@ -120,22 +120,24 @@ fn clippy(project: &Project) -> Result<()> {
 
 /// Checks the pages of the web UI with the target and profile that build them.
 fn clippy_web_ui(project: &Project) -> Result<()> {
-    let clippy = WasmStd::set_up(project).and_then(|wasm_std| {
-        wasm_std
-            .clippy(project)
-            .context("the compiler for WASM has no clippy")
-    });
-    let mut clippy = match clippy {
-        Ok(clippy) => clippy,
+    let mut clippy = match WasmStd::set_up(project) {
+        Ok(wasm_std) => wasm_std.ui_cargo(project),
         Err(reason) => return skip("the pages of the web UI", &format!("{reason:#}")),
     };
-    clippy.args(["--package", web_ui::PACKAGE, "--profile", web_ui::PROFILE]);
+    clippy.args([
+        "clippy",
+        "--package",
+        web_ui::PACKAGE,
+        "--profile",
+        web_ui::PROFILE,
+    ]);
     command::run(clippy.args(["--quiet", "--target", TARGET, "--", "-D", "warnings"]))
 }
 
 fn deny(project: &Project) -> Result<()> {
-    let Some(cargo_deny) = CARGO_DENY.find(project)? else {
-        return skip("dependencies", NO_PYTHON);
+    let cargo_deny = match CARGO_DENY.find(project) {
+        Ok(program) => program,
+        Err(error) => return skip("dependencies", &format!("{error:#}")),
     };
     let check = |mut command: Command, what: &[&str]| {
         command
@@ -170,10 +172,7 @@ fn fetch_failed(stderr: &[u8]) -> bool {
 
 /// Checks the Kubernetes manifests against the schemas of the API.
 fn manifests(project: &Project) -> Result<()> {
-    let found = KUBERNETES_VALIDATE
-        .find(project)
-        .and_then(|found| found.context(NO_PYTHON));
-    let validate = match found {
+    let validate = match KUBERNETES_VALIDATE.find(project) {
         Ok(program) => program,
         Err(error) => return skip("Kubernetes manifests", &format!("{error:#}")),
     };

@@ -1,7 +1,7 @@
 //! `cargo xtask`: builds, tests and starts Cleave.
 //!
 //! Every command sets up its requirements on a machine that has only rustup, cargo and a C compiler. It prints numbered
-//! steps. If it fails, the error gives the reason and the remedy. CI runs only `cargo xtask test`.
+//! steps. If it fails, the error gives the reason and the remedy.
 //! Not here: anything that a plain `cargo` command can do, and anything that runs inside the product.
 #![expect(
     clippy::print_stdout,
@@ -60,8 +60,7 @@ Each command sets up what it needs, such as the WASM standard library.
 
 Environment:
   CARGO_TARGET_DIR  build directory (default: target)
-  CLEAVE_WASM_STD   source of the WASM standard library: installed, rustup or debian
-                    (default: the first one that works)
+  RUST_TEST_THREADS most tests that `test` runs at once (default: two for each core)
   CHROME            browser for `test` (default: Debian's chromium-headless-shell, chromium or google-chrome)
   CI                `true`: implies --install, and a test or check that cannot run is a failure"
 )]

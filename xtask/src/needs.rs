@@ -1,30 +1,37 @@
 //! `Needs`: finds, installs or builds what tests declare with `#[ignore = "needs redis, packages"]`.
 //!
-//! Each need is provided at most once. One that this machine cannot meet is a reason to skip tests, but a build that
-//! fails is an error.
+//! Each need is provided at most once. A missing program or a failed download is a reason to skip tests. Only a failed
+//! build of this repository's code is an error.
 //! Not here: finding programs and rights (`xtask/needs.sh`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 
 use anyhow::{Context, Result, bail};
 
+use crate::dist::image::ImageBase;
 use crate::embedded::{self, Part};
 use crate::progress::Progress;
 use crate::project::Project;
+use crate::wasm_std::WasmStd;
 use crate::{build, command, debian, dist, standalone, tracer_packages};
 
 /// The handlers, examples and guests. A test in `server/tests/it` with another need has this one without declaring it.
 pub const COMPONENTS: &str = "components";
 pub const BROWSER: &str = "browser";
+pub const VENV: &str = "venv";
+const PYPI: &str = "pypi";
+const WASM_TARGET: &str = "wasm-target";
+const IMAGE: &str = "image";
+const WHEEL: &str = "wheel";
 const TRACER_PACKAGES: &str = "tracer-packages";
 /// A machine on which nothing else of the test run is at work. The schedule provides it.
 pub const QUIET: &str = "quiet";
 /// The need of tests that run only with `--slow`, with a filter, or in the share of a commit.
 pub const SLOW: &str = "slow";
 
-/// The programs and rights that a full run needs. They are checked before anything is built.
-const SYSTEM_NEEDS: [&str; 21] = [
+/// The programs, rights and downloads that a full run needs. They are probed before anything is built.
+const SYSTEM_NEEDS: [&str; 27] = [
     "redis",
     "postgres",
     "pgbouncer",
@@ -45,17 +52,39 @@ const SYSTEM_NEEDS: [&str; 21] = [
     "python3",
     "node",
     "npm",
+    VENV,
+    PYPI,
+    WHEEL,
+    WASM_TARGET,
     tracer_packages::TOOLS,
+    TRACER_PACKAGES,
+    IMAGE,
 ];
 
 /// Needs that are built, and do not depend on the server. So they can be provided while it is compiled.
-pub const EARLY: [&str; 3] = [COMPONENTS, BROWSER, TRACER_PACKAGES];
+pub const EARLY: [&str; 2] = [COMPONENTS, BROWSER];
+
+/// Returns the needs without which one cannot be met.
+fn prerequisites(need: &str) -> &'static [&'static str] {
+    match need {
+        COMPONENTS | BROWSER => &[WASM_TARGET],
+        PYPI => &[VENV],
+        WHEEL => &[PYPI],
+        TRACER_PACKAGES => &[PYPI, tracer_packages::TOOLS],
+        "standalone" => &[WASM_TARGET, "git"],
+        "packages" => &["npm", WHEEL],
+        _ => &[],
+    }
+}
 
 /// The needs that were asked for so far.
 #[derive(Default)]
 pub struct Needs {
     /// For each need, the reason why it is not met.
     pub unmet: BTreeMap<String, Option<String>>,
+    /// The needs whose files are built.
+    built: BTreeSet<String>,
+    image_base: Option<ImageBase>,
     /// Variables with which tests find what was provided.
     pub variables: BTreeMap<&'static str, OsString>,
     /// Parts of tests that cannot run, with the reason.
@@ -65,16 +94,8 @@ pub struct Needs {
 impl Needs {
     /// Finds or installs what a full run needs of the system. Returns the needs that are not met, with their reasons.
     pub fn check_system(&mut self, project: &Project) -> Vec<String> {
-        let mut missing = Vec::new();
-        for need in SYSTEM_NEEDS {
-            if !self.unmet.contains_key(need)
-                && let Err(reason) = find(project, need)
-            {
-                missing.push(format!("{need}: {reason:#}"));
-                self.unmet.insert(need.to_owned(), Some(format!("{reason:#}")));
-            }
-        }
-        missing
+        let missing = |need| Some(format!("{need}: {}", self.probe(project, need)?));
+        SYSTEM_NEEDS.into_iter().filter_map(missing).collect()
     }
 
     /// Provides all of these needs. Returns the reason if one cannot be met here.
@@ -85,10 +106,8 @@ impl Needs {
         steps: &mut Progress,
     ) -> Result<Option<String>> {
         for need in needs {
-            if !self.unmet.contains_key(need) {
-                let reason = self.provide_one(project, need, steps)?.err();
-                self.unmet
-                    .insert(need.clone(), reason.map(|reason| format!("{reason:#}")));
+            if self.probe(project, need).is_none() && self.built.insert(need.clone()) {
+                self.build(project, need, steps)?;
             }
             if let Some(reason) = &self.unmet[need] {
                 return Ok(Some(format!("needs {need}: {reason}")));
@@ -97,66 +116,84 @@ impl Needs {
         Ok(None)
     }
 
-    /// The inner error is the reason why the need is not met.
-    fn provide_one(&mut self, project: &Project, need: &str, steps: &mut Progress) -> Result<Result<()>> {
-        let (variable, path) = match need {
-            COMPONENTS => {
-                let wasm_std = build::wasm_std(project, steps)?;
-                build::handlers(project, &wasm_std, &embedded::stale(project)?, steps)?;
-                ("CLEAVE_COMPONENTS", project.components_dir())
-            }
-            QUIET | SLOW => return Ok(Ok(())),
-            "standalone" => {
-                if let Err(reason) = find(project, "git") {
-                    return Ok(Err(reason));
-                }
-                let wasm_std = build::wasm_std(project, steps)?;
-                return steps
-                    .run("Build a standalone handler", || {
-                        standalone::build(project, &wasm_std)
-                    })
-                    .map(Ok);
+    /// Returns the reason why a need cannot be met. Builds nothing of this repository, and cannot fail.
+    fn probe(&mut self, project: &Project, need: &str) -> Option<String> {
+        if let Some(known) = self.unmet.get(need) {
+            return known.clone();
+        }
+
+        let reason = prerequisites(need)
+            .iter()
+            .find_map(|other| self.probe(project, other))
+            .or_else(|| Some(format!("{:#}", self.fetch(project, need).err()?)));
+        self.unmet.insert(need.to_owned(), reason.clone());
+        reason
+    }
+
+    /// Finds or downloads the parts of a need that come from elsewhere.
+    fn fetch(&mut self, project: &Project, need: &str) -> Result<()> {
+        match need {
+            COMPONENTS | QUIET | SLOW | "standalone" | "packages" => {}
+            WASM_TARGET => drop(WasmStd::set_up(project)?),
+            WHEEL => drop(dist::WHEEL.find_installed(project)?),
+            IMAGE => self.image_base = Some(ImageBase::download(project)?),
+            TRACER_PACKAGES => {
+                let folder = tracer_packages::install(project)?;
+                self.variables.insert("CLEAVE_TRACER_PACKAGES", folder.into());
             }
             BROWSER => {
-                if let Err(reason) = find(project, BROWSER) {
-                    return Ok(Err(reason));
-                }
-                if embedded::stale(project)?.contains(&Part::Ui) {
-                    build::web_ui(project, &build::wasm_std(project, steps)?, steps)?;
-                }
+                find(project, BROWSER)?;
                 let axe = find(project, "axe").map(|()| project.target.join("axe/package/axe.min.js"));
-                self.skipped_checks.extend(
-                    axe.as_ref()
-                        .err()
-                        .map(|reason| format!("accessibility: {reason}")),
-                );
-                ("CLEAVE_AXE", axe.unwrap_or_default())
+                if let Err(reason) = &axe {
+                    self.skipped_checks.push(format!("accessibility: {reason}"));
+                }
+                self.variables
+                    .insert("CLEAVE_AXE", axe.unwrap_or_default().into());
+            }
+            _ => find(project, need)?,
+        }
+        Ok(())
+    }
+
+    /// Builds the parts of a need that come from this repository.
+    fn build(&mut self, project: &Project, need: &str, steps: &mut Progress) -> Result<()> {
+        match need {
+            COMPONENTS => {
+                build::handlers(
+                    project,
+                    &WasmStd::set_up(project)?,
+                    &embedded::stale(project)?,
+                    steps,
+                )?;
+                self.variables
+                    .insert("CLEAVE_COMPONENTS", project.components_dir().into());
+            }
+            BROWSER if embedded::stale(project)?.contains(&Part::Ui) => {
+                build::web_ui(project, &WasmStd::set_up(project)?, steps)?;
+            }
+            "standalone" => {
+                let build = || standalone::build(project, &WasmStd::set_up(project)?);
+                steps.run("Build a standalone handler", build)?;
             }
             "packages" => {
-                if let Err(reason) = find(project, "npm").and_then(|()| find(project, "python3")) {
-                    return Ok(Err(reason));
-                }
-                let pack = || dist::pack(project, &project.binary_path());
-                ("CLEAVE_PACKAGES", steps.run("Create the packages", pack)?)
+                let folder = steps.run("Create the packages", || {
+                    dist::pack(project, &project.binary_path())
+                })?;
+                self.variables.insert("CLEAVE_PACKAGES", folder.into());
             }
-            TRACER_PACKAGES => {
-                if let Err(reason) = find(project, tracer_packages::TOOLS) {
-                    return Ok(Err(reason));
-                }
-                let install = || tracer_packages::install(project);
-                (
-                    "CLEAVE_TRACER_PACKAGES",
-                    steps.run("Install packages for the tracers", install)?,
-                )
+            IMAGE => {
+                let base = self
+                    .image_base
+                    .take()
+                    .context("the base of the image is not downloaded")?;
+                let image = steps.run("Create the container image", || {
+                    base.pack(project, &project.binary_path())
+                })?;
+                self.variables.insert("CLEAVE_IMAGE", image.into());
             }
-            "image" => match steps.run("Create the container image", || dist::image::for_test(project))? {
-                Ok(image) => ("CLEAVE_IMAGE", image),
-                Err(reason) => return Ok(Err(reason)),
-            },
-            _ => return Ok(find(project, need)),
-        };
-        self.variables.insert(variable, path.into());
-        Ok(Ok(()))
+            _ => {}
+        }
+        Ok(())
     }
 }
 
@@ -198,12 +235,7 @@ mod tests {
         let lists = found.lines().map(|line| line.split_once("needs ").unwrap().1);
         let declared = Vec::from_iter(lists.flat_map(|list| list.trim_end_matches('"').split(", ")));
         assert!(declared.contains(&"postgres"));
-        let known = [
-            &SYSTEM_NEEDS[..],
-            &EARLY,
-            &[QUIET, "packages", "image", "standalone"],
-        ]
-        .concat();
+        let known = [&SYSTEM_NEEDS[..], &EARLY, &[QUIET, "packages", "standalone"]].concat();
         for need in declared {
             assert!(known.contains(&need), "add `{need}` to SYSTEM_NEEDS");
         }

@@ -4,13 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::Args;
 
 use crate::command;
 use crate::progress::print_detail;
-use crate::project::{Profile, Project};
-use crate::python_tool::{NO_PYTHON, PythonTool};
+use crate::project::Project;
+use crate::python_tool::PythonTool;
 
 /// Profile of the binary in packages. Cargo gives its folder in the target directory the same name.
 const COMPACT: &str = "compact";
@@ -28,10 +28,6 @@ pub fn build(project: &Project, arguments: &[&str]) -> Result<()> {
     check_c_compiler()?;
     let mut cargo = project.cargo();
     cargo.args(["build", project.profile.argument(), "--bin", "cleave"]);
-    if matches!(project.profile, Profile::Dev) {
-        // With any test, dependencies get the features of `cargo test`, and are not compiled a second time.
-        cargo.args(["--test", "tidy"]);
-    }
     command::run(cargo.args(arguments))?;
     print_detail(&format!("{}", project.relative(&project.binary_path())));
     Ok(())
@@ -94,7 +90,7 @@ pub fn build_instrumented(project: &Project, counts: &Path) -> Result<PathBuf> {
 fn compile_compact(project: &Project, flag: &str, last_flags: &[&str]) -> Result<PathBuf> {
     check_c_compiler()?;
     let host = command::capture_stdout(rustc(project).args(["--print", "host-tuple"]))?;
-    let zigbuild = ZIGBUILD.find_installed(project)?.context(NO_PYTHON)?;
+    let zigbuild = ZIGBUILD.find_installed(project)?;
 
     let mut cargo = command::program(&zigbuild);
     cargo

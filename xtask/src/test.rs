@@ -16,6 +16,7 @@ use anyhow::{Result, anyhow, ensure};
 use clap::Args;
 
 use self::binary::{Binary, SOAK, Test};
+use self::schedule::Budget;
 use self::slow_share::SlowShare;
 use self::summary::Summary;
 use crate::lint::{self, BackgroundLints};
@@ -46,6 +47,10 @@ pub struct Options {
     /// Run all slow tests, not only the share that the commit chooses
     #[arg(long, conflicts_with = "fast")]
     pub slow: bool,
+
+    /// Leave out the tests that plain `cargo test` runs
+    #[arg(long, conflicts_with = "fast")]
+    pub ignored: bool,
 
     /// Only the tests of this package; can be repeated
     #[arg(long = "package", short, value_name = "NAME")]
@@ -83,7 +88,7 @@ impl Options {
 /// keeps cargo from compiling dependencies a second time.
 pub const WITH_ALL_FEATURES: [&str; 7] = [
     "cleave",
-    "cleave-sqlite",
+    "cleave-workspace-hack",
     "lab-checker",
     "cleave-protocol",
     "sdk",
@@ -98,6 +103,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     server::check_c_compiler()?;
     dist::GZIP_LEVEL.store(1, Ordering::Relaxed);
     let is_full = !options.fast && options.packages.is_empty() && !options.has_filter();
+    let budget = Budget::from_environment(&options.passed_on)?;
     let mut steps = Progress::open_ended();
     let mut needs = Needs::default();
     if options.no_browser {
@@ -108,9 +114,6 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         steps.run("Check the needs of the tests", || {
             check_system(project, &mut needs)
         })?;
-    }
-    if (is_full || options.fast) && !options.no_lint {
-        lint::format(project, &mut steps)?;
     }
     let packages = chosen_packages(project, options)?;
     let build = || binary::build(cargo_test(project, options, &packages));
@@ -143,7 +146,8 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
 
     let mut selection = Vec::new();
     for binary in binaries {
-        let tests = binary.list(&options.passed_on)?;
+        let mut tests = binary.list(&options.passed_on)?;
+        tests.retain(|test| !(options.ignored && test.needs.is_empty()));
         selection.push((binary, tests));
     }
     if options.passed_on.iter().any(|word| word == "--list") {
@@ -171,12 +175,23 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         // A need may have replaced embedded files.
         build()?;
     }
-    summary.outcomes = schedule::run(&selection, &options.passed_on, &needs, lints.as_mut(), &mut steps)?;
+    summary.outcomes = schedule::run(
+        &selection,
+        budget,
+        &options.passed_on,
+        &needs,
+        lints.as_mut(),
+        &mut steps,
+    )?;
     summary.write_times(&project.target.join("test-times.tsv"))?;
     let may_skip = options.fast || !command::is_ci();
     let is_complete = summary.skipped.is_empty() && needs.skipped_checks.is_empty();
     summary.skipped_checks = needs.skipped_checks;
-    let linted = lints.map_or(Ok(()), |lints| lints.finish(&mut summary.skipped_checks));
+    let linted = match lints {
+        Some(lints) => lints.finish(&mut summary.skipped_checks),
+        None if options.fast && !options.no_lint => lint::format(project, &mut steps),
+        None => Ok(()),
+    };
     let tested = summary.report(&format_duration(steps.elapsed()));
     linted.and(tested)?;
     ensure!(is_complete || may_skip, "with CI=true, nothing may be skipped");
@@ -325,18 +340,30 @@ mod tests {
         assert_eq!(owner("docs/README.md"), None);
     }
 
+    /// Returns the dependencies of a selection, each with its features.
+    fn features(selection: &[&str]) -> BTreeSet<String> {
+        let mut cargo = Project::find().unwrap().cargo();
+        cargo.args(["tree", "--locked", "--prefix=none", "--format={p} {f}"]);
+        let tree = command::capture_stdout(cargo.args(selection)).unwrap();
+        tree.lines().map(|line| line.replace(" (*)", "")).collect()
+    }
+
+    #[test]
+    fn cargo_test_compiles_nothing_of_cargo_run_again() {
+        let run = features(&["--workspace", "--edges=no-dev"]);
+        let test = features(&["--workspace"]);
+        let again = Vec::from_iter(run.difference(&test));
+        assert!(
+            again.is_empty(),
+            "tests add features, which `cleave-workspace-hack` must enable too: {again:?}"
+        );
+    }
+
     #[test]
     fn selecting_a_package_does_not_compile_the_servers_dependencies_again() {
-        let project = Project::find().unwrap();
-        let features = |selection: &[String]| -> BTreeSet<String> {
-            let mut cargo = project.cargo();
-            cargo.args(["tree", "--locked", "--prefix=none", "--format={p} {f}"]);
-            let tree = command::capture_stdout(cargo.args(selection)).unwrap();
-            tree.lines().map(|line| line.replace(" (*)", "")).collect()
-        };
-        let all = features(&["--workspace".to_owned()]);
-        let some = features(&WITH_ALL_FEATURES.map(|name| format!("--package={name}")));
-        let server = features(&["--package=cleave", "--edges=normal,no-proc-macro"].map(str::to_owned));
+        let all = features(&["--workspace"]);
+        let some = features(WITH_ALL_FEATURES.map(|name| ["--package", name]).as_flattened());
+        let server = features(&["--package=cleave", "--edges=normal,no-proc-macro"]);
         let name = |line: &str| line.split(' ').next().map(str::to_owned);
         let server: BTreeSet<_> = server.iter().map(|line| name(line)).collect();
         let other: Vec<_> = some
@@ -344,5 +371,21 @@ mod tests {
             .filter(|line| server.contains(&name(line)))
             .collect();
         assert!(other.is_empty(), "add a package to WITH_ALL_FEATURES: {other:?}");
+    }
+
+    #[test]
+    fn replaced_build_script_is_that_of_the_locked_version() {
+        let packages = features(&["--package=cleave"]);
+        let locked = packages.iter().find_map(|line| line.strip_prefix("aws-lc-sys v"));
+        let version = locked
+            .expect("remove its table from .cargo/config.toml")
+            .split(' ')
+            .next()
+            .unwrap();
+        let table = format!(".aws_lc_{}]", version.replace('.', "_"));
+        assert!(
+            include_str!("../../.cargo/config.toml").contains(&table),
+            "update .cargo/config.toml for {version}"
+        );
     }
 }

@@ -42,54 +42,55 @@ const USER: &str = "65532:65532";
 pub fn run(project: &Project, options: &server::CompactOptions) -> Result<()> {
     check_requirements(project)?;
     let mut steps = Progress::new(3);
-    let stage = stage(project)?;
-    let packages = steps.run("Download the base packages", || BasePackages::download(&stage))?;
+    let base = steps.run("Download the base packages", || ImageBase::download(project))?;
     let binary = steps.run("Build the server", || server::build_compact(project, options))?;
-    steps.run("Create the image", || pack(project, &binary, &stage, &packages))?;
+    steps.run("Create the image", || base.pack(project, &binary))?;
     Ok(())
 }
 
-/// Makes the image of the last built binary for its test. The inner error says why Debian's packages are not available.
-pub fn for_test(project: &Project) -> Result<Result<PathBuf>> {
-    let stage = stage(project)?;
-    match BasePackages::download(&stage) {
-        Ok(packages) => pack(project, &project.binary_path(), &stage, &packages).map(Ok),
-        Err(reason) => Ok(Err(reason)),
+/// The downloaded part of an image.
+pub struct ImageBase {
+    stage: Tree,
+    packages: BasePackages,
+}
+
+impl ImageBase {
+    pub fn download(project: &Project) -> Result<Self> {
+        let stage = Tree::new(project.target.join("image-stage"))?;
+        let packages = BasePackages::download(&stage)?;
+        Ok(Self { stage, packages })
     }
-}
 
-fn stage(project: &Project) -> Result<Tree> {
-    Tree::new(project.target.join("image-stage"))
-}
-
-/// Writes the image and returns its path.
-fn pack(project: &Project, binary: &Path, stage: &Tree, packages: &BasePackages) -> Result<PathBuf> {
-    let content = content(project, stage, binary)?;
-    let files = files(project, stage, &content, packages)?;
-    let architecture = content.binary.requirements.debian_architecture;
-    let image = Image {
-        version: &content.version,
-        // Both have the same names in Debian and in OCI's format.
-        architecture,
-        settings: json!({
-            "User": USER,
-            "WorkingDir": "/",
-            "Entrypoint": ["/usr/bin/cleave"],
-            // Requests come from outside the container.
-            "Cmd": ["up", "--ingress", "0.0.0.0:8080"],
-            "ExposedPorts": {"8080/tcp": {}},
-            "Env": ["PATH=/usr/bin"],
-        }),
-        time: content.time,
-    };
-    let folder = Tree::new(project.target.join("image"))?;
-    let name = format!("cleave-{}-{architecture}.tar", content.version);
-    let archive = Tree::new(stage.root.join("archive"))?;
-    folder.add(&name, image.pack(&files, &archive)?)?;
-    fs::remove_dir_all(&stage.root).context("remove the stage of the image")?;
-    let file = folder.root.join(name);
-    report(project, &file)?;
-    Ok(file)
+    /// Writes the image and returns its path.
+    pub fn pack(self, project: &Project, binary: &Path) -> Result<PathBuf> {
+        let Self { stage, packages } = &self;
+        let content = content(project, stage, binary)?;
+        let files = files(project, stage, &content, packages)?;
+        let architecture = content.binary.requirements.debian_architecture;
+        let image = Image {
+            version: &content.version,
+            // Both have the same names in Debian and in OCI's format.
+            architecture,
+            settings: json!({
+                "User": USER,
+                "WorkingDir": "/",
+                "Entrypoint": ["/usr/bin/cleave"],
+                // Requests come from outside the container.
+                "Cmd": ["up", "--ingress", "0.0.0.0:8080"],
+                "ExposedPorts": {"8080/tcp": {}},
+                "Env": ["PATH=/usr/bin"],
+            }),
+            time: content.time,
+        };
+        let folder = Tree::new(project.target.join("image"))?;
+        let name = format!("cleave-{}-{architecture}.tar", content.version);
+        let archive = Tree::new(stage.root.join("archive"))?;
+        folder.add(&name, image.pack(&files, &archive)?)?;
+        fs::remove_dir_all(&stage.root).context("remove the stage of the image")?;
+        let file = folder.root.join(name);
+        report(project, &file)?;
+        Ok(file)
+    }
 }
 
 fn report(project: &Project, file: &Path) -> Result<()> {

@@ -5,16 +5,16 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use super::binary::Requirements;
 use super::tree::Tree;
 use super::{Content, DESCRIPTION, LICENSE, REGISTRY_NAME, SUMMARY, add_licenses};
 use crate::command;
 use crate::project::Project;
-use crate::python_tool::{NO_PYTHON, PythonTool};
+use crate::python_tool::PythonTool;
 
-const WHEEL: PythonTool = PythonTool {
+pub const WHEEL: PythonTool = PythonTool {
     program: "wheel",
     package: "wheel==0.48.0",
 };
@@ -52,7 +52,7 @@ pub(super) fn pack(project: &Project, stage: &Tree, content: &Content, folder: &
         ),
     )?;
 
-    let mut wheel = command::program(WHEEL.find_installed(project)?.context(NO_PYTHON)?);
+    let mut wheel = command::program(WHEEL.find_installed(project)?);
     wheel.env("SOURCE_DATE_EPOCH", content.time.to_string());
     command::capture_stdout(wheel.args(["pack", "--dest-dir"]).arg(folder).arg(&tree.root))?;
     Ok(format!("{name}-{tag}.whl"))

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use crate::command;
 use crate::progress::print_detail;
 use crate::project::Project;
-use crate::python_tool::{NO_PYTHON, PythonTool};
+use crate::python_tool::PythonTool;
 
 const FOLDERS: [&str; 4] = [
     "examples/notes",
@@ -42,8 +42,9 @@ const NODE_MIN: [u32; 2] = [20, 19];
 const ESLINT_CONFIG: &str = "eslint.config.mjs";
 
 pub(super) fn python(project: &Project) -> Result<()> {
-    let Some(mypy) = PYTHON_TOOLS.find_installed(project)? else {
-        return super::skip("Python", NO_PYTHON);
+    let mypy = match PYTHON_TOOLS.find_installed(project) {
+        Ok(program) => program,
+        Err(error) => return super::skip("Python", &format!("{error:#}")),
     };
     let tool = |name: &str| {
         let mut command = command::program(mypy.with_file_name(name));
@@ -115,7 +116,9 @@ pub(super) fn javascript(project: &Project) -> Result<()> {
             "--ignore-scripts",
             "--prefix",
         ]);
-        command::run(install.arg(&folder).args(ESLINT).args(TYPESCRIPT))?;
+        if let Err(error) = command::run(install.arg(&folder).args(ESLINT).args(TYPESCRIPT)) {
+            return super::skip("JavaScript", &format!("{error:#}"));
+        }
     }
     // The settings import packages, which are found only beside them.
     let config = folder.join(ESLINT_CONFIG);

@@ -1,14 +1,15 @@
 //! The order in which test binaries run, and which of them run side by side.
 //!
-//! 1. One binary for each core, so that waits for leases, elections and pages overlap with work.
+//! 1. Two binaries at a time, which share one [`Budget`].
 //! 2. Tests that measure, one at a time and after the lints.
 
 use std::cmp::Reverse;
+use std::num::NonZeroUsize;
 use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 
 use super::binary::{Binary, INTEGRATION, Outcome, Test};
 use crate::lint::BackgroundLints;
@@ -17,6 +18,43 @@ use crate::progress::Progress;
 
 /// Time that a test may still run after the last other one of its binary has ended.
 const TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// More than one, so that waits for leases, elections and pages overlap with work.
+const TESTS_PER_CORE: usize = 2;
+/// The integration tests take as long as all others together.
+const BINARIES_MAX: usize = 2;
+
+/// The number of tests that may run at once, in all binaries together.
+#[derive(Clone, Copy)]
+pub struct Budget(usize);
+
+impl Budget {
+    /// Reads `RUST_TEST_THREADS`. `arguments` are those of the test binaries.
+    pub fn from_environment(arguments: &[String]) -> Result<Self> {
+        ensure!(
+            !arguments.iter().any(|word| word.starts_with("--test-threads")),
+            "--test-threads would apply to each binary: set RUST_TEST_THREADS, which limits all together"
+        );
+        let Ok(given) = std::env::var("RUST_TEST_THREADS") else {
+            return Ok(Self(
+                TESTS_PER_CORE * thread::available_parallelism().map_or(1, usize::from),
+            ));
+        };
+
+        let tests: NonZeroUsize = given
+            .parse()
+            .with_context(|| format!("RUST_TEST_THREADS must be a number from 1 on, not `{given}`"))?;
+        Ok(Self(tests.get()))
+    }
+
+    fn binaries(self) -> usize {
+        self.0.min(BINARIES_MAX)
+    }
+
+    fn threads_per_binary(self) -> usize {
+        self.0 / self.binaries()
+    }
+}
 
 /// Some tests of one binary.
 type Job<'a> = (&'a Binary, Vec<String>);
@@ -38,16 +76,16 @@ fn jobs(selection: &[(Binary, Vec<Test>)], measures: bool) -> Vec<Job<'_>> {
 /// Runs the selected tests with these arguments.
 pub fn run(
     selection: &[(Binary, Vec<Test>)],
+    budget: Budget,
     arguments: &[String],
     needs: &Needs,
     mut lints: Option<&mut BackgroundLints>,
     steps: &mut Progress,
 ) -> Result<Vec<Outcome>> {
-    let cores = thread::available_parallelism().map_or(1, usize::from);
     let mut outcomes = Vec::new();
-    for (measures, title, workers) in [
-        (false, "Run the tests", cores),
-        (true, "Run the tests that measure", 1),
+    for (measures, title, budget) in [
+        (false, "Run the tests", budget),
+        (true, "Run the tests that measure", Budget(1)),
     ] {
         let jobs = jobs(selection, measures);
         if jobs.is_empty() {
@@ -56,8 +94,10 @@ pub fn run(
         if let Some(lints) = lints.as_mut().filter(|_| measures) {
             steps.run("Wait for the lints", || Ok(lints.process.0.wait()?))?;
         }
-        let run = |(binary, tests): Job<'_>| binary.run(&tests, workers, arguments, needs, TIMEOUT);
-        outcomes.extend(steps.run(title, || side_by_side(jobs, workers, run))?);
+        let run = |(binary, tests): Job<'_>| {
+            binary.run(&tests, budget.threads_per_binary(), arguments, needs, TIMEOUT)
+        };
+        outcomes.extend(steps.run(title, || side_by_side(jobs, budget.binaries(), run))?);
     }
     Ok(outcomes)
 }
@@ -89,6 +129,17 @@ mod tests {
     use std::sync::Barrier;
 
     use super::*;
+
+    #[test]
+    fn binaries_together_use_the_budget_and_no_more() {
+        for tests in 1..=256 {
+            let at_once = Budget(tests).binaries() * Budget(tests).threads_per_binary();
+            assert!(
+                ((tests - 1).max(1)..=tests).contains(&at_once),
+                "{at_once} of {tests}"
+            );
+        }
+    }
 
     #[test]
     fn each_job_runs_once_and_beside_another() {
