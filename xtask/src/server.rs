@@ -93,8 +93,10 @@ fn compile_compact(project: &Project, flag: &str, last_flags: &[&str]) -> Result
     let zigbuild = ZIGBUILD.find_installed(project)?;
 
     let mut cargo = command::program(&zigbuild);
+    // Counters keep dead code, which links only with the C library that `.cargo/config.toml` leaves out. Cargo does not read
+    // that file outside of the checkout. Its variables and the toolchain are inherited from `cargo xtask`.
     cargo
-        .current_dir(&project.root)
+        .current_dir("/")
         .env("CARGO_TARGET_DIR", &project.target)
         .env("CARGO_ZIGBUILD_PYTHON_PATH", zigbuild.with_file_name("python"));
     // The settings of a developer's shell must not change what is released.
@@ -109,6 +111,7 @@ fn compile_compact(project: &Project, flag: &str, last_flags: &[&str]) -> Result
         "--target",
         &format!("{}.{GLIBC}", host.trim()),
     ]);
+    cargo.arg("--manifest-path").arg(project.root.join("Cargo.toml"));
     cargo.args(["--package", "cleave", "--bin", "cleave", "--"]);
     command::run(cargo.args(last_flags))?;
     let binary = project.target.join(host.trim()).join(COMPACT).join("cleave");
