@@ -39,7 +39,7 @@ fn readme_drops_in_a_module_shows_a_trace_and_measures_a_split() {
     for expected in [
         "\"EUR\"",
         "list-products",
-        "With checkout in ",
+        "checkout in its own process",
         Build::CURRENT.label(),
     ] {
         assert!(printed.contains(expected), "no `{expected}` in:\n{printed}");

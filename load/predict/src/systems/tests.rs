@@ -214,11 +214,10 @@ fn ranking_names_the_best_boundaries_and_what_ties_them() {
             .chain(MONOLITH.iter().copied()),
     );
     let shop = predict(&traces(0..30, &lines), r#"{"call_cost_ns": 100000}"#).unwrap();
+    // First the only worthwhile split, then the other candidate, then the entangled modules by the time that they move.
     assert_eq!(
         ranked(&shop.splits),
-        ["mail 0", "orders 400", "billing 300", "billing+orders 100"],
-        "{:#?}",
-        shop.splits
+        ["billing+orders 100", "mail 0", "billing 300", "orders 400"]
     );
     assert_eq!(shop.cycles, [["billing", "orders"]]);
     let found = &shop.loops[0];
