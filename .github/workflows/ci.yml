@@ -59,7 +59,9 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           save-if: ${{ github.ref == 'refs/heads/main' }}
-      - run: .ci/run --no-lint
+      # As in .ci/run, but the lints have their own job.
+      - run: cargo test
+      - run: cargo xtask test --ignored --no-lint
 
   # The integration tests look into /proc, so this job runs the tests of the portable calls, and the demo under load.
   macos:
