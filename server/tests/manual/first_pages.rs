@@ -38,7 +38,7 @@ fn readme_drops_in_a_module_shows_a_trace_and_measures_a_split() {
 
     for expected in [
         "\"EUR\"",
-        "list-products",
+        "Slowest call by self time: ",
         "checkout in its own process",
         Build::CURRENT.label(),
     ] {
@@ -194,12 +194,18 @@ fn ask(reader: &mut Reader, command: &str) -> Value {
     serde_json::from_slice(&answer).expect("it prints JSON")
 }
 
-/// Sends a request, and returns the id of the newest trace.
+/// Sends a request, and returns the id of the newest trace of a request.
 fn visit_home_page(reader: &mut Reader) -> String {
     reader.open_home_page();
     wait_for("a trace", || {
         let traces = ask(reader, "cleave trace ls");
-        let id = traces["items"][0]["trace_id"].as_str();
+        let is_request = |trace: &&Value| {
+            trace["name"]
+                .as_str()
+                .is_some_and(|name| name.starts_with("GET "))
+        };
+        let newest = traces["items"].as_array().into_iter().flatten().find(is_request);
+        let id = newest.and_then(|trace| trace["trace_id"].as_str());
         id.map(str::to_owned).ok_or_else(|| traces.to_string())
     })
 }
