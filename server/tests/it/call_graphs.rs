@@ -312,11 +312,11 @@ fn counts_outlast_placements_retries_canaries_and_removed_handlers() {
         ledger.add(("alpha", "delta", WORK), 1, 0);
     }
     ledger.assert_shown(&home);
-    let canary = home.api.fetch(&endpoints::CANARY.at("gamma"));
-    assert_eq!(
-        canary.stable.calls + canary.canary.calls,
-        ledger.handlers["gamma"].0
-    );
+    // The callee reports these counts, and the callers those of the edges.
+    wait_for_equal("the calls of both versions", &ledger.handlers["gamma"].0, || {
+        let canary = home.api.fetch(&endpoints::CANARY.at("gamma"));
+        canary.stable.calls + canary.canary.calls
+    });
     run("canary promote gamma");
 
     // Only now a request fails.

@@ -14,8 +14,12 @@ fn fault(home: &Home, arguments: &[&str]) -> CommandOutput {
     cleave(&[&["fault"], arguments, &["--server", &home.url()]].concat())
 }
 
-/// Lists the products of the catalog, within half a second.
 fn list_products(home: &Home) -> crate::support::Response {
+    home.call("shop:catalog/catalog", "list-products", &json!([]))
+}
+
+/// Lists the products of the catalog, within half a second.
+fn list_products_briefly(home: &Home) -> crate::support::Response {
     home.call_within("shop:catalog/catalog", "list-products", &json!([]), Some(500))
 }
 
@@ -96,7 +100,7 @@ fn slow_calls_end_by_their_deadline() {
     let home = Home::with(&["catalog"]).start();
     for effect in [["--delay", "10s"], ["--cpu", "10s"]] {
         fault(&home, &[&["set", "catalog"][..], &effect].concat()).ok();
-        let problem = list_products(&home).problem(504);
+        let problem = list_products_briefly(&home).problem(504);
         assert!(problem.detail.contains("injected fault"), "{problem:?}");
     }
     // The newest fault replaces the others, and marks only the calls that it affects.
@@ -117,7 +121,7 @@ fn frozen_and_unreachable_handlers_answer_again_afterwards() {
     for placement in ["together", "apart"] {
         home.place(&json!({ "mode": placement }));
         fault(&home, &["set", "catalog", "--freeze"]).ok();
-        let frozen = list_products(&home).problem(504);
+        let frozen = list_products_briefly(&home).problem(504);
         let id = frozen.trace_id.expect("every trace is recorded").to_string();
         wait_marks(&home, &id, &["frozen"]);
 
@@ -131,7 +135,7 @@ fn frozen_and_unreachable_handlers_answer_again_afterwards() {
         wait_marks(&home, &id, &["call lost"]);
 
         fault(&home, &["clear", "catalog", "--from", "cli"]).ok();
-        list_products(&home).problem(504);
+        list_products_briefly(&home).problem(504);
         fault(&home, &["clear", "catalog"]).ok();
         assert_eq!(list_products(&home).status.as_u16(), 200, "{placement}");
         assert_eq!(fault(&home, &["ls"]).ok().stdout, "no faults\n", "{placement}");

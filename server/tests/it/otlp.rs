@@ -20,12 +20,13 @@ fn collector() -> (String, mpsc::Receiver<Vec<u8>>) {
             let mut stream = BufReader::new(stream.expect("a connection"));
             // Until the client closes the connection or the test ends.
             while let Some(body) = request(&mut stream) {
-                let _ = stream
-                    .get_mut()
-                    .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n");
+                // The test reads the bodies as soon as the node has the response.
                 if bodies.send(body).is_err() {
                     return;
                 }
+                let _ = stream
+                    .get_mut()
+                    .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n");
             }
         }
     });
@@ -67,11 +68,11 @@ fn exports_and_imports_spans_and_traces() {
     let sent = wait_for("the spans to go on", || {
         let export = status()["export"].clone();
         match export["sent"].as_u64() {
-            Some(3) => Ok(export),
+            Some(3) if export["waiting"] == 0 => Ok(export),
             _ => Err(export.to_string()),
         }
     });
-    assert_eq!((&sent["dropped"], &sent["waiting"]), (&json!(0), &json!(0)));
+    assert_eq!(sent["dropped"], 0);
     let bodies: Vec<Vec<u8>> = taken.try_iter().collect();
     let name = b"shop:currency/currency.convert";
     assert!(

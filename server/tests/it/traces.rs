@@ -248,10 +248,21 @@ fn check_tree_order(detail: &TraceDetail) {
     );
 }
 
+/// Waits for the trace of a checkout's e-mail, which could otherwise arrive between two lists.
+fn wait_linked_trace(home: &Home, checkout: &TraceDetail) {
+    let email = wait_for("the trace of the e-mail", || {
+        let detail = wait_trace(home, &checkout.summary.trace_id.to_string());
+        let id = detail.linked.first().map(|linked| linked.trace_id);
+        id.ok_or_else(|| format!("{:?}", detail.summary))
+    });
+    wait_trace(home, &email.to_string());
+}
+
 #[test]
 fn traces_are_searchable_and_persistent() {
     let mut home = Home::shop().start();
     let checkout = checkout_trace(&home);
+    wait_linked_trace(&home, &checkout);
     let mut visitor = home.visitor();
     for _ in 0..7 {
         visitor.page("/");

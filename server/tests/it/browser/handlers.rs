@@ -73,7 +73,8 @@ pub(super) async fn call_manually(page: &mut Page) {
 
 /// Reads the arguments of the open trace's call, repeats it, and finds it among the recorded calls.
 pub(super) async fn replay_call(page: &mut Page) {
-    page.click("[data-action='show-cause']").await;
+    let call = "[data-span][data-handler='currency'] .wf-name";
+    page.click(call).await;
     page.wait_for("[data-arguments]").await;
     assert!(page.text("[data-arguments] pre").await.contains("\"units\": 12"));
     Gallery::new().take(page, "trace-arguments").await;
@@ -84,7 +85,7 @@ pub(super) async fn replay_call(page: &mut Page) {
         &format!("location.pathname !== {before} && !document.querySelector('.trace-details')"),
     )
     .await;
-    page.click("[data-action='show-cause']").await;
+    page.click(call).await;
     page.wait_for("[data-arguments]").await;
     cleave::visit(page, "handlers").await;
     page.click("tr[data-handler='currency'] .row-link").await;

@@ -303,7 +303,9 @@ pub(super) async fn odd_names(home: &Home) {
         ("handlers", "/handlers".to_owned()),
     ] {
         page.goto(&format!("{}{address}", home.url())).await;
-        page.wait_for("main h1").await;
+        // The list has its heading before its rows.
+        page.wait_for(if name == "traces" { "tr[data-trace]" } else { "main h1" })
+            .await;
         let file = format!("names-{name}-1280.png");
         page.screenshot(&screenshots_dir().join(&file)).await;
         axe::check(&mut page, &file).await;

@@ -2,6 +2,8 @@
 
 use std::sync::OnceLock;
 
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+
 use super::*;
 
 /// Creates a harness whose router sends calls back to its runtime, up to a maximum hop count.
@@ -101,22 +103,21 @@ async fn rejects_calls_beyond_engine_instances() {
         let handler = if at % 2 == 0 { "front" } else { "other" };
         harness.call(call(handler, FRONT, "ask", 1))
     });
-    let releasing = async {
-        while harness.router.received_calls.lock().len() < most {
-            tokio::task::yield_now().await;
-        }
-        permits.add_permits(most);
-    };
-    let (answers, ()) = tokio::join!(futures_util::future::join_all(calls), releasing);
-    let errors: Vec<CallError> = answers.into_iter().filter_map(Result::err).collect();
-    assert_eq!(errors.len(), 2 * half - most);
-    for error in errors {
+    let mut answers = FuturesUnordered::from_iter(calls);
+
+    // No instance becomes free before the calls beyond the limit have failed.
+    for _ in most..2 * half {
+        let error = answers.next().await.unwrap().unwrap_err();
         assert_eq!(error.code, ErrorCode::Overloaded, "{error}");
         assert!(
             error.message.contains("no capacity for another instance of `"),
             "{error}"
         );
     }
+
+    permits.add_permits(most);
+    let values: Vec<_> = answers.map(|answer| answer.unwrap().value).collect().await;
+    assert_eq!(values, vec![encode_u64(7); most]);
 }
 
 #[tokio::test]
