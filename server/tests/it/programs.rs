@@ -18,7 +18,9 @@ handler = "reader"
 #[ignore = "needs components"]
 fn programs_run_by_command_and_by_queue() {
     // It prints its standard input, and fails if it has arguments.
-    let module = wat::parse_str(include_str!("../../crates/runtime/src/tests/programs/echo.wat"));
+    let module = wat::parse_str(include_str!(
+        "../../crates/host-bindings/src/tests/programs/echo.wat"
+    ));
     let module = module.expect("the module is well formed");
     for placement in ["together", "apart"] {
         let home = Home::with(&["examples/hello"])
@@ -58,7 +60,9 @@ fn programs_run_by_command_and_by_queue() {
 #[ignore = "needs components"]
 fn async_programs_pass_their_exit_code_to_command_and_queue() {
     // With more than two arguments, their number is its exit code.
-    let component = wat::parse_str(include_str!("../../crates/runtime/src/tests/programs/async.wat"));
+    let component = wat::parse_str(include_str!(
+        "../../crates/host-bindings/src/tests/programs/async.wat"
+    ));
     let home = Home::with(&["examples/hello"]).rules(RULES).start();
     std::fs::write(home.folder().join("reader.wasm"), component.unwrap()).unwrap();
     home.wait_serving("reader");

@@ -15,3 +15,6 @@ use cleave_runtime::{Error, Runtime};
 pub fn runtime(cache: &Path, router: Dispatcher, recorder: Arc<Recorder>) -> Result<Runtime, Error> {
     Runtime::new(cache, router, recorder, link_rarely_used)
 }
+
+#[cfg(test)]
+mod tests;

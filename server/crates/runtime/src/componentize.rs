@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn changed_bytes_give_a_component_or_a_rejection() {
-        let module = wat::parse_str(include_str!("tests/programs/echo.wat")).unwrap();
+        let module = wat::parse_str(include_str!("../../host-bindings/src/tests/programs/echo.wat")).unwrap();
         let mut accepted = 0;
         for at in 8..module.len() {
             let mut changed = module.clone();

@@ -1,19 +1,16 @@
 //! Tests of calls through a complete runtime, with guests from WebAssembly text and a fake router.
 
-mod blobs;
 mod bound_functions;
 mod bursts;
 mod gc_heap;
 pub(crate) mod guests;
 mod http_exchanges;
-mod keyvalue;
 mod limits;
 mod messages;
 mod outgoing_http;
 mod output;
 mod pool_exhaustion;
 mod preemption;
-mod programs;
 mod renewal;
 mod settings;
 mod streamed_bodies;
@@ -56,6 +53,11 @@ impl Dispatch for FakeRouter {
     }
 }
 
+/// Stands for `link_rarely_used`, whose optimization would take minutes. `cleave-host-bindings` tests its interfaces.
+pub(crate) fn link_nothing(_: &mut Linker<StoreState>, _: EngineKind) -> wasmtime::Result<()> {
+    Ok(())
+}
+
 pub(crate) struct Harness {
     pub(crate) runtime: Arc<Runtime>,
     pub(crate) router: Arc<FakeRouter>,
@@ -73,7 +75,7 @@ impl Harness {
         let (recorder, spans) = Recorder::channel(NodeName::home(), Clock::system());
         let cache = directory.path().join("code");
         let dispatcher = Arc::clone(&router) as Dispatcher;
-        let runtime = Arc::new(Runtime::new(&cache, dispatcher, recorder, host::link_rarely_used).unwrap());
+        let runtime = Arc::new(Runtime::new(&cache, dispatcher, recorder, link_nothing).unwrap());
         Self {
             runtime,
             router,

@@ -144,8 +144,8 @@ pub(crate) fn settings_reader() -> Vec<u8> {
 
 /// Builds a component that writes and reads the object `a` in the container `b`.
 pub(crate) fn blob_user() -> Vec<u8> {
-    let module = include_str!("../../../crates/runtime/src/tests/blob_user.wat");
-    let world = include_str!("../../../crates/runtime/src/tests/blob_user.wit");
+    let module = include_str!("../../../crates/host-bindings/src/tests/blob_user.wat");
+    let world = include_str!("../../../crates/host-bindings/src/tests/blob_user.wit");
     componentize(module, contracts(), world)
 }
 

@@ -117,6 +117,7 @@ pub(super) mod tests {
     use crate::artifact::Artifact;
     use crate::engine::{EngineKind, Executor};
     use crate::host;
+    use crate::tests::link_nothing;
 
     /// Fails unless the linkers of both engines define every import of a component in the text format.
     pub(in crate::host) fn assert_both_engines_define(component: &str) {
@@ -124,7 +125,7 @@ pub(super) mod tests {
         for kind in [EngineKind::Sync, EngineKind::Concurrent] {
             let executor = Executor::new(kind).unwrap();
             let engine = executor.engine();
-            let linker = host::linker(engine, kind, host::link_rarely_used);
+            let linker = host::linker(engine, kind, link_nothing);
             let component = Component::new(engine, &component).unwrap();
             let artifact = Artifact::from_component(engine, kind, component, String::new());
             let linker = host::linker_for(&linker.unwrap(), &artifact).unwrap();

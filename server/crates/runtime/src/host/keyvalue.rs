@@ -259,4 +259,12 @@ fn bucket_name(identifier: String) -> Option<String> {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    #[test]
+    fn empty_identifier_opens_the_default_bucket() {
+        let open = |identifier: &str| super::bucket_name(identifier.to_owned());
+        assert_eq!(open("").as_deref(), Some("default"));
+        assert_eq!(open("carts").as_deref(), Some("carts"));
+        assert_eq!(open(&"x".repeat(super::state::KEY_BYTES_MAX + 1)), None);
+    }
+}

@@ -291,12 +291,6 @@ pub(crate) fn http_guest(imports: &str, instructions: &str) -> Vec<u8> {
     encode(&text, imports, contracts(), include_str!("http_guest.wit"))
 }
 
-/// Returns a component that writes and reads an object.
-pub(super) fn blob_user() -> Vec<u8> {
-    let text = include_str!("blob_user.wat");
-    encode(text, "", contracts(), include_str!("blob_user.wit"))
-}
-
 /// Returns the packages that handlers use.
 fn contracts() -> wit_parser::Resolve {
     let mut resolve = wit_parser::Resolve::default();
@@ -307,23 +301,13 @@ fn contracts() -> wit_parser::Resolve {
 
 /// Returns a component that logs one of its settings.
 pub(super) fn settings_reader() -> Vec<u8> {
-    componentize(
-        include_str!("settings_reader.wat"),
+    let text = include_str!("settings_reader.wat");
+    encode(
+        text,
+        "",
+        wit_parser::Resolve::default(),
         include_str!("settings_reader.wit"),
     )
-}
-
-/// Returns a component that counts keys with `wasi:keyvalue@0.2.0-draft`.
-pub(super) fn keyvalue_reader() -> Vec<u8> {
-    componentize(
-        include_str!("keyvalue_reader.wat"),
-        include_str!("keyvalue_reader.wit"),
-    )
-}
-
-/// Returns a component from the text of its module and its WIT, which uses no other packages.
-fn componentize(text: &str, wit: &str) -> Vec<u8> {
-    encode(text, "", wit_parser::Resolve::default(), wit)
 }
 
 /// Encodes a core module as a component of the only world in `wit`, which can use the packages of `resolve`.

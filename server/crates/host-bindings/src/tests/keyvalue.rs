@@ -1,5 +1,7 @@
 //! Tests of the older version of `wasi:keyvalue`, whose cursors are numbers.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use cleave_protocol::builtin::state::{self, Entry, Function, KeyPage, Operation, Request, Response};
 
 use super::*;
@@ -30,11 +32,22 @@ fn reply_of_state(call: &Call) -> Reply {
 
 #[tokio::test]
 async fn lists_and_reads_keys_with_the_older_types() {
-    let harness = Harness::new(|call| Box::pin(async move { Ok(reply_of_state(&call)) }));
-    harness.serve("reader", &guests::keyvalue_reader());
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&calls);
+    let harness = Harness::new(move |call| {
+        counter.fetch_add(1, Ordering::Relaxed);
+        Box::pin(async move { Ok(reply_of_state(&call)) })
+    });
+    let guest = encode(
+        include_str!("keyvalue_reader.wat"),
+        include_str!("keyvalue_reader.wit"),
+        Resolve::default(),
+    );
+    harness.serve("reader", &guest);
+
     let count = |function| call("reader", "test:reader/reader@0.1.0", function, 0);
     assert_eq!(harness.value(count("count-keys")).await, encode_u64(KEYS as u64));
-    let pages = harness.router.received_calls.lock().len();
+    let pages = calls.load(Ordering::Relaxed);
     assert_eq!(pages, KEYS.div_ceil(state::KEYS_MAX), "each page is read once");
     assert_eq!(harness.value(count("count-found")).await, encode_u64(1));
 }

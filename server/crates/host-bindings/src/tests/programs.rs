@@ -1,7 +1,8 @@
 //! Tests of programs (`wasi:cli/run`) for each version of WASI, and of core modules without WIT.
 
 use cleave_protocol::builtin::program::{ProgramInput, async_run, decode_exit_code, run};
-use cleave_protocol::{FolderGrant, Grants};
+use cleave_protocol::{ErrorCode, FolderGrant, Grants};
+use cleave_runtime::{artifact, componentize};
 
 use super::*;
 
@@ -15,7 +16,7 @@ fn start(arguments: &[&str], stdin: impl Into<Bytes>) -> Call {
     Call {
         function: Arc::new(run()),
         args: input.encode(),
-        ..call(HANDLER, MATH, "f", 0)
+        ..call(HANDLER, artifact::PLAIN_FUNCTIONS, "f", 0)
     }
 }
 
@@ -24,6 +25,11 @@ fn start_async(argument_count: usize) -> Call {
         function: Arc::new(async_run()),
         ..start(&vec!["x"; argument_count], "")
     }
+}
+
+fn sampled(mut call: Call) -> Call {
+    call.trace.sampled = true;
+    call
 }
 
 fn component(module: &str) -> Vec<u8> {
@@ -50,7 +56,7 @@ async fn each_run_has_its_own_input_and_exit_code() {
         assert_eq!(harness.exit_code(run).await, code, "{arguments:?}");
         assert_eq!(harness.printed_lines().await, ["dear"]);
     }
-    let stats = harness.instance_stats();
+    let stats = harness.runtime.instance_stats()[0].1;
     assert_eq!((stats.busy, stats.ended.trap), (0, 0), "{stats:?}");
 }
 
@@ -148,12 +154,12 @@ async fn async_program_gets_an_instance_of_its_own_also_beside_functions() {
 
         let runs = [0, 1, 33, 0].map(|count| harness.exit_code(start_async(count)));
         assert_eq!(futures_util::future::join_all(runs).await, [0, 1, 33, 0]);
-        let trap = harness.call(start_async(2)).await.unwrap_err();
+        let trap = harness.runtime.dispatch(start_async(2)).await.unwrap_err();
         assert!(
             trap.message.starts_with("`program` trapped in `wasi:cli/run"),
             "{trap}"
         );
-        let old = harness.call(start(&[], "")).await.unwrap_err();
+        let old = harness.runtime.dispatch(start(&[], "")).await.unwrap_err();
         assert_eq!(old.code, ErrorCode::NotFound, "{old}");
 
         if has_function {

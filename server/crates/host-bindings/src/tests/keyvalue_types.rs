@@ -1,6 +1,6 @@
-//! Tests that both engines define both versions of the interfaces, with their exact types.
+//! Tests that both engines define both versions of `wasi:keyvalue`, with their exact types.
 
-use crate::host::interface::tests::assert_both_engines_define;
+use super::assert_both_engines_define;
 
 /// The types that differ between the versions.
 struct Types {
@@ -87,8 +87,8 @@ fn imports(types: &Types) -> String {
     )
 }
 
-#[test]
-fn both_engines_define_every_function() {
+#[tokio::test]
+async fn both_engines_define_every_function() {
     let early = Types {
         entry: DRAFT.entry,
         ..DRAFT_2
@@ -96,12 +96,4 @@ fn both_engines_define_every_function() {
     for types in [DRAFT, early, DRAFT_2] {
         assert_both_engines_define(&imports(&types));
     }
-}
-
-#[test]
-fn empty_identifier_opens_the_default_bucket() {
-    let open = |identifier: &str| super::bucket_name(identifier.to_owned());
-    assert_eq!(open("").as_deref(), Some("default"));
-    assert_eq!(open("carts").as_deref(), Some("carts"));
-    assert_eq!(open(&"x".repeat(super::state::KEY_BYTES_MAX + 1)), None);
 }
