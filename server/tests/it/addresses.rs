@@ -80,7 +80,10 @@ fn keys_refuse_an_address_or_hide_its_password() {
                 ""
             }
         );
-        let mut home = Home::with(&["ad"]).rules(&all).stand_by();
+        let mut home = Home::with(&["ad"])
+            .rules(&all)
+            .with_short_engine_timeout()
+            .stand_by();
         if !home.becomes_home() {
             assert_hidden(&home.wait_end().1.join("\n"), &rules);
             return;
@@ -119,7 +122,7 @@ fn assert_nothing_shows_it(home: &mut Home, names: &[String], about: &str) {
 #[test]
 fn options_refuse_an_address_or_hide_its_password() {
     let port = ClosedPort::reserve();
-    let mut home = Home::with(&["ad"]).start();
+    let mut home = Home::with(&["ad"]).with_short_engine_timeout().start();
     let mut usage = Vec::new();
     let mut tried = BTreeSet::new();
     for line in include_str!("../../../docs/reference/cli.md").lines() {

@@ -14,7 +14,9 @@ use crate::{EngineKind, Error, Result};
 /// Pauses between tries to connect.
 pub(crate) const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 /// Time for which the first connection is tried.
-pub(crate) const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
+/// Environment variable with which tests replace [`OPEN_TIMEOUT`], in seconds.
+const OPEN_TIMEOUT_VARIABLE: &str = "CLEAVE_ENGINE_OPEN_SECONDS";
 /// Time without a connection after which operations fail.
 const GRACE: Duration = Duration::from_millis(3_500);
 pub(crate) const SILENT: &str = "the server does not respond";
@@ -36,6 +38,20 @@ impl Obstacle {
     }
 }
 
+/// Returns the time for which the first connection is tried.
+pub(crate) fn open_timeout() -> Duration {
+    let Ok(text) = std::env::var(OPEN_TIMEOUT_VARIABLE) else {
+        return OPEN_TIMEOUT;
+    };
+    match text.parse::<u16>() {
+        Ok(seconds) => Duration::from_secs(seconds.into()),
+        Err(error) => {
+            tracing::warn!("ignored `{OPEN_TIMEOUT_VARIABLE}={text}`: {error}; write a number such as `5`");
+            OPEN_TIMEOUT
+        }
+    }
+}
+
 /// Makes the first connection. Waits up to [`OPEN_TIMEOUT`] for a server that is just starting.
 pub(crate) async fn open<T, F>(engine: EngineKind, connect: impl FnMut() -> F) -> Result<T>
 where
@@ -44,7 +60,7 @@ where
     // Client libraries use the default of the process. rustls has none by itself, because `zookeeper-client` enables a
     // second one. An error means that it is already set.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    connect_until(engine, Instant::now() + OPEN_TIMEOUT, connect).await
+    connect_until(engine, Instant::now() + open_timeout(), connect).await
 }
 
 /// Tries to connect until the deadline, unless waiting cannot help. The error is that of the last complete try.

@@ -435,6 +435,14 @@ impl HomeBuilder {
         self
     }
 
+    /// Gives up early on a queue engine that cannot be reached.
+    pub(crate) fn with_short_engine_timeout(mut self) -> Self {
+        self.options
+            .variables
+            .push(("CLEAVE_ENGINE_OPEN_SECONDS", "4".to_owned()));
+        self
+    }
+
     /// Offers no higher version of the wire protocol, like another release of Cleave.
     pub(crate) fn with_wire_version(mut self, version: u32) -> Self {
         let variable = ("CLEAVE_WIRE_VERSION", version.to_string());

@@ -22,7 +22,7 @@ use super::catalog::Catalog;
 use super::failure::{Failure, FailureKind};
 use super::guarantee::{commit, guarantee};
 use super::{OPERATION_TIMEOUT, store};
-use crate::health::{self, Health, OPEN_TIMEOUT, SILENT};
+use crate::health::{self, Health, SILENT};
 use crate::{Durability, EngineKind, Guarantee};
 
 /// Maximum number of connections for operations. The monitor has another one.
@@ -116,7 +116,10 @@ impl Connections {
 
     /// Makes the first connection. Fails if the server promises less than required.
     pub async fn open(&self) -> crate::Result<()> {
-        self.keep(self.connect_until(Instant::now() + OPEN_TIMEOUT).await?);
+        self.keep(
+            self.connect_until(Instant::now() + health::open_timeout())
+                .await?,
+        );
         self.guarantee().require(self.required).map(drop)
     }
 
