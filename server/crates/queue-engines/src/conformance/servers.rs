@@ -28,8 +28,6 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that a process gets to react to SIGSTOP. A thread that waits for the disk reacts only after that.
 const FREEZE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Number of ports that are tried, because another program can take a free port first.
-const PORTS_TRIED: usize = 5;
 
 /// The program of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,21 +127,16 @@ impl Server {
                 .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
                 .collect(),
             directory: tempfile::tempdir().expect("a temporary directory can be created"),
-            port: 0,
+            port: reserve_address().port(),
             process: None,
         };
         if program == Program::Postgres {
             server.create_database();
         }
-        let mut log = String::new();
-        for _ in 0..PORTS_TRIED {
-            server.port = reserve_address().port();
-            match server.launch() {
-                Ok(()) => return server,
-                Err(end) => log = end,
-            }
+        if let Err(log) = server.launch() {
+            panic!("`{}` does not start:\n{log}", server.executable.display());
         }
-        panic!("`{}` does not start:\n{log}", server.executable.display())
+        server
     }
 
     /// Returns the address for clients.
@@ -320,6 +313,8 @@ impl Server {
     fn new_command(&self, executable: &Path) -> Command {
         let mut command = Command::new(executable);
         command.current_dir(self.directory.path()).stdin(Stdio::null());
+        // Cargo sets this for rustc, but Redis has the same allocator.
+        command.env_remove("MALLOC_CONF");
         if self.program == Program::Postgres
             && let Some((user, group)) = postgres_user()
         {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Instant;
 
-use super::{PORTS_TRIED, START_TIMEOUT, Server, pause, postgres_user, reserve_address};
+use super::{START_TIMEOUT, Server, pause, postgres_user, reserve_address};
 
 /// A running pooler. Dropping it ends its process.
 #[derive(Debug)]
@@ -35,31 +35,31 @@ impl Pooler {
         // Only root has the folder of Debian's package on its `PATH`.
         let debian = Path::new("/usr/sbin/pgbouncer");
         let program = if debian.exists() { debian } else { Path::new("pgbouncer") };
-        for _ in 0..PORTS_TRIED {
-            let port = reserve_address().port();
-            let log = server.write_private(&format!("pooler-{port}.log"), "");
-            let config = format!(
-                "[databases]\npostgres = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
-                 listen_port = {port}\nunix_socket_dir =\nauth_type = trust\nauth_file = {}\nlogfile = {}\n{settings}\n",
-                server.port,
-                users.display(),
-                log.display()
-            );
-            let mut command = server.new_command(program);
-            command
-                .arg(server.write_private("pooler.ini", config))
-                .stderr(Stdio::null());
-            let process = command
-                .spawn()
-                .expect("`cargo xtask test --install` installs `pgbouncer` on Debian");
-            let mut pooler = Self { process, port };
-            let deadline = Instant::now() + START_TIMEOUT;
-            while matches!(pooler.process.try_wait(), Ok(None)) && Instant::now() < deadline {
-                if fs::read_to_string(&log).is_ok_and(|log| log.contains("process up")) {
-                    return pooler;
-                }
-                pause();
+
+        let port = reserve_address().port();
+        let log = server.write_private(&format!("pooler-{port}.log"), "");
+        let config = format!(
+            "[databases]\npostgres = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
+             listen_port = {port}\nunix_socket_dir =\nauth_type = trust\nauth_file = {}\nlogfile = {}\n{settings}\n",
+            server.port,
+            users.display(),
+            log.display()
+        );
+        let mut command = server.new_command(program);
+        command
+            .arg(server.write_private("pooler.ini", config))
+            .stderr(Stdio::null());
+        let process = command
+            .spawn()
+            .expect("`cargo xtask test --install` installs `pgbouncer` on Debian");
+
+        let mut pooler = Self { process, port };
+        let deadline = Instant::now() + START_TIMEOUT;
+        while matches!(pooler.process.try_wait(), Ok(None)) && Instant::now() < deadline {
+            if fs::read_to_string(&log).is_ok_and(|log| log.contains("process up")) {
+                return pooler;
             }
+            pause();
         }
         panic!("`pgbouncer` does not start with `{settings}`")
     }
