@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::json;
 
-use crate::support::{Home, cleave_in};
+use crate::support::{ClosedPort, Home, cleave_in, finish};
 
 fn write_scenario(file: &Path, operation: &str) {
     let text = format!("[[operations]]\nname = '{operation}'\nsteps = [{{ path = '/cart' }}]\n");
@@ -80,4 +81,18 @@ fn split_is_measured_from_a_complete_split_which_is_restored() {
     );
     assert_eq!(report["placements"]["ad-apart"]["processes"], 2);
     assert_eq!(json!(home.placement().desired), placed["desired"]);
+}
+
+#[test]
+fn invalid_seed_in_the_environment_is_refused() {
+    let port = ClosedPort::reserve();
+    let mut load = Command::new(env!("CARGO_BIN_EXE_cleave"));
+    load.args(["load", "--no-save", "--target", &port.url, "--server", &port.url]);
+
+    let refused = finish(load.env("CLEAVE_LOAD_SEED", "-1")).failed(2);
+    assert!(
+        refused.stderr.contains("CLEAVE_LOAD_SEED is \"-1\""),
+        "{}",
+        refused.stderr
+    );
 }

@@ -17,6 +17,7 @@ use cleave_load_model::scenario::{Operation, Scenario};
 
 use super::{LoadArgs, options};
 use crate::cli::client;
+use crate::cli::error::Error;
 use crate::cli::output::eprint_line;
 
 /// Default time to measure one placement.
@@ -56,7 +57,7 @@ impl LoadArgs {
 }
 
 /// Runs the load, then counts the calls of each operation.
-pub(super) async fn measure(args: &LoadArgs, scenario: Scenario, stop: &Stop) -> anyhow::Result<Report> {
+pub(super) async fn measure(args: &LoadArgs, scenario: Scenario, stop: &Stop) -> Result<Report, Error> {
     let options = match &args.repeated {
         // The target can be another one, such as a new demo shop.
         Some(plan) => Options {
