@@ -119,6 +119,12 @@ fn run(cli: Cli) -> anyhow::Result<()> {
     let Some(command) = cli.command else {
         return Ok(Cli::command().print_help()?);
     };
+    if std::env::var_os("CLEAVE_WASM_STD").is_some() {
+        eprintln!(
+            "warning: CLEAVE_WASM_STD has no effect, because the source is chosen automatically; unset it"
+        );
+    }
+
     let mut project = Project::find()?;
     project.profile = match &command {
         Command::Test(options) if !options.optimized => Profile::Dev,

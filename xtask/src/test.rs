@@ -103,7 +103,8 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     server::check_c_compiler()?;
     dist::GZIP_LEVEL.store(1, Ordering::Relaxed);
     let is_full = !options.fast && options.packages.is_empty() && !options.has_filter();
-    let budget = Budget::from_environment(&options.passed_on)?;
+    let mut arguments = options.passed_on.clone();
+    let budget = Budget::take_from(&mut arguments)?;
     let mut steps = Progress::open_ended();
     let mut needs = Needs::default();
     if options.no_browser {
@@ -146,11 +147,11 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
 
     let mut selection = Vec::new();
     for binary in binaries {
-        let mut tests = binary.list(&options.passed_on)?;
+        let mut tests = binary.list(&arguments)?;
         tests.retain(|test| !(options.ignored && test.needs.is_empty()));
         selection.push((binary, tests));
     }
-    if options.passed_on.iter().any(|word| word == "--list") {
+    if arguments.iter().any(|word| word == "--list") {
         for test in selection.iter().flat_map(|(_, tests)| tests) {
             println!("{}  {}", test.name, test.needs.join(", "));
         }
@@ -175,14 +176,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         // A need may have replaced embedded files.
         build()?;
     }
-    summary.outcomes = schedule::run(
-        &selection,
-        budget,
-        &options.passed_on,
-        &needs,
-        lints.as_mut(),
-        &mut steps,
-    )?;
+    summary.outcomes = schedule::run(&selection, budget, &arguments, &needs, lints.as_mut(), &mut steps)?;
     summary.write_times(&project.target.join("test-times.tsv"))?;
     let may_skip = options.fast || !command::is_ci();
     let is_complete = summary.skipped.is_empty() && needs.skipped_checks.is_empty();

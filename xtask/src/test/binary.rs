@@ -123,15 +123,13 @@ impl Binary {
         timeout: Duration,
     ) -> Result<Outcome> {
         let mut unfinished: BTreeSet<String> = tests.iter().cloned().collect();
+        // A filter with the whole name of a test would select it in addition to `tests`.
+        let options = arguments.iter().skip_while(|word| !word.starts_with('-'));
         let mut command = self.command();
         command
             .args(["--include-ignored", "--exact"])
             .args(&unfinished)
-            .args(
-                arguments
-                    .iter()
-                    .filter(|word| !OWN_ARGUMENTS.contains(&word.as_str())),
-            )
+            .args(options.filter(|word| !OWN_ARGUMENTS.contains(&word.as_str())))
             .env("RUST_TEST_THREADS", threads.to_string())
             .envs(&needs.variables);
         let mut process = ChildGuard::start(command.stdout(Stdio::piped()))?;

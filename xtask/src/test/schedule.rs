@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow};
 
 use super::binary::{Binary, INTEGRATION, Outcome, Test};
 use crate::lint::BackgroundLints;
@@ -29,21 +29,19 @@ const BINARIES_MAX: usize = 2;
 pub struct Budget(usize);
 
 impl Budget {
-    /// Reads `RUST_TEST_THREADS`. `arguments` are those of the test binaries.
-    pub fn from_environment(arguments: &[String]) -> Result<Self> {
-        ensure!(
-            !arguments.iter().any(|word| word.starts_with("--test-threads")),
-            "--test-threads would apply to each binary: set RUST_TEST_THREADS, which limits all together"
-        );
-        let Ok(given) = std::env::var("RUST_TEST_THREADS") else {
+    /// Takes `--test-threads` out of the arguments of the test binaries, because it would apply to each of them.
+    /// Without it, reads `RUST_TEST_THREADS`.
+    pub fn take_from(arguments: &mut Vec<String>) -> Result<Self> {
+        let given = take_option(arguments, "--test-threads");
+        let Some(given) = given.or_else(|| std::env::var("RUST_TEST_THREADS").ok()) else {
             return Ok(Self(
                 TESTS_PER_CORE * thread::available_parallelism().map_or(1, usize::from),
             ));
         };
 
-        let tests: NonZeroUsize = given
-            .parse()
-            .with_context(|| format!("RUST_TEST_THREADS must be a number from 1 on, not `{given}`"))?;
+        let tests: NonZeroUsize = given.parse().with_context(|| {
+            format!("--test-threads or RUST_TEST_THREADS must be a number from 1 on, not `{given}`")
+        })?;
         Ok(Self(tests.get()))
     }
 
@@ -54,6 +52,18 @@ impl Budget {
     fn threads_per_binary(self) -> usize {
         self.0 / self.binaries()
     }
+}
+
+/// Removes `NAME VALUE` or `NAME=VALUE`, and returns the value.
+fn take_option(arguments: &mut Vec<String>, name: &str) -> Option<String> {
+    let at = arguments
+        .iter()
+        .position(|word| word.split('=').next() == Some(name))?;
+    Some(match arguments.remove(at).split_once('=') {
+        Some((_, value)) => value.to_owned(),
+        None if at < arguments.len() => arguments.remove(at),
+        None => String::new(),
+    })
 }
 
 /// Some tests of one binary.
@@ -138,6 +148,23 @@ mod tests {
                 ((tests - 1).max(1)..=tests).contains(&at_once),
                 "{at_once} of {tests}"
             );
+        }
+    }
+
+    #[test]
+    fn option_of_the_binaries_becomes_the_budget() {
+        for (line, budget) in [
+            ("queue --test-threads 3 --nocapture", Some(3)),
+            ("queue --nocapture --test-threads=5", Some(5)),
+            ("queue --nocapture --test-threads=0", None),
+            ("queue --nocapture --test-threads", None),
+        ] {
+            let mut arguments = line.split(' ').map(str::to_owned).collect();
+            assert_eq!(
+                Budget::take_from(&mut arguments).ok().map(|taken| taken.0),
+                budget
+            );
+            assert_eq!(arguments, ["queue", "--nocapture"]);
         }
     }
 
