@@ -47,6 +47,8 @@ fn known_delay_is_put_on_the_call_that_a_request_waits_for() {
     // One call has the delay in both directions.
     let added_ns = answer.other_ns.expect("it ran") - answer.base_ns.expect("it ran");
     assert_eq!(answer.change, OperationChange::Longer, "{summary:#?}");
+    assert!(answer.added_ns.is_some_and(|(low, _)| low > 0), "{summary:#?}");
+    assert!(answer.other_ns >= Some(ROUND_TRIP_NS), "{summary:#?}");
     assert!((75_000_000..150_000_000).contains(&added_ns), "{summary:#?}");
     let apart = &report["placements"][&answer.placement];
     let path = apart["operations"][5]["critical_path"]

@@ -38,6 +38,7 @@ fn readme_drops_in_a_module_shows_a_trace_and_measures_a_split() {
 
     for expected in [
         "\"EUR\"",
+        "list-products",
         "Slowest call by self time: ",
         "checkout in its own process",
         Build::CURRENT.label(),
@@ -152,7 +153,9 @@ fn run(reader: &mut Reader, command: &str) {
     match Vec::from_iter(command.split_whitespace()).as_slice() {
         ["cleave", "record", .., "runserver"] => record_django(reader, command),
         ["cleave", "up", "app.wasm"] => serve_file(reader, command),
-        ["cleave", "load", "--split" | "--compare", ..] => measure(reader, command),
+        ["cleave", "load", "--split", ..] => measure(reader, command),
+        // Further rounds would only narrow the intervals.
+        ["cleave", "load", "--compare", ..] => measure(reader, &format!("{command} --duration 20s")),
         ["cleave", "predict", "--traces", "traces/", ..] => {
             write_traces(&reader.directory().join("traces"));
             reader.run(command, None);
@@ -178,8 +181,9 @@ fn measure(reader: &mut Reader, command: &str) {
     assert_eq!(report["build"], json!(Build::CURRENT));
     for (name, placement) in placements {
         // A busy machine can shed some requests. No request may fail for another reason.
-        let [requests, errors, shed] =
-            ["requests", "errors", "shed"].map(|key| placement[key].as_u64().unwrap_or(0));
+        let requests = placement["requests"].as_u64().expect("a count");
+        let errors = placement["errors"].as_u64().expect("a count");
+        let shed = placement["shed"].as_u64().unwrap_or(0);
         assert_eq!(errors, shed, "{name}: {}", placement["errors_by_kind"]);
         assert!(2 * shed < requests, "{name}: {shed} of {requests} were shed");
     }
@@ -194,7 +198,7 @@ fn ask(reader: &mut Reader, command: &str) -> Value {
     serde_json::from_slice(&answer).expect("it prints JSON")
 }
 
-/// Sends a request, and returns the id of the newest trace of a request.
+/// Sends a request, and returns the id of its trace as soon as that has the call of the catalog.
 fn visit_home_page(reader: &mut Reader) -> String {
     reader.open_home_page();
     wait_for("a trace", || {
@@ -206,7 +210,13 @@ fn visit_home_page(reader: &mut Reader) -> String {
         };
         let newest = traces["items"].as_array().into_iter().flatten().find(is_request);
         let id = newest.and_then(|trace| trace["trace_id"].as_str());
-        id.map(str::to_owned).ok_or_else(|| traces.to_string())
+        let id = id.ok_or_else(|| traces.to_string())?;
+
+        let trace = ask(reader, &format!("cleave trace show {id}")).to_string();
+        trace
+            .contains("list-products")
+            .then(|| id.to_owned())
+            .ok_or(trace)
     })
 }
 
