@@ -125,6 +125,8 @@ fn is_below(path: &str, folder: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use cleave_common::test_seed;
+
     use super::*;
     use crate::schedule::splitmix64;
 
@@ -259,7 +261,7 @@ mod tests {
             "; Expires=",
         ];
         let mut cookies = Cookies::default();
-        for seed in 0..2_000 {
+        for seed in test_seed::seeds(2_000) {
             let part = |index| parts[splitmix64(seed, index) as usize % parts.len()];
             store(&mut cookies, VISIT, &[&(0..8).map(part).collect::<String>()]);
             let sent = sent(&cookies, "/a").unwrap_or_default();

@@ -3,6 +3,7 @@
 #[path = "../../../crates/grpc/src/wit/tests/random_file.rs"]
 mod random_file;
 
+use cleave_common::test_seed;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use wit_parser::Resolve;
@@ -123,7 +124,7 @@ fn deploy(home: &Home, file: &std::path::Path) -> String {
 
 #[test]
 fn random_compatible_changes_and_restarts_keep_the_value_of_each_number() {
-    for seed in 0..2 {
+    for seed in test_seed::seeds(2) {
         let random = &mut StdRng::seed_from_u64(seed);
         let mut file = RandomFile::new(random);
         let store = Store::start();

@@ -1,5 +1,6 @@
 //! Heads that are complete, in parts and malformed, and random responses.
 
+use cleave_common::test_seed;
 use http::header::SET_COOKIE;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
@@ -205,7 +206,7 @@ fn receive(text: &[u8], part_max: usize, random: &mut Random) -> Result<Option<R
 
 #[test]
 fn random_responses_are_read_however_they_arrive() {
-    for seed in 0..5_000 {
+    for seed in test_seed::seeds(5_000) {
         let mut random = Random::new(seed);
         let (text, expected) = random.response();
         for part_max in [1, 40, text.len()] {
@@ -225,7 +226,7 @@ fn random_responses_are_read_however_they_arrive() {
 fn damaged_responses_have_one_meaning() {
     let mut valid = 0;
     let mut malformed = 0;
-    for seed in 0..20_000 {
+    for seed in test_seed::seeds(20_000) {
         let mut random = Random::new(seed);
         let (mut text, _) = random.response();
         for _ in 0..1 + random.below(3) {

@@ -1,6 +1,7 @@
 //! Recordings of browsers and shells, and the scenarios that they give.
 
 use cleave_common::splitmix64::mix;
+use cleave_common::test_seed;
 use serde_json::{Value as Json, json};
 
 use super::*;
@@ -380,7 +381,7 @@ fn changed_recordings_give_a_valid_scenario_or_a_problem() {
         "{", "}", "\"", "'", "é", "\\", "\n", "=", "/", "?", "&", "$A", "%", "-", " ", "0", "",
     ];
     let recordings = [COMMANDS.to_owned(), api_recording().replace("  ", "")];
-    for seed in 0..600 {
+    for seed in test_seed::seeds(600) {
         let mut chars: Vec<String> = recordings[usize::from(seed % 4 == 0)]
             .chars()
             .map(String::from)

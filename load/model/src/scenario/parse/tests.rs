@@ -1,6 +1,7 @@
 //! Valid scenario files, and the problems reported for invalid ones.
 
 use cleave_common::splitmix64::mix;
+use cleave_common::test_seed;
 
 use super::*;
 
@@ -226,7 +227,7 @@ fn changed_text_never_panics() {
     let pieces = [
         "{", "}", "\"", "é", "[]", "\n", "=", ".", ":number", "-", ",", ";", "{token}", "",
     ];
-    for seed in 0..1_000 {
+    for seed in test_seed::seeds(1_000) {
         let mut chars: Vec<String> = documented().chars().map(String::from).collect();
         for change in 0..1 + seed % 3 {
             let random = mix(seed * 4 + change) as usize;

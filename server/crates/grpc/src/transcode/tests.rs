@@ -3,6 +3,7 @@
 pub(crate) mod random_types;
 
 use cleave_call::wit_interface::Type;
+use cleave_common::test_seed;
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 use rand::{Rng as _, SeedableRng as _};
@@ -21,7 +22,7 @@ const MUTATIONS: usize = 30;
 fn random_types_convert_like_prost_reflect() {
     let mut accepted = 0;
     let mut refused = 0;
-    for seed in 0..SEEDS {
+    for seed in test_seed::seeds(SEEDS) {
         let random = &mut ChaCha8Rng::seed_from_u64(seed);
         let params = members(random, 3, |random| any_type(random, 3));
         let wit = interface(

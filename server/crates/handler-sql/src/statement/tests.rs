@@ -1,5 +1,6 @@
 //! Statements with known descriptions, and random texts.
 
+use cleave_common::test_seed;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -144,7 +145,7 @@ fn random_texts_keep_no_literal() {
         "\u{feff}",
         "?99999999999999999999",
     ];
-    let mut random = StdRng::seed_from_u64(1);
+    let mut random = StdRng::seed_from_u64(test_seed::seed().into());
     for round in 0..4_000 {
         let system = if round % 2 == 0 { Sqlite } else { Postgres };
         let mut words = |list: &[&'static str]| -> Vec<&'static str> {

@@ -3,6 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 
+use cleave_common::test_seed;
 use cleave_sqlite::{Db, Migration, Synchronous};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -260,7 +261,7 @@ fn damaged_archive_is_refused_and_changes_nothing() {
             .map(|_| content)
             .ok()
     };
-    let mut random = StdRng::seed_from_u64(1);
+    let mut random = StdRng::seed_from_u64(test_seed::seed().into());
     for round in 0..200 {
         let mut damaged = archive.clone();
         let position = random.random_range(GZIP_HEADER_BYTES..archive.len());

@@ -1,6 +1,7 @@
 //! Compares the codec with wasmtime's `Val` path on generated types and values.
 
 use cleave_call::wit_type::WitType;
+use cleave_common::test_seed;
 use rand::rngs::StdRng;
 use rand::{Rng as _, RngCore as _, SeedableRng as _};
 
@@ -13,7 +14,7 @@ const VALUES_PER_TYPE: usize = 4;
 
 #[tokio::test]
 async fn concurrent_calls_match_val_path() {
-    for seed in 0..TYPES / 3 {
+    for seed in test_seed::seeds(TYPES / 3) {
         let mut random = StdRng::seed_from_u64(seed);
         let ty = generate::any_type(&mut random, DEPTH);
         let harness = Harness::new(&ty);
@@ -31,7 +32,7 @@ async fn concurrent_calls_match_val_path() {
 
 #[test]
 fn codec_matches_val_on_generated_types() {
-    for seed in 0..TYPES {
+    for seed in test_seed::seeds(TYPES) {
         let mut random = StdRng::seed_from_u64(seed);
         let ty = generate::any_type(&mut random, DEPTH);
         let harness = Harness::new(&ty);
@@ -44,7 +45,7 @@ fn codec_matches_val_on_generated_types() {
 
 #[test]
 fn reflection_reads_generated_types() {
-    for seed in 0..TYPES {
+    for seed in test_seed::seeds(TYPES) {
         let ty = generate::any_type(&mut StdRng::seed_from_u64(seed), DEPTH);
         let harness = Harness::new(&ty);
         let component = harness.component.component_type();

@@ -1,5 +1,6 @@
 //! Tests of comments on their way from a folder to the inspected component.
 
+use cleave_common::test_seed;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tempfile::TempDir;
@@ -91,7 +92,7 @@ fn damaged_section_rejects_no_component_and_sends_no_command_to_a_terminal() {
     let valid = commented();
     let name = (valid.windows(SECTION.len())).position(|bytes| bytes == SECTION.as_bytes());
     let start = name.unwrap() + SECTION.len();
-    let mut random = StdRng::seed_from_u64(1);
+    let mut random = StdRng::seed_from_u64(test_seed::seed().into());
     for _ in 0..300 {
         let mut bytes = valid.clone();
         bytes[random.random_range(start..valid.len())] =

@@ -5,6 +5,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
+use cleave_common::test_seed;
 use cleave_protocol::value::{put_bytes, put_str};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -106,7 +107,7 @@ async fn invalid_sections_leave_no_files() {
 
 #[test]
 fn damaged_sections_never_leave_their_folder() {
-    let mut random = StdRng::seed_from_u64(1);
+    let mut random = StdRng::seed_from_u64(test_seed::seed().into());
     let valid = folder_with("/app", &["a.b", "ab/c.", "abc/.d/e"]);
     for _ in 0..20_000 {
         let mut bytes = valid.clone();

@@ -1,6 +1,7 @@
 //! Tests with unauthenticated peers and malformed frames: they are rejected and counted, and do not affect other peers.
 
 use bytes::BytesMut;
+use cleave_common::test_seed;
 use cleave_protocol::frame::{self, CallHead, ControlKind, Hello, MuxHead, MuxKind, SHARED_STREAM, VERSION};
 use quinn::{Connection, ConnectionError, Endpoint, SendStream};
 use rand::rngs::StdRng;
@@ -260,7 +261,7 @@ async fn malformed_call_closes_only_its_connection() {
     too_long.extend([0x80, 0x80, 0x80 | 0x44, 0x00].into_iter().take(2));
     too_long.extend([0xc0, 0x08]);
     bad.push(too_long);
-    let mut rng = StdRng::seed_from_u64(1);
+    let mut rng = StdRng::seed_from_u64(test_seed::seed().into());
     for len in [1, 7, 64, 1000, 20_000] {
         let mut bytes = vec![0; len];
         rng.fill_bytes(&mut bytes);

@@ -1,5 +1,7 @@
 //! Random requests, recorded as browsers do it, give a scenario that sends the same bytes or has a note on the change.
 
+use cleave_common::test_seed;
+
 use super::*;
 
 const PIECES: [&str; 29] = [
@@ -105,7 +107,7 @@ fn quoted(text: &str, is_firefox: bool) -> String {
 #[test]
 fn requests_keep_their_bytes_or_get_a_note() {
     let mut exact = 0;
-    for seed in 0..900 {
+    for seed in test_seed::seeds(900) {
         let mut random = Random(seed << 16);
         let path = format!(
             "/a/?{}{}",

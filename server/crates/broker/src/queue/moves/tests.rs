@@ -7,6 +7,7 @@ use bytes::Bytes;
 use cleave_common::clock::Clock;
 use cleave_common::polling::eventually;
 use cleave_common::shutdown::Tasks;
+use cleave_common::test_seed;
 use cleave_protocol::api::queues::{LastError, MessageState};
 use cleave_queue_engines::{Backoff, EngineOptions, Growth, Lease, NewMessage, Settlement, StoredMessage};
 use rand::rngs::StdRng;
@@ -240,7 +241,7 @@ async fn check_delivery(test: &MoveHarness, messages: usize) {
 
 #[tokio::test]
 async fn reversals_at_any_moment_keep_the_order_of_each_key() {
-    for seed in 0..4 {
+    for seed in test_seed::seeds(4) {
         let mut random = StdRng::seed_from_u64(seed);
         let mut test = MoveHarness::new().await;
         let mut sent = 0;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cleave_common::test_seed;
 use cleave_protocol::HandlerName;
 use prost_reflect::DynamicMessage;
 
@@ -155,7 +156,7 @@ impl Generation {
 
 #[test]
 fn random_compatible_changes_keep_the_value_of_each_number() {
-    for seed in 0..30 {
+    for seed in test_seed::seeds(30) {
         let random = &mut ChaCha8Rng::seed_from_u64(seed);
         let mut file = RandomFile::new(random);
         let mut node = Node::default();
@@ -387,7 +388,7 @@ fn unused_schemas_are_limited_and_used_ones_stay() {
 
 #[test]
 fn damaged_comments_are_refused_or_read() {
-    let random = &mut ChaCha8Rng::seed_from_u64(1);
+    let random = &mut ChaCha8Rng::seed_from_u64(test_seed::seed().into());
     let comment = numbers::comment(&[compile(&RandomFile::new(random).text())]).unwrap();
     let refused = (0..300).filter(|_| {
         let [start, end] = [(); 2].map(|()| random.random_range(0..comment.len()));

@@ -1,6 +1,7 @@
 //! Files of other tools, comments that only resemble their markers, and random texts.
 
 use cleave_common::splitmix64::mix;
+use cleave_common::test_seed;
 
 use super::*;
 
@@ -122,7 +123,7 @@ fn random_migrations_never_run_what_follows_their_marker() {
         "\n", "\n", "\r", " ", "--", "#", "/*", "*/", "'", "$$", ";", "é", "\u{feff}", "up", "down",
         "!Downs", "undo:", "DROP ",
     ];
-    for seed in 0..5_000_u64 {
+    for seed in test_seed::seeds(5_000) {
         let piece = |index: u64| pieces[(mix(seed * 16 + index) % pieces.len() as u64) as usize];
         let text = (0..seed % 16).map(piece).collect::<String>() + "\n-- migrate:down\nreverting";
         for system in SYSTEMS {

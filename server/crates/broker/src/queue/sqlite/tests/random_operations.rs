@@ -1,5 +1,6 @@
 //! Random operations on queues with order keys: the stored numbers always fit the messages, and no message gets stuck.
 
+use cleave_common::test_seed;
 use cleave_queue_engines::{Backoff, RatePerSecond};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -77,7 +78,7 @@ fn check_keys(leases: &[Lease], places: u32) {
 
 #[tokio::test]
 async fn numbers_fit_and_nothing_gets_stuck() {
-    for seed in 0..6 {
+    for seed in test_seed::seeds(6) {
         let mut random = StdRng::seed_from_u64(seed);
         let settings = settings(seed);
         let places = settings.key_concurrency;
