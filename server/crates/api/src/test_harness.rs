@@ -129,6 +129,8 @@ pub(super) struct FakeHome {
     pub is_large: AtomicBool,
     pub store_faults: Mutex<Vec<StoreFault>>,
     pub is_starting: AtomicBool,
+    /// True if there is a second handler, `large`, whose file is not read yet.
+    pub is_loading: AtomicBool,
 }
 
 impl FakeHome {
@@ -220,7 +222,14 @@ impl HomeState for FakeHome {
     }
 
     fn handlers(&self) -> Vec<Handler> {
-        vec![self.till_handler()]
+        let mut handlers = vec![self.till_handler()];
+        handlers.extend(self.is_loading.load(Ordering::SeqCst).then(|| Handler {
+            name: name("large"),
+            state: HandlerState::Loading,
+            exports: Vec::new(),
+            ..self.till_handler()
+        }));
+        handlers
     }
 
     fn has_handler(&self, _name: &str) -> bool {

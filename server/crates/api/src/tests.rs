@@ -389,6 +389,22 @@ async fn manual_calls_choose_their_trace_but_not_that_of_an_attempt() {
 }
 
 #[tokio::test]
+async fn manual_call_says_that_its_handler_is_still_loading() {
+    let harness = Harness::open().await;
+    harness.home.is_loading.store(true, Ordering::SeqCst);
+    for callee in ["large", "large@shop:till%2Ftill"] {
+        let response = harness
+            .json("POST", &format!("/api/v1/call/{callee}/add"), "{}")
+            .await;
+        assert!(
+            response.text().contains("`large` is still loading"),
+            "{}",
+            response.text()
+        );
+    }
+}
+
+#[tokio::test]
 async fn manual_calls_are_always_traced() {
     let harness = Harness::open().await;
     for path in [

@@ -15,7 +15,7 @@ use cleave_call::telemetry::{OpenSpan, redact_error, redact_json};
 use cleave_common::api_cpu;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::calls::{CallReply, CallRequest, ProtoFile};
-use cleave_protocol::api::handlers::Export;
+use cleave_protocol::api::handlers::{Export, Handler, HandlerState};
 use cleave_protocol::{
     CallError, HandlerName, InterfaceName, SpanKind, SpanStatus, TraceContext, TraceId, did_you_mean,
 };
@@ -211,6 +211,10 @@ fn find_in_handler(
 ) -> Result<CallableFunction, ApiError> {
     let handlers = context.home.handlers();
     let handler = handlers.iter().find(|known| known.name == *name);
+    if let Some(reason) = handler.and_then(still_loading) {
+        return Err(ApiError::not_found(reason));
+    }
+
     let exports = &handler.ok_or_else(|| handler_not_found(context, name))?.exports;
     let matches = exports.iter().filter(|export| has_function(export, function));
     match matches.collect::<Vec<_>>().as_slice() {
@@ -236,6 +240,13 @@ fn find_in_handler(
     }
 }
 
+/// Returns the reason if the functions of a handler are not known yet.
+fn still_loading(handler: &Handler) -> Option<String> {
+    let name = &handler.name;
+    (handler.state == HandlerState::Loading && handler.exports.is_empty())
+        .then(|| format!("`{name}` is still loading; try again when `cleave handler ls` shows it as serving"))
+}
+
 fn has_function(export: &Export, function: &str) -> bool {
     export.functions.iter().any(|known| known.name == function)
 }
@@ -254,6 +265,11 @@ fn suggest_alternatives(
         let hint = did_you_mean(name.as_str(), handlers.iter().map(|known| known.name.as_str()));
         return format!("there is no handler `{name}`; see `cleave handler ls`{hint}");
     }
+    let named = handlers.iter().find(|known| Some(&known.name) == handler);
+    if let Some(reason) = named.and_then(still_loading) {
+        return reason;
+    }
+
     let of = handlers
         .iter()
         .filter(|known| handler.is_none_or(|name| known.name == *name));
