@@ -64,7 +64,14 @@ impl<'p> Source<'p> {
     pub(super) async fn stored(&mut self, age_max: Duration) -> anyhow::Result<(Stored, Option<Usage>)> {
         let now = (self.predict.now_ms)();
         let current = traces::periods(&self.api, now).await?.into_iter().next();
-        let oldest = now.saturating_sub(age_max.as_millis() as u64);
+        // Before its start, the node may have had another placement, or another kind of build.
+        let started = self
+            .api
+            .status()
+            .await
+            .context("read the status")?
+            .started_unix_ms;
+        let oldest = now.saturating_sub(age_max.as_millis() as u64).max(started);
         let start = current.map_or(oldest, |current| current.times.start.max(oldest));
         self.spoiled = traces::spoiled_runs(&self.api).await;
         let stored = self.read(&(start..now), REQUESTS_MAX).await?;
