@@ -11,3 +11,4 @@ pub mod rehearsal;
 pub mod report;
 pub mod shared_tables;
 pub mod threshold;
+pub mod with_build;

@@ -295,6 +295,7 @@ impl State {
                 };
                 json!({
                     "version": "0", "data": "", "ui": self.address, "ingress": ingress, "sampling": "100/s",
+                    "build": "release",
                     "started_unix_ms": 0, "start_id": self.address.port().to_string(),
                     "spans": { "finished": 0, "recorded": 0, "dropped": 0, "stored_bytes": 0 },
                 })

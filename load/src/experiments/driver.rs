@@ -52,6 +52,16 @@ pub struct Driver<'d> {
 impl<'d> Driver<'d> {
     /// Prepares the target, and assumes that the API of the options is its own.
     pub async fn new(options: &'d Options, stop: &'d Stop, sink: &'d Sink) -> anyhow::Result<Self> {
+        let driver = Self::without_status(options, stop, sink).await?;
+        let status = driver.api.status().await.context("read the status")?;
+        Ok(Self {
+            sampling: status.sampling,
+            build: status.build,
+            ..driver
+        })
+    }
+
+    async fn without_status(options: &'d Options, stop: &'d Stop, sink: &'d Sink) -> anyhow::Result<Self> {
         let prepared = prepare(options).await?;
         let api = Api::new(&options.server);
         Ok(Self {
@@ -77,26 +87,26 @@ impl<'d> Driver<'d> {
     ) -> anyhow::Result<(Self, Placement)> {
         let api = Api::new(&options.server);
         let found = api.placement().await.context("read the placement")?.desired;
-        let status = api.status().await.context("read the status")?;
         api.check_target(&options.target).await?;
-
-        let driver = Self {
-            sampling: status.sampling,
-            build: status.build,
-            ..Self::new(options, stop, sink).await?
-        };
-        Ok((driver, found))
+        Ok((Self::new(options, stop, sink).await?, found))
     }
 
-    /// Returns the name of the placement. If the API is not that of the target, returns `target`, and the meter no
-    /// longer uses the API.
-    pub async fn identify_target(&mut self) -> String {
-        self.read_server().await.unwrap_or_else(|error| {
-            self.meter = StatsReader::client_only();
-            self.notes
+    /// Prepares a target that need not be a Cleave, and also returns the name of its placement. If the API is not that of
+    /// the target, the name is `target`, and the meter does not use the API.
+    pub async fn of_any_target(
+        options: &'d Options,
+        stop: &'d Stop,
+        sink: &'d Sink,
+    ) -> anyhow::Result<(Self, String)> {
+        let mut driver = Self::without_status(options, stop, sink).await?;
+        let name = driver.read_server().await.unwrap_or_else(|error| {
+            driver.meter = StatsReader::client_only();
+            driver
+                .notes
                 .push(format!("CPU time and network traffic are unknown: {error:#}"));
             "target".to_owned()
-        })
+        });
+        Ok((driver, name))
     }
 
     /// Reads the sampling mode and the kind of build, and returns the name of the placement. Fails if no Cleave answers,

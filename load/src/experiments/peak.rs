@@ -35,8 +35,7 @@ const READ_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// Measures all sides one after the other. `stop` ends the run early; the report then covers the part that ran.
 pub async fn run(options: &Options, plan: &PeakPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
     let scenarios = plan.scenarios(&options.scenario)?;
-    let mut driver = Driver::new(options, stop, sink).await?;
-    let placement = driver.identify_target().await;
+    let (mut driver, placement) = Driver::of_any_target(options, stop, sink).await?;
     ensure!(
         !plan.compares_policies || driver.meter.api().is_some(),
         "only the policies of a Cleave can be compared; name the API of the target with --server"

@@ -89,8 +89,7 @@ pub async fn run(
     stop: &Stop,
     sink: &Sink,
 ) -> anyhow::Result<Report> {
-    let mut driver = Driver::new(options, stop, sink).await?;
-    let name = driver.identify_target().await;
+    let (mut driver, name) = Driver::of_any_target(options, stop, sink).await?;
     driver.phase(format!(
         "{name} · {rate_per_s} requests/s for {}",
         humantime::format_duration(duration)

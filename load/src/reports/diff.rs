@@ -27,6 +27,9 @@ pub struct RunDiff {
     /// Runs whose times are not reliable, each with the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unreliable: Vec<String>,
+    /// A warning, if the runs are known to have measured different kinds of build.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mixed_builds: Option<String>,
 }
 
 /// Comparison of one placement.

@@ -214,7 +214,7 @@ pub(super) async fn run(args: &PredictArgs) -> Result<(), Error> {
         .any(|name| !deployment.has(name));
     let error = if is_ranking {
         match boundaries::of_handlers(args, &deployment).await {
-            Ok(ranking) => return boundaries::report(args, &ranking),
+            Ok(ranking) => return boundaries::report_ranking(args, &ranking),
             Err(error) => error,
         }
     } else {

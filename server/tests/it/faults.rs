@@ -1,5 +1,6 @@
 //! Injected faults: their effects in every placement, their end, and the comparison of placements under faults.
 
+use cleave_protocol::api::Build;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::event_log::{EventKind, LifecycleEvent};
 use cleave_protocol::api::faults::HandlerFault;
@@ -388,6 +389,7 @@ fn load_shows_what_a_crash_breaks_together_and_apart() {
     let report = cleave_in(folder.path(), &[&arguments[..], &addresses].concat())
         .ok()
         .json();
+    assert_eq!(report["build"], json!(Build::CURRENT));
     let faults = report["faults"].as_array().expect("a list of faults");
     let hit: Vec<_> = faults
         .iter()

@@ -45,6 +45,7 @@ mod http_bodies;
 mod http_edges;
 mod image;
 mod inputs;
+mod kind_of_build;
 mod labs;
 mod limits;
 mod load_client;

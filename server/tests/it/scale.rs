@@ -14,7 +14,7 @@ fn ctrl_c_restores_the_placement() {
     let before = home.placement().desired;
     let mut load = seeded_command(env!("CARGO_BIN_EXE_cleave"));
     // With this seed, the placement with replicas comes first.
-    load.args(["load", "--scale", "catalog=2"])
+    load.args(["load", "--scale", "catalog=2", "--seed", "1"])
         .args(["--target", &format!("http://{}", home.ingress.address())])
         .args(["--server", &home.url()])
         .env_remove("RUST_LOG")

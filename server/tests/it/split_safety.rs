@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use cleave_protocol::api::Build;
 use serde_json::{Value, json};
 
 use crate::support::{CommandOutput, Home, cleave};
@@ -91,4 +92,5 @@ fn demo_shop_has_no_findings() {
     let home = Home::shop().start();
     let report: Value = verify(&home, &["--json", "-"]).ok().json();
     assert_eq!((&report["findings"], &report["notes"]), (&json!([]), &json!([])));
+    assert_eq!(report["build"], json!(Build::CURRENT));
 }

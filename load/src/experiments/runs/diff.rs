@@ -136,6 +136,8 @@ impl RunDiff {
             metrics: metrics(placement, earlier, test),
         });
         let (calls, compared_operations) = calls(&baseline.newest().operation_calls, &run.operation_calls);
+        let mixed_builds = mixed_builds(baseline, run);
+
         Ok(Self {
             baseline: baseline.name.clone(),
             runs: baseline.runs.len(),
@@ -154,8 +156,13 @@ impl RunDiff {
                         run.interrupted.then_some("ended early").or(label)?
                     ))
                 })
-                .chain(mixed_builds(baseline, run))
+                .chain(
+                    mixed_builds
+                        .is_some()
+                        .then(|| "the baseline (another kind of build)".to_owned()),
+                )
                 .collect(),
+            mixed_builds,
         })
     }
 }
@@ -166,7 +173,7 @@ fn mixed_builds(baseline: &Baseline, run: &Report) -> Option<String> {
     let mut builds = baseline.runs.iter().filter_map(|earlier| earlier.build);
     let before = builds.find(|build| *build != now)?;
     Some(format!(
-        "this run (a {}, compared with a {})",
+        "A {} is compared with a {}. Measure both runs with the same kind.",
         now.label(),
         before.label()
     ))

@@ -49,6 +49,11 @@ pub fn render(report: &Report) -> String {
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites {counts}>\n  <testsuite name=\"{suite}\" {counts} \
          skipped=\"{skipped}\">\n"
     );
+    if let Some(build) = report.build {
+        let property = format!("<property name=\"build\" value=\"{}\"/>", build.label());
+        let _ = writeln!(out, "    <properties>{property}</properties>");
+    }
+
     for case in &cases {
         let class = escape(&case.class);
         let name = escape(&case.name);
@@ -131,7 +136,11 @@ fn cases(report: &Report) -> Vec<TestCase> {
 }
 
 fn baseline_cases(diff: &RunDiff) -> Vec<TestCase> {
-    let mut cases = Vec::new();
+    let mut cases = Vec::from_iter(diff.mixed_builds.iter().map(|warning| TestCase {
+        class: "warning".to_owned(),
+        name: "another kind of build".to_owned(),
+        outcome: CaseOutcome::Skipped(warning.clone()),
+    }));
     for placement in &diff.placements {
         cases.extend(placement.metrics.iter().map(|metric| {
             let name = format!("{} is not worse than {}", metric.metric.label(), diff.baseline);

@@ -13,6 +13,7 @@ use cleave_protocol::api::load_runs::{LoadRun, LoadRunPlacement};
 use cleave_protocol::{InvalidInput, invalid};
 
 use crate::reports::report::{PlacementResult, Report, RunInfo};
+use crate::reports::with_build::WithBuild;
 
 /// Number of runs that are kept. Of the others, those without a name are deleted first.
 pub const RUNS_MAX: usize = 100;
@@ -115,19 +116,31 @@ impl Store {
 
     /// Returns all runs, the newest first.
     pub fn list(&self) -> Result<Vec<LoadRun>, Error> {
+        let runs = self.list_with_builds()?;
+        Ok(runs.into_iter().map(|run| run.result).collect())
+    }
+
+    /// Like [`Store::list`], with the kind of build that each run has measured.
+    pub fn list_with_builds(&self) -> Result<Vec<WithBuild<LoadRun>>, Error> {
         let mut runs = Vec::new();
         for id in self.ids()? {
-            match self.read(id) {
-                Ok(report) => runs.push(summarize(&report)),
+            runs.push(match self.read(id) {
+                Ok(report) => WithBuild {
+                    result: summarize(&report),
+                    build: report.build,
+                },
                 // Another process deleted it.
-                Err(Error::NotFound(_)) => {}
-                Err(Error::Damaged { reason, .. }) => runs.push(LoadRun {
-                    id,
-                    damaged: Some(reason),
-                    ..LoadRun::default()
-                }),
+                Err(Error::NotFound(_)) => continue,
+                Err(Error::Damaged { reason, .. }) => WithBuild {
+                    result: LoadRun {
+                        id,
+                        damaged: Some(reason),
+                        ..LoadRun::default()
+                    },
+                    build: None,
+                },
                 Err(error) => return Err(error),
-            }
+            });
         }
         Ok(runs)
     }

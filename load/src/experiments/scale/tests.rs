@@ -7,6 +7,7 @@ use cleave_load_generator::stop;
 use cleave_load_generator::test_server::{Behaviour, TestServer};
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
+use cleave_protocol::api::Build;
 use parking_lot::Mutex;
 
 use super::*;
@@ -51,6 +52,7 @@ async fn every_placement_is_measured_and_the_original_restored() {
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
     let report = run(&scale(&fake, "catalog", 3), &stop, &sink).await.unwrap();
+    assert_eq!(report.to_document().build, Some(Build::Release));
     let placements: Vec<&str> = report
         .variants
         .iter()

@@ -172,6 +172,7 @@ impl RunDiff {
     pub fn to_document(&self, run: &str) -> Document {
         Document {
             title: format!("{run} compared with {}", self.baseline),
+            warnings: Vec::from_iter(self.mixed_builds.clone()),
             summary: vec![self.summary()],
             details: format::plural(self.runs as u64, "earlier run", "earlier runs"),
             sections: self.sections(),

@@ -73,9 +73,10 @@ impl Report {
     pub fn to_document(&self) -> Document {
         let summary = self.short_summary();
         let details = self.detail_sections().into_iter().map(Section::into_detail);
+        let mixed_builds = self.baseline.iter().filter_map(|diff| diff.mixed_builds.clone());
         Document {
             title: summary.title,
-            warnings: texts(&summary.warnings),
+            warnings: mixed_builds.chain(texts(&summary.warnings)).collect(),
             options: self.helpful_options(),
             bars: answers::bars(self),
             summary: summary.sentences,

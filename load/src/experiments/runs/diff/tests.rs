@@ -266,13 +266,24 @@ fn placements_are_compared_by_name() {
 #[test]
 fn comparison_of_two_kinds_of_build_is_not_reliable() {
     let of = |build| Report { build, ..run(1.0) };
-    let summary = |earlier: &[Option<Build>]| {
-        let runs = earlier.iter().copied().map(of).collect();
-        compare(&baseline(runs), &of(Some(Build::Debug))).summary()
-    };
+    let warning = "A debug build is compared with a release build.";
+    for (earlier, is_mixed) in [
+        (vec![Some(Build::Release)], true),
+        (vec![Some(Build::Debug), Some(Build::Release)], true),
+        (vec![Some(Build::Debug), None], false),
+    ] {
+        let mut report = of(Some(Build::Debug));
+        let diff = compare(&baseline(earlier.into_iter().map(of).collect()), &report);
+        report.baseline = Some(diff.clone());
 
-    let warning = "Not reliable: this run (a debug build, compared with a release build).";
-    assert!(summary(&[Some(Build::Release)]).ends_with(warning));
-    assert!(summary(&[Some(Build::Debug), Some(Build::Release)]).ends_with(warning));
-    assert!(!summary(&[Some(Build::Debug), None]).contains("Not reliable"));
+        assert_eq!(diff.summary().contains("Not reliable"), is_mixed);
+        for text in [
+            diff.to_document("run 2").to_markdown(),
+            report.to_document().to_markdown(),
+            report.to_json(),
+            crate::experiments::runs::junit::render(&report),
+        ] {
+            assert_eq!(text.contains(warning), is_mixed, "{text}");
+        }
+    }
 }
