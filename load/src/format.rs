@@ -61,7 +61,7 @@ pub fn capitalized(text: &str) -> String {
 pub fn sentences<'r>(remarks: impl IntoIterator<Item = &'r String>) -> Vec<String> {
     remarks
         .into_iter()
-        .map(|remark| capitalized(remark) + ".")
+        .map(|remark| capitalized(remark.strip_suffix('.').unwrap_or(remark)) + ".")
         .collect()
 }
 
@@ -117,6 +117,14 @@ pub fn percent(share: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sentences_have_one_full_stop() {
+        assert_eq!(
+            sentences(&["it ran", "It ran."].map(str::to_owned)),
+            ["It ran."; 2]
+        );
+    }
 
     #[test]
     fn ranges_have_a_common_unit_once() {

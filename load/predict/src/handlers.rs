@@ -152,7 +152,7 @@ fn check_complete(stored: &Stored, stop: &Stop, remedy: &str) -> anyhow::Result<
     let found = stored.requests.len();
     ensure!(
         found >= REQUESTS_MIN,
-        "{} stored for the current placement, and {REQUESTS_MIN} are needed{}; {remedy}",
+        "{} stored since the node's last start or change of placement, and {REQUESTS_MIN} are needed{}; {remedy}",
         format::plural(found as u64, "usable request is", "usable requests are"),
         unusable.unwrap_or_default()
     );

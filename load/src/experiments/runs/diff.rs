@@ -137,6 +137,14 @@ impl RunDiff {
         });
         let (calls, compared_operations) = calls(&baseline.newest().operation_calls, &run.operation_calls);
         let mixed_builds = mixed_builds(baseline, run);
+        let other_build = mixed_builds.is_some().then_some("another kind of build");
+        let flaws = [
+            (
+                baseline.name.as_str(),
+                other_build.or_else(|| flaw(baseline.newest())),
+            ),
+            ("this run", flaw(run)),
+        ];
 
         Ok(Self {
             baseline: baseline.name.clone(),
@@ -146,25 +154,22 @@ impl RunDiff {
             calls,
             compared_operations,
             notes: notes(baseline, run),
-            unreliable: [(baseline.name.as_str(), baseline.newest()), ("this run", run)]
+            unreliable: flaws
                 .into_iter()
-                .filter_map(|(name, run)| {
-                    let warning = run.warnings().into_iter().find(|warning| warning.spoils);
-                    let label = warning.map(|warning| warning.kind.label());
-                    Some(format!(
-                        "{name} ({})",
-                        run.interrupted.then_some("ended early").or(label)?
-                    ))
-                })
-                .chain(
-                    mixed_builds
-                        .is_some()
-                        .then(|| "the baseline (another kind of build)".to_owned()),
-                )
+                .filter_map(|(name, flaw)| Some(format!("{name} ({})", flaw?)))
                 .collect(),
             mixed_builds,
         })
     }
+}
+
+/// Returns the reason if the times of a run are not reliable.
+fn flaw(run: &Report) -> Option<&'static str> {
+    if run.interrupted {
+        return Some("ended early");
+    }
+    let warning = run.warnings().into_iter().find(|warning| warning.spoils)?;
+    Some(warning.kind.label())
 }
 
 /// Names the kinds of build if they are known to differ.
@@ -173,7 +178,7 @@ fn mixed_builds(baseline: &Baseline, run: &Report) -> Option<String> {
     let mut builds = baseline.runs.iter().filter_map(|earlier| earlier.build);
     let before = builds.find(|build| *build != now)?;
     Some(format!(
-        "A {} is compared with a {}. Measure both runs with the same kind.",
+        "This run measured a {}, and the baseline a {}. Use the same kind for both.",
         now.label(),
         before.label()
     ))

@@ -266,7 +266,7 @@ fn placements_are_compared_by_name() {
 #[test]
 fn comparison_of_two_kinds_of_build_is_not_reliable() {
     let of = |build| Report { build, ..run(1.0) };
-    let warning = "A debug build is compared with a release build.";
+    let warning = "This run measured a debug build, and the baseline a release build.";
     for (earlier, is_mixed) in [
         (vec![Some(Build::Release)], true),
         (vec![Some(Build::Debug), Some(Build::Release)], true),
