@@ -198,7 +198,7 @@ fn ask(reader: &mut Reader, command: &str) -> Value {
     serde_json::from_slice(&answer).expect("it prints JSON")
 }
 
-/// Sends a request, and returns the id of its trace as soon as that has the call of the catalog.
+/// Sends a request, and returns the id of its trace as soon as that has the calls of the web handler.
 fn visit_home_page(reader: &mut Reader) -> String {
     reader.open_home_page();
     wait_for("a trace", || {
@@ -212,11 +212,13 @@ fn visit_home_page(reader: &mut Reader) -> String {
         let id = newest.and_then(|trace| trace["trace_id"].as_str());
         let id = id.ok_or_else(|| traces.to_string())?;
 
-        let trace = ask(reader, &format!("cleave trace show {id}")).to_string();
-        trace
-            .contains("list-products")
+        // The span of the web handler ends after those of its calls, so it arrives last.
+        let trace = ask(reader, &format!("cleave trace show {id}"));
+        let mut rows = trace["spans"].as_array().into_iter().flatten();
+        let is_complete = rows.any(|row| row["span"]["peer"] == "ingress");
+        is_complete
             .then(|| id.to_owned())
-            .ok_or(trace)
+            .ok_or_else(|| trace.to_string())
     })
 }
 
