@@ -153,9 +153,7 @@ fn run(reader: &mut Reader, command: &str) {
     match Vec::from_iter(command.split_whitespace()).as_slice() {
         ["cleave", "record", .., "runserver"] => record_django(reader, command),
         ["cleave", "up", "app.wasm"] => serve_file(reader, command),
-        ["cleave", "load", "--split", ..] => measure(reader, command),
-        // Further rounds would only narrow the intervals.
-        ["cleave", "load", "--compare", ..] => measure(reader, &format!("{command} --duration 20s")),
+        ["cleave", "load", "--split" | "--compare", ..] => measure(reader, command),
         ["cleave", "predict", "--traces", "traces/", ..] => {
             write_traces(&reader.directory().join("traces"));
             reader.run(command, None);
