@@ -277,6 +277,8 @@ fn comparison_of_two_kinds_of_build_is_not_reliable() {
         report.baseline = Some(diff.clone());
 
         assert_eq!(diff.summary().contains("Not reliable"), is_mixed);
+        let verdict = format!("Not reliable: {} (another kind of build).", diff.baseline);
+        assert_eq!(diff.summary().ends_with(&verdict), is_mixed);
         for text in [
             diff.to_document("run 2").to_markdown(),
             report.to_document().to_markdown(),
