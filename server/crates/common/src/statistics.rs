@@ -14,6 +14,7 @@ pub use cleave_protocol::api::diff::Verdict;
 pub use estimate::{Estimate, OBSERVATIONS_MIN, mean, standard_deviation};
 pub use percentiles::{median, percentile};
 
+use estimate::Trimmed;
 use evidence::{Evidence, Scale};
 
 /// Largest change that counts as none, as a share of the base's value.
@@ -83,24 +84,21 @@ impl Test {
 }
 
 impl Difference {
-    /// Compares a metric that each round has for (base, other), such as its median. The fifth of the rounds with the
-    /// lowest differences and the fifth with the highest do not count for the values.
+    /// Compares a metric that each round has for (base, other), such as its median. The value of a side is the mean of
+    /// its rounds without the lowest and the highest fifth. So it is the same whichever side it is compared with.
     pub fn of_rounds(rounds: &[(f64, f64)], test: Test) -> Self {
-        let mut sorted = rounds.to_vec();
-        sorted.sort_by(|a, b| (a.1 - a.0).total_cmp(&(b.1 - b.0)));
-        let (bases, others): (Vec<f64>, Vec<f64>) = estimate::trimmed(&sorted).iter().copied().unzip();
-        let (base, other) = (mean(&bases), mean(&others));
+        let (bases, others): (Vec<f64>, Vec<f64>) = rounds.iter().copied().unzip();
+        let [bases, others] = [bases, others].map(|values| Trimmed::new(&values));
+        let (base, other) = (bases.mean, others.mean);
 
         let scale = Scale::for_shorter_time(base.min(other));
-        let differences = Vec::from_iter(sorted.iter().map(|(base, other)| other - base));
-        let log_ratios = rounds.iter().map(|(base, other)| log(*other) - log(*base));
+        let mut differences = Vec::from_iter(rounds.iter().map(|(base, other)| other - base));
+        differences.sort_by(f64::total_cmp);
         let evidence = || {
             Some(Evidence {
                 scale,
-                difference: Estimate::trimmed_mean(
-                    differences.iter().map(|value| scale.apply(*value)).collect(),
-                )?,
-                log_ratio: Estimate::trimmed_mean(log_ratios.collect())?,
+                difference: Estimate::of_pairs(&bases, &others, |base, other| scale.apply(other - base))?,
+                log_ratio: Estimate::of_pairs(&bases, &others, |base, other| log(other) - log(base))?,
                 rounds: differences,
             })
         };

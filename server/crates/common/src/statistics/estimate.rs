@@ -14,25 +14,45 @@ pub struct Estimate {
     freedom: usize,
 }
 
-impl Estimate {
-    /// Estimates the mean without the lowest and the highest fifth, with the error of Tukey and McLaughlin. So one
-    /// disturbed round changes neither the value nor its interval much.
-    pub fn trimmed_mean(mut values: Vec<f64>) -> Option<Self> {
-        if values.len() < OBSERVATIONS_MIN {
-            return None;
+/// Observations of which the lowest and the highest fifth do not count. So one disturbed round changes little.
+#[derive(Debug)]
+pub(super) struct Trimmed {
+    pub(super) mean: f64,
+    /// Number of the observations that count.
+    kept: usize,
+    /// All observations in their order, each limited to the range of those that count.
+    winsorized: Vec<f64>,
+}
+
+impl Trimmed {
+    pub(super) fn new(values: &[f64]) -> Self {
+        let mut sorted = values.to_vec();
+        sorted.sort_by(f64::total_cmp);
+        let cut = sorted.len() / 5;
+        let kept = &sorted[cut..sorted.len() - cut];
+
+        let limited = |value: &f64| value.max(kept[0]).min(kept[kept.len() - 1]);
+        Self {
+            mean: mean(kept),
+            kept: kept.len(),
+            winsorized: values.iter().map(limited).collect(),
         }
-        values.sort_by(f64::total_cmp);
-        let kept = trimmed(&values);
-        let lowest = *kept.first()?;
-        let highest = *kept.last()?;
-        let winsorized: Vec<f64> = values
-            .iter()
-            .map(|value| value.max(lowest).min(highest))
-            .collect();
-        Some(Self {
-            value: mean(kept),
-            variance: squares(&winsorized, mean(&winsorized)) / (kept.len() * (kept.len() - 1)) as f64,
-            freedom: kept.len() - 1,
+    }
+}
+
+impl Estimate {
+    /// Estimates the difference between the trimmed means of paired observations, with the error of Yuen.
+    pub(super) fn of_pairs(
+        base: &Trimmed,
+        other: &Trimmed,
+        difference: impl Fn(f64, f64) -> f64,
+    ) -> Option<Self> {
+        let pairs = base.winsorized.iter().zip(&other.winsorized);
+        let differences = Vec::from_iter(pairs.map(|(base, other)| difference(*base, *other)));
+        (differences.len() >= OBSERVATIONS_MIN).then(|| Self {
+            value: difference(base.mean, other.mean),
+            variance: squares(&differences, mean(&differences)) / (base.kept * (base.kept - 1)) as f64,
+            freedom: base.kept - 1,
         })
     }
 
@@ -100,12 +120,6 @@ impl Estimate {
     }
 }
 
-/// Returns sorted observations without the first and the last fifth.
-pub(super) fn trimmed<T>(sorted: &[T]) -> &[T] {
-    let cut = sorted.len() / 5;
-    &sorted[cut..sorted.len() - cut]
-}
-
 /// Returns the mean, or 0 without values.
 pub fn mean(values: &[f64]) -> f64 {
     values.iter().sum::<f64>() / values.len().max(1) as f64
@@ -150,7 +164,9 @@ mod tests {
     fn trimmed_mean_ignores_how_far_an_outlier_lies() {
         // Winsorized, the values are 2, 2, 3, 4, 5 and 5. Their squares around 3.5 add up to 9.5.
         for outlier in [6.0, 6e9] {
-            let found = Estimate::trimmed_mean(vec![outlier, 1.0, 2.0, 3.0, 4.0, 5.0]).unwrap();
+            let [base, other] =
+                [[0.0; 6], [outlier, 1.0, 2.0, 3.0, 4.0, 5.0]].map(|values| Trimmed::new(&values));
+            let found = Estimate::of_pairs(&base, &other, |base, other| other - base).unwrap();
             assert_near(found.value, 3.5);
             assert_near(found.half_width(0.05), 3.182 * (9.5f64 / 12.0).sqrt());
         }
