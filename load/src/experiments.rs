@@ -1,8 +1,9 @@
 //! What `cleave load` does.
 //!
-//! `run` does one run. `compare` measures several placements, and `scale` several numbers of replicas. `peak` measures
-//! a load peak, `faults` failing handlers, and `verify` compares answers instead of speed.
-//! `runs` stores and repeats them. All send their load through the `driver`. `once` only tries a scenario.
+//! An experiment measures *sides* under a *disturbance*. `compare` has none, `faults` lets handlers fail, and `peak`
+//! raises the load. `run` measures the node as it is, and `scale` the throughput of sides that differ in their replicas.
+//! All send their load through the `driver`, change the node only through their lease, and return a `Report`.
+//! `runs` stores and repeats them. `verify` compares answers instead of speed, and `once` only tries a scenario.
 //! `preflight` and `trial` find out before a run whether the machine is quiet, and which rate suits the target.
 
 pub mod compare;

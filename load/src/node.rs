@@ -3,12 +3,13 @@
 pub mod api;
 pub(crate) mod edges;
 pub mod floor;
+pub mod lease;
 pub(crate) mod machine;
 pub mod placement;
 pub(crate) mod policies;
-pub use policies::side_name;
 pub mod process;
 pub(crate) mod query_counter;
 pub mod server_stats;
+pub mod side;
 
 pub use api::serves;

@@ -45,6 +45,8 @@ async fn plan(url: &str, scenario: &str, rate_per_s: f64, users: usize) -> OpenL
         warmup: Duration::from_millis(200),
         duration: Duration::from_secs(1),
         peak: None,
+        turns: None,
+        journal: None,
         drain_max: None,
         users,
         adds_users: false,

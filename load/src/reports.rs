@@ -4,11 +4,12 @@
 pub mod calls;
 pub mod diff;
 pub mod document;
+pub mod faults;
 pub mod focus;
 pub mod peak;
 pub mod plan;
 pub mod rehearsal;
 pub mod report;
+pub mod scale;
 pub mod shared_tables;
 pub mod threshold;
-pub mod with_build;

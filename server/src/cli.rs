@@ -267,7 +267,8 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
 /// Runs the command that the arguments name.
 pub fn run() -> ExitCode {
     let matches = help::command().try_get_matches().map_err(help::with_suggestion);
-    let (cli, matches) = match matches.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches))) {
+    let parsed = matches.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
+    let (cli, matches) = match parsed.inspect_err(load::report_wrong_arguments) {
         Ok(parsed) => parsed,
         // The error repeats arguments as they are, with their passwords and control characters.
         Err(error) if error.use_stderr() && output::to_safe(&error.to_string()) != error.to_string() => {
@@ -284,7 +285,7 @@ pub fn run() -> ExitCode {
 
 fn dispatch(name: &str, command: Command) -> ExitCode {
     let outcome = match command {
-        // A child builds its own runtime, with as few threads as it needs.
+        // A child reads its start parameters before it builds its runtime.
         Command::Node(args) if args.is_child() => return cleave_node::child(),
         Command::Demo(args) => return demo::run(&args),
         Command::Record(args) => return record::run(&args),
@@ -340,16 +341,8 @@ fn dispatch(name: &str, command: Command) -> ExitCode {
     finish(name, outcome)
 }
 
-/// Minimum number of worker threads: one for guests that run for long, one for everything else.
-const WORKERS_MIN: usize = 2;
-
 fn run_multi_threaded(command: impl Future<Output = ExitCode>) -> ExitCode {
-    let threads = std::thread::available_parallelism().map_or(1, std::num::NonZeroUsize::get);
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(threads.max(WORKERS_MIN))
-        .enable_all()
-        .build();
-    match runtime {
+    match cleave_node::executor() {
         Ok(runtime) => runtime.block_on(command),
         Err(error) => {
             output::eprint_line(&format!("cleave: cannot start the async runtime: {error}"));
@@ -375,6 +368,7 @@ fn finish(name: &str, outcome: Result<(), Error>) -> ExitCode {
             let text = error.to_string();
             if !text.is_empty() {
                 output::eprint_line(&format!("cleave {name}: {text}"));
+                load::report_failure(&error);
             }
             ExitCode::from(error.exit_code())
         }

@@ -4,6 +4,8 @@ use cleave_protocol::api::event_log::{EventKind, LifecycleEvent};
 
 /// Maximum length of each range, in ms. Older traffic is not comparable.
 const RANGE_MS: u64 = 3_600_000;
+/// Time within which events count as one change, in ms.
+const MOMENT_MS: u64 = 1_000;
 
 /// Change, with the searches for the traces before and after it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +28,7 @@ pub fn recent_changes(entries: &[LifecycleEvent], now_ms: u64) -> Vec<BeforeAfte
     let mut divided: Vec<(u64, String)> = Vec::new();
     for entry in entries.iter().filter(divides) {
         match divided.last_mut() {
-            Some((at, text)) if at.abs_diff(entry.unix_ms) < 1_000 => {
+            Some((at, text)) if at.abs_diff(entry.unix_ms) < MOMENT_MS => {
                 // The entries are sorted newest first, but the description is chronological.
                 *text = format!("{}; {text}", entry.text);
             }
@@ -39,6 +41,18 @@ pub fn recent_changes(entries: &[LifecycleEvent], now_ms: u64) -> Vec<BeforeAfte
             .unwrap_or(0)
             .max(unix_ms.saturating_sub(RANGE_MS));
         let to = at(place.checked_sub(1)).unwrap_or(now_ms).min(unix_ms + RANGE_MS);
+
+        // The traces of a comparison are from other placements.
+        let switches = || {
+            entries
+                .iter()
+                .flat_map(|entry| &entry.placements)
+                .map(|placement| placement.unix_ms)
+        };
+        let from = switches().filter(|at| at < unix_ms).fold(from, u64::max);
+        let to = switches()
+            .filter(|at| *at > unix_ms + MOMENT_MS)
+            .fold(to, u64::min);
         BeforeAfter {
             unix_ms: *unix_ms,
             text: text.clone(),
@@ -63,6 +77,7 @@ mod tests {
             node: None,
             handler: None,
             text: text.to_owned(),
+            placements: Vec::new(),
         }
     }
 

@@ -1,43 +1,18 @@
 //! Requests of the first steps on the map: traffic for any application, and the placements whose difference is a split.
 
 use cleave_protocol::api::handlers::Handler;
-use cleave_protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestState};
+use cleave_protocol::api::load_tests::{LoadTest, LoadTestState};
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::api::traces::TraceSummary;
 
 use crate::headlines::is_static_file;
 
-/// Requests per second of the traffic. Any laptop stands it in every placement.
-pub const RATE_PER_S: f64 = 20.0;
-/// Time after which the traffic ends by itself.
-pub const MINUTES: u32 = 2;
 /// Age from which a trace gives way to one with fewer nodes, so that the offered one has not expired.
 const TRACE_AGE_MAX_NS: u64 = 30_000_000_000;
 
-/// Returns the load test that only keeps the application busy.
-pub fn traffic(scenario: Option<String>) -> LoadTestRequest {
-    // A warm-up is not analysed, so the test ends at once when it is stopped.
-    let warmup = format!("{}s", MINUTES * 60);
-    let options = [("no-save", ""), ("warmup", warmup.as_str())];
-    LoadTestRequest {
-        scenario,
-        rate_per_s: Some(RATE_PER_S),
-        duration_s: Some(1),
-        more_options: options
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .into(),
-        ..LoadTestRequest::default()
-    }
-}
-
-/// Returns true while [`traffic`] runs, whichever page has started it. It may be stopped, and changes no placement.
+/// Returns true while the map's traffic runs, whichever page has started it. It may be stopped, and changes no placement.
 pub fn is_traffic(test: &LoadTest) -> bool {
-    test.state == LoadTestState::Running && !is_measurement(test)
-}
-
-/// Returns false for [`traffic`]. The placement can change while it runs, so its report describes none.
-pub fn is_measurement(test: &LoadTest) -> bool {
-    !test.command.contains(&traffic(None).options("").join(" "))
+    test.state == LoadTestState::Running && test.is_traffic
 }
 
 /// Returns true for the demo shop, whose scenario `cleave load` knows.
@@ -85,8 +60,6 @@ pub fn compared(current: &Placement, last_change: Option<(Placement, Placement)>
 
 #[cfg(test)]
 mod tests {
-    use cleave_protocol::api::load_tests::scenario_for_path;
-
     use super::*;
 
     #[test]
@@ -107,15 +80,5 @@ mod tests {
         ] {
             assert_eq!(compared(&with(current), change.map(pair)), pair(expected));
         }
-    }
-
-    #[test]
-    fn only_the_traffic_of_the_map_is_recognized() {
-        let running = |request: LoadTestRequest| LoadTest {
-            command: request.command("127.0.0.1:1", "127.0.0.1:2"),
-            ..LoadTest::default()
-        };
-        assert!(is_traffic(&running(traffic(Some(scenario_for_path("/"))))));
-        assert!(!is_traffic(&running(LoadTestRequest::default())));
     }
 }

@@ -79,6 +79,7 @@ fn set(request: &mut LoadTestRequest, field: &Field, text: &str, current: &Place
         "thresholds" => request.thresholds = parts.into_iter().map(str::to_owned).collect(),
         "name" => request.name = Some(text.to_owned()),
         "handlers" => request.split = handlers(&parts.join(","))?,
+        "benefits" => *request = std::mem::take(request).with_faults(),
         "focus" => request.focus = true,
         "run" => request.repeat = Some(text.parse().map_err(|_| "Enter the number of a stored run.")?),
         "placements" => {

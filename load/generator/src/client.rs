@@ -7,7 +7,7 @@ mod response;
 mod tls;
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -44,6 +44,8 @@ pub struct Target {
     tls: Option<Tls>,
     /// Gets the steps that are sent to it, if someone wants to see them.
     pub transcript: Option<Transcript>,
+    /// Number of requests of the scenario so far, with those of setups, warm-ups and retries.
+    pub sent: Arc<AtomicU64>,
 }
 
 impl Target {
@@ -72,6 +74,7 @@ impl Target {
             host,
             tls: is_https.then(|| Tls::new(name)).transpose()?,
             transcript: None,
+            sent: Arc::default(),
         };
         if let Some(tls) = &target.tls {
             // Requests only count their failures, so the reason is found here.

@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use crate::client::Failure;
+use crate::journal::Journal;
 use crate::meter::Meter;
 use crate::progress::{Event, Sink, Window};
 use crate::recorder::{Recorder, Sample};
@@ -62,6 +63,10 @@ pub struct OpenLoopPlan {
     pub duration: Duration,
     /// Part of the recorded time with a higher rate.
     pub peak: Option<Peak>,
+    /// Indexes of operations that take turns, in place of a random choice by weight.
+    pub turns: Option<Arc<[usize]>>,
+    /// Gets the outcome of each recorded operation.
+    pub journal: Option<Journal>,
     /// Time after the end in which late operations are still sent. `None` means until all are sent.
     pub drain_max: Option<Duration>,
     /// Number of virtual users at the start. Each has a connection and at most one request in flight.
@@ -76,16 +81,27 @@ pub struct OpenLoopPlan {
 
 impl OpenLoopPlan {
     fn operations_per_s(&self) -> f64 {
-        self.rate_per_s / self.work.scenario.mean_steps()
+        let scenario = &self.work.scenario;
+        let mean_steps = match &self.turns {
+            Some(turns) => {
+                let steps = turns
+                    .iter()
+                    .map(|operation| scenario.operations[*operation].steps.len());
+                steps.sum::<usize>() as f64 / turns.len() as f64
+            }
+            None => scenario.mean_steps(),
+        };
+        self.rate_per_s / mean_steps
     }
 
     /// Returns the arrivals of all threads in a part of this length.
-    fn schedule(
+    pub fn schedule(
         &self,
         seed: u64,
         peak: Option<Peak>,
         length: Duration,
     ) -> impl Iterator<Item = Arrival> + use<> {
+        let turns = self.turns.clone();
         Schedule::new(
             seed,
             self.arrivals,
@@ -94,6 +110,12 @@ impl OpenLoopPlan {
         )
         .with_peak(peak)
         .take_while(move |arrival| Duration::from_nanos(arrival.at_ns) < length)
+        .map(move |mut arrival| {
+            if let Some(turns) = &turns {
+                arrival.operation = turns[arrival.index as usize % turns.len()];
+            }
+            arrival
+        })
     }
 }
 
@@ -223,6 +245,7 @@ fn spawn_thread(
         let records = Records {
             recorder: Arc::new(Mutex::new(recorder.with_timeline(&window))),
             progress,
+            journal: plan.journal.clone(),
             window,
         };
         let sender = Sender {

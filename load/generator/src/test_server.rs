@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use bytes::Bytes;
 use cleave_protocol::api::START_ID_HEADER;
+use cleave_protocol::api::experiments::Overlay;
 use cleave_protocol::api::handlers::HandlerStats;
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::{TraceId, Transport};
@@ -313,12 +314,6 @@ impl State {
                 "dead": 0, "done": 0, "failed_attempts": 0, "oldest_ready_ms": 1, "enqueue_rate_per_s": 0.0,
                 "done_rate_per_s": 0.0, "tries": 3, "paused": false,
             }] }),
-            (_, "/api/v1/policies") => {
-                let change: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
-                let mut settings = self.policies.lock();
-                settings.extend(change["enabled"].as_bool());
-                json!({ "enabled": settings.last(), "edges": [], "routes": [] })
-            }
             (&Method::GET, "/api/v1/nodes") => json!({ "items": [self.home()] }),
             (&Method::GET, "/api/v1/placement") => {
                 let (generation, placement) = self.placement.lock().clone();
@@ -335,17 +330,32 @@ impl State {
                     "actual": placement, "settled": settled, "file": placement, "handlers": handlers,
                 })
             }
-            (&Method::PUT, "/api/v1/placement") => {
-                let placement: Placement = serde_json::from_slice(body).unwrap();
-                self.requests_in_placement.store(0, Ordering::SeqCst);
-                self.puts.lock().push(placement.mode);
-                let mut current = self.placement.lock();
-                *current = (current.0 + 1, placement);
-                json!({ "generation": current.0 })
+            (&Method::POST, "/api/v1/experiments") | (&Method::PATCH, "/api/v1/experiments/1") => {
+                json!({ "id": "1" })
+            }
+            (&Method::PUT, "/api/v1/experiments/1/overlay") => {
+                json!({ "generation": self.set_overlay(serde_json::from_slice(body).unwrap()) })
+            }
+            (&Method::DELETE, "/api/v1/experiments/1") => {
+                self.set_overlay(Overlay::default());
+                json!({ "id": "1", "has_ended": true })
             }
             _ => return text(StatusCode::NOT_FOUND, "{}"),
         };
         text(StatusCode::OK, response.to_string())
+    }
+
+    /// Returns the generation of the placement.
+    fn set_overlay(&self, overlay: Overlay) -> u64 {
+        self.policies.lock().push(overlay.policies.unwrap_or(true));
+
+        let mut current = self.placement.lock();
+        if overlay.placement.is_some() || current.1 != Placement::default() {
+            *current = (current.0 + 1, overlay.placement.unwrap_or_default());
+            self.requests_in_placement.store(0, Ordering::SeqCst);
+            self.puts.lock().push(current.1.mode);
+        }
+        current.0
     }
 
     fn now_unix_ms(&self) -> u64 {

@@ -11,7 +11,7 @@ use cleave_load_model::schedule::splitmix64;
 
 use crate::client::Target;
 use crate::session::Session;
-use crate::workload::Workload;
+use crate::workload::{UnfitScenario, Workload};
 
 /// Limit of values read from one page.
 const DISCOVERED_MAX: usize = 10_000;
@@ -144,12 +144,12 @@ async fn discover(work: &Workload, discovery: &Discovery) -> anyhow::Result<Vec<
         (false, _) => format!("`{url}` responds with {status}"),
     };
     if work.scenario.source == SHOP {
-        bail!(
+        bail!(UnfitScenario(format!(
             "the default requests are for the demo shop, but the target is another application: {reason}\n\
              Name its requests: one path with `--target /PATH` or `--target URL/PATH`, or several with `--scenario FILE` or \
              in a `scenario.toml` beside `cleave.toml`. `cleave load scenario --from RECORDING` writes that file from a \
              HAR file of a browser or from `curl` commands."
-        );
+        )));
     }
     bail!("{reason}; list the values in the scenario instead")
 }

@@ -5,6 +5,7 @@ mod inspect;
 mod setup;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -28,6 +29,11 @@ pub struct Workload {
     /// Possible values of the scenario's variables.
     pub values: Arc<VariableValues>,
 }
+
+/// The requests of a run do not suit its target. Another scenario would help.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct UnfitScenario(pub String);
 
 impl Workload {
     /// Performs the operation of an arrival and appends a sample for each request. The first failure ends the
@@ -161,6 +167,7 @@ impl Workload {
         if self.target.transcript.is_some() {
             session.request = Some(request.clone());
         }
+        self.target.sent.fetch_add(1, Ordering::Relaxed);
         if let Some(call) = &step.grpc {
             // Boxed, so that it does not enlarge the future of HTTP requests.
             return Box::pin(self.send_grpc(session, (step, call), request, needs_body)).await;

@@ -81,6 +81,7 @@ pub fn describe(prediction: &Prediction) -> Document {
         .iter()
         .map(|advice| headline::verdict(&prediction.request.split, advice));
     Document {
+        build: prediction.build,
         title: Vec::from_iter(verdict.chain([prediction.headline.clone()])).join(" "),
         warnings,
         bars: bars(prediction),

@@ -2,7 +2,7 @@
 //!
 //! `source` provides stored or own requests. `estimate` gives the calls that `places` routes differently the `costs` of
 //! their new transport, to a process that was as `idle`, with the CPU load of `queueing`. `ranking` tries each boundary.
-//! After a measurement, the original placement is always restored.
+//! A measurement changes the placement only through a lease.
 
 mod costs;
 mod estimate;
@@ -75,7 +75,7 @@ pub struct Load {
 }
 
 /// Makes the prediction, and measures the predicted placement if the requests are [`Traffic::Sent`]. `stop` ends the
-/// measurement early. The original placement is restored in any case.
+/// measurement early.
 pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
     let api = Api::new(&predict.options.server);
     let status = api.status().await.context("read the status")?;

@@ -3,9 +3,10 @@
 //! Tries each side, and then runs open-loop blocks in ABBA order, at given rates or at a low one that suits the slowest
 //! side. A block starts when its placement is applied and warm. The rounds end when their answer is precise, or at the
 //! time limit. Without rates or a focus, a first answer is announced early, and capacities and higher loads follow.
-//! The original placement is always restored at the end, also after an error.
+//! A round counts only if nobody has changed the node until its end. All that takes time is behind `Blocks`.
 
 mod bare_round_trip;
+mod blocks;
 mod capacities;
 mod caveats;
 mod knee_search;
@@ -19,14 +20,17 @@ use anyhow::{Context, bail};
 use cleave_load_generator::open_loop::OpenLoopPlan;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::experiments::Overlay;
 
-use self::warm_up::WarmUp;
-use crate::experiments::driver::Driver;
+use self::blocks::{Blocks, NodeBlocks};
+use crate::experiments::driver::{Driver, Outcome};
 use crate::experiments::run::Options;
 use crate::format::significant;
-use crate::node::placement::{PlacementSwitch, Side, restore_note, with_restore_error};
+use crate::node::lease::Lease;
 use crate::node::policies::FallbackCounter;
 use crate::node::query_counter::{QueryCounter, QueryCounts};
+use crate::node::side::Side;
 use crate::reports::focus::Focus;
 use crate::reports::plan::{ComparisonPlan, Load, Stage};
 use crate::reports::report::Report;
@@ -36,7 +40,7 @@ use crate::statistics::knee::Slo;
 use crate::statistics::rounds::{self, Block, ComparisonTiming};
 use crate::statistics::totals::PlacementTotals;
 
-/// Time reserved for the last responses, the restore and the report.
+/// Time reserved for the last responses, the traces and the report.
 const RESERVE: Duration = Duration::from_secs(4);
 /// Number of rounds in which statements are counted. Each reading waits for a report of every node.
 const COUNTED_ROUNDS: usize = 2;
@@ -75,13 +79,20 @@ impl Compare {
     }
 
     /// Makes the comparison spend its time on the operations that use the moved handlers. Unless rates or a latency
-    /// limit are given, it measures at one low rate.
-    pub async fn focus_on_moved_handlers(&mut self, stop: &Stop, sink: &Sink) -> anyhow::Result<()> {
+    /// limit are given, it measures at one low rate. If handlers are `named`, only these count as moved.
+    pub async fn focus_on_moved_handlers(
+        &mut self,
+        named: &[HandlerName],
+        stop: &Stop,
+        sink: &Sink,
+    ) -> anyhow::Result<()> {
         sink(&Event::Phase(
             "finding the operations that use the moved handlers".to_owned(),
         ));
         let began = Instant::now();
-        let found = stop.or_stopped(Focus::find(&self.options, &self.sides)).await;
+        let found = stop
+            .or_stopped(Focus::find(&self.options, &self.sides, named))
+            .await;
         let mut focus = found.context("stopped before the first measurement")??;
 
         let is_same = |earlier: &&Focus| {
@@ -97,76 +108,77 @@ impl Compare {
     }
 }
 
-/// Runs the comparison, restores the placement and returns the report.
-pub async fn run(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
+/// Runs the comparison and returns the report.
+pub async fn run(compare: &Compare, lease: &Lease) -> anyhow::Result<Report> {
     if compare.sides.len() < 2 {
         bail!("a comparison needs at least two placements");
     }
     let began = Instant::now();
-    let (driver, found) = Driver::with_placement(&compare.options, stop, sink).await?;
-    let network = found.transport_options();
-    if !network.is_empty()
-        && compare
-            .sides
-            .iter()
-            .all(|side| side.placement.transport_options().is_empty())
-    {
-        sink(&Event::Notice(format!(
-            "The compared placements do not have the current `+{network}`. Append it to a name to measure with it."
-        )));
-    }
+    let driver = Driver::new(&compare.options, &lease.stop, &lease.sink).await?;
+    announce_unused_network(compare, &driver).await?;
+    let blocks = NodeBlocks::new(compare, lease, &driver.api).await?;
+    let mut run = Run::new(compare, driver, blocks);
 
-    let operations = compare.options.scenario.operation_names();
-    let sides = compare.sides.len();
-    let mut run = Run {
-        compare,
-        driver,
-        placements: PlacementSwitch::new(&compare.sides, found),
-        focus: compare.focus.clone(),
-        owes_first_answer: compare.has_first_answer(),
-        main_operation: None,
-        rare_and_slow: Vec::new(),
-        warm_ups: vec![WarmUp::new(compare); sides],
-        loads: Vec::new(),
-        stages: Vec::new(),
-        held: vec![f64::INFINITY; sides],
-        ceilings: vec![f64::INFINITY; sides],
-        generator_limits: vec![None; sides],
-        capacities: compare
-            .sides
-            .iter()
-            .map(|side| PlacementTotals::new(&side.name, operations.len()))
-            .collect(),
-        operations,
-        totals: Vec::new(),
-        queries: vec![QueryCounts::default(); sides],
-    };
     // The setup of many users could use up the time limit.
     let preparation = began.elapsed();
     run.driver.set_up().await?;
     let fallbacks = FallbackCounter::start(run.driver.meter.api(), &[]).await;
-    let measured = run.measure(Instant::now() - preparation).await;
+    run.measure(Instant::now() - preparation).await?;
     run.driver.notes.extend(fallbacks.note(&run.driver.api).await);
-    let restored = run.placements.restore(&run.driver.api, sink).await;
-    with_restore_error(measured, &restored)?;
+    run.driver.notes.append(&mut run.blocks.placements.notes);
+
+    // If this fails, the end of the lease does it.
+    let _ = lease.set_overlay(&Overlay::default()).await;
     run.read_calls().await;
-    run.driver.notes.extend(restore_note(restored));
-    // Any program would pay for an emulated network too, and a bare round trip does not pass through it.
-    let is_emulated = run.placements.emulates_network();
     let mut report = run.report();
-    if !is_emulated {
+    // Any program would pay for an emulated network too, and a bare round trip does not pass through it.
+    if !run.blocks.placements.emulates_network() {
         bare_round_trip::add_to(&mut report).await;
     }
     Ok(report)
 }
 
+/// Tells the user if no side has the transport settings with which the node runs.
+async fn announce_unused_network(compare: &Compare, driver: &Driver<'_>) -> anyhow::Result<()> {
+    let status = driver.api.placement().await.context("read the placement")?;
+    let network = status.of_operator().transport_options();
+    let is_plain = |side: &Side| side.placement.transport_options().is_empty();
+    if !network.is_empty() && compare.sides.iter().all(is_plain) {
+        (driver.sink)(&Event::Notice(format!(
+            "The compared placements do not have the current `+{network}`. Append it to a name to measure with it."
+        )));
+    }
+    Ok(())
+}
+
+/// Returns an open loop that ends soon after its time, also if the placement is overloaded.
+fn block_plan(
+    driver: &Driver<'_>,
+    label: &str,
+    rate_per_s: f64,
+    warmup: Duration,
+    duration: Duration,
+) -> OpenLoopPlan {
+    OpenLoopPlan {
+        drain_max: Some(DRAIN_MAX),
+        ..driver.plan(label, rate_per_s, warmup, duration)
+    }
+}
+
+/// What a block has measured at one load, until its round counts.
+struct Measured {
+    block: Block,
+    load: usize,
+    outcome: Outcome,
+}
+
 /// State of a running comparison.
-struct Run<'c> {
+struct Run<'c, B> {
     compare: &'c Compare,
     driver: Driver<'c>,
     /// Names of the operations.
     operations: Vec<String>,
-    placements: PlacementSwitch,
+    blocks: B,
     /// The focus with the weights that the rounds use.
     focus: Option<Focus>,
     owes_first_answer: bool,
@@ -174,8 +186,6 @@ struct Run<'c> {
     main_operation: Option<usize>,
     /// Indexes of the operations that would make each warm-up long, although hardly any block has them.
     rare_and_slow: Vec<usize>,
-    /// How each side is warmed up.
-    warm_ups: Vec<WarmUp>,
     loads: Vec<Load>,
     /// The stages that are planned so far. Those that have ended have the number of rounds that ran.
     stages: Vec<Stage>,
@@ -193,7 +203,34 @@ struct Run<'c> {
     queries: Vec<QueryCounts>,
 }
 
-impl Run<'_> {
+impl<'c, B: Blocks> Run<'c, B> {
+    fn new(compare: &'c Compare, driver: Driver<'c>, blocks: B) -> Self {
+        let operations = compare.options.scenario.operation_names();
+        let sides = compare.sides.len();
+        Self {
+            compare,
+            driver,
+            blocks,
+            focus: compare.focus.clone(),
+            owes_first_answer: compare.has_first_answer(),
+            main_operation: None,
+            rare_and_slow: Vec::new(),
+            loads: Vec::new(),
+            stages: Vec::new(),
+            held: vec![f64::INFINITY; sides],
+            ceilings: vec![f64::INFINITY; sides],
+            generator_limits: vec![None; sides],
+            capacities: compare
+                .sides
+                .iter()
+                .map(|side| PlacementTotals::new(&side.name, operations.len()))
+                .collect(),
+            operations,
+            totals: Vec::new(),
+            queries: vec![QueryCounts::default(); sides],
+        }
+    }
+
     async fn measure(&mut self, began: Instant) -> anyhow::Result<()> {
         let compare = self.compare;
         let end = began + compare.budget.saturating_sub(RESERVE);
@@ -249,15 +286,14 @@ impl Run<'_> {
 
         let blocks = rounds::order(rounds_max, sides, self.driver.options.seed);
         for (rounds, blocks) in (1..).zip(blocks.chunks(sides)) {
-            let round_began = Instant::now();
-            for block in blocks {
-                if !self.run_block(*block, &stage).await? {
-                    return Ok(());
-                }
+            let round_began = self.blocks.now();
+            if !self.run_round(blocks, &stage).await? {
+                return Ok(());
             }
 
-            let is_over = rounds >= stage.layout.rounds || Instant::now() + round_began.elapsed() > end;
-            let is_look = rounds % look_rounds == 0;
+            let now = self.blocks.now();
+            let is_over = rounds >= stage.layout.rounds || now + (now - round_began) > end;
+            let is_look = rounds % self.compare.timing.rounds_per_look(stage.layout) == 0;
             if self.owes_first_answer && rounds >= look_rounds && (is_look || is_over) {
                 self.owes_first_answer = !self.announce_answer(is_over || self.is_precise());
             }
@@ -271,8 +307,33 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Runs one block of each side. Returns false if the comparison must end.
+    async fn run_round(&mut self, blocks: &[Block], stage: &Stage) -> anyhow::Result<bool> {
+        let queries = self.queries.clone();
+        let mut round = Vec::new();
+        for block in blocks {
+            if !self.run_block(*block, stage, &mut round).await? {
+                break;
+            }
+        }
+
+        if !self.blocks.is_undisturbed().await {
+            self.queries = queries;
+            return Ok(false);
+        }
+        for Measured { block, load, outcome } in round {
+            self.totals[load][block.side].add_block(&outcome, block.round);
+        }
+        Ok(!self.driver.stop.is_stopped())
+    }
+
     /// Runs one block at every load of a stage. Returns false if the comparison must end.
-    async fn run_block(&mut self, block: Block, stage: &Stage) -> anyhow::Result<bool> {
+    async fn run_block(
+        &mut self,
+        block: Block,
+        stage: &Stage,
+        round: &mut Vec<Measured>,
+    ) -> anyhow::Result<bool> {
         let seed = self.driver.options.seed;
         let order = rounds::load_order(stage.loads.len(), seed, block.round).into_iter();
         let measured: Vec<usize> = order
@@ -287,8 +348,6 @@ impl Run<'_> {
         // The warm-up has another mix, so its statements must not count.
         let is_counted = stage.loads.start == 0 && block.round < COUNTED_ROUNDS;
         let mut counter = QueryCounter::start(self.driver.meter.api().filter(|_| is_counted)).await;
-        // The first list of new nodes makes home measure their memory, which would disturb the block.
-        let _ = self.driver.api.nodes().await;
 
         for load in measured {
             let rate_per_s = self.loads[load].rate_per_s;
@@ -301,15 +360,16 @@ impl Run<'_> {
             );
             let plan = OpenLoopPlan {
                 seed: rounds::schedule_seed(seed, block.round, load),
-                ..self.block(
+                ..block_plan(
+                    &self.driver,
                     &label,
                     rate_per_s,
                     self.compare.timing.block_warmup,
                     stage.layout.block,
                 )
             };
-            let outcome = self.driver.open_loop(&plan).await?;
-            self.totals[load][block.side].add_block(&outcome, block.round);
+            let outcome = self.blocks.open_loop(&mut self.driver, &plan).await?;
+            round.push(Measured { block, load, outcome });
             if self.driver.stop.is_stopped() {
                 break;
             }
@@ -320,14 +380,17 @@ impl Run<'_> {
         Ok(!self.driver.stop.is_stopped())
     }
 
-    /// Returns an open loop that ends soon after its time, also if the placement is overloaded.
-    fn block(&self, label: &str, rate_per_s: f64, warmup: Duration, duration: Duration) -> OpenLoopPlan {
-        OpenLoopPlan {
-            drain_max: Some(DRAIN_MAX),
-            ..self.driver.plan(label, rate_per_s, warmup, duration)
-        }
+    /// Applies a side and warms it up, for a rate if that is known. Returns false if the stop came first.
+    async fn apply_side(&mut self, side: usize, rate_per_s: Option<f64>) -> anyhow::Result<bool> {
+        let all = 0..self.operations.len();
+        let warmed = Vec::from_iter(all.filter(|operation| !self.rare_and_slow.contains(operation)));
+        self.blocks
+            .prepare(&mut self.driver, side, rate_per_s, &warmed)
+            .await
     }
 }
 
+#[cfg(test)]
+mod simulated_tests;
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 //! Not here: what is measured in which order. Each experiment decides that.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -12,15 +13,14 @@ use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
 use cleave_load_generator::worker_thread;
 use cleave_load_generator::workload::Workload;
-use cleave_protocol::api::Build;
-use cleave_protocol::api::placement::Placement;
+use cleave_protocol::api::{Build, Status};
 
 use crate::experiments::run::{Options, prepare};
 use crate::node::api::{Api, serves};
 use crate::node::edges;
 use crate::node::machine::Machine;
 use crate::node::query_counter::QueryCounter;
-use crate::node::server_stats::{ServerStats, StatsReader};
+use crate::node::server_stats::{ServerStats, StatsReader, Traffic};
 use crate::reports::plan::RunPlan;
 use crate::reports::report::{Report, SCHEMA, UNKNOWN_SAMPLING};
 use crate::statistics::bottleneck::Generator;
@@ -49,16 +49,25 @@ pub struct Driver<'d> {
     pub notes: Vec<String>,
 }
 
+/// Requests that the node has served, and those that this run has sent.
+#[derive(Clone, Copy)]
+struct RequestCounts {
+    served: u64,
+    sent: u64,
+}
+
 impl<'d> Driver<'d> {
     /// Prepares the target, and assumes that the API of the options is its own.
     pub async fn new(options: &'d Options, stop: &'d Stop, sink: &'d Sink) -> anyhow::Result<Self> {
-        let driver = Self::without_status(options, stop, sink).await?;
+        let mut driver = Self::without_status(options, stop, sink).await?;
         let status = driver.api.status().await.context("read the status")?;
-        Ok(Self {
-            sampling: status.sampling,
-            build: status.build,
-            ..driver
-        })
+        driver.adopt(status);
+        Ok(driver)
+    }
+
+    fn adopt(&mut self, status: Status) {
+        self.sampling = status.sampling;
+        self.build = status.build;
     }
 
     async fn without_status(options: &'d Options, stop: &'d Stop, sink: &'d Sink) -> anyhow::Result<Self> {
@@ -77,18 +86,6 @@ impl<'d> Driver<'d> {
             sink,
             notes: Vec::new(),
         })
-    }
-
-    /// Prepares a target whose placement will change, and also returns the current one. Fails if the API is not its own.
-    pub async fn with_placement(
-        options: &'d Options,
-        stop: &'d Stop,
-        sink: &'d Sink,
-    ) -> anyhow::Result<(Self, Placement)> {
-        let api = Api::new(&options.server);
-        let found = api.placement().await.context("read the placement")?.desired;
-        api.check_target(&options.target).await?;
-        Ok((Self::new(options, stop, sink).await?, found))
     }
 
     /// Prepares a target that need not be a Cleave, and also returns the name of its placement. If the API is not that of
@@ -119,8 +116,7 @@ impl<'d> Driver<'d> {
             self.options.server.server()
         );
         let mode = self.api.placement().await?.actual.mode;
-        self.sampling = status.sampling;
-        self.build = status.build;
+        self.adopt(status);
         Ok(mode.as_str().to_owned())
     }
 
@@ -151,6 +147,8 @@ impl<'d> Driver<'d> {
             warmup,
             duration,
             peak: None,
+            turns: None,
+            journal: None,
             drain_max: None,
             users: self.options.users,
             adds_users: self.options.adds_users,
@@ -160,7 +158,10 @@ impl<'d> Driver<'d> {
     }
 
     pub async fn open_loop(&mut self, plan: &OpenLoopPlan) -> anyhow::Result<Outcome> {
-        open_loop::run(plan, &mut self.meter, self.stop, self.sink).await
+        let before = self.count_requests().await;
+        let mut outcome = open_loop::run(plan, &mut self.meter, self.stop, self.sink).await?;
+        outcome.after.traffic = self.traffic_since(before).await;
+        Ok(outcome)
     }
 
     pub async fn closed_loop(
@@ -179,7 +180,26 @@ impl<'d> Driver<'d> {
             threads: self.threads,
             label,
         };
-        capacity::run(&plan, &mut self.meter, self.stop, self.sink).await
+        let before = self.count_requests().await;
+        let mut outcome = capacity::run(&plan, &mut self.meter, self.stop, self.sink).await?;
+        outcome.after.traffic = self.traffic_since(before).await;
+        Ok(outcome)
+    }
+
+    /// Counts the requests so far. None of the run is in flight between two loops, so the difference is exact there.
+    async fn count_requests(&self) -> Option<RequestCounts> {
+        Some(RequestCounts {
+            served: self.meter.api()?.status().await.ok()?.requests?,
+            sent: self.work.target.sent.load(Ordering::Relaxed),
+        })
+    }
+
+    async fn traffic_since(&self, before: Option<RequestCounts>) -> Option<Traffic> {
+        let before = before?;
+        let now = self.count_requests().await?;
+        let own = now.sent - before.sent;
+        let other = now.served.checked_sub(before.served)?.saturating_sub(own);
+        Some(Traffic { own, other })
     }
 
     /// Returns the totals of a side that has only one block, with its calls and statements if the target has an API.

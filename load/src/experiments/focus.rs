@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use cleave_load_generator::workload::UnfitScenario;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::splitmix64;
 use cleave_protocol::HandlerName;
@@ -15,8 +16,8 @@ use cleave_protocol::api::traces::TraceDetail;
 use crate::experiments::run::{Options, prepare};
 use crate::experiments::runs::calls::perform;
 use crate::node::api::Api;
-use crate::node::placement::Side;
-use crate::reports::focus::{Focus, process_of};
+use crate::node::side::Side;
+use crate::reports::focus::Focus;
 
 /// Number of times that each operation is sent. Other values of its variables can lead to other handlers.
 const TRIALS: u64 = 3;
@@ -39,22 +40,25 @@ struct Trial {
 }
 
 impl Focus {
-    /// Finds the operations that use the moved handlers. Fails if there is no such operation.
-    pub async fn find(options: &Options, sides: &[Side]) -> anyhow::Result<Self> {
+    /// Finds the operations that use the moved handlers. Those are the `named` ones, if there are any. Fails if
+    /// there is no such operation.
+    pub async fn find(options: &Options, sides: &[Side], named: &[HandlerName]) -> anyhow::Result<Self> {
         let api = Api::new(&options.server);
         let deployed = api.placement().await.context("read the placement")?.handlers;
-        api.check_target(&options.target).await?;
-        let handlers = moved(sides, &deployed.into_keys().collect::<Vec<_>>());
+        let candidates = deployed
+            .into_keys()
+            .filter(|handler| named.is_empty() || named.contains(handler));
+        let handlers = moved(sides, &Vec::from_iter(candidates));
         let trials = try_operations(&api, options).await?;
         let focus = Self::new(&options.scenario, handlers, &trials);
         if focus.operations.is_empty() {
             let names: Vec<String> = focus.handlers.iter().map(|name| format!("`{name}`")).collect();
-            bail!(
+            bail!(UnfitScenario(format!(
                 "no operation of the scenario `{}` uses {}, so there is nothing to measure; add an operation that \
                  does, or pass another --scenario",
                 options.scenario.name,
                 names.join(" or ")
-            );
+            )));
         }
         Ok(focus)
     }
@@ -105,10 +109,9 @@ impl Focus {
 fn moved(sides: &[Side], deployed: &[HandlerName]) -> Vec<HandlerName> {
     let is_moved = |handler: &&HandlerName| {
         sides.windows(2).any(|pair| {
-            let a = &pair[0].placement;
-            let b = &pair[1].placement;
-            process_of(a, handler) != process_of(b, handler)
-                || a.replicas.get(*handler) != b.replicas.get(*handler)
+            let [a, b] = [&pair[0], &pair[1]]
+                .map(|side| (side.process_of(handler), side.placement.replicas.get(*handler)));
+            a != b
         })
     };
     let moved: Vec<HandlerName> = deployed.iter().filter(is_moved).cloned().collect();

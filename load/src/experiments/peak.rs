@@ -2,8 +2,8 @@
 //!
 //! Operations of the scenario can be measured one after the other, so that a report compares them under the same load,
 //! such as a call with the same call through a queue. If the target is a Cleave, the depth of its queues is read too.
-//! Each side ends when they are empty, so it does not disturb the next one. If policies are compared, each side runs
-//! without and with them, and their setting is restored at the end.
+//! Each side ends when they are empty, so it does not disturb the next one. Without sides, the node is measured as it
+//! is, or without and with its policies.
 
 mod queue_depth;
 
@@ -11,20 +11,20 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::ensure;
 use cleave_load_generator::open_loop::OpenLoopPlan;
-use cleave_load_generator::progress::Sink;
-use cleave_load_generator::stop::Stop;
 use cleave_load_generator::timeline::SLICES_MAX;
 use cleave_load_model::scenario::Scenario;
+use cleave_protocol::api::experiments::Overlay;
 
 use crate::experiments::driver::{Driver, Outcome};
 use crate::experiments::run::{Options, check_thresholds};
 use crate::format;
-use crate::node::policies::{FallbackCounter, PolicySwitch, side_name};
+use crate::node::lease::Lease;
+use crate::node::placement::PlacementSwitch;
+use crate::node::policies::FallbackCounter;
 use crate::node::query_counter::QueryCounter;
 use crate::reports::peak::{PeakReport, PeakSide};
-use crate::reports::plan::{Measurement, PeakPlan, RunPlan};
+use crate::reports::plan::{Measurement, PeakBlock, PeakPlan, RunPlan};
 use crate::reports::report::{PlacementResult, Report};
 use crate::statistics::totals::PlacementTotals;
 use queue_depth::QueueReader;
@@ -32,44 +32,57 @@ use queue_depth::QueueReader;
 /// Shortest time between two readings of the queues.
 const READ_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// Measures all sides one after the other. `stop` ends the run early; the report then covers the part that ran.
-pub async fn run(options: &Options, plan: &PeakPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
+/// Measures all sides one after the other. After a stop, the report covers the part that ran.
+pub async fn run(options: &Options, plan: &PeakPlan, lease: &Lease) -> anyhow::Result<Report> {
     let scenarios = plan.scenarios(&options.scenario)?;
-    let (mut driver, placement) = Driver::of_any_target(options, stop, sink).await?;
-    ensure!(
-        !plan.compares_policies || driver.meter.api().is_some(),
-        "only the policies of a Cleave can be compared; name the API of the target with --server"
-    );
-    let switch = PolicySwitch::new(&driver.api, plan.compares_policies).await?;
+    let (mut driver, current) = Driver::of_any_target(options, &lease.stop, &lease.sink).await?;
+    let mut switch = match plan.sides.as_slice() {
+        [] => None,
+        sides => Some(PlacementSwitch::new(lease, &driver.api, sides).await?),
+    };
+
     let mut sides = Vec::new();
     let mut placements = Vec::new();
     let mut totals = Vec::new();
-    let measured = async {
-        for scenario in scenarios {
-            let name = if plan.operations.is_empty() {
-                &placement
-            } else {
-                &scenario.operations[0].name
-            };
-            for &policies in switch.sides() {
-                driver.api.enable_policies(policies).await?;
-                let (side, side_totals) =
-                    measure(&mut driver, plan, &scenario, &side_name(name, policies)).await?;
-                sides.push(PeakSide { policies, ..side });
-                placements.push(PlacementResult::new(&side_totals, &scenario.operation_names()));
-                totals.push(side_totals);
-                if stop.is_stopped() {
-                    return Ok(());
-                }
+    for PeakBlock {
+        name,
+        scenario,
+        side,
+        policies,
+    } in plan.blocks(&current)
+    {
+        let is_applied = match &mut switch {
+            Some(switch) => switch.apply(side).await?,
+            None if policies.is_some() => {
+                lease
+                    .apply(&Overlay {
+                        policies,
+                        ..Overlay::default()
+                    })
+                    .await?
             }
+            None => true,
+        };
+        if !is_applied {
+            break;
         }
-        Ok(())
-    };
-    let measured: anyhow::Result<()> = measured.await;
-    let restored = switch.restore(&driver.api).await;
-    let remark = restored.err().map(|error| format!("cannot {error:#}"));
-    measured.map_err(|error| remark.iter().cloned().fold(error, anyhow::Error::context))?;
-    driver.notes.extend(remark);
+
+        let scenario = &scenarios[scenario];
+        let (side, side_totals) = measure(&mut driver, plan, scenario, &name).await?;
+        if !lease.is_undisturbed().await {
+            break;
+        }
+        sides.push(PeakSide { policies, ..side });
+        placements.push(PlacementResult::new(&side_totals, &scenario.operation_names()));
+        totals.push(side_totals);
+        if lease.stop.is_stopped() {
+            break;
+        }
+    }
+    anyhow::ensure!(!sides.is_empty(), "stopped before the first peak");
+    driver
+        .notes
+        .extend(switch.into_iter().flat_map(|switch| switch.notes));
 
     let peak = plan.peak();
     let seconds = |ns: u64| Duration::from_nanos(ns).as_secs_f64();

@@ -15,9 +15,11 @@ use cleave_load_generator::workload::Workload;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
 use cleave_load_model::secrets;
+use cleave_protocol::api::experiments::{ExperimentKind, NewExperiment};
 
 use crate::experiments::driver::Driver;
 use crate::node::api::Api;
+use crate::node::lease::Lease;
 use crate::node::machine::Machine;
 use crate::node::policies::FallbackCounter;
 use crate::node::query_counter::QueryCounter;
@@ -44,6 +46,28 @@ pub struct Options {
     pub seed: u64,
     /// Thresholds to check.
     pub thresholds: Vec<Threshold>,
+}
+
+impl Options {
+    /// Runs an experiment that has the target's node alone.
+    pub async fn compare<T>(
+        &self,
+        title: String,
+        stop: &Stop,
+        sink: &Sink,
+        run: impl AsyncFnOnce(&Lease) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let kind = ExperimentKind::Comparison;
+        Lease::hold(
+            &self.server,
+            &self.target,
+            &NewExperiment { kind, title },
+            stop,
+            sink,
+            run,
+        )
+        .await
+    }
 }
 
 impl RunPlan {

@@ -1,95 +1,37 @@
 //! Measures what replicas of one handler bring, against replicas of the whole application.
 //!
-//! A closed loop runs in four placements: everything in one process, one process per handler, replicas of one handler,
-//! and replicas of every handler. The result is the throughput per core. It is valid even if the machine has too few
-//! cores to run all replicas side by side. Every round starts all child processes again, in ABBA order. The original
-//! placement is always restored at the end, also after an error.
+//! A closed loop runs on five sides: one process, one process per handler, and replicas of one handler, of every handler
+//! and of the monolith. The result is the throughput per core. It is valid even if the machine has too few cores to run
+//! all replicas side by side. Every round starts all child processes again, in ABBA order.
 
 mod cpu_usage;
 mod dedicated;
-mod document;
 mod report;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
-use cleave_os::MachineTime;
+use anyhow::{Context, bail, ensure};
+use cleave_load_generator::capacity::CapacityOutcome;
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::{HandlerName, suggest};
 
-pub use dedicated::DedicatedCores;
-pub use report::{CpuShare, ScaleComparison, ScaleReport, ThroughputRatio, VariantResult};
-
+use self::cpu_usage::{CpuUsage, NodeProcesses};
 use crate::experiments::driver::Driver;
 use crate::experiments::run::Options;
 use crate::node::api::Api;
-use crate::node::placement::{PlacementSwitch, Side, restore_note, with_restore_error};
+use crate::node::lease::Lease;
+use crate::node::placement::PlacementSwitch;
+use crate::node::server_stats::ServerStats;
+use crate::node::side::Side;
+use crate::reports::plan::ScalePlan;
+use crate::reports::report::Report;
+use crate::reports::scale::{VARIANTS, Variant};
 use crate::statistics::rounds;
-use cleave_load_generator::progress::Sink;
-use cleave_load_generator::stop::Stop;
-use cpu_usage::{CpuUsage, NodeProcesses};
+use crate::statistics::totals::PlacementTotals;
 
-/// Time reserved for restoring the placement.
+/// Time reserved for the end of the lease.
 const RESERVE: Duration = Duration::from_secs(3);
-
-/// A measurement of replicas.
-#[derive(Debug, Clone)]
-pub struct Scale {
-    /// Options that every run has. The closed loop ignores the distribution of arrivals, and there are no thresholds.
-    pub options: Options,
-    /// Handler that gets replicas.
-    pub handler: HandlerName,
-    /// Its number of replicas, at least 2.
-    pub replicas: u32,
-    /// Largest number of child processes that the server starts.
-    pub children_max: usize,
-    /// Time limit. The first round always runs.
-    pub budget: Duration,
-    /// Durations of warm-up and measurement.
-    pub timing: ScaleTiming,
-}
-
-/// Time settings of the closed loops.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ScaleTiming {
-    /// Warm-up after each change of placement.
-    pub warmup: Duration,
-    /// Measured time of a variant in each round.
-    pub block: Duration,
-    /// Largest number of rounds.
-    pub rounds_max: usize,
-}
-
-impl Default for ScaleTiming {
-    fn default() -> Self {
-        Self {
-            warmup: Duration::from_millis(1500),
-            block: Duration::from_millis(2500),
-            rounds_max: 12,
-        }
-    }
-}
-
-/// What a variant replicates.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Variant {
-    /// Everything in one process.
-    Unsplit,
-    /// One process per handler.
-    OneOfEach,
-    /// Replicas of one handler, and one process for every other.
-    OneHandler,
-    /// Replicas of every handler.
-    Everything,
-}
-
-/// The variants, in the order of their numbers and of the report.
-const VARIANTS: [Variant; 4] = [
-    Variant::Unsplit,
-    Variant::OneOfEach,
-    Variant::OneHandler,
-    Variant::Everything,
-];
+const ROUNDS_MAX: usize = 12;
 
 /// Result of one variant in one round.
 #[derive(Debug, Clone)]
@@ -101,14 +43,12 @@ struct Block {
     seconds: f64,
     usage: CpuUsage,
     memory_bytes: Option<u64>,
-    /// CPU time of other processes.
-    others: Option<MachineTime>,
 }
 
-/// Measures all variants, restores the placement and returns the report.
-pub async fn run(scale: &Scale, stop: &Stop, sink: &Sink) -> anyhow::Result<ScaleReport> {
+/// Measures all variants and returns the report.
+pub async fn run(options: &Options, plan: &ScalePlan, lease: &Lease) -> anyhow::Result<Report> {
     let began = Instant::now();
-    let api = Api::new(&scale.options.server);
+    let api = Api::new(&options.server);
     if api.is_remote() {
         bail!(
             "--scale reads the CPU time of the server's processes; run it on the machine of the server, with \
@@ -116,29 +56,32 @@ pub async fn run(scale: &Scale, stop: &Stop, sink: &Sink) -> anyhow::Result<Scal
         );
     }
     let status = api.placement().await.context("read the placement")?;
-    let handlers: Vec<HandlerName> = status.handlers.into_keys().collect();
-    scale.check(&handlers)?;
-    api.check_target(&scale.options.target).await?;
-    let sides = VARIANTS.map(|variant| scale.side(variant, &handlers, &status.desired));
+    let handlers = Vec::from_iter(status.handlers.keys().cloned());
+    plan.check(&handlers)?;
+
+    let sides = VARIANTS.map(|variant| plan.side(variant, &handlers, status.of_operator()));
+    let operations = options.scenario.operations.len();
     let mut run = Run {
-        scale,
-        driver: Driver::new(&scale.options, stop, sink).await?,
-        placements: PlacementSwitch::new(&sides, status.desired),
+        plan,
+        lease,
+        driver: Driver::new(options, &lease.stop, &lease.sink).await?,
+        placements: PlacementSwitch::new(lease, &api, &sides).await?,
+        totals: sides
+            .iter()
+            .map(|side| PlacementTotals::new(&side.name, operations))
+            .collect(),
         sides: sides.to_vec(),
         rounds: Vec::new(),
     };
-    let measured = run.measure(began).await;
-    let restored = run.placements.restore(&api, sink).await;
-    with_restore_error(measured, &restored)?;
-    if run.rounds.is_empty() {
-        restored.context("restore the placement")?;
-        bail!("stopped before every placement was measured once; the original placement is restored");
-    }
-    run.driver.notes.extend(restore_note(restored));
+    run.measure(began).await?;
+    ensure!(
+        !run.rounds.is_empty(),
+        "stopped before every placement was measured once"
+    );
     Ok(run.report())
 }
 
-impl Scale {
+impl ScalePlan {
     /// Rejects a measurement that the server would refuse only after some time.
     fn check(&self, handlers: &[HandlerName]) -> anyhow::Result<()> {
         let handler = &self.handler;
@@ -177,37 +120,42 @@ impl Scale {
             Variant::Unsplit => None,
             Variant::OneOfEach => Some(1),
             Variant::OneHandler if name != handler => Some(1),
-            Variant::OneHandler | Variant::Everything => Some(replicas),
+            Variant::OneHandler | Variant::Everything | Variant::Monolith => Some(replicas),
         };
         let name = match variant {
             Variant::Unsplit => "one process".to_owned(),
             Variant::OneOfEach => "one of each".to_owned(),
             Variant::OneHandler => format!("{replicas} × {handler}"),
             Variant::Everything => format!("{replicas} × everything"),
+            Variant::Monolith => format!("{replicas} × monolith"),
         };
-        Side {
-            name,
-            placement: Placement {
-                mode: match variant {
-                    Variant::Unsplit => Mode::Together,
-                    _ => Mode::Apart,
-                },
-                groups: Vec::new(),
-                replicas: handlers
-                    .iter()
-                    .filter_map(|name| Some((name.clone(), replicas_of(name)?)))
-                    .collect(),
-                ..found.clone()
-            },
-        }
+        let (mode, groups) = match variant {
+            Variant::Unsplit => (Mode::Together, Vec::new()),
+            Variant::Monolith => (Mode::Groups, vec![handlers.to_vec()]),
+            Variant::OneOfEach | Variant::OneHandler | Variant::Everything => (Mode::Apart, Vec::new()),
+        };
+
+        let replicas = handlers
+            .iter()
+            .filter_map(|name| Some((name.clone(), replicas_of(name)?)));
+        let placement = Placement {
+            mode,
+            groups,
+            replicas: replicas.collect(),
+            ..found.clone()
+        };
+        Side::new(name, placement)
     }
 }
 
 /// State of a running measurement.
 struct Run<'s> {
-    scale: &'s Scale,
+    plan: &'s ScalePlan,
+    lease: &'s Lease,
     driver: Driver<'s>,
-    placements: PlacementSwitch,
+    placements: PlacementSwitch<'s>,
+    /// The requests of each side in the complete rounds.
+    totals: Vec<PlacementTotals>,
     /// The variants, in the order of [`VARIANTS`].
     sides: Vec<Side>,
     /// Complete rounds, each with one block per variant.
@@ -218,52 +166,56 @@ impl Run<'_> {
     /// Runs as many rounds as fit into the time limit, or until `stop`.
     async fn measure(&mut self, began: Instant) -> anyhow::Result<()> {
         let sides = self.sides.len();
-        let seed = self.scale.options.seed;
-        let order = rounds::order(self.scale.timing.rounds_max, sides, seed);
+        let seed = self.driver.options.seed;
+        let order = rounds::order(ROUNDS_MAX, sides, seed);
         let mut longest = Duration::ZERO;
         for round in order.chunks(sides) {
-            let is_late = began.elapsed() + longest + RESERVE > self.scale.budget;
+            let is_late = began.elapsed() + longest + RESERVE > Duration::from_nanos(self.plan.budget_ns);
             if is_late && !self.rounds.is_empty() {
                 break;
             }
             let start = Instant::now();
             let mut blocks = Vec::new();
             for block in round {
-                match self.run_block(block.side).await? {
-                    Some(result) => blocks.push((block.side, result)),
-                    None => return Ok(()),
+                match self.run_block(block.side).await {
+                    Ok(Some(result)) => blocks.push((block.side, result)),
+                    Err(error) if self.lease.is_undisturbed().await => return Err(error),
+                    Ok(None) | Err(_) => return Ok(()),
                 }
             }
+            if !self.lease.is_undisturbed().await {
+                return Ok(());
+            }
+
             blocks.sort_by_key(|(side, _)| *side);
+            for (side, (block, outcome)) in &blocks {
+                self.totals[*side].add_closed_block(outcome, block.seconds);
+            }
             self.rounds
-                .push(blocks.into_iter().map(|(_, block)| block).collect());
+                .push(blocks.into_iter().map(|(_, (block, _))| block).collect());
             longest = longest.max(start.elapsed());
         }
         Ok(())
     }
 
     /// Applies a variant and runs its closed loop. Returns `None` if `stop` came first.
-    async fn run_block(&mut self, side: usize) -> anyhow::Result<Option<Block>> {
-        let timing = self.scale.timing;
+    async fn run_block(
+        &mut self,
+        side: usize,
+    ) -> anyhow::Result<Option<(Block, CapacityOutcome<ServerStats>)>> {
+        let [warmup, length] = [self.plan.warmup_ns, self.plan.block_ns].map(Duration::from_nanos);
         let name = self.sides[side].name.clone();
         let label = format!("{name}, round {}", self.rounds.len() + 1);
         self.driver.phase(label.clone());
-        if !self
-            .placements
-            .apply(side, &self.driver.api, self.driver.stop)
-            .await?
-        {
+        if !self.placements.apply(side).await? {
             return Ok(None);
         }
         let processes = NodeProcesses::new(&self.driver.api.nodes().await.context("list the nodes")?)?;
-        let seed = rounds::round_seed(self.scale.options.seed, self.rounds.len());
+        let seed = rounds::round_seed(self.driver.options.seed, self.rounds.len());
         self.driver.set_up().await?;
-        let from = Instant::now() + timing.warmup;
-        let usage = processes.usage_between(from, from + timing.block, self.driver.stop);
-        let (outcome, usage) = tokio::join!(
-            self.driver.closed_loop(label, seed, timing.warmup, timing.block),
-            usage
-        );
+        let from = Instant::now() + warmup;
+        let usage = processes.usage_between(from, from + length, self.driver.stop);
+        let (outcome, usage) = tokio::join!(self.driver.closed_loop(label, seed, warmup, length), usage);
         let (outcome, Some(usage)) = (outcome?, usage) else {
             return Ok(None);
         };
@@ -274,14 +226,14 @@ impl Run<'_> {
         }
         let usage = usage.with_context(|| format!("read the CPU time of {name}"))?;
         let api_seconds = outcome.after.api_cpu_seconds_since(&outcome.before);
-        Ok(Some(Block {
+        let block = Block {
             answered,
             errors: recorder.errors,
-            seconds: timing.block.as_secs_f64(),
+            seconds: length.as_secs_f64(),
             usage: usage.without_api(api_seconds.unwrap_or_default()),
             memory_bytes: outcome.after.memory.map(|memory| memory.bytes),
-            others: outcome.after.other_processes_since(&outcome.before),
-        }))
+        };
+        Ok(Some((block, outcome)))
     }
 }
 

@@ -3,7 +3,7 @@
 //! Each placement gets three replays. Values that differ between them, such as ids and times, are not compared. The
 //! last replay of the first placement follows all others, so that changes of stored data are not taken for differences
 //! between placements. In the middle of each last replay, child processes restart, which shows what they had only in
-//! memory. The original placement is always restored.
+//! memory.
 
 mod analysis;
 mod answer;
@@ -26,8 +26,10 @@ use self::replay::{Exchange, Replay, ReplayPlan, Visitors};
 use self::report::VerifyReport;
 use crate::experiments::driver::Driver;
 use crate::experiments::run::Options;
-use crate::format::{plural, size};
-use crate::node::placement::{PlacementSwitch, Side, restore_note, with_restore_error};
+use crate::format::{list, plural, size};
+use crate::node::lease::Lease;
+use crate::node::placement::PlacementSwitch;
+use crate::node::side::Side;
 use crate::statistics::statements::TracedStatements;
 
 /// Shortest and longest time between two requests.
@@ -48,8 +50,18 @@ pub struct Verify {
     pub visits: usize,
 }
 
-/// Runs the verification, restores the placement and returns the report.
+/// Runs the verification and returns the report.
 pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<VerifyReport> {
+    let names = Vec::from_iter(verify.sides.iter().map(|side| &side.name));
+    let title = format!("verification of {}", list(&names));
+    verify
+        .options
+        .compare(title, stop, sink, async |lease| run_with(verify, lease).await)
+        .await
+}
+
+async fn run_with(verify: &Verify, lease: &Lease) -> anyhow::Result<VerifyReport> {
+    let Lease { stop, sink, .. } = lease;
     let Verify {
         options,
         sides,
@@ -58,10 +70,12 @@ pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<Ve
     if sides.len() < 2 {
         bail!("a verification needs at least two placements");
     }
-    let (driver, found) = Driver::with_placement(options, stop, sink).await?;
+    let driver = Driver::new(options, stop, sink).await?;
     driver.work.set_up(*visits, stop, sink).await?;
     let mut run = Run {
-        placements: PlacementSwitch::new(sides, found),
+        placements: PlacementSwitch::new(lease, &driver.api, sides)
+            .await?
+            .with_network_everywhere(),
         plan: replay::plan(&options.scenario, *visits, options.seed),
         interval: interval(&driver.sampling),
         has_traces: driver.sampling != "off",
@@ -69,11 +83,11 @@ pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<Ve
         statements: vec![TracedStatements::default(); sides.len()],
         driver,
     };
-    let replayed = run.replay_all().await;
-    let restored = run.placements.restore(&run.driver.api, sink).await;
-    with_restore_error(replayed, &restored)?;
+    run.replay_all().await?;
+    ensure!(lease.is_undisturbed().await, STOPPED);
+
     let mut notes = run.notes(*visits);
-    notes.extend(restore_note(restored));
+    notes.append(&mut run.placements.notes);
     let names = sides.iter().map(|side| side.name.clone());
     let tables = run.statements.iter().map(TracedStatements::shared_tables);
     Ok(VerifyReport {
@@ -116,7 +130,7 @@ fn order(sides: usize) -> Vec<usize> {
 /// State of a running verification.
 struct Run<'r> {
     driver: Driver<'r>,
-    placements: PlacementSwitch,
+    placements: PlacementSwitch<'r>,
     plan: ReplayPlan,
     /// Time between two requests.
     interval: Duration,
@@ -161,10 +175,7 @@ impl Run<'_> {
 
     /// Applies a placement. Its child processes are new, even if it was applied before.
     async fn apply(&mut self, side: usize) -> anyhow::Result<()> {
-        let is_applied = self
-            .placements
-            .apply(side, &self.driver.api, self.driver.stop)
-            .await?;
+        let is_applied = self.placements.apply(side).await?;
         ensure!(is_applied, STOPPED);
         let handlers = self.driver.api.handlers().await.context("read the handlers")?;
         let observed = &mut self.observations[side];

@@ -1,23 +1,19 @@
 //! The requests to Cleave's API that experiments need.
 
-mod faults;
 mod ingress;
 mod traces;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, bail};
 use cleave_client::Client;
-use cleave_load_generator::stop::Stop;
 use cleave_protocol::api::edge_costs::EdgeCosts;
 use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::faults::HandlerFault;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::nodes::Node;
-use cleave_protocol::api::placement::{Accepted, Placement, PlacementStatus};
-use cleave_protocol::api::policies::PolicyChange;
+use cleave_protocol::api::placement::PlacementStatus;
 use cleave_protocol::api::{Status, endpoints};
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
 
 pub use ingress::serves;
 
@@ -27,7 +23,7 @@ const POLL: Duration = Duration::from_millis(50);
 /// A client of Cleave's API.
 #[derive(Debug, Clone)]
 pub struct Api {
-    client: Client,
+    pub(super) client: Client,
 }
 
 impl Api {
@@ -72,58 +68,13 @@ impl Api {
         self.fetch(&costs).await
     }
 
-    /// Turns all policies on or off, unless `enabled` is `None`. Returns when all nodes apply that.
-    pub async fn enable_policies(&self, enabled: Option<bool>) -> anyhow::Result<()> {
-        if enabled.is_some() {
-            let change = PolicyChange {
-                enabled,
-                ..PolicyChange::default()
-            };
-            let changed = self.client.send(&endpoints::SET_POLICIES, &change).await;
-            changed.context("turn the policies on or off")?;
-        }
-        Ok(())
+    /// Returns the active faults.
+    pub async fn faults(&self) -> anyhow::Result<Vec<HandlerFault>> {
+        Ok(self.fetch(&endpoints::FAULTS).await?.items)
     }
 
     /// Returns the desired and the actual placement.
     pub async fn placement(&self) -> anyhow::Result<PlacementStatus> {
         self.fetch(&endpoints::PLACEMENT).await
-    }
-
-    /// Requests exactly this placement and waits until it is applied. Returns false if `stop` came first.
-    pub async fn place(&self, placement: &Placement, limit: Duration, stop: &Stop) -> anyhow::Result<bool> {
-        let deadline = Instant::now() + limit;
-        let mut json_body = serde_json::to_value(placement).context("write the placement as JSON")?;
-        // Sent even if empty, because the API leaves omitted keys unchanged.
-        if let Some(json_body) = json_body.as_object_mut() {
-            for key in ["replicas", "edges"] {
-                json_body.entry(key).or_insert_with(|| json!({}));
-            }
-        }
-        let place = endpoints::PLACE.cast::<Value, Accepted>();
-        let accepted = self.client.send(&place, &json_body).await?;
-        loop {
-            let now = self.placement().await?;
-            if now.generation > accepted.generation {
-                bail!(
-                    "the placement changed during the run (generation {}); do not change it during a comparison",
-                    now.generation
-                );
-            }
-            if now.settled && now.actual_generation >= accepted.generation {
-                return Ok(true);
-            }
-            if stop.is_stopped() {
-                return Ok(false);
-            }
-            if Instant::now() >= deadline {
-                let reason = now.error.unwrap_or_else(|| "see `cleave handler ls`".to_owned());
-                bail!(
-                    "the placement is not applied after {}: {reason}",
-                    humantime::format_duration(limit)
-                );
-            }
-            tokio::time::sleep(POLL).await;
-        }
     }
 }

@@ -9,8 +9,10 @@ use std::time::{Duration, Instant};
 
 use cleave_load_generator::recorder::StepIndex;
 use cleave_load_model::scenario::Scenario;
+use cleave_protocol::api::traces::TraceDetail;
 use cleave_protocol::span::SpanStatus;
 use cleave_protocol::{ErrorCode, TraceId};
+use tokio::task::JoinSet;
 
 use crate::node::api::Api;
 use crate::statistics::statements::TracedStatements;
@@ -18,6 +20,8 @@ use crate::statistics::traced_calls::{TracedCalls, TracedRequest};
 
 /// Largest number of requests of a placement whose traces are read. Each is one request to the API.
 const READ_MAX: usize = 300;
+/// Number of traces that are read at once, so that the node and this process do not wait for each other.
+const CONCURRENT_READS: usize = 8;
 /// Time after a response until the trace of its request can be listed.
 const STORE_TIME: Duration = Duration::from_millis(500);
 /// Time limit for the last traces to be complete.
@@ -29,6 +33,8 @@ pub struct TracedPeriod {
     pub times: Range<Instant>,
     /// The steps that its requests belong to.
     pub steps: HashMap<TraceId, StepIndex>,
+    /// True if the node has also served other clients.
+    pub has_other_traffic: bool,
 }
 
 /// Reads the calls of the newest requests of each period, and adds their traces to `statements`.
@@ -52,31 +58,45 @@ pub async fn read(
     let mut requests = Vec::new();
     for period in periods {
         let times = unix_ms(period.times.start)..unix_ms(period.times.end);
-        let page = api.request_traces(&times, READ_MAX.div_ceil(periods.len()), None);
+        let wanted = READ_MAX.div_ceil(periods.len());
+        let limit = if period.has_other_traffic { usize::MAX } else { wanted };
+        let mut listed = api.request_traces(&times, limit, None).await?.items;
+        listed.retain(|summary| !period.has_other_traffic || period.steps.contains_key(&summary.trace_id));
+        listed.truncate(wanted);
+
         // The oldest first, because the newest may still be running.
-        for summary in page.await?.items.iter().rev() {
-            let Some(trace) = api.complete_trace(summary.trace_id, deadline).await else {
-                continue;
-            };
-            // A request that was shed lacks some of its calls.
-            let mut statuses = trace.spans.iter().map(|row| &row.span.status);
-            if statuses.any(|status| {
-                matches!(
-                    status,
-                    SpanStatus::Failed {
-                        code: ErrorCode::Overloaded,
-                        ..
-                    }
-                )
-            }) {
-                continue;
+        for summaries in listed.rchunks(CONCURRENT_READS) {
+            let reading = summaries
+                .iter()
+                .map(|summary| read_request(api.clone(), summary.trace_id, deadline));
+            for (trace, messages) in JoinSet::from_iter(reading).join_all().await.into_iter().flatten() {
+                statements.add_request(&trace, &messages);
+                let step = period.steps.get(&trace.summary.trace_id).copied();
+                requests.push(TracedRequest::new(step, &trace, &messages));
             }
-            let messages = api.message_traces(&trace, deadline).await;
-            statements.add_request(&trace, &messages);
-            let step = period.steps.get(&summary.trace_id).copied();
-            requests.push(TracedRequest::new(step, &trace, &messages));
         }
     }
+
     let steps = Vec::from_iter(scenario.operations.iter().map(|operation| operation.steps.len()));
     Ok(TracedCalls::new(&requests, &steps))
+}
+
+/// Returns the trace of a request and those of its messages, unless it lacks some of its calls.
+async fn read_request(api: Api, id: TraceId, deadline: Instant) -> Option<(TraceDetail, Vec<TraceDetail>)> {
+    let trace = api.complete_trace(id, deadline).await?;
+    let is_shed = |status: &SpanStatus| {
+        matches!(
+            status,
+            SpanStatus::Failed {
+                code: ErrorCode::Overloaded,
+                ..
+            }
+        )
+    };
+    if trace.spans.iter().any(|row| is_shed(&row.span.status)) {
+        return None;
+    }
+
+    let messages = api.message_traces(&trace, deadline).await;
+    Some((trace, messages))
 }

@@ -1,45 +1,11 @@
-//! Turns the policies of a node on and off for a comparison, and counts what they decide.
+//! Names the sides of a comparison of policies, and counts what the policies decide.
 
-use anyhow::Context;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 
 use crate::format;
 use crate::node::api::Api;
 use crate::node::query_counter::wait_for_reports;
-
-/// The settings of the policies that a run measures, and the one that it has found.
-#[derive(Debug, Clone, Copy)]
-pub struct PolicySwitch {
-    /// `None` if the run leaves the policies as they are.
-    was_enabled: Option<bool>,
-}
-
-impl PolicySwitch {
-    /// Reads the current setting if policies are compared.
-    pub async fn new(api: &Api, is_compared: bool) -> anyhow::Result<Self> {
-        if !is_compared {
-            return Ok(Self { was_enabled: None });
-        }
-        let settings = api
-            .fetch(&endpoints::POLICIES)
-            .await
-            .context("read the policies")?;
-        Ok(Self {
-            was_enabled: Some(settings.enabled),
-        })
-    }
-
-    /// Returns the settings to measure, in their order.
-    pub fn sides(self) -> &'static [Option<bool>] {
-        if self.was_enabled.is_some() { &[Some(false), Some(true)] } else { &[None] }
-    }
-
-    pub async fn restore(self, api: &Api) -> anyhow::Result<()> {
-        let restored = api.enable_policies(self.was_enabled).await;
-        restored.context("restore the policies; check them with `cleave policy ls`")
-    }
-}
 
 /// Appends the setting of the policies to the name of a side: `apart without policies`.
 pub fn side_name(name: &str, policies: Option<bool>) -> String {

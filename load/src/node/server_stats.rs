@@ -7,11 +7,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cleave_common::statistics::MARGIN;
 use cleave_load_generator::meter::Meter;
 use cleave_os::MachineTime;
 use cleave_protocol::NodeName;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::nodes::Node;
+use serde::{Deserialize, Serialize};
 
 use crate::node::api::Api;
 use crate::node::process;
@@ -37,6 +39,25 @@ pub struct ServerStats {
     pub generator_cpu_seconds: Option<f64>,
     /// CPU time of the load generator's machine.
     pub machine: Option<MachineTime>,
+    /// Requests during the block that ends with this reading, with those of its warm-up.
+    pub traffic: Option<Traffic>,
+}
+
+/// Requests that a node has served in some time.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Traffic {
+    /// Those of the run.
+    pub own: u64,
+    /// Those of other clients.
+    pub other: u64,
+}
+
+impl Traffic {
+    /// Returns true if the other requests would change the CPU time per request by more than a comparison calls the same.
+    pub fn distorts_cpu(self) -> bool {
+        self.other as f64 > MARGIN * self.own as f64
+    }
 }
 
 /// Usage of a node on another machine.
@@ -115,6 +136,7 @@ impl Meter for StatsReader {
             cold_starts: handlers.as_deref().map(cold_starts),
             generator_cpu_seconds,
             machine: cleave_os::system().machine_time(),
+            traffic: None,
         }
     }
 

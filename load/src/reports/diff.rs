@@ -3,6 +3,7 @@
 mod description;
 
 use cleave_common::statistics::Verdict;
+use cleave_protocol::api::Build;
 use serde::{Deserialize, Serialize};
 
 /// Comparison of a run with a baseline.
@@ -30,6 +31,9 @@ pub struct RunDiff {
     /// A warning, if the runs are known to have measured different kinds of build.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mixed_builds: Option<String>,
+    /// Kind of build of the later run, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<Build>,
 }
 
 /// Comparison of one placement.
@@ -65,7 +69,7 @@ pub struct MetricDiff {
     pub change: Change,
 }
 
-/// A metric that is compared. Lower values are better.
+/// A metric that is compared. Lower values are better, except for the throughput.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Metric {
@@ -78,6 +82,14 @@ pub enum Metric {
     CpuPerRequest,
     /// Share of failed requests.
     Errors,
+    /// Share of the requests that fail because a handler is killed, on average over the handlers.
+    FailedWhileKilled,
+    FailedWhileSlow,
+    FailedWhileOverloaded,
+    /// Requests per second of a closed loop. It has no verdict.
+    Throughput,
+    /// Bytes of memory in a closed loop. It has no verdict.
+    Memory,
 }
 
 /// Meaning of a difference.

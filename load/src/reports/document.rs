@@ -43,6 +43,8 @@ pub struct Document {
     pub build: Option<Build>,
     /// The parts of the report, the most important first.
     pub sections: Vec<Section>,
+    /// The second half of the answer. It follows the main sections, and one screen always has all of it.
+    pub conclusion: Option<Section>,
     pub map: Option<ModuleMap>,
     /// What the reader has to do, as a table for each kind of work. HTML never folds them.
     pub work_list: Vec<Section>,
@@ -143,7 +145,7 @@ impl Document {
         }
     }
 
-    /// Returns the sections with the work list before the first detail, each with whether HTML folds it.
+    /// Returns the sections with conclusion and work list before the first detail, each with whether HTML folds it.
     fn all_sections(&self) -> impl Iterator<Item = (&Section, bool)> {
         let main = self
             .sections
@@ -151,7 +153,11 @@ impl Document {
             .take_while(|section| !section.is_detail)
             .count();
         let (main, rest) = self.sections.split_at(main);
-        let open = main.iter().chain(&self.work_list).map(|section| (section, false));
+        let open = main
+            .iter()
+            .chain(&self.conclusion)
+            .chain(&self.work_list)
+            .map(|section| (section, false));
         open.chain(rest.iter().map(|section| (section, section.is_detail)))
     }
 }

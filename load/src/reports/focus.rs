@@ -1,10 +1,7 @@
 //! `Focus`: the operations that use the handlers that a comparison moves, and a mix that consists mostly of them.
 
-use std::collections::BTreeSet;
-
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::HandlerName;
-use cleave_protocol::api::placement::{Mode, Placement};
 use serde::{Deserialize, Serialize};
 
 use crate::format;
@@ -39,21 +36,6 @@ impl Focus {
         match self.handlers.as_slice() {
             few @ [_, ..] if few.len() <= 3 => format::list(few),
             many => format::plural(many.len() as u64, "handler", "handlers"),
-        }
-    }
-}
-
-/// Returns the handlers in the process of a handler, including itself. Empty if it runs on the home node.
-pub(crate) fn process_of<'p>(
-    placement: &'p Placement,
-    handler: &'p HandlerName,
-) -> BTreeSet<&'p HandlerName> {
-    match placement.mode {
-        Mode::Together => BTreeSet::new(),
-        Mode::Apart => BTreeSet::from([handler]),
-        Mode::Groups => {
-            let group = placement.groups.iter().find(|group| group.contains(handler));
-            group.into_iter().flatten().collect()
         }
     }
 }

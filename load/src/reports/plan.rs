@@ -10,10 +10,12 @@ use cleave_common::splitmix64::mix;
 use cleave_load_generator::recorder::nanos;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::{Arrivals, Peak, Schedule};
-use cleave_protocol::InvalidInput;
+use cleave_protocol::{HandlerName, InvalidInput};
 use serde::{Deserialize, Serialize};
 
-use crate::node::placement::Side;
+use crate::node::policies::side_name;
+use crate::node::side::Side;
+use crate::reports::faults::FaultKind;
 use crate::reports::focus::Focus;
 use crate::statistics::rounds::{RoundPlan, schedule_seed};
 
@@ -58,8 +60,65 @@ pub enum Measurement {
     Single(SinglePlan),
     /// Several placements in alternating blocks.
     Comparison(ComparisonPlan),
-    /// The placement as it is, with a load peak.
+    /// Sides, or the placement as it is, with a load peak.
     Peak(PeakPlan),
+    /// Sides whose handlers fail.
+    Faults(FaultPlan),
+    /// The throughput with several numbers of replicas.
+    Scale(ScalePlan),
+}
+
+impl Measurement {
+    /// Returns the sides that the user has chosen.
+    pub fn sides(&self) -> &[Side] {
+        match self {
+            Self::Comparison(plan) => &plan.sides,
+            Self::Peak(plan) => &plan.sides,
+            Self::Faults(plan) => &plan.sides,
+            Self::Single(_) | Self::Scale(_) => &[],
+        }
+    }
+
+    /// Returns true if the measurement changes the node.
+    pub fn has_overlay(&self) -> bool {
+        match self {
+            Self::Single(_) => false,
+            Self::Peak(plan) => plan.compares_policies || !plan.sides.is_empty(),
+            Self::Comparison(_) | Self::Faults(_) | Self::Scale(_) => true,
+        }
+    }
+}
+
+/// Faults to inject on each side.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FaultPlan {
+    /// The sides, the base first.
+    pub sides: Vec<Side>,
+    pub rate_per_s: f64,
+    /// Handlers that get faults. If empty, all that are called.
+    pub handlers: Vec<HandlerName>,
+    pub kinds: Vec<FaultKind>,
+    /// Length of each fault.
+    pub fault_ns: u64,
+    /// Time after which a visitor gives up, and a request counts as failed.
+    pub patience_ns: u64,
+}
+
+/// Replicas to measure in closed loops.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScalePlan {
+    /// Handler that gets replicas.
+    pub handler: HandlerName,
+    /// Its number of replicas, at least 2.
+    pub replicas: u32,
+    /// Largest number of child processes that the server starts.
+    pub children_max: usize,
+    /// Time limit. The first round always runs.
+    pub budget_ns: u64,
+    /// Warm-up after each change of placement.
+    pub warmup_ns: u64,
+    /// Measured time of a side in each round.
+    pub block_ns: u64,
 }
 
 /// Load and length of a plain run.
@@ -99,6 +158,9 @@ pub struct ComparisonPlan {
     pub switch_warmup_ns: u64,
     /// Warm-up after a change of the load.
     pub block_warmup_ns: u64,
+    /// Faults that follow the rounds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub faults: Option<Box<FaultPlan>>,
 }
 
 /// Rounds of the loads that follow the first answer of a comparison.
@@ -161,12 +223,54 @@ pub struct PeakPlan {
     /// Operations to measure one after the other. If empty, the mix of the scenario is measured.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub operations: Vec<String>,
-    /// True if each side is measured without policies, and then with them.
+    /// True if the placement as it is, without `sides`, is measured without policies, and then with them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub compares_policies: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sides: Vec<Side>,
+}
+
+/// One peak of a [`PeakPlan`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeakBlock {
+    /// Its name in the report.
+    pub name: String,
+    /// Index of its scenario.
+    pub scenario: usize,
+    /// Index of its side, if the plan has sides.
+    pub side: usize,
+    /// True if the policies are on.
+    pub policies: Option<bool>,
 }
 
 impl PeakPlan {
+    /// Returns the peaks in the order in which they run. `current` is the name of the placement as it is.
+    pub fn blocks(&self, current: &str) -> Vec<PeakBlock> {
+        let settings = match self.sides.as_slice() {
+            [] if self.compares_policies => vec![Some(false), Some(true)],
+            [] => vec![None],
+            sides => sides.iter().map(|side| side.policies).collect(),
+        };
+
+        let mut blocks = Vec::new();
+        for scenario in 0..self.operations.len().max(1) {
+            for (side, &policies) in settings.iter().enumerate() {
+                let name = match (self.operations.get(scenario), self.sides.get(side)) {
+                    (Some(operation), Some(side)) => format!("{operation} in {}", side.name),
+                    (None, Some(side)) => side.name.clone(),
+                    (operation, None) => side_name(operation.map_or(current, String::as_str), policies),
+                };
+                blocks.push(PeakBlock {
+                    name,
+                    scenario,
+                    side,
+                    policies,
+                });
+            }
+        }
+        blocks
+    }
+
     /// Returns the length of the recorded part.
     pub(crate) fn duration_ns(&self) -> u64 {
         self.peak_ns.saturating_mul(2)
@@ -238,6 +342,9 @@ pub(crate) fn schedule_hash(
             }
             hash
         }
+        Measurement::Faults(plan) => hash_part(0, scenario, seed, plan.rate_per_s, plan.fault_ns, None),
+        // A closed loop has no schedule.
+        Measurement::Scale(_) => 0,
         Measurement::Peak(plan) => {
             let sides = plan.scenarios(scenario).unwrap_or_default();
             let length_ns = plan.duration_ns();

@@ -9,8 +9,10 @@ mod cores;
 mod description;
 mod distribution;
 mod edges;
+mod json;
 pub mod levels;
 mod loads;
+mod medians;
 mod operations;
 mod over_time;
 mod peak;
@@ -27,19 +29,22 @@ use std::collections::BTreeMap;
 use cleave_load_generator::recorder::OperationRecord;
 use cleave_load_model::schedule::Arrivals;
 use cleave_protocol::api::Build;
-use cleave_protocol::api::load_tests::LoadSummary;
-use cleave_protocol::{InvalidInput, invalid};
+use cleave_protocol::api::experiments::OutsideChange;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use crate::format;
 use crate::node::machine::Machine;
+use crate::node::server_stats::Traffic;
+use crate::node::side::Side;
 use crate::reports::calls::OperationCalls;
 use crate::reports::diff::RunDiff;
+use crate::reports::faults::FaultReport;
 use crate::reports::focus::Focus;
 use crate::reports::peak::PeakReport;
 use crate::reports::plan::{Measurement, RunPlan};
 use crate::reports::report::levels::Level;
+use crate::reports::scale::ScaleReport;
 use crate::statistics::bottleneck::Generator;
 use crate::statistics::distribution::Distribution;
 use crate::statistics::knee::KneeReport;
@@ -96,6 +101,12 @@ pub struct Report {
     /// Results of a load peak, if there was one. Its sides are the placements.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peak: Option<PeakReport>,
+    /// What the sides bring when a handler fails, if faults were injected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resilience: Option<FaultReport>,
+    /// What replicas bring, if closed loops measured that. Its variants are the placements.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scale: Option<Box<ScaleReport>>,
     /// Stats of the load generator.
     pub generator: Generator,
     /// Sampling mode of the server's traces, or `unknown`.
@@ -116,6 +127,9 @@ pub struct Report {
     /// Injected faults that were active at the start or the end of the run. Absent if there were none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<String>,
+    /// What others did to the node during the run. The first change ends a comparison. Absent if there were none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<OutsideChange>,
     /// Remarks that limit the validity of the numbers.
     pub notes: Vec<String>,
     /// Everything that is needed to repeat the run.
@@ -142,14 +156,6 @@ pub struct RunInfo {
     pub ended_unix_ms: u64,
     /// Version of Cleave that measured it.
     pub version: String,
-}
-
-/// The JSON of a report. It begins with the summary, which follows from the rest and is not read again.
-#[derive(Debug, Serialize)]
-struct ReportJson<'r> {
-    summary: LoadSummary,
-    #[serde(flatten)]
-    report: &'r Report,
 }
 
 /// Measurements of one placement.
@@ -196,6 +202,9 @@ pub struct PlacementResult {
     /// CPU time of the home node and its children on all machines, without the load generator. Refused requests do not
     /// count as requests here.
     pub cpu_seconds_per_request: Option<f64>,
+    /// Requests of the run and of other clients, whose work is part of that CPU time. Absent if there were no others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<Traffic>,
     /// Arguments and results of the calls between nodes. Without sampling, all bytes between them.
     pub bytes_per_request: Option<f64>,
     /// Number of instances that a request had to wait for.
@@ -336,6 +345,7 @@ impl PlacementResult {
             service_ns: Latency::from_histogram(&recorder.service),
             lag_ns: Latency::from_histogram(&recorder.queue_delay),
             cpu_seconds_per_request: each(totals.cpu_seconds),
+            traffic: Some(totals.traffic).filter(|traffic| traffic.other > 0),
             // Without a trace, the nodes have sent no spans. If traces could not be read, the share of spans is unknown.
             bytes_per_request: (calls.map(|calls| calls.bytes_per_request)).or_else(|| {
                 let payload = totals.bytes.filter(|bytes| totals.calls.is_some() || *bytes == 0);
@@ -364,6 +374,16 @@ impl PlacementResult {
             parts: (totals.periods.len() == 1).then(|| totals.parts.clone()),
             blocks: totals.blocks.iter().map(BlockStats::from_totals).collect(),
         }
+    }
+
+    /// Returns true if other clients have caused a notable part of the CPU time.
+    pub(crate) fn has_other_traffic(&self) -> bool {
+        self.traffic.is_some_and(Traffic::distorts_cpu)
+    }
+
+    /// Returns the CPU time per request, unless other traffic distorts it.
+    pub(crate) fn own_cpu_seconds(&self) -> Option<f64> {
+        self.cpu_seconds_per_request.filter(|_| !self.has_other_traffic())
     }
 
     pub(crate) fn operation(&self, name: &str) -> Option<&OperationStats> {
@@ -468,38 +488,19 @@ impl Report {
     pub fn focus(&self) -> Option<&Focus> {
         match &self.plan.as_ref()?.measurement {
             Measurement::Comparison(comparison) => comparison.focus.as_ref(),
-            Measurement::Single(_) | Measurement::Peak(_) => None,
+            _ => None,
         }
     }
 
-    /// Returns indented JSON that ends with a newline.
-    pub fn to_json(&self) -> String {
-        indented_json(&self.with_summary())
+    /// Returns the sides that the user has chosen.
+    pub fn sides(&self) -> &[Side] {
+        self.plan.as_ref().map_or(&[], |plan| plan.measurement.sides())
     }
 
-    /// Returns what is written as JSON.
-    pub(crate) fn with_summary(&self) -> impl Serialize {
-        ReportJson {
-            summary: self.summary(),
-            report: self,
-        }
-    }
-
-    /// Reads a report that any version with the same schema wrote.
-    pub fn from_json(json: &[u8]) -> Result<Self, InvalidInput> {
-        let mut report: Self =
-            serde_json::from_slice(json).map_err(|error| format!("not a report: {error}"))?;
-        let of_levels = report.levels.iter_mut().flat_map(|level| &mut level.comparisons);
-        of_levels
-            .chain(&mut report.comparisons)
-            .for_each(Comparison::read_verdicts);
-        match report.schema {
-            SCHEMA if !report.placements.is_empty() => Ok(report),
-            0 | SCHEMA => Err(invalid!("not a report of `cleave load`")),
-            newer => Err(invalid!(
-                "it has schema {newer}, which only a later version of Cleave can read"
-            )),
-        }
+    /// Returns the change of the node that has ended the experiment.
+    pub fn ended_by(&self) -> Option<&OutsideChange> {
+        let has_overlay = self.plan.as_ref()?.measurement.has_overlay();
+        self.changes.first().filter(|_| has_overlay)
     }
 
     /// Returns true if the server may have recorded traces of this run.
@@ -509,7 +510,8 @@ impl Report {
 
     /// Returns the exit code: 0 success, 1 all requests failed, 3 threshold missed, 4 limited by the generator, 5
     /// worse than the baseline. 4 takes precedence over 3 and 5, because such a measurement says nothing about them. A
-    /// run that was cut short has not passed its baseline, and gets 1.
+    /// run that was cut short has not passed its baseline, and gets 1. So does one that a change of the node has ended,
+    /// or whose faults could not be measured.
     pub fn exit_code(&self) -> u8 {
         let is_dead = self
             .placements
@@ -524,7 +526,13 @@ impl Report {
         } else if self.baseline.as_ref().is_some_and(RunDiff::has_regression) {
             EXIT_WORSE_THAN_BASELINE
         } else {
-            u8::from(self.interrupted && self.baseline.is_some())
+            let lacks_benefits = match self.plan.as_ref().map(|plan| &plan.measurement) {
+                Some(Measurement::Comparison(plan)) => plan.faults.is_some() && self.resilience.is_none(),
+                _ => false,
+            };
+            u8::from(
+                (self.interrupted && self.baseline.is_some()) || self.ended_by().is_some() || lacks_benefits,
+            )
         }
     }
 }

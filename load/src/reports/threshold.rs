@@ -148,7 +148,7 @@ impl Metric {
             Self::ErrorShare => (of.requests > 0).then(|| of.errors as f64 / of.requests as f64),
             Self::Capacity => of.capacity_per_s,
             Self::Rate => Some(of.answered_per_s),
-            Self::Cpu => of.cpu_seconds_per_request,
+            Self::Cpu => of.own_cpu_seconds(),
             Self::Bytes => of.bytes_per_request,
             Self::Memory => of.memory_bytes.map(|bytes| bytes as f64),
         }

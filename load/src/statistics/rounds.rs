@@ -3,7 +3,7 @@
 //! A round runs every side once with the same schedule. Rounds alternate in direction (ABBA). Slow drift, such as a
 //! machine that warms up, then affects both sides equally.
 //!
-//! A comparison looks at its result after every six rounds, and ends if that is precise enough. Its
+//! A comparison looks at its result up to three times, and ends if that is precise enough. Its
 //! intervals allow for these looks.
 
 use std::time::Duration;
@@ -139,10 +139,10 @@ pub struct ComparisonTiming {
     pub block_warmup: Duration,
     /// Shortest measured time that is worth a placement change.
     pub block_min: Duration,
-    /// Number of rounds before each look.
+    /// Smallest number of rounds before each look.
     pub look_rounds: usize,
-    /// Largest number of looks.
-    pub looks_max: usize,
+    /// Largest number of rounds.
+    pub rounds_max: usize,
 }
 
 impl Default for ComparisonTiming {
@@ -155,7 +155,7 @@ impl Default for ComparisonTiming {
             block_warmup: Duration::from_millis(100),
             block_min: Duration::from_millis(600),
             look_rounds: OBSERVATIONS_MIN,
-            looks_max: LOOKS_MAX,
+            rounds_max: LOOKS_MAX * OBSERVATIONS_MIN,
         }
     }
 }
@@ -174,6 +174,23 @@ impl ComparisonTiming {
         }
     }
 
+    /// Returns the settings for a comparison that is only about medians. Their error comes from the speed of the machine,
+    /// which changes from block to block. So many short rounds are more precise than few long ones.
+    #[must_use]
+    pub fn with_short_rounds(self) -> Self {
+        Self {
+            switch_warmup: self.block_warmup,
+            block_min: self.block_min / 2,
+            rounds_max: 2 * self.rounds_max,
+            ..self
+        }
+    }
+
+    /// Returns the number of rounds from one look of a plan to the next.
+    pub fn rounds_per_look(&self, plan: RoundPlan) -> usize {
+        plan.rounds.div_ceil(plan.looks).max(self.look_rounds)
+    }
+
     /// Returns the time of one round whose blocks record so long.
     pub fn round_time(&self, budget: RoundBudget, block: Duration) -> Duration {
         budget.switches + (BLOCK_START + self.block_warmup + block) * budget.blocks
@@ -188,22 +205,21 @@ impl ComparisonTiming {
     /// Returns as many rounds as fit, with blocks that have enough samples of an operation that arrives so often. If
     /// the time is too short for one look, the plan needs more.
     pub fn layout(&self, budget: RoundBudget, operations_per_s: f64) -> RoundPlan {
-        let rounds_max = self.looks_max * self.look_rounds;
         let limit = self
             .longest_block(budget, self.look_rounds)
             .max(BLOCK_FOR_SAMPLES_MAX);
         let for_samples =
             Duration::from_secs_f64(limit.as_secs_f64().min(BLOCK_SAMPLES_MIN / operations_per_s));
         let block = self
-            .longest_block(budget, rounds_max)
+            .longest_block(budget, self.rounds_max)
             .max(for_samples)
             .max(self.block_min);
 
         let fitting = budget.left.as_nanos() / self.round_time(budget, block).as_nanos();
-        let rounds = (fitting as usize).clamp(self.look_rounds, rounds_max);
+        let rounds = (fitting as usize).clamp(self.look_rounds, self.rounds_max);
         RoundPlan {
             rounds,
-            looks: rounds.div_ceil(self.look_rounds),
+            looks: rounds.div_ceil(self.look_rounds).min(LOOKS_MAX),
             block,
         }
     }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::node::edges::TracedPeriod;
 use crate::node::query_counter::QueryCounts;
-use crate::node::server_stats::ServerStats;
+use crate::node::server_stats::{ServerStats, Traffic};
 use crate::statistics::distribution::Distribution;
 use crate::statistics::statements::TracedStatements;
 use crate::statistics::timeline::BlockTimeline;
@@ -47,6 +47,8 @@ pub struct PlacementTotals {
     pub generator_cpu_seconds: Option<f64>,
     /// CPU time of other processes in each block in which it is known.
     pub other_processes: Vec<MachineTime>,
+    /// Requests of the run and of other clients, in the blocks in which they are known.
+    pub traffic: Traffic,
     /// Largest memory at the end of a block.
     pub memory_bytes: Option<u64>,
     /// Largest number of processes at the end of a block.
@@ -170,6 +172,39 @@ impl PlacementTotals {
         });
     }
 
+    /// Adds the requests of a closed loop that has recorded so many seconds.
+    pub fn add_closed_block(&mut self, outcome: &CapacityOutcome<ServerStats>, seconds: f64) {
+        let recorder = &outcome.recorder;
+        self.seconds += seconds;
+        self.elapsed_seconds += seconds;
+        self.due.requests += recorder.requests;
+        self.add_usage(&outcome.before, &outcome.after);
+        self.recorder.merge(recorder);
+        self.recorder.window.answered += recorder.requests - recorder.errors;
+    }
+
+    fn add_usage(&mut self, before: &ServerStats, after: &ServerStats) {
+        add(&mut self.cpu_seconds, after.cpu_seconds_since(before));
+        add(&mut self.local_cpu_seconds, after.local_cpu_seconds_since(before));
+        add(
+            &mut self.generator_cpu_seconds,
+            after.generator_cpu_seconds_since(before),
+        );
+        add(&mut self.bytes, after.bytes_since(before));
+        add(&mut self.cold_starts, after.cold_starts_since(before));
+        self.other_machines = self.other_machines.max(after.other_machines());
+        self.start_p50_us = self.start_p50_us.max(after.cold_starts.map(|(_, us)| us));
+        self.other_processes.extend(after.other_processes_since(before));
+        if let Some(memory) = after.memory {
+            self.memory_bytes = self.memory_bytes.max(Some(memory.bytes));
+            self.processes = self.processes.max(Some(memory.processes));
+        }
+        if let Some(traffic) = after.traffic {
+            self.traffic.own += traffic.own;
+            self.traffic.other += traffic.other;
+        }
+    }
+
     /// Adds an open-loop block. A block that was stopped early counts in the totals, but not as a round.
     pub fn add_block(&mut self, outcome: &OpenLoopOutcome<ServerStats>, round: usize) {
         let OpenLoopOutcome {
@@ -189,21 +224,7 @@ impl PlacementTotals {
             let in_flight = requests_per_s * recorder.service.mean() / 1e9;
             self.in_flight += in_flight.min(outcome.due.requests as f64);
         }
-        add(&mut self.cpu_seconds, cpu);
-        add(&mut self.local_cpu_seconds, after.local_cpu_seconds_since(before));
-        add(
-            &mut self.generator_cpu_seconds,
-            after.generator_cpu_seconds_since(before),
-        );
-        add(&mut self.bytes, after.bytes_since(before));
-        add(&mut self.cold_starts, after.cold_starts_since(before));
-        self.other_machines = self.other_machines.max(after.other_machines());
-        self.start_p50_us = self.start_p50_us.max(after.cold_starts.map(|(_, us)| us));
-        self.other_processes.extend(after.other_processes_since(before));
-        if let Some(memory) = after.memory {
-            self.memory_bytes = self.memory_bytes.max(Some(memory.bytes));
-            self.processes = self.processes.max(Some(memory.processes));
-        }
+        self.add_usage(before, after);
         self.recorder.merge(recorder);
         self.recorder.busy = match (self.recorder.busy, recorder.busy) {
             // The mean over the recorded time. The busiest of many short blocks would say little about the others.
@@ -215,6 +236,7 @@ impl PlacementTotals {
         self.periods.push(TracedPeriod {
             times: outcome.period.clone(),
             steps: recorder.trace_ids.iter().copied().collect(),
+            has_other_traffic: after.traffic.is_some_and(|traffic| traffic.other > 0),
         });
         if let Some(timeline) = recorder.timeline.as_ref().map(BlockTimeline::new) {
             self.parts = Parts::new(&timeline, outcome);

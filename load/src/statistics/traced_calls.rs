@@ -10,6 +10,7 @@ use cleave_call::telemetry::fields::{ARGS_BYTES, VALUE_BYTES};
 use cleave_common::statistics::median;
 use cleave_load_generator::recorder::StepIndex;
 use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::name::RESERVED;
 use cleave_protocol::span::Stages;
 use cleave_protocol::{NodeName, SpanKind, Transport};
 use serde::{Deserialize, Serialize};
@@ -65,6 +66,19 @@ pub struct AwaitedCalls {
     pub remote_calls: f64,
     /// Overhead of all these calls.
     pub overhead_ns: f64,
+    /// True if they only store a message. Absent otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub queued: bool,
+}
+
+impl AwaitedCalls {
+    /// Returns true for the way from the ingress, or to the state or a queue. A deployed monolith has these hops too.
+    pub fn is_hop_of_cleave(&self) -> bool {
+        self.queued
+            || [&self.caller, &self.callee]
+                .iter()
+                .any(|name| RESERVED.contains(&name.as_str()))
+    }
 }
 
 /// An HTTP request, with the calls that it caused.
@@ -204,6 +218,7 @@ fn critical_path(requests: &[TracedRequest], operation: usize, steps: usize) -> 
         AwaitedCalls {
             caller: caller.clone(),
             callee: callee.clone(),
+            queued: calls.iter().all(|(call, _)| call.is_queued),
             calls: sum(|_| 1.0),
             remote_calls: sum(|call| f64::from(call.is_remote)),
             overhead_ns: sum(|call| call.overhead_ns.unwrap_or_default() as f64),

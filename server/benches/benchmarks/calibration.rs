@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use cleave_load::experiments::run::{Options, USERS};
 use cleave_load::experiments::runs::diff::TOLERANCE;
-use cleave_load::node::placement::Side;
+use cleave_load::node::side::Side;
 use cleave_load::reports::plan::{ComparisonPlan, Load};
 use cleave_load::reports::report::{Comparison, PlacementResult, Report};
 use cleave_load::statistics::rounds::ComparisonTiming;
@@ -138,13 +138,20 @@ fn compare(executor: &Runtime, shop: &Process, block: Duration, seed: u64) -> Re
         rounds: ROUNDS,
         block_ns: block.as_nanos() as u64,
         higher_loads: None,
+        faults: None,
         switch_warmup_ns: timing.switch_warmup.as_nanos() as u64,
         block_warmup_ns: timing.block_warmup.as_nanos() as u64,
     };
     let compare = plan.to_compare(options).expect("a plan without a limit");
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
-    let report = executor.block_on(cleave_load::experiments::compare::run(&compare, &stop, &sink));
+    let comparing = async |lease: &_| cleave_load::experiments::compare::run(&compare, lease).await;
+    let report = executor.block_on(compare.options.compare(
+        "calibration".to_owned(),
+        &stop,
+        &sink,
+        comparing,
+    ));
     report.expect("the shop answers in every placement")
 }
 

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 pub(super) use cleave_client::Error as ApiError;
+use cleave_load_generator::workload::UnfitScenario;
 use cleave_protocol::InvalidInput;
 
 /// Exit code of a command that ended at the second Ctrl-C, as shells report it.
@@ -24,6 +25,9 @@ pub(super) enum Error {
     /// The arguments are invalid.
     #[error("{0}")]
     Usage(String),
+    /// The requests of a load test do not suit its target.
+    #[error("{0}")]
+    Scenario(String),
     /// Any other failure.
     #[error("{0}")]
     Failed(String),
@@ -81,6 +85,11 @@ impl From<InvalidInput> for Error {
 
 impl From<anyhow::Error> for Error {
     fn from(error: anyhow::Error) -> Self {
-        failed!("{error:#}")
+        let text = format!("{error:#}");
+        if error.is::<UnfitScenario>() {
+            Self::Scenario(text)
+        } else {
+            Self::Failed(text)
+        }
     }
 }

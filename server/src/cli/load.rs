@@ -20,6 +20,7 @@ mod saving;
 mod scale;
 mod scenario;
 mod scenario_file;
+mod sides;
 mod split;
 mod target;
 mod verify;
@@ -31,12 +32,13 @@ use std::time::Duration;
 
 use clap::{Arg, Args, Subcommand};
 use cleave_common::clock::Clock;
+use cleave_load::experiments::preflight::RATE;
 use cleave_load::experiments::run::{Options, USERS};
 use cleave_load::experiments::runs::diff::Baseline;
-use cleave_load::node::placement::Side;
+use cleave_load::node::side::Side;
 use cleave_load::reports::diff::RunDiff;
 use cleave_load::reports::focus::Focus;
-use cleave_load::reports::plan::RunPlan;
+use cleave_load::reports::plan::{Measurement, RunPlan};
 use cleave_load::reports::report::Report;
 use cleave_load::reports::threshold::Threshold;
 use cleave_load::statistics::knee::Slo;
@@ -44,6 +46,7 @@ use cleave_load_generator::open_loop::USERS_MAX;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
+use cleave_protocol::transport::Delay;
 use cleave_protocol::{InvalidInput, invalid};
 
 use self::arg_values::side;
@@ -56,10 +59,12 @@ pub(super) use self::interrupt::interruptible;
 use self::measure::measure;
 use self::peak::PeakArgs;
 use self::progress::ProgressFormat;
+pub(super) use self::progress::{report_failure, report_wrong_arguments};
 use self::repeat::RepeatArgs;
 pub(super) use self::requests::Requests;
 use self::runs::RunsCommand;
 use self::saving::SavingArgs;
+use self::sides::check_sides;
 use self::split::SplitArgs;
 pub(super) use self::target::{TargetArg, default_target};
 pub(super) use self::write_document::document_text;
@@ -78,13 +83,15 @@ const RATES_MAX: usize = 8;
     args_conflicts_with_subcommands = true,
     mut_args(with_heading),
     mut_args(short_help_has(
-        "target scenario rate duration split compare scale verify faults peak threshold details html"
+        "target scenario rate duration split compare delay scale verify faults peak threshold details html"
     )),
     mut_args(apart_from_once),
     after_help = "\
 EXAMPLES:
   cleave load --rate 200 --duration 1m --threshold 'p99<50ms'
   cleave load --split checkout                               measure what a process of its own costs checkout
+  cleave load --split checkout --faults                      also measure what it brings when checkout fails
+  cleave load --split checkout --delay 1ms                   measure it across an emulated network
   cleave load --compare together,apart                       measure the cost of splitting everything
   cleave load --compare together,apart --split checkout      compare all three
   cleave load --demo --compare together,apart                the same with a demo shop that runs only meanwhile
@@ -139,6 +146,10 @@ pub struct LoadArgs {
     #[arg(long, hide = true, conflicts_with = "scenario")]
     untrusted_scenario: bool,
 
+    /// Only keep the application busy, without the lease of an experiment; for the map of a node
+    #[arg(long, hide = true)]
+    traffic: bool,
+
     /// Requests per second.
     ///
     /// Several only in a comparison [default: 100, or less for a slow target; with --split, up to 50; with
@@ -149,18 +160,18 @@ pub struct LoadArgs {
     /// Time to measure.
     ///
     /// With --peak, length of the peak; in a comparison, time limit of the whole run, unless six rounds need longer
-    /// [default: 30s; with --compare, 90s; with --split, 45s; with --find-knee, 300s]
+    /// [default: 30s; with --compare, 90s; with --split, 40s; with --find-knee, 300s]
     #[arg(long, value_name = "D", value_parser = measured_time)]
     duration: Option<Duration>,
 
     /// Warm-up time, not measured [default: 3s]; in a comparison, the shortest one after a change of placement, which
-    /// goes on until cold starts have ceased [default: 300ms]
+    /// goes on until cold starts have ceased [default: 300ms; with --split, 100ms]
     #[arg(long, value_name = "D", value_parser = time)]
     warmup: Option<Duration>,
 
-    /// Distribution of arrival times
-    #[arg(long, value_enum, default_value_t = Spacing::Poisson)]
-    arrivals: Spacing,
+    /// Distribution of arrival times [default: poisson]
+    #[arg(long, value_enum)]
+    arrivals: Option<Spacing>,
 
     /// Virtual users: maximum number of connections and of requests in flight [default: 64, and more if the rate needs
     /// them]
@@ -183,6 +194,16 @@ pub struct LoadArgs {
     #[arg(long, value_name = "A,B,…", value_delimiter = ',', num_args = 1.., value_parser = side)]
     compare: Vec<Side>,
 
+    /// Delay of each packet between handlers, such as 1ms.
+    ///
+    /// It applies in each direction, on all sides of --split, --compare or --faults
+    #[arg(long, value_name = "D")]
+    delay: Option<Delay>,
+
+    /// The sides that all arguments together describe.
+    #[arg(skip)]
+    sides: Vec<Side>,
+
     /// Find the highest rate at which each placement of --compare meets --slo
     #[arg(long, requires = "slo", requires = "compare", conflicts_with_all = ["rate", "baseline"])]
     find_knee: bool,
@@ -203,8 +224,7 @@ pub struct LoadArgs {
     #[command(flatten)]
     peak: PeakArgs,
 
-    /// With --faults or --peak: measure everything twice, with the policies of Cleave turned off and on. Their setting
-    /// is restored afterwards
+    /// With --split, --compare, --faults or --peak: measure each side with the policies of Cleave turned off and on
     #[arg(long)]
     compare_policies: bool,
 
@@ -274,9 +294,8 @@ enum Spacing {
 fn with_heading(arg: Arg) -> Arg {
     match arg.get_long().unwrap_or_default() {
         "split" | "compare" | "scale" | "verify" | "faults" | "peak" => arg.help_heading("Experiments"),
-        "focus" | "find-knee" | "slo" | "visits" | "fault-handlers" | "operations" | "compare-policies" => {
-            arg.help_heading("Settings of experiments")
-        }
+        "delay" | "focus" | "find-knee" | "slo" | "visits" | "fault-handlers" | "operations"
+        | "compare-policies" => arg.help_heading("Settings of experiments"),
         "threshold" | "baseline" | "tolerance" | "details" | "json" | "html" | "junit" | "markdown"
         | "progress" | "name" | "no-save" | "runs-dir" => arg.help_heading("Results"),
         _ => arg,
@@ -337,15 +356,10 @@ async fn send(
     if args.once {
         return once::run(args, scenario).await;
     }
-    if let Some(replicas) = args.scale.replicas() {
-        return scale::run(args, scenario, replicas).await;
-    }
     if args.verify.is_requested() {
         return verify::run(args, scenario).await;
     }
-    if args.faults.is_requested() {
-        return faults::run(args, scenario).await;
-    }
+
     let began = Clock::system().unix_ms();
     let mut report = interruptible(async |stop| Box::pin(measure(args, scenario, stop)).await).await?;
     let compared = baseline
@@ -382,9 +396,18 @@ fn describe_saving(args: &LoadArgs, report: &Report, saved: Result<Option<u32>, 
         Ok(Some(id)) if !args.is_json_shown() => eprint_line(&format!(
             "stored as run {id}; `cleave load repeat {id}{option}` repeats it"
         )),
+        Ok(None) if !args.results.saving.is_off() => {
+            let summary = report.summary();
+            let warnings = summary.warnings.into_iter().map(|warning| warning.text);
+            report_failure(&Error::Failed(
+                Vec::from_iter([summary.title].into_iter().chain(warnings)).join(" "),
+            ));
+        }
         Ok(_) => {}
         Err(error) => {
-            eprint_line(&format!("cleave load: the run is not stored: {error}"));
+            let error = failed!("the run is not stored: {error}");
+            eprint_line(&format!("cleave load: {error}"));
+            report_failure(&error);
             return !args.results.saving.is_requested();
         }
     }
@@ -397,15 +420,16 @@ impl LoadArgs {
     }
 
     fn sink(&self) -> Sink {
-        if self.is_comparison() {
+        if self.is_comparison() || self.faults.is_requested() {
             self.results.progress.compact_sink(self.is_json_shown())
         } else {
             self.results.progress.sink(self.is_json_shown())
         }
     }
 
+    /// Returns true if the run measures costs in rounds.
     fn is_comparison(&self) -> bool {
-        !self.compare.is_empty() || self.split.is_requested()
+        self.names_sides() && !self.peak.is_requested()
     }
 
     fn target(&self) -> String {
@@ -422,11 +446,10 @@ impl LoadArgs {
         Requests::choose(self.scenario.as_deref(), &target, server).await
     }
 
-    /// Sets what depends on the running node: the target, and the placements that `--split` compares.
+    /// Sets what depends on the running node: the target, and the sides.
     async fn resolve(&mut self, scenario: &Scenario) -> Result<(), Error> {
-        if self.split.is_requested() {
-            self.compare = self.split.sides(&self.server, &self.compare).await?;
-            check_sides("--compare", &self.compare)?;
+        if self.has_sides() {
+            self.sides = self.resolve_sides().await?;
             self.check_thresholds(scenario)?;
         }
         if self.origin.is_none() {
@@ -438,36 +461,60 @@ impl LoadArgs {
     fn check(&self, scenario: &Scenario) -> Result<(), InvalidInput> {
         check_sides("--verify", &self.verify.verify)?;
         if !self.is_comparison() && self.rate.len() > 1 {
-            return Err(invalid!("several values of --rate need --compare or --split"));
+            return Err(invalid!(
+                "several values of --rate need --compare or --split, without --peak"
+            ));
         }
-        if self.compare_policies && !self.faults.is_requested() && !self.peak.is_requested() {
-            return Err(invalid!("--compare-policies needs --faults or --peak"));
+        if self.compare_policies && !self.has_sides() && !self.peak.is_requested() {
+            return Err(invalid!(
+                "--compare-policies needs --faults or --peak, or the sides of --split or --compare"
+            ));
         }
+        if self.delay.is_some() && !self.has_sides() {
+            return Err(invalid!(
+                "--delay needs --split, --compare or --faults; `cleave place --delay` changes the node itself"
+            ));
+        }
+        self.check_options_of_rounds(scenario)?;
         if self.rate.len() > RATES_MAX {
             return Err(invalid!("--rate takes at most {RATES_MAX} values"));
         }
-        if self.split.is_requested() {
-            // Not all placements are known yet.
-            return Ok(());
+        if !self.split.is_requested() {
+            check_sides("--compare", &self.compare)?;
         }
-        check_sides("--compare", &self.compare)?;
-        self.check_thresholds(scenario)
+        // The names of sides are known only with the node.
+        if self.has_sides() { Ok(()) } else { self.check_thresholds(scenario) }
     }
-}
 
-/// Checks the placements of an option, if there are any.
-fn check_sides(option: &str, sides: &[Side]) -> Result<(), InvalidInput> {
-    if sides.len() == 1 {
-        return Err(invalid!(
-            "{option} needs at least two placements, e.g. `together,apart`"
-        ));
-    }
-    for (index, side) in sides.iter().enumerate() {
-        if sides[..index].iter().any(|earlier| earlier.name == side.name) {
-            return Err(invalid!("{option} names `{}` twice", side.name));
+    /// Refuses the options that have no effect on faults or replicas alone.
+    fn check_options_of_rounds(&self, scenario: &Scenario) -> Result<(), InvalidInput> {
+        let repeated = self.repeated.as_ref().map(|plan| &plan.measurement);
+        let (experiment, own) =
+            if self.scale_alone().is_some() || matches!(repeated, Some(Measurement::Scale(_))) {
+                ("--scale", ("--rate", !self.rate.is_empty()))
+            } else if (self.faults.is_requested() && !self.is_comparison())
+                || matches!(repeated, Some(Measurement::Faults(_)))
+            {
+                self.faults_alone(scenario, self.rate.first().copied().unwrap_or(RATE))
+                    .check()?;
+                ("--faults", ("--warmup", self.warmup.is_some()))
+            } else {
+                return Ok(());
+            };
+
+        let options = [
+            ("--baseline", self.results.checks.baseline.is_some()),
+            ("--threshold", !self.results.threshold.is_empty()),
+            ("--arrivals", self.arrivals.is_some()),
+            own,
+        ];
+        match options.into_iter().find(|(_, is_given)| *is_given) {
+            Some((option, _)) => Err(invalid!(
+                "{option} has no effect on {experiment} alone; add --split or --compare"
+            )),
+            None => Ok(()),
         }
     }
-    Ok(())
 }
 
 /// Returns the options that every kind of run has.
@@ -477,8 +524,8 @@ fn options(args: &LoadArgs, scenario: Scenario) -> Result<Options, Error> {
         server: client::for_server(&args.server),
         scenario,
         arrivals: match args.arrivals {
-            Spacing::Poisson => Arrivals::Poisson,
-            Spacing::Constant => Arrivals::Constant,
+            None | Some(Spacing::Poisson) => Arrivals::Poisson,
+            Some(Spacing::Constant) => Arrivals::Constant,
         },
         users: args.users.map_or(USERS, |users| users as usize),
         adds_users: args.users.is_none(),

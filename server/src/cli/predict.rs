@@ -185,6 +185,10 @@ pub struct PredictArgs {
     #[arg(long, value_name = "N")]
     seed: Option<u32>,
 
+    /// Also write a failure as one line of JSON; for the API of a node
+    #[arg(long, hide = true, value_parser = ["json"])]
+    progress: Option<String>,
+
     #[command(flatten)]
     remote: Remote,
 }
@@ -214,7 +218,7 @@ pub(super) async fn run(args: &PredictArgs) -> Result<(), Error> {
         .any(|name| !deployment.has(name));
     let error = if is_ranking {
         match boundaries::of_handlers(args, &deployment).await {
-            Ok(ranking) => return boundaries::report_ranking(args, &ranking),
+            Ok(ranking) => return boundaries::report(args, &ranking),
             Err(error) => error,
         }
     } else {
@@ -339,7 +343,7 @@ fn prediction(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Er
 fn places(args: &PredictArgs, deployment: &Deployment) -> Result<(Places, Places), Error> {
     if !deployment.is_settled {
         return Err(failed!(
-            "a change of the placement is in progress; wait for it with `cleave place`"
+            "a change of the placement or an experiment is in progress; `cleave status` shows it"
         ));
     }
     let current = deployment.placement.clone();

@@ -28,8 +28,8 @@ impl Deployment {
         let status = client.fetch(&endpoints::PLACEMENT).await?;
         let handlers = client.fetch(&endpoints::HANDLERS).await?;
         Ok(Self {
-            placement: status.desired,
-            is_settled: status.settled,
+            placement: status.of_operator().clone(),
+            is_settled: status.settled && status.covered.is_none(),
             handlers: handlers.items,
         })
     }

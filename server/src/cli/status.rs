@@ -83,6 +83,14 @@ fn text(summary: &Summary, server: &str) -> String {
             .map_or_else(|| "?".to_owned(), |count| count.to_string()),
         status.sampling,
     );
+    if let Some(experiment) = &status.experiment {
+        text.push_str(&format!("Experiment: {}\n", escape(&experiment.to_string())));
+        if let Some(covered) = &summary.placement.covered {
+            text.push_str(&format!("After it, the placement is {covered} again.\n"));
+        }
+        text.push('\n');
+    }
+
     text.push_str(if summary.attention.is_empty() {
         "Nothing needs attention.\n"
     } else {

@@ -33,6 +33,7 @@ mod edge_spellings;
 mod empty_selectors;
 mod equivalence;
 mod examples;
+mod experiments;
 mod failover;
 mod faults;
 mod files;

@@ -157,6 +157,22 @@ impl Checker<'_> {
         self.send(&endpoints::PLACE, &json!({"mode": "together"}));
     }
 
+    fn check_experiment(&mut self) {
+        let begun = self.send(
+            &endpoints::BEGIN_EXPERIMENT,
+            &json!({"kind": "comparison", "title": "trial"}),
+        );
+        let id = begun["id"].as_str().expect("an id");
+        let overlay = json!({"placement": {"mode": "together"}, "policies": false});
+        self.send(&endpoints::SET_OVERLAY.at(id), &overlay);
+        self.send(
+            &endpoints::RENEW_EXPERIMENT.at(id),
+            &json!({"progress": "round 1"}),
+        );
+        self.get(&endpoints::STATUS);
+        self.get(&endpoints::END_EXPERIMENT.at(id));
+    }
+
     fn check_canary(&mut self) {
         // A custom section gives the same code another version.
         let file = [&read_component("currency")[..], b"\0\x02\x01v"].concat();
@@ -226,6 +242,7 @@ fn responses_fit_their_schemas() {
     checker.check_trace(&trace.trace_id.to_string());
     checker.check_changes();
     checker.check_canary();
+    checker.check_experiment();
     checker.get(&endpoints::HANDLER.at("checkout"));
     checker.get(&endpoints::HANDLER_LOGS.at("checkout"));
     checker.get(&endpoints::MAP.with("width", 1_000));

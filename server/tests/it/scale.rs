@@ -27,7 +27,7 @@ fn ctrl_c_restores_the_placement() {
     });
     let (status, output) = load.stop_with_signal(libc::SIGINT);
     assert!(
-        output.contains("original placement is restored"),
+        output.contains("stopped before every placement was measured"),
         "{status}: {output}"
     );
     let after = home.placement();

@@ -57,6 +57,18 @@ const PLACEMENTS: Field = field(
     "Placements, such as current or apart+uds+2ms",
     Preset("together, apart"),
 );
+const BENEFITS: Field = field(
+    "benefits",
+    "Then kill and slow down handlers, to see what it brings",
+    Flag(""),
+);
+const DELAY: Field = field(
+    "delay",
+    "Network delay between handlers",
+    Optional("none, or 1ms"),
+);
+/// Further fields of a comparison.
+const OF_COMPARISON: &[Field] = &[DELAY, BASELINE, TOLERANCE, WARMUP, USERS, SEED, ARRIVALS];
 /// Further fields of a stored run.
 const OF_RUN: &[Field] = &[BASELINE, TOLERANCE, WARMUP, USERS, SEED, ARRIVALS];
 
@@ -95,8 +107,8 @@ const COSTS: &[Subject] = &[
     Subject {
         value: "together-apart",
         label: "Together and apart: what does a split cost?",
-        fields: &[RATES, TIME, THRESHOLDS, NAME],
-        more: OF_RUN,
+        fields: &[RATES, TIME, THRESHOLDS, NAME, BENEFITS],
+        more: OF_COMPARISON,
     },
     Subject {
         value: "split",
@@ -111,14 +123,15 @@ const COSTS: &[Subject] = &[
             TIME,
             THRESHOLDS,
             NAME,
+            BENEFITS,
         ],
-        more: OF_RUN,
+        more: OF_COMPARISON,
     },
     Subject {
         value: "current-together",
         label: "Together and the current placement",
-        fields: &[RATES, TIME, THRESHOLDS, NAME],
-        more: OF_RUN,
+        fields: &[RATES, TIME, THRESHOLDS, NAME, BENEFITS],
+        more: OF_COMPARISON,
     },
     Subject {
         value: "placements",
@@ -130,8 +143,9 @@ const COSTS: &[Subject] = &[
             TIME,
             THRESHOLDS,
             NAME,
+            BENEFITS,
         ],
-        more: OF_RUN,
+        more: OF_COMPARISON,
     },
     Subject {
         value: "predict",

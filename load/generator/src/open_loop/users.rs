@@ -17,6 +17,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::USERS_MAX;
+use crate::journal::Journal;
 use crate::progress::Window;
 use crate::recorder::{Recorder, Sample, nanos};
 use crate::session::Session;
@@ -59,6 +60,7 @@ pub struct Users {
 pub struct Records {
     pub recorder: Arc<Mutex<Recorder>>,
     pub progress: Window,
+    pub journal: Option<Journal>,
     /// The recorded time.
     pub window: Range<Instant>,
 }
@@ -223,6 +225,9 @@ impl Records {
         }
         if operation.is_recorded {
             recorder.record_operation(samples);
+            if let Some(journal) = &self.journal {
+                journal.record(operation.arrival.index as usize, samples);
+            }
         }
     }
 }

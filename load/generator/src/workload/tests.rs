@@ -372,6 +372,8 @@ async fn run_block(api: &Api) -> anyhow::Result<u64> {
         warmup: Duration::ZERO,
         duration: Duration::from_millis(200),
         peak: None,
+        turns: None,
+        journal: None,
         drain_max: None,
         users: 20,
         adds_users: false,

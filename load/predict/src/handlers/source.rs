@@ -3,11 +3,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use cleave_load::experiments::driver::Driver;
 use cleave_load::node::api::Api;
 use cleave_load::node::floor::{CALLEES, Floor};
-use cleave_load::node::placement::{PlacementSwitch, Side, with_restore_error};
+use cleave_load::node::lease::Lease;
+use cleave_load::node::placement::PlacementSwitch;
+use cleave_load::node::side::Side;
 use cleave_load::reports::report::{PlacementResult, Report};
 use cleave_load::statistics::bottleneck::Generator;
 use cleave_load::statistics::totals::PlacementTotals;
@@ -127,27 +129,29 @@ impl<'p> Source<'p> {
         Ok((self.read(&(start..end), REQUESTS_MAX).await?, usage))
     }
 
-    /// Applies the predicted placement, sends the same requests, and restores the original placement. Returns `None` if
-    /// the user stopped the run.
+    /// Sends the same requests in the predicted placement. Returns `None` if the user stopped the run.
     pub(super) async fn measure(&mut self, load: Load) -> anyhow::Result<Option<Stored>> {
         if self.stop.is_stopped() {
             return Ok(None);
         }
-        let side = Side {
-            name: "predicted placement".to_owned(),
-            placement: self.predict.target.placement.clone(),
+        let Self {
+            predict, stop, sink, ..
+        } = *self;
+        let side = Side::new("predicted placement", predict.target.placement.clone());
+        sink(&Event::Phase(format!("applying {}", side.placement)));
+
+        let measuring = async |lease: &Lease| {
+            let placements = PlacementSwitch::new(lease, &self.api, std::slice::from_ref(&side)).await?;
+            let stored = if placements.with_network_everywhere().apply(0).await? {
+                Some(self.send(load, &side.name).await?.0)
+            } else {
+                None
+            };
+            ensure!(lease.is_undisturbed().await, "the node was changed");
+            Ok(stored)
         };
-        (self.sink)(&Event::Phase(format!("applying {}", side.placement)));
-        let found = self.predict.current.placement.clone();
-        let mut placements = PlacementSwitch::new(std::slice::from_ref(&side), found);
-        let measured = match placements.apply(0, &self.api, self.stop).await {
-            Ok(true) => self.send(load, &side.name).await.map(|(stored, _)| Some(stored)),
-            Ok(false) => Ok(None),
-            Err(error) => Err(error),
-        };
-        let restored = placements.restore(&self.api, self.sink).await;
-        let measured = with_restore_error(measured, &restored)?;
-        restored.context("restore the original placement")?;
+        let title = "check of a prediction".to_owned();
+        let measured = predict.options.compare(title, stop, sink, measuring).await?;
         Ok(measured.filter(|_| !self.stop.is_stopped()))
     }
 

@@ -9,7 +9,7 @@ use cleave_load::node::api::Api;
 use cleave_load::statistics::statements::TracedStatements;
 use cleave_load_generator::stop::Stop;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::event_log::{ENTRIES_MAX, EventKind, LifecycleEvent};
+use cleave_protocol::api::event_log::{ENTRIES_MAX, EventKind};
 use cleave_protocol::api::load_runs::LoadRun;
 use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind};
 use cleave_protocol::{Span, TransportOptions};
@@ -119,16 +119,22 @@ pub async fn spoiled_runs(api: &Api) -> Vec<Range<u64>> {
 pub async fn periods(api: &Api, now_ms: u64) -> anyhow::Result<Vec<Period>> {
     let path = endpoints::EVENT_LOG.with("limit", ENTRIES_MAX);
     let events = api.fetch(&path).await.context("read the past placements")?;
-    let mut end = now_ms;
     let placed = events
         .items
         .iter()
         .filter(|event| event.kind == EventKind::Placed);
-    let period = |event: &LifecycleEvent| Period {
-        times: event.unix_ms..std::mem::replace(&mut end, event.unix_ms),
-        is_emulated: is_emulated(&event.text),
+    let of_operator = placed.map(|event| (event.unix_ms, is_emulated(&event.text)));
+    let of_experiments = events.items.iter().flat_map(|event| &event.placements);
+    let mut starts =
+        Vec::from_iter(of_operator.chain(of_experiments.map(|one| (one.unix_ms, one.is_emulated))));
+    starts.sort_by_key(|(unix_ms, _)| std::cmp::Reverse(*unix_ms));
+
+    let mut end = now_ms;
+    let period = |(unix_ms, is_emulated)| Period {
+        times: unix_ms..std::mem::replace(&mut end, unix_ms),
+        is_emulated,
     };
-    Ok(placed.map(period).collect())
+    Ok(starts.into_iter().map(period).collect())
 }
 
 /// Returns true if the placement in `placement 3 (apart+uds+2ms) is active` has network emulation, or is unknown.

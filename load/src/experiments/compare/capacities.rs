@@ -3,9 +3,10 @@
 use anyhow::bail;
 
 use super::Run;
+use super::blocks::Blocks;
 use crate::format::plural;
 
-impl Run<'_> {
+impl<B: Blocks> Run<'_, B> {
     /// Runs the closed loop of every side twice, in ABBA order. Returns the smallest capacity, or 0 if it is unknown.
     pub(super) async fn measure_capacities(&mut self) -> anyhow::Result<f64> {
         let timing = self.compare.timing;
@@ -21,11 +22,8 @@ impl Run<'_> {
                 plural(options.users as u64, "user", "users")
             ));
             let label = format!("{name}, closed model");
-            let outcome = self
-                .driver
-                .closed_loop(label, options.seed, timing.capacity_warmup, timing.capacity)
-                .await?;
-            if self.driver.stop.is_stopped() {
+            let outcome = self.blocks.closed_loop(&mut self.driver, label).await?;
+            if !self.blocks.is_undisturbed().await || self.driver.stop.is_stopped() {
                 break;
             }
             if outcome.per_s <= 0.0 {

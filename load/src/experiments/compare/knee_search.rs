@@ -6,7 +6,8 @@ use anyhow::bail;
 use cleave_common::statistics::Test;
 use cleave_load_generator::open_loop::OpenLoopPlan;
 
-use super::Run;
+use super::blocks::Blocks;
+use super::{Run, block_plan};
 use crate::reports::plan::Load;
 use crate::reports::report::levels;
 use crate::statistics::bottleneck::Generator;
@@ -14,7 +15,7 @@ use crate::statistics::knee::{self, Bracket, Knee, KneeReport, Slo};
 use crate::statistics::rounds;
 use crate::statistics::totals::{PlacementTotals, pairs};
 
-impl Run<'_> {
+impl<B: Blocks> Run<'_, B> {
     /// Finds a rate near the knee of each side, and returns the loads to measure.
     pub(super) async fn bracket_knees(&mut self, slo: &Slo) -> anyhow::Result<Vec<Load>> {
         let smallest = self.measure_capacities().await?;
@@ -65,9 +66,9 @@ impl Run<'_> {
         for (round, warmup) in [warmup, timing.block_warmup].into_iter().enumerate() {
             let plan = OpenLoopPlan {
                 seed: rounds::schedule_seed(options.seed, round, rate_per_s as usize),
-                ..self.block(&label, rate_per_s, warmup, timing.probe)
+                ..block_plan(&self.driver, &label, rate_per_s, warmup, timing.probe)
             };
-            let outcome = self.driver.open_loop(&plan).await?;
+            let outcome = self.blocks.open_loop(&mut self.driver, &plan).await?;
             totals.add_block(&outcome, round);
             if slo.is_met(&totals) {
                 return Ok(true);

@@ -8,8 +8,9 @@ use anyhow::bail;
 use cleave_load_generator::progress::Event;
 use cleave_load_generator::workload::Workload;
 
+use super::blocks::Blocks;
 use super::{COUNTED_ROUNDS, Run};
-use crate::experiments::trial::{Speed, Trial, usual_rate};
+use crate::experiments::trial::{Speed, usual_rate};
 use crate::format;
 use crate::node::query_counter::QueryCounter;
 use crate::reports::plan::{ComparisonPlan, Load, Stage};
@@ -20,10 +21,8 @@ use crate::statistics::rounds::{ComparisonTiming, RoundBudget, RoundPlan};
 const RATE_MAX: f64 = 50.0;
 /// Largest share of the slowest side's throughput that a chosen rate uses. So requests seldom wait for each other.
 const UTILIZATION_MAX: f64 = 0.25;
-/// Largest number of users of a trial. Each can leave an instance behind, whose memory would count.
-const TRIAL_USERS_MAX: usize = 16;
 
-impl Run<'_> {
+impl<B: Blocks> Run<'_, B> {
     /// Takes loads and rounds from an earlier comparison.
     pub(super) fn adopt(&mut self, plan: &ComparisonPlan) {
         self.loads.clone_from(&plan.loads);
@@ -85,7 +84,7 @@ impl Run<'_> {
     /// Plans a stage with few rounds and long blocks, because high loads need a precise tail.
     pub(super) async fn plan_long_blocks(&mut self, loads: Vec<Load>, end: Instant) {
         let timing = ComparisonTiming {
-            looks_max: 1,
+            rounds_max: self.compare.timing.look_rounds,
             ..self.compare.timing
         };
         let budget = self.round_budget(&loads, end).await;
@@ -95,7 +94,6 @@ impl Run<'_> {
     /// Applies each side once, and returns the speeds of those that answered. `rate_max` is the highest rate that may
     /// be chosen, unless rates are given.
     async fn try_sides(&mut self, rate_max: Option<f64>) -> anyhow::Result<Vec<Speed>> {
-        let options = self.driver.options;
         let wanted_per_s = rate_max.unwrap_or_default() / UTILIZATION_MAX;
         let mut speeds = Vec::new();
         for (index, side) in self.compare.sides.iter().enumerate() {
@@ -104,22 +102,13 @@ impl Run<'_> {
                 break;
             }
 
-            let mut trial = Trial::new(&self.driver.work, options.seed);
-            let trying = trial.speed(wanted_per_s, options.users.min(TRIAL_USERS_MAX));
-            let Some(speed) = self.driver.stop.or_stopped(trying).await else {
-                break;
-            };
-
-            match (speed, trial.failure) {
-                (Some(speed), _) => {
-                    self.warm_ups[index].request_seconds = speed.request_seconds;
-                    speeds.push(speed);
-                }
-                (None, Some(failure)) if rate_max.is_some() => bail!(
+            match self.blocks.try_side(&self.driver, index, wanted_per_s).await {
+                Ok(speed) => speeds.push(speed),
+                Err(Some(failure)) if rate_max.is_some() => bail!(
                     "no operation succeeded in `{}`: {failure}; `cleave load --once` shows the requests and responses",
                     side.name
                 ),
-                (None, _) => {}
+                Err(_) => {}
             }
         }
         Ok(speeds)
@@ -172,14 +161,13 @@ impl Run<'_> {
         let sides = self.compare.sides.len();
         // Of the two readings around a block, each waits for half of a report interval on average.
         let counted_blocks = if self.stages.is_empty() { COUNTED_ROUNDS * sides } else { 0 };
-        let counting = QueryCounter::reading_time(&self.driver.api).await * counted_blocks as u32;
+        let counting = match self.driver.meter.api() {
+            Some(api) => QueryCounter::reading_time(api).await * counted_blocks as u32,
+            None => Duration::ZERO,
+        };
         RoundBudget {
-            left: end.saturating_duration_since(Instant::now() + counting),
-            switches: self
-                .warm_ups
-                .iter()
-                .map(|warm_up| warm_up.expected_time(highest))
-                .sum(),
+            left: end.saturating_duration_since(self.blocks.now() + counting),
+            switches: self.blocks.preparation_time(highest),
             blocks: (sides * loads.len()) as u32,
         }
     }
@@ -188,7 +176,7 @@ impl Run<'_> {
     fn add_stage(&mut self, loads: Vec<Load>, layout: RoundPlan, budget: RoundBudget) {
         let timing = self.compare.timing;
         let rates = format::list(&Vec::from_iter(loads.iter().map(|load| load.rate_per_s)));
-        let [fewest, most] = [timing.look_rounds, layout.rounds];
+        let [fewest, most] = [timing.rounds_per_look(layout), layout.rounds];
         let seconds = |rounds: usize| {
             (timing.round_time(budget, layout.block) * rounds as u32)
                 .as_secs()

@@ -6,6 +6,7 @@ use cleave_load_generator::recorder::nanos;
 use cleave_load_model::scenario::Scenario;
 
 use super::Run;
+use super::blocks::Blocks;
 use super::caveats::caveats;
 use crate::experiments::run::{Options, check_thresholds};
 use crate::node::edges;
@@ -14,7 +15,7 @@ use crate::reports::report::levels::{self, Level};
 use crate::reports::report::{ComparedOperation, Comparison, PlacementResult, Report};
 use crate::statistics::rounds::{PRECISION, PRECISION_OF_FIRST_ANSWER};
 
-impl Run<'_> {
+impl<B: Blocks> Run<'_, B> {
     /// Returns the operations that the answer is about.
     pub(super) fn asked_operations(&self) -> &[String] {
         self.focus
@@ -129,6 +130,7 @@ impl Run<'_> {
                 rounds: layout.rounds,
                 block_ns: nanos(layout.block),
             }),
+            faults: None,
             switch_warmup_ns: nanos(self.compare.timing.switch_warmup),
             block_warmup_ns: nanos(self.compare.timing.block_warmup),
         };
@@ -157,8 +159,7 @@ impl Run<'_> {
         levels::detailed(measured.map(Vec::as_slice))
     }
 
-    /// Reads the calls between handlers at the load that the report describes in detail. Restoring the placement took
-    /// some time, in which the last traces were stored.
+    /// Reads the calls between handlers at the load that the report describes in detail.
     pub(super) async fn read_calls(&mut self) {
         let load = self.detailed_load();
         for (totals, queries) in self.totals[load].iter_mut().zip(&mut self.queries) {
@@ -209,6 +210,8 @@ impl Run<'_> {
             knee,
             ..self.driver.report(plan, totals)
         };
+        report.use_medians_of_rounds();
+
         let limits = self.generator_limits.iter().flatten();
         report.notes.extend(
             limits.map(|reason| format!("the load generator limited the search for the knee of {reason}")),

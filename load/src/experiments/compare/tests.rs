@@ -7,12 +7,11 @@ use cleave_load_generator::stop;
 use cleave_load_generator::test_server::{Behaviour, ClosedPort, TestServer};
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
-use cleave_protocol::api::placement::{Mode, Placement};
+use cleave_protocol::api::placement::Mode;
 
 use super::*;
 use crate::experiments::run::USERS;
-use crate::node::api::Api;
-use crate::reports::plan::Measurement;
+use crate::reports::plan::{Measurement, RunPlan};
 use crate::reports::report::PlacementResult;
 use parking_lot::Mutex;
 
@@ -31,7 +30,7 @@ fn compare(fake: &TestServer) -> Compare {
             seed: 7,
             thresholds: Vec::new(),
         },
-        sides: vec![side(Mode::Together), side(Mode::Apart)],
+        sides: vec![Side::of_mode(Mode::Together), Side::of_mode(Mode::Apart)],
         rates_per_s: Vec::new(),
         slo: None,
         budget: MS(100),
@@ -43,21 +42,11 @@ fn compare(fake: &TestServer) -> Compare {
             probe: MS(400),
             block_min: MS(300),
             look_rounds: 6,
-            looks_max: 3,
+            rounds_max: 18,
         },
         focus: None,
         baseline_focus: None,
         repeated: None,
-    }
-}
-
-fn side(mode: Mode) -> Side {
-    Side {
-        name: mode.as_str().to_owned(),
-        placement: Placement {
-            mode,
-            ..Placement::default()
-        },
     }
 }
 
@@ -70,7 +59,10 @@ fn slower_apart() -> Behaviour {
 }
 
 async fn run_with(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
-    tokio::time::timeout(Duration::from_secs(120), run(compare, stop, sink))
+    let running = compare
+        .options
+        .compare(String::new(), stop, sink, async |lease| run(compare, lease).await);
+    tokio::time::timeout(Duration::from_secs(120), running)
         .await
         .expect("a comparison has an end")
 }
@@ -186,31 +178,6 @@ async fn finds_known_difference_and_restores_placement() {
     assert!(before_capacities.contains("takes longer: "), "{progress}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn precise_answer_ends_the_comparison_at_its_first_look() {
-    // Beside these times, sends that are late on a busy machine do not matter.
-    let fake = TestServer::start(Behaviour {
-        together: MS(150),
-        apart: MS(600),
-        ..Behaviour::default()
-    })
-    .await;
-    let (_handle, stop) = stop::channel();
-    let mut compare = compare(&fake);
-    compare.options.scenario =
-        Scenario::parse("[[operations]]\nname = \"cart\"\nsteps = [{ path = \"/cart\" }]").unwrap();
-    (compare.options.users, compare.rates_per_s) = (USERS, vec![40.0]);
-    compare.budget = Duration::from_secs(80);
-    let (sink, labels) = recorded_progress();
-    let report = run_with(&compare, &stop, &sink).await.unwrap();
-    assert!(labels.lock().contains("requests/s: 6 to "), "{labels:?}");
-    assert_eq!(report.rounds, 6, "{:?}", report.comparisons);
-    let Measurement::Comparison(plan) = report.plan.unwrap().measurement else {
-        panic!("not a comparison");
-    };
-    assert_eq!(plan.rounds, 6, "a repetition sends the same requests");
-}
-
 /// Compares two placements for one round. After each change, so many requests meet a cold start.
 async fn with_cold_requests(cold_requests: u64) -> Report {
     let fake = TestServer::start(Behaviour {
@@ -242,83 +209,6 @@ async fn endless_cold_starts_are_named() {
     assert!(text.contains("Warning: The times include cold starts"), "{text}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn short_time_is_spent_on_the_operation_that_changes_most() {
-    let fake = TestServer::start(Behaviour {
-        apart: MS(150),
-        ..Behaviour::default()
-    })
-    .await;
-    let (_handle, stop) = stop::channel();
-    let mut compare = compare(&fake);
-    let operation = |name: &str, steps: usize| {
-        format!(
-            "[[operations]]\nname = '{name}'\nsteps = [{}]\n",
-            "{ path = '/cart' },".repeat(steps)
-        )
-    };
-    let text = [
-        operation("a", 1),
-        operation("long", 3),
-        operation("b", 1),
-        operation("c", 1),
-    ];
-    compare.options.scenario = Scenario::parse(&text.concat()).unwrap();
-    compare.options.users = USERS;
-    compare.rates_per_s = vec![40.0];
-    compare.focus = Some(Focus {
-        operations: compare.options.scenario.operation_names(),
-        weights: vec![1; 4],
-        ..Focus::default()
-    });
-
-    let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
-    assert_eq!(report.focus().unwrap().weights, [1, 12, 1, 1]);
-    let long = &report.comparisons[0].operation("long").unwrap().metric;
-    assert!((4e8..6e8).contains(&long.difference.unwrap()), "{long:?}");
-
-    // A repetition checks that it would send the same requests before it sees the stop.
-    let (handle, stopped) = stop::channel();
-    handle.stop();
-    report
-        .plan
-        .unwrap()
-        .repeat(compare.options, &stopped, &no_progress())
-        .await
-        .unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fixed_rate_skips_capacity_phase() {
-    let fake = TestServer::start(slower_apart()).await;
-    let (_handle, stop) = stop::channel();
-    let mut compare = compare(&fake);
-    compare.rates_per_s = vec![60.0];
-    compare.timing.block_min = MS(50);
-    compare.options.users = USERS;
-    let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
-    assert!((report.rate_per_s - 60.0).abs() < 1e-9);
-    assert!(
-        report
-            .placements
-            .iter()
-            .all(|placement| placement.capacity_per_s.is_none() && placement.requests > 0)
-    );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn threshold_of_the_capacity_is_checked_at_a_fixed_rate() {
-    let fake = TestServer::start(slower_apart()).await;
-    let (_handle, stop) = stop::channel();
-    let mut compare = compare(&fake);
-    compare.rates_per_s = vec![60.0];
-    compare.timing.block_min = MS(50);
-    compare.options.thresholds = vec!["capacity>1".parse().unwrap()];
-    let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
-    let held: Vec<bool> = report.thresholds.iter().map(|checked| checked.held).collect();
-    assert_eq!(held, [true, true], "{:?}", report.thresholds);
-}
-
 /// 8 users and 40 ms per response give at most 200 requests/s.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overloaded_placement_answers_less_than_the_other() {
@@ -348,7 +238,13 @@ async fn repeated_comparison_sends_the_same_requests() {
     let read = Report::from_json(first.to_json().as_bytes()).unwrap();
     let plan = read.plan.expect("every report has a plan");
     let options = plan.options(plan.scenario(None).unwrap(), Vec::new());
-    let second = plan.repeat(options.clone(), &stop, &no_progress()).await.unwrap();
+    let repeat = async |plan: &RunPlan| {
+        let repeating = async |lease: &Lease| plan.repeat(options.clone(), lease).await;
+        options
+            .compare(String::new(), &stop, &no_progress(), repeating)
+            .await
+    };
+    let second = repeat(&plan).await.unwrap();
     let mut damaged = plan.clone();
     assert_eq!(second.plan, Some(plan));
     let requests = |report: &Report| {
@@ -363,30 +259,8 @@ async fn repeated_comparison_sends_the_same_requests() {
     };
     // No load is low enough for both placements.
     comparison.rate_limits = vec![Some(1.0); 2];
-    let error = damaged.repeat(options, &stop, &no_progress()).await.unwrap_err();
+    let error = repeat(&damaged).await.unwrap_err();
     assert!(error.to_string().contains("damaged"), "{error:#}");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn equal_placements_have_no_winner() {
-    let fake = TestServer::start(Behaviour {
-        together: MS(20),
-        apart: MS(20),
-        ..Behaviour::default()
-    })
-    .await;
-    let (_handle, stop) = stop::channel();
-    let mut compare = compare(&fake);
-    compare.rates_per_s = vec![50.0, 100.0];
-    for seed in 1..=3 {
-        compare.options.seed = seed;
-        let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
-        assert_eq!(report.levels.len(), 2);
-        for level in &report.levels {
-            let p50 = level.comparisons[0].metric("p50").unwrap();
-            assert!(!p50.answer.ends_with("better"), "seed {seed}: {p50:?}");
-        }
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -514,11 +388,13 @@ async fn stops_while_placement_is_unsettled() {
         ..Behaviour::default()
     })
     .await;
-    let api = Api::new(&fake.url.as_str().into());
-    let apart = side(Mode::Apart).placement;
+    let compare = compare(&fake);
     let (handle, stop) = stop::channel();
-    let error = api.place(&apart, MS(200), &stop).await.unwrap_err();
-    assert!(error.to_string().contains("not applied after 200ms"), "{error}");
-    handle.stop();
-    assert!(!api.place(&apart, Duration::from_secs(3600), &stop).await.unwrap());
+    let watch = async {
+        eventually(async || !fake.puts().is_empty()).await;
+        handle.stop();
+    };
+    let quiet = no_progress();
+    let (report, ()) = tokio::join!(run_with(&compare, &stop, &quiet), watch);
+    assert!(report.unwrap().interrupted);
 }

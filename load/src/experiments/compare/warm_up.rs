@@ -9,7 +9,9 @@ use cleave_load_generator::open_loop::{self, OpenLoopPlan};
 use cleave_load_generator::recorder::Sample;
 use cleave_load_model::schedule::Arrivals;
 
-use super::{Compare, Run};
+use super::blocks::NodeBlocks;
+use super::{Compare, block_plan};
+use crate::experiments::driver::Driver;
 use crate::experiments::trial::Trial;
 use crate::node::server_stats::StatsReader;
 
@@ -74,22 +76,28 @@ impl WarmUp {
     }
 }
 
-impl Run<'_> {
+impl NodeBlocks<'_> {
     /// Applies the placement of a side and warms it up, for a rate if that is known. Returns false if `stop` came first.
-    pub(super) async fn apply_side(&mut self, side: usize, rate_per_s: Option<f64>) -> anyhow::Result<bool> {
-        let stop = self.driver.stop;
+    pub(super) async fn apply_side(
+        &mut self,
+        driver: &mut Driver<'_>,
+        side: usize,
+        rate_per_s: Option<f64>,
+        warmed: &[usize],
+    ) -> anyhow::Result<bool> {
+        let stop = driver.stop;
         let began = Instant::now();
         let is_switch = self.placements.is_switch(side);
-        if !self.placements.apply(side, &self.driver.api, stop).await? {
+        if !self.placements.apply(side).await? {
             return Ok(false);
         }
 
         let applied = Instant::now();
-        stop.or_stopped(self.send_bursts(side, rate_per_s.unwrap_or_default()))
+        stop.or_stopped(self.send_bursts(driver, side, rate_per_s.unwrap_or_default(), warmed))
             .await;
         let until_sustained = began.elapsed();
         if let Some(rate_per_s) = rate_per_s.filter(|_| is_switch) {
-            self.sustain(side, rate_per_s, applied + TIME_MAX).await?;
+            self.sustain(driver, side, rate_per_s, applied + TIME_MAX).await?;
         }
 
         if is_switch {
@@ -99,26 +107,23 @@ impl Run<'_> {
                 .saturating_sub(applied.elapsed() + timing.block_warmup);
             self.warm_ups[side].took = until_sustained + rest;
             if let Some(rate_per_s) = rate_per_s.filter(|_| !rest.is_zero()) {
-                self.send_unrecorded(rate_per_s, rest).await?;
+                send_unrecorded(driver, rate_per_s, rest).await?;
             }
         }
         Ok(!stop.is_stopped())
     }
 
     /// Sends bursts of all operations until one has met neither a cold start nor a handshake.
-    async fn send_bursts(&mut self, side: usize, rate_per_s: f64) {
+    async fn send_bursts(&mut self, driver: &mut Driver<'_>, side: usize, rate_per_s: f64, warmed: &[usize]) {
         let deadline = Instant::now() + TIME_MAX;
-        let users = self.warm_ups[side]
-            .users(rate_per_s)
-            .min(self.driver.options.users);
-        let warmed = (0..self.operations.len()).filter(|operation| !self.rare_and_slow.contains(operation));
+        let users = self.warm_ups[side].users(rate_per_s).min(driver.options.users);
         // Two users send each operation at once, because it may be the only one that uses some handler.
-        let twice = warmed.flat_map(|operation| [operation; 2]);
+        let twice = warmed.iter().flat_map(|operation| [*operation; 2]);
         let operations = Vec::from_iter(twice.clone().cycle().take(twice.count().max(users)));
         let has_children = self.placements.has_children();
 
-        let mut trial = Trial::new(&self.driver.work, self.driver.options.seed);
-        let mut cold_starts = self.cold_starts().await;
+        let mut trial = Trial::new(&driver.work, driver.options.seed);
+        let mut cold_starts = count_cold_starts(driver).await;
         let mut passes = 0;
         while passes < users + SPARE_PASSES && Instant::now() < deadline {
             passes += 1;
@@ -127,10 +132,10 @@ impl Run<'_> {
                 tokio::time::sleep(REPORT_TIME).await;
             }
 
-            let before = std::mem::replace(&mut cold_starts, self.cold_starts().await);
+            let before = std::mem::replace(&mut cold_starts, count_cold_starts(driver).await);
             let have_ceased = before == cold_starts || self.warm_ups[side].is_endless;
             // New processes always begin with handshakes.
-            if have_ceased && !(has_children && (passes == 1 || self.has_handshake(&samples).await)) {
+            if have_ceased && !(has_children && (passes == 1 || has_handshake(driver, &samples).await)) {
                 return;
             }
         }
@@ -139,64 +144,64 @@ impl Run<'_> {
         let name = &self.compare.sides[side].name;
         let note =
             format!("the warm-up of {name} reached its limit before cold starts and handshakes had ceased");
-        if !self.driver.notes.contains(&note) {
-            self.driver.notes.push(note);
+        if !driver.notes.contains(&note) {
+            driver.notes.push(note);
         }
     }
 
     /// Sends the rate of the blocks until a pass has no cold start, if requests usually overlap at that rate. A handler
     /// with a slow start gets further instances only after a lasting shortage, which no burst causes.
-    async fn sustain(&self, side: usize, rate_per_s: f64, deadline: Instant) -> anyhow::Result<()> {
+    async fn sustain(
+        &self,
+        driver: &Driver<'_>,
+        side: usize,
+        rate_per_s: f64,
+        deadline: Instant,
+    ) -> anyhow::Result<()> {
         let warm_up = &self.warm_ups[side];
         if !warm_up.overlaps_at(rate_per_s) || warm_up.is_endless {
             return Ok(());
         }
 
-        while Instant::now() < deadline && !self.driver.stop.is_stopped() {
-            let before = self.cold_starts().await;
-            self.send_unrecorded(rate_per_s, SUSTAINED_PASS).await?;
-            if self.cold_starts().await == before {
+        while Instant::now() < deadline && !driver.stop.is_stopped() {
+            let before = count_cold_starts(driver).await;
+            send_unrecorded(driver, rate_per_s, SUSTAINED_PASS).await?;
+            if count_cold_starts(driver).await == before {
                 break;
             }
         }
         Ok(())
     }
+}
 
-    /// Counts the cold starts that can cease. Those of a handler whose instances answer only once are its steady state.
-    async fn cold_starts(&self) -> Option<u64> {
-        let handlers = self.driver.api.handlers().await.ok()?;
-        let stats = handlers.iter().map(|handler| &handler.stats);
-        let reusing = stats.filter(|stats| stats.instances_ended.fresh == 0);
-        Some(reusing.map(|stats| stats.instances_cold).sum())
-    }
+/// Counts the cold starts that can cease. Those of a handler whose instances answer only once are its steady state.
+async fn count_cold_starts(driver: &Driver<'_>) -> Option<u64> {
+    let handlers = driver.api.handlers().await.ok()?;
+    let stats = handlers.iter().map(|handler| &handler.stats);
+    let reusing = stats.filter(|stats| stats.instances_ended.fresh == 0);
+    Some(reusing.map(|stats| stats.instances_cold).sum())
+}
 
-    /// Returns true if a trace of these requests has a call that waited for a connection.
-    async fn has_handshake(&self, samples: &[Sample]) -> bool {
-        let deadline = Instant::now() + STORE_TIME;
-        let traces = samples.iter().filter_map(|sample| sample.trace_id);
-        for id in traces.filter(|_| self.driver.sampling != "off") {
-            let trace = self.driver.api.complete_trace(id, deadline).await;
-            if trace.is_some_and(|trace| trace.spans.iter().any(|row| row.span.connect_ns() > 0)) {
-                return true;
-            }
+/// Returns true if a trace of these requests has a call that waited for a connection.
+async fn has_handshake(driver: &Driver<'_>, samples: &[Sample]) -> bool {
+    let deadline = Instant::now() + STORE_TIME;
+    let traces = samples.iter().filter_map(|sample| sample.trace_id);
+    for id in traces.filter(|_| driver.sampling != "off") {
+        let trace = driver.api.complete_trace(id, deadline).await;
+        if trace.is_some_and(|trace| trace.spans.iter().any(|row| row.span.connect_ns() > 0)) {
+            return true;
         }
-        false
     }
+    false
+}
 
-    /// Sends requests and waits for all responses, so that no request of a block waits behind them.
-    async fn send_unrecorded(&self, rate_per_s: f64, length: Duration) -> anyhow::Result<()> {
-        let plan = OpenLoopPlan {
-            arrivals: Arrivals::Constant,
-            ..self.block("warm-up", rate_per_s, length, Duration::ZERO)
-        };
-        // Nothing is recorded, so the usage of the server does not matter.
-        open_loop::run(
-            &plan,
-            &mut StatsReader::client_only(),
-            self.driver.stop,
-            self.driver.sink,
-        )
-        .await?;
-        Ok(())
-    }
+/// Sends requests and waits for all responses, so that no request of a block waits behind them.
+async fn send_unrecorded(driver: &Driver<'_>, rate_per_s: f64, length: Duration) -> anyhow::Result<()> {
+    let plan = OpenLoopPlan {
+        arrivals: Arrivals::Constant,
+        ..block_plan(driver, "warm-up", rate_per_s, length, Duration::ZERO)
+    };
+    // Nothing is recorded, so the usage of the server does not matter.
+    open_loop::run(&plan, &mut StatsReader::client_only(), driver.stop, driver.sink).await?;
+    Ok(())
 }

@@ -1,219 +1,324 @@
-//! The effect of one fault on the visitors.
+//! Evaluates the operations during and after a fault, against the same operations without it. Pure.
 
-use cleave_load_generator::client::Failure;
-use cleave_protocol::HandlerName;
-use cleave_protocol::api::placement::Mode;
-use serde::Serialize;
+use std::ops::Range;
+use std::time::Instant;
 
-use super::FaultKind;
-use super::traffic::{Attempt, Observation};
-use crate::format;
-use crate::node::policies::side_name;
+use cleave_common::statistics::{Estimate, Test};
+use cleave_load_generator::journal::Attempt;
+use cleave_load_model::scenario::Scenario;
 
-/// Most names in a list.
-const NAMES_MAX: usize = 3;
+use crate::reports::faults::{Impact, OperationImpact, Recovery};
 
-/// Effect of one fault.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Impact {
-    /// What happened.
-    pub fault: FaultKind,
-    /// `together` or `apart`.
-    pub placement: Mode,
-    /// True if the policies were on. Absent unless they were compared.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub policies: Option<bool>,
-    /// Handlers that it happened to. Several if they shared a process that was killed.
-    pub handlers: Vec<HandlerName>,
-    /// Number of failed operations.
-    pub failed: u64,
-    /// Number of those that the target refused with status 429 or 503.
-    pub shed: u64,
-    /// Number of failed calls to these handlers that went to a fallback. `None` if it is unknown.
-    pub fallbacks: Option<u64>,
-    /// The longest outage of an operation. `None` if one still failed when the observation ended.
-    pub outage_seconds: Option<f64>,
-    /// Effect on each operation of the scenario.
-    pub operations: Vec<OperationImpact>,
+/// Number of successes in a row that end any outage, however few operations it had hit.
+const SUCCESSES_MAX: f64 = 20.0;
+/// Number of successes in a row that end an outage in which every operation failed.
+const SUCCESSES_MIN: f64 = 3.0;
+
+/// Attempts of one operation in some time.
+#[derive(Debug, Clone, Copy, Default)]
+struct Tally {
+    performed: u64,
+    failed: u64,
+    succeeded_requests: usize,
 }
 
-/// Effect on one operation of the scenario.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct OperationImpact {
-    pub name: String,
-    /// How often it was performed, from the start of the fault until the end of the observation.
-    pub performed: u64,
-    /// How often it failed.
-    pub failed: u64,
-    /// Time from the start of its first failure to the start of the first success after its last failure; 0 without a
-    /// failure. `None` if it still failed when the observation ended.
-    pub outage_seconds: Option<f64>,
+impl Tally {
+    fn new<'a>(attempts: impl IntoIterator<Item = &'a Attempt>) -> Self {
+        attempts.into_iter().fold(Self::default(), |tally, attempt| Self {
+            performed: tally.performed + 1,
+            failed: tally.failed + u64::from(attempt.failure.is_some()),
+            succeeded_requests: tally.succeeded_requests + attempt.succeeded,
+        })
+    }
+
+    fn failures(self) -> Estimate {
+        Estimate::share(self.failed, self.performed)
+    }
+
+    /// Returns the successful requests of an average attempt.
+    fn successes(self) -> Option<f64> {
+        (self.performed > 0).then(|| self.succeeded_requests as f64 / self.performed as f64)
+    }
 }
 
-impl OperationImpact {
-    /// Evaluates the completed attempts of an operation, in the order of their start.
-    fn new(name: &str, attempts: &[&Attempt]) -> Self {
-        let has_failed = |attempt: &&Attempt| attempt.failure().is_some();
-        let first = attempts.iter().position(has_failed);
-        let last = attempts.iter().rposition(has_failed);
-        let outage_seconds = match first.zip(last) {
-            None => Some(0.0),
-            Some((first, last)) => attempts.get(last + 1).map(|success| {
-                let outage = success.began.saturating_duration_since(attempts[first].began);
-                outage.as_secs_f64()
-            }),
+/// One operation since the start of a fault.
+struct Course<'a> {
+    without_fault: Tally,
+    during: Tally,
+    attempts: Vec<&'a Attempt>,
+}
+
+/// How a fault has affected an operation.
+#[derive(Debug, Clone, Copy)]
+enum Outage {
+    None,
+    /// The starts of its first and its last failed attempt.
+    Over {
+        first: Instant,
+        last: Instant,
+    },
+    Lasting,
+}
+
+impl Course<'_> {
+    fn is_affected(&self) -> bool {
+        if self.without_fault.failed == 0 {
+            return self.during.failed > 0;
+        }
+        let increase = self.during.failures().minus(self.without_fault.failures());
+        increase.interval(Test::new(1).risk()).0 > 0.0
+    }
+
+    /// Finds the point at which the failures return to their usual share, with a cumulative sum. The last failure would
+    /// not do: operations also fail without a fault, and a visitor who gave up may fail again much later.
+    fn outage(&self) -> Outage {
+        if !self.is_affected() {
+            return Outage::None;
+        }
+
+        let threshold = f64::midpoint(self.during.failures().value, self.without_fault.failures().value);
+        let mut end = self.during.performed as usize;
+        let mut excess = 0.0;
+        for (index, attempt) in self.attempts.iter().enumerate().skip(end) {
+            excess += f64::from(attempt.failure.is_some()) - threshold;
+            if excess > 0.0 {
+                end = index + 1;
+                excess = 0.0;
+            }
+        }
+
+        let is_over = -excess >= (SUCCESSES_MIN / 2.0).min(SUCCESSES_MAX * threshold);
+        let failed = || {
+            self.attempts[..end]
+                .iter()
+                .filter(|attempt| attempt.failure.is_some())
         };
-        Self {
-            name: name.to_owned(),
-            performed: attempts.len() as u64,
-            failed: attempts.iter().copied().filter(has_failed).count() as u64,
+        match failed().next().zip(failed().next_back()).filter(|_| is_over) {
+            Some((first, last)) => Outage::Over {
+                first: first.began,
+                last: last.began,
+            },
+            None => Outage::Lasting,
+        }
+    }
+
+    /// Returns the start of the first attempt after a time.
+    fn next_after(&self, time: Instant) -> Option<Instant> {
+        self.attempts
+            .iter()
+            .map(|attempt| attempt.began)
+            .find(|began| *began > time)
+    }
+}
+
+/// Returns the figures of a fault. Both lists are in the order of the starts.
+pub(super) fn evaluate(
+    scenario: &Scenario,
+    without_fault: &[Attempt],
+    attempts: &[Attempt],
+    fault: &Range<Instant>,
+) -> Impact {
+    let attempts = &attempts[attempts.partition_point(|attempt| attempt.began < fault.start)..];
+    let course = |operation: usize| {
+        let is_own = |attempt: &&Attempt| attempt.operation == operation;
+        let attempts = Vec::from_iter(attempts.iter().filter(is_own));
+        Course {
+            without_fault: Tally::new(without_fault.iter().filter(is_own)),
+            during: Tally::new(
+                attempts
+                    .iter()
+                    .copied()
+                    .take_while(|attempt| attempt.began < fault.end),
+            ),
+            attempts,
+        }
+    };
+    let courses = Vec::from_iter((0..scenario.operations.len()).map(course));
+
+    let named = scenario.operation_names().into_iter().zip(&courses);
+    let operations = Vec::from_iter(named.map(|(name, course)| {
+        let Tally {
+            performed, failed, ..
+        } = Tally::new(course.attempts.iter().copied());
+        let outage_seconds = match course.outage() {
+            Outage::None => Some(0.0),
+            Outage::Over { first, last } => course.next_after(last).map(|end| (end - first).as_secs_f64()),
+            Outage::Lasting => None,
+        };
+        OperationImpact {
+            name,
+            performed,
+            failed,
             outage_seconds,
         }
+    }));
+
+    // An operation that had to wait for a user may have been sent only after the fault.
+    let is_on_time = attempts.iter().all(|attempt| attempt.waited < scenario.timeout);
+    let share = success_share(scenario, &courses).filter(|_| is_on_time);
+    let failures = || attempts.iter().filter_map(|attempt| attempt.failure.as_ref());
+    Impact {
+        success_share: share.map(|share| share.value),
+        success_error: share.map_or(0.0, |share| share.variance.sqrt()),
+        recovery: recovery(&courses, fault.end),
+        failed: failures().count() as u64,
+        shed: failures().filter(|failure| failure.is_shed()).count() as u64,
+        outage_seconds: operations.iter().try_fold(0.0, |longest, operation| {
+            Some(operation.outage_seconds?.max(longest))
+        }),
+        operations,
+        ..Impact::default()
     }
 }
 
-impl Impact {
-    /// Evaluates the operations since the start of a fault. `operations` are the names of the scenario's operations.
-    pub(super) fn new(
-        fault: FaultKind,
-        placement: Mode,
-        handlers: Vec<HandlerName>,
-        operations: &[String],
-        observed: &Observation,
-    ) -> Self {
-        let evaluate = |(index, name): (usize, &String)| {
-            let is_own = |attempt: &&Attempt| attempt.operation == index && attempt.outcome.is_some();
-            let own: Vec<&Attempt> = observed.attempts.iter().filter(is_own).collect();
-            OperationImpact::new(name, &own)
-        };
-        let operations: Vec<OperationImpact> = operations.iter().enumerate().map(evaluate).collect();
-        let outages = operations.iter().map(|operation| operation.outage_seconds);
-        let failures = observed.attempts.iter().filter_map(Attempt::failure);
-        Self {
-            fault,
-            placement,
-            policies: None,
-            shed: failures.filter(Failure::is_shed).count() as u64,
-            fallbacks: None,
-            handlers,
-            failed: operations.iter().map(|operation| operation.failed).sum(),
-            outage_seconds: outages.reduce(|a, b| Some(a?.max(b?))).flatten(),
-            operations,
-        }
-    }
-
-    /// Returns the names of the operations that failed at least once.
-    pub(super) fn failed_operations(&self) -> Vec<&str> {
-        let failed = self.operations.iter().filter(|operation| operation.failed > 0);
-        failed.map(|operation| operation.name.as_str()).collect()
-    }
-
-    /// Describes which operations failed and for how long: `nothing`, `everything, 920 ms`, `check out, 2.1 s`.
-    pub(super) fn effect(&self) -> String {
-        let failed = self.failed_operations();
-        let names = match (failed.len(), self.operations.len()) {
-            (0, _) => return "nothing".to_owned(),
-            (failed, all) if failed == all => "everything".to_owned(),
-            _ => list(&failed),
-        };
-        match self.outage_seconds {
-            Some(seconds) => format!("{names}, {}", format::duration_f64(seconds * 1e9)),
-            None => format!("{names}, until the end"),
-        }
-    }
-
-    /// Describes the answers that came from fallbacks, as the end of a sentence.
-    pub(super) fn fallback_text(&self) -> String {
-        match self.fallbacks.unwrap_or_default() {
-            0 => String::new(),
-            count => format!(" ({})", format::plural(count, "fallback", "fallbacks")),
-        }
-    }
-
-    /// Describes the fault and its effect in one line.
-    pub(super) fn sentence(&self) -> String {
-        let handler = match self.handlers.as_slice() {
-            [handler] => handler.as_str(),
-            _ => "all handlers",
-        };
-        let placement = side_name(self.placement.as_str(), self.policies);
-        let fault = self.fault.as_str();
-        format!(
-            "{placement}, {handler} {fault}: {} failed{}",
-            self.effect(),
-            self.fallback_text()
-        )
-    }
+/// A value, with the variance that operations cause which fail only sometimes.
+#[derive(Debug, Clone, Copy, Default)]
+struct Measured {
+    value: f64,
+    variance: f64,
 }
 
-/// Joins names: `a`, `a and b`, `a, b and 3 others`.
-pub(super) fn list(names: &[&str]) -> String {
-    if names.len() <= NAMES_MAX {
-        return format::list(names);
+/// Weights each operation as the scenario does, so the share does not depend on how often each happened to be sent.
+fn success_share(scenario: &Scenario, courses: &[Course<'_>]) -> Option<Measured> {
+    let successes = |tally: fn(&Course<'_>) -> Tally| {
+        let mut sum = Measured::default();
+        for (operation, tally) in scenario.operations.iter().zip(courses.iter().map(tally)) {
+            let weight = f64::from(operation.weight);
+            let failed = tally.failures().value;
+            sum.value += weight * tally.successes()?;
+            sum.variance += (weight * operation.steps.len() as f64).powi(2) * failed * (1.0 - failed)
+                / tally.performed as f64;
+        }
+        Some(sum)
+    };
+    let during = successes(|course| course.during)?;
+    let usual = successes(|course| course.without_fault).filter(|usual| usual.value > 0.0)?;
+
+    let value = (during.value / usual.value).min(1.0);
+    let variance = (during.variance + value.powi(2) * usual.variance) / usual.value.powi(2);
+    Some(Measured { value, variance })
+}
+
+fn recovery(courses: &[Course<'_>], fault_end: Instant) -> Option<Recovery> {
+    let mut last_failure = None;
+    for course in courses {
+        match course.outage() {
+            Outage::None => {}
+            Outage::Over { last, .. } => last_failure = last_failure.max(Some(last)),
+            Outage::Lasting => return None,
+        }
     }
-    let (first, others) = names.split_at(NAMES_MAX - 1);
-    format!("{} and {} others", first.join(", "), others.len())
+
+    let Some(last_failure) = last_failure else {
+        return Some(Recovery::default());
+    };
+    let affected = courses.iter().filter(|course| course.is_affected());
+    let recovered = affected
+        .filter_map(|course| course.next_after(last_failure.max(fault_end)))
+        .min()?;
+    Some(Recovery {
+        min_seconds: last_failure.saturating_duration_since(fault_end).as_secs_f64(),
+        max_seconds: (recovered - fault_end).as_secs_f64(),
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
+
+    use cleave_load_generator::client::Failure;
 
     use super::*;
 
-    /// Observes an operation every 100 ms for 3 s, two kinds in turn. Those that `fails` selects by time and kind fail.
-    fn impact(fails: impl Fn(u64, usize) -> bool) -> Impact {
+    const BROWSE: usize = 0;
+    const PAY: usize = 1;
+
+    /// Evaluates a fault from 1 s to 5 s, of 9 s in which the two operations take turns every 10 ms. The arguments say
+    /// if an operation fails at a time in ms.
+    fn impact(fails_anyway: fn(usize, u64) -> bool, fails: fn(usize, u64) -> bool) -> Impact {
+        let text = "[[operations]]\nname = 'browse'\nweight = 8\nsteps = [{ path = '/' }]\n\
+                    [[operations]]\nname = 'pay'\nweight = 1\nsteps = [{ path = '/' }, { path = '/pay' }]";
         let start = Instant::now();
-        let attempts = (0..30).map(|index| {
-            let ms = index * 100;
-            let operation = (index % 2) as usize;
-            let began = start + Duration::from_millis(ms);
-            Attempt {
-                operation,
-                began,
-                outcome: Some(if fails(ms, operation) { Err(Failure::Timeout) } else { Ok(()) }),
-            }
-        });
-        let observed = Observation {
-            attempts: attempts.collect(),
-            complete_until: start + Duration::from_secs(3),
+        let at = |ms| start + Duration::from_millis(ms);
+        let attempts = |has_fault: bool| {
+            Vec::from_iter((0..900).map(|index| {
+                let (operation, ms) = (index as usize % 2, index * 10);
+                let has_failed = fails_anyway(operation, ms) || (has_fault && fails(operation, ms));
+                Attempt {
+                    operation,
+                    began: at(ms),
+                    waited: Duration::ZERO,
+                    succeeded: operation + usize::from(!has_failed),
+                    failure: has_failed.then_some(Failure::Timeout),
+                }
+            }))
         };
-        let names = ["browse".to_owned(), "check out".to_owned()];
-        Impact::new(FaultKind::Killed, Mode::Apart, Vec::new(), &names, &observed)
+        evaluate(
+            &Scenario::parse(text).unwrap(),
+            &attempts(false),
+            &attempts(true),
+            &(at(1_000)..at(5_000)),
+        )
     }
 
     #[test]
-    fn outage_lasts_until_the_next_success() {
-        let outage = impact(|ms, _| (500..=900).contains(&ms));
-        assert_eq!((outage.failed, outage.outage_seconds), (5, Some(0.6)));
-        let operations = &outage.operations;
-        assert_eq!(
-            (operations[0].outage_seconds, operations[1].outage_seconds),
-            (Some(0.4), Some(0.6))
+    fn share_is_that_of_the_requests_of_the_scenario() {
+        let found = impact(
+            |_, _| false,
+            |operation, ms| operation == PAY && (1_000..5_300).contains(&ms),
         );
-        assert_eq!(outage.effect(), "everything, 600 ms");
+        assert_eq!((found.success_share, found.success_error), (Some(0.9), 0.0));
+        assert_eq!(
+            (
+                found.recovery.map(|time| (time.min_seconds, time.max_seconds)),
+                found.outage_seconds
+            ),
+            (Some((0.29, 0.31)), Some(4.3))
+        );
+        assert_eq!(found.operations[BROWSE].outage_seconds, Some(0.0));
     }
 
     #[test]
-    fn names_only_operations_that_failed() {
-        let partial = impact(|ms, operation| ms < 1_000 && operation == 1);
-        assert_eq!(partial.effect(), "check out, 1.00 s");
+    fn failures_without_the_fault_are_not_blamed_on_it() {
+        let every_other = |operation, ms: u64| operation == BROWSE && ms.is_multiple_of(40);
+        let harmless = impact(every_other, |_, _| false);
         assert_eq!(
-            (partial.operations[0].performed, partial.operations[0].failed),
-            (15, 0)
+            (harmless.success_share, harmless.outage_seconds),
+            (Some(1.0), Some(0.0))
         );
-        assert_eq!(impact(|_, _| false).effect(), "nothing");
-        let endless = impact(|ms, operation| ms > 1_000 && operation == 0);
+        // Half of 200 and of 450 attempts fail, with a weight of 8 in 6 successful requests.
+        assert!((harmless.success_error - 0.0567).abs() < 0.001, "{harmless:?}");
+
+        let found = impact(every_other, |operation, ms| {
+            operation == BROWSE && (1_000..5_500).contains(&ms)
+        });
         assert_eq!(
-            (endless.outage_seconds, endless.effect().as_str()),
-            (None, "browse, until the end")
+            (
+                found.success_share,
+                found.recovery.map(|time| (time.min_seconds, time.max_seconds))
+            ),
+            (Some(2.0 / 6.0), Some((0.48, 0.5)))
         );
     }
 
     #[test]
-    fn lists_stay_short() {
-        assert_eq!(list(&["a"]), "a");
-        assert_eq!(list(&["a", "b", "c"]), "a, b and c");
-        assert_eq!(list(&["a", "b", "c", "d", "e"]), "a, b and 3 others");
+    fn visitor_who_fails_again_later_does_not_prolong_the_outage() {
+        let found = impact(
+            |_, _| false,
+            |operation, ms| operation == PAY && ((1_000..5_000).contains(&ms) || ms == 8_990),
+        );
+        assert_eq!(found.outage_seconds, Some(4.0));
+    }
+
+    #[test]
+    fn outage_without_an_end_has_no_time() {
+        let found = impact(|_, _| false, |operation, ms| operation == PAY && ms >= 1_000);
+        assert_eq!(
+            (
+                found.recovery.map(|time| (time.min_seconds, time.max_seconds)),
+                found.outage_seconds
+            ),
+            (None, None)
+        );
     }
 }

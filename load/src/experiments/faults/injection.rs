@@ -1,173 +1,153 @@
-//! Makes one handler fail, and waits until the visitors notice it no more.
+//! Runs one block with a fault: injects it, ends it, and waits until the visitors notice it no more.
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
-use cleave_protocol::api::faults::{CPU_MS_MAX, DELAY_MS_MAX, EXPIRES_IN_MS_MAX, Fault};
-use cleave_protocol::api::placement::Mode;
-use cleave_protocol::{HandlerName, NodeName};
-use serde::Serialize;
+use cleave_load_generator::journal::{Attempt, Journal};
+use cleave_load_generator::{open_loop, stop};
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::experiments::Overlay;
+use cleave_protocol::api::faults::{CPU_MS_MAX, DELAY_MS_MAX, Fault, HandlerFault};
 
-use super::Run;
-use super::impact::Impact;
-use crate::node::policies::FallbackCounter;
+use super::{Run, impact};
+use crate::node::policies::{FallbackCounter, side_name};
+use crate::node::server_stats::StatsReader;
+use crate::reports::faults::{FaultKind, Impact};
 
-/// Shortest time without a failure after which a fault is over.
-const QUIET_MIN: Duration = Duration::from_secs(1);
-/// Longest wait for the end of the failures.
+/// Shortest time for which operations are observed after a fault.
+pub(super) const RECOVERY_MIN: Duration = Duration::from_secs(1);
+/// Longest wait for the end of the failures, unless the fault itself is longer.
 const RECOVERY_MAX: Duration = Duration::from_secs(15);
-/// Interval between two checks for the end of the failures.
+/// Interval between two looks at the operations.
 const POLL: Duration = Duration::from_millis(50);
-/// CPU cores that the calls of an overloaded handler need. A child process has one for long calls.
-const OVERLOAD_CORES: f64 = 2.0;
-/// Usual duration of a restart, to estimate the total time.
-const RESTART_USUAL: Duration = Duration::from_millis(500);
 
-/// What happens to a handler.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum FaultKind {
-    /// Its process ends without warning.
-    Killed,
-    /// Each call waits longer than a visitor does.
-    Slow,
-    /// Its calls need more CPU time than its process gets.
-    Overloaded,
-}
-
-impl FaultKind {
-    /// All kinds, in the order of the report.
-    pub const ALL: [Self; 3] = [Self::Killed, Self::Slow, Self::Overloaded];
-
-    /// Returns the name in reports.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Killed => "killed",
-            Self::Slow => "slow",
-            Self::Overloaded => "overloaded",
-        }
-    }
-
-    /// Returns the usual time from a fault to the next one.
-    pub(super) fn usual_time(self, fault_time: Duration) -> Duration {
-        match self {
-            Self::Killed => RESTART_USUAL + QUIET_MIN,
-            Self::Slow | Self::Overloaded => fault_time + QUIET_MIN,
-        }
-    }
-
-    /// Returns the fault to inject, or `None` for a crash. It expires soon if this process cannot end it.
-    fn fault(self, fault_time: Duration, visitor_timeout: Duration, calls_per_s: f64) -> Option<Fault> {
-        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        let (delay_ms, cpu_ms) = match self {
-            Self::Killed => return None,
-            Self::Slow => (ms(visitor_timeout.saturating_mul(2)).clamp(1, DELAY_MS_MAX), 0),
-            Self::Overloaded => {
-                let cpu_ms = 1_000.0 * OVERLOAD_CORES / calls_per_s.max(f64::MIN_POSITIVE);
-                (0, (cpu_ms.ceil() as u64).clamp(1, CPU_MS_MAX))
-            }
-        };
-        Some(Fault {
-            delay_ms,
-            cpu_ms,
-            expires_in_ms: ms(fault_time + RECOVERY_MAX).min(EXPIRES_IN_MS_MAX),
-            ..Fault::default()
-        })
-    }
+/// One fault on one side.
+pub(super) struct Injection {
+    pub(super) side: usize,
+    pub(super) kind: FaultKind,
+    /// The handlers that it hits, at least one. Several share a process that is killed.
+    pub(super) handlers: Vec<HandlerName>,
 }
 
 impl Run<'_> {
-    /// Injects one fault and waits until no operation fails any more. Returns `None` if the run was stopped.
+    /// Measures one fault. Returns `None` if the run was stopped, or the node was changed.
     pub(super) async fn inject(
-        &mut self,
-        mode: Mode,
-        kind: FaultKind,
-        handlers: Vec<HandlerName>,
+        &self,
+        injection: &Injection,
+        label: &str,
+        without_fault: &[Attempt],
     ) -> anyhow::Result<Option<Impact>> {
-        let handler = handlers.first().context("find a handler for the fault")?;
-        let calls_per_s = self.calls_per_s.get(handler).copied().unwrap_or_default();
-        let fallbacks = FallbackCounter::start(self.driver.meter.api(), &handlers).await;
-        let traffic = self.start_traffic();
-        let killed = match kind.fault(self.plan.fault_time, self.plan.visitor_timeout, calls_per_s) {
-            None => Some(self.kill(handler).await?),
-            Some(fault) => {
-                self.driver.api.set_fault(handler, &fault).await?;
-                let is_over = self.driver.pause(self.plan.fault_time).await;
-                self.driver.api.clear_faults().await?;
-                if !is_over {
-                    return Ok(None);
-                }
-                None
-            }
+        let fallbacks = FallbackCounter::start(self.driver.meter.api(), &injection.handlers).await;
+        let journal = Journal::default();
+        // The block is stopped when the operations have recovered, long before this.
+        let block = self.block(label, &journal, Duration::ZERO, 10 * self.recovery_max());
+        let (handle, block_stop) = stop::channel();
+        let observing = async {
+            let observed = self
+                .driver
+                .stop
+                .or_stopped(self.observe(injection, &journal, without_fault))
+                .await;
+            handle.stop();
+            observed.unwrap_or(Ok(None))
         };
-        let end = Instant::now();
-        // Each operation must have had several chances to fail again.
-        let names = self.driver.work.scenario.operation_names();
-        let interval = names.len() as f64 / self.operations_per_s();
-        let quiet = QUIET_MIN.max(Duration::from_secs_f64(3.0 * interval));
-        while !traffic.observe().is_quiet(end, quiet) && end.elapsed() < RECOVERY_MAX {
-            if !self.driver.pause(POLL).await {
-                return Ok(None);
+
+        // The usage of a killed process is lost, so none is read.
+        let mut meter = StatsReader::client_only();
+        let sending = open_loop::run(&block, &mut meter, &block_stop, self.driver.sink);
+        let (_, Some(impact)) = tokio::try_join!(sending, observing)? else {
+            return Ok(None);
+        };
+
+        // The next fault needs the killed process again.
+        self.lease.apply(&self.placements.overlay(injection.side)).await?;
+        let side = &self.sides[injection.side];
+        let suffix = side_name("", side.policies);
+        let impact = Impact {
+            fault: injection.kind,
+            side: side.name.clone(),
+            placement: side.name.strip_suffix(&suffix).unwrap_or(&side.name).to_owned(),
+            policies: side.policies,
+            handlers: injection.handlers.clone(),
+            fallbacks: fallbacks.count(&self.driver.api).await,
+            ..impact
+        };
+        Ok(self.lease.is_undisturbed().await.then_some(impact))
+    }
+
+    /// Injects the fault into a running block, and evaluates its operations. Returns `None` if the lease has ended.
+    async fn observe(
+        &self,
+        injection: &Injection,
+        journal: &Journal,
+        without_fault: &[Attempt],
+    ) -> anyhow::Result<Option<Impact>> {
+        let mut attempts = Vec::new();
+        while attempts.is_empty() {
+            tokio::time::sleep(POLL).await;
+            journal.read_into(&mut attempts);
+        }
+
+        let healthy = self.placements.overlay(injection.side);
+        if self
+            .lease
+            .set_overlay(&self.with_fault(healthy.clone(), injection))
+            .await?
+            .is_none()
+        {
+            return Ok(None);
+        }
+        let start = Instant::now();
+        tokio::time::sleep(self.plan.fault_time()).await;
+        let fault = start..Instant::now();
+        self.lease.set_overlay(&healthy).await?;
+
+        loop {
+            tokio::time::sleep(POLL).await;
+            journal.read_into(&mut attempts);
+            let impact = impact::evaluate(&self.driver.work.scenario, without_fault, &attempts, &fault);
+
+            let is_observed = attempts
+                .last()
+                .is_some_and(|last| last.began >= fault.end + RECOVERY_MIN);
+            if (is_observed && impact.recovery.is_some()) || fault.end.elapsed() > self.recovery_max() {
+                return Ok(Some(impact));
             }
         }
-        let observed = traffic.observe();
-        if let Some((node, incarnation)) = killed {
-            self.wait_restarted(&node, incarnation).await?;
-        }
-        drop(traffic);
-        let fallbacks = fallbacks.count(&self.driver.api).await;
-        Ok(Some(Impact {
-            fallbacks,
-            ..Impact::new(kind, mode, handlers, &names, &observed)
-        }))
     }
 
-    /// Kills the process of a handler. Returns its node and incarnation.
-    async fn kill(&mut self, handler: &HandlerName) -> anyhow::Result<(NodeName, u64)> {
-        let nodes = self.driver.api.nodes().await.context("list the nodes")?;
-        let node = nodes
-            .into_iter()
-            .find(|node| node.handlers.contains(handler))
-            .with_context(|| format!("find the process of `{handler}`"))?;
-        self.driver.api.kill(&node.name).await?;
-        Ok((node.name, node.incarnation))
+    /// At a low rate, faults are long, and so is the time in which each operation can show that it works again.
+    fn recovery_max(&self) -> Duration {
+        RECOVERY_MAX.max(4 * self.plan.fault_time()) + self.driver.work.scenario.timeout
     }
 
-    /// Waits until a killed process runs again, because the next fault needs it.
-    async fn wait_restarted(&mut self, killed: &NodeName, incarnation: u64) -> anyhow::Result<()> {
-        let deadline = Instant::now() + RECOVERY_MAX;
-        while Instant::now() < deadline {
-            let nodes = self.driver.api.nodes().await.context("list the nodes")?;
-            let is_back = nodes
-                .iter()
-                .any(|node| node.name == *killed && node.incarnation > incarnation && node.pid != 0);
-            if is_back || !self.driver.pause(POLL).await {
-                return Ok(());
+    fn with_fault(&self, mut overlay: Overlay, injection: &Injection) -> Overlay {
+        let handler = injection.handlers[0].clone();
+        let mut fault = Fault {
+            expires_in_ms: (self.plan.fault_time() + RECOVERY_MAX).as_millis() as u64,
+            ..Fault::default()
+        };
+        match injection.kind {
+            FaultKind::Killed => {
+                overlay.killed = Some(handler);
+                return overlay;
+            }
+            FaultKind::Slow => {
+                fault.delay_ms = (self.plan.patience_ns / 1_000_000 * 2).clamp(1, DELAY_MS_MAX)
+            }
+            FaultKind::Overloaded => {
+                // A process has at least two threads, and gives long calls all but one.
+                let cores = self.driver.machine.cores.max(2) as f64;
+                fault.cpu_ms =
+                    ((1_000.0 * cores / self.calls_per_s[&handler]).ceil() as u64).clamp(1, CPU_MS_MAX);
             }
         }
-        bail!("node `{killed}` did not start again; see `cleave node ls`")
-    }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn faults_fit_the_load_and_the_limits() {
-        let [one, two] = [1, 2].map(Duration::from_secs);
-        assert_eq!(FaultKind::Killed.fault(two, one, 100.0), None);
-        let slow = FaultKind::Slow.fault(two, one, 100.0).unwrap();
-        assert_eq!(
-            (slow.delay_ms, slow.cpu_ms, slow.expires_in_ms),
-            (2_000, 0, 17_000)
-        );
-        let overloaded = FaultKind::Overloaded.fault(two, one, 100.0).unwrap();
-        assert_eq!((overloaded.delay_ms, overloaded.cpu_ms), (0, 20));
-        let day = Duration::from_secs(86_400);
-        for (kind, calls_per_s) in [(FaultKind::Slow, 1.0), (FaultKind::Overloaded, 0.0)] {
-            let fault = kind.fault(day, day, calls_per_s).unwrap();
-            assert_eq!(fault.check(), Ok(()), "{kind:?}");
-        }
+        overlay.fault = Some(HandlerFault {
+            handler,
+            caller: None,
+            replica: None,
+            fault,
+        });
+        overlay
     }
 }

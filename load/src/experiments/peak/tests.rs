@@ -1,6 +1,7 @@
 //! Peaks against a server that answers one request at a time.
 
-use cleave_load_generator::stop;
+use cleave_load_generator::progress::Sink;
+use cleave_load_generator::stop::{self, Stop};
 use cleave_load_generator::test_server::{Behaviour, TestServer};
 use cleave_load_model::schedule::Arrivals;
 
@@ -24,6 +25,7 @@ fn plan(operations: &[&str]) -> PeakPlan {
         peak_ns: 1_000_000_000,
         operations: operations.iter().map(|name| (*name).to_owned()).collect(),
         compares_policies: false,
+        sides: Vec::new(),
     }
 }
 
@@ -38,6 +40,14 @@ fn options(server: &TestServer, scenario: &str) -> Options {
         seed: 7,
         thresholds: Vec::new(),
     }
+}
+
+async fn run(options: &Options, plan: &PeakPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
+    options
+        .compare(String::new(), stop, sink, async |lease| {
+            super::run(options, plan, lease).await
+        })
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

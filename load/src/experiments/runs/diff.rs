@@ -4,6 +4,8 @@
 //! several earlier runs, it must also be larger than the variation between them. Calls between handlers are exact, so one
 //! additional call is a regression.
 
+mod benefits;
+
 use cleave_common::statistics::{
     Difference, Estimate, OBSERVATIONS_MIN, Series, Test, Verdict, mean, standard_deviation,
 };
@@ -45,8 +47,8 @@ impl Metric {
         let value = match self {
             Self::P50 => of.latency_ns?.p50 as f64,
             Self::P99 => of.latency_ns?.p99 as f64,
-            Self::CpuPerRequest => of.cpu_seconds_per_request?,
-            Self::Errors => return None,
+            Self::CpuPerRequest => of.own_cpu_seconds()?,
+            _ => return None,
         };
         let times = |times: &[u64]| times.iter().map(|ns| *ns as f64).collect();
         let blocks = of.blocks.iter();
@@ -94,7 +96,8 @@ impl Baseline {
             ));
         }
         let ratio = rate_per_s / newest.rate_per_s;
-        if !(1.0 / SAME_RATE..=SAME_RATE).contains(&ratio) {
+        // Closed loops have no rate, and so no ratio.
+        if !ratio.is_nan() && !(1.0 / SAME_RATE..=SAME_RATE).contains(&ratio) {
             return Err(invalid!(
                 "{} has {} requests/s, not {}",
                 self.name,
@@ -133,7 +136,11 @@ impl RunDiff {
         };
         let placements = pairs.iter().map(|(placement, earlier)| PlacementDiff {
             name: placement.name.clone(),
-            metrics: metrics(placement, earlier, test),
+            metrics: [
+                benefits::metrics(baseline.newest(), run, &placement.name),
+                metrics(placement, earlier, test),
+            ]
+            .concat(),
         });
         let (calls, compared_operations) = calls(&baseline.newest().operation_calls, &run.operation_calls);
         let mixed_builds = mixed_builds(baseline, run);
@@ -159,6 +166,7 @@ impl RunDiff {
                 .filter_map(|(name, flaw)| Some(format!("{name} ({})", flaw?)))
                 .collect(),
             mixed_builds,
+            build: run.build,
         })
     }
 }
@@ -175,11 +183,26 @@ fn flaw(run: &Report) -> Option<&'static str> {
 /// Names the kinds of build if they are known to differ.
 fn mixed_builds(baseline: &Baseline, run: &Report) -> Option<String> {
     let now = run.build?;
-    let mut builds = baseline.runs.iter().filter_map(|earlier| earlier.build);
-    let before = builds.find(|build| *build != now)?;
+    let differing = Vec::from_iter(
+        baseline
+            .runs
+            .iter()
+            .filter(|earlier| earlier.build.is_some_and(|build| build != now)),
+    );
+    let before = differing.first()?.build?;
+
+    let name = |report: &Report, unstored: &str| {
+        report
+            .run
+            .as_ref()
+            .map_or_else(|| unstored.to_owned(), |info| format!("run {}", info.id))
+    };
+    let names = Vec::from_iter(differing.iter().map(|earlier| name(earlier, "the baseline")));
     Some(format!(
-        "This run measured a {}, and the baseline a {}. Use the same kind for both.",
+        "{} measured a {}, and {} a {}. Use the same kind for all.",
+        format::capitalized(&name(run, "this run")),
         now.label(),
+        format::list(&names),
         before.label()
     ))
 }
@@ -358,6 +381,18 @@ fn notes(baseline: &Baseline, run: &Report) -> Vec<String> {
         && before.schedule_hash != now.schedule_hash
     {
         notes.push("the runs have different schedules; a repetition sends the identical one".to_owned());
+    }
+    for side in run.sides() {
+        if earlier
+            .sides()
+            .iter()
+            .any(|before| before.name == side.name && before != side)
+        {
+            notes.push(format!("{} had other settings in {}", side.name, baseline.name));
+        }
+    }
+    if earlier.resilience.is_some() != run.resilience.is_some() {
+        notes.push("only one of the runs has measured faults, so these are not compared".to_owned());
     }
     if earlier.focus() != run.focus() {
         notes.push("the runs weight the operations differently".to_owned());

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use cleave_load_generator::open_loop::USERS_MAX;
-use cleave_load_generator::progress::Sink;
-use cleave_load_generator::stop::Stop;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::secrets;
 
 use crate::experiments::compare::{self, Compare};
-use crate::experiments::peak;
 use crate::experiments::run::{self, Options};
+use crate::experiments::{faults, peak, scale};
+use crate::node::lease::Lease;
 use crate::reports::plan::{ComparisonPlan, Load, Measurement, RunPlan, Stage, schedule_hash};
 use crate::reports::report::Report;
 use crate::reports::report::levels;
@@ -23,7 +22,7 @@ use crate::statistics::rounds::ComparisonTiming;
 const RATE_MAX: f64 = 1_000_000.0;
 const LOADS_MAX: usize = 64;
 const ROUNDS_MAX: usize = 1_000;
-const PEAK_NS_MAX: u64 = 30 * 86_400 * 1_000_000_000;
+const TIME_NS_MAX: u64 = 30 * 86_400 * 1_000_000_000;
 
 impl RunPlan {
     /// Returns the scenario to repeat. `file` is the original scenario, which is needed if the plan lacks secret values.
@@ -61,8 +60,8 @@ impl RunPlan {
     }
 
     /// Sends the same requests at the same times again. `options` are those of the plan. Fails if this version would
-    /// send others.
-    pub async fn repeat(&self, mut options: Options, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
+    /// send others. The faults of a comparison are left to the caller, who shows its costs first.
+    pub async fn repeat(&self, mut options: Options, lease: &Lease) -> anyhow::Result<Report> {
         self.check()?;
         if let Measurement::Comparison(ComparisonPlan {
             focus: Some(focus), ..
@@ -79,12 +78,22 @@ impl RunPlan {
         match &self.measurement {
             Measurement::Single(single) => {
                 let [warmup, duration] = [single.warmup_ns, single.duration_ns].map(Duration::from_nanos);
-                run::run(&options, single.rate_per_s, warmup, duration, stop, sink).await
+                run::run(
+                    &options,
+                    single.rate_per_s,
+                    warmup,
+                    duration,
+                    &lease.stop,
+                    &lease.sink,
+                )
+                .await
             }
             Measurement::Comparison(comparison) => {
-                compare::run(&comparison.to_compare(options)?, stop, sink).await
+                compare::run(&comparison.to_compare(options)?, lease).await
             }
-            Measurement::Peak(plan) => peak::run(&options, plan, stop, sink).await,
+            Measurement::Peak(plan) => peak::run(&options, plan, lease).await,
+            Measurement::Faults(plan) => faults::run(&options, plan, lease).await,
+            Measurement::Scale(plan) => scale::run(&options, plan, lease).await,
         }
     }
 
@@ -92,10 +101,14 @@ impl RunPlan {
         let is_valid_rate = |rate: f64| rate > 0.0 && rate <= RATE_MAX;
         let is_valid = match &self.measurement {
             Measurement::Single(single) => is_valid_rate(single.rate_per_s),
+            Measurement::Faults(plan) => plan.check().is_ok(),
+            Measurement::Scale(plan) => {
+                (1..=TIME_NS_MAX).contains(&plan.block_ns) && plan.warmup_ns <= TIME_NS_MAX
+            }
             Measurement::Peak(plan) => {
                 is_valid_rate(plan.rate_per_s)
                     && is_valid_rate(plan.rate_per_s * plan.factor)
-                    && (1..=PEAK_NS_MAX).contains(&plan.peak_ns)
+                    && (1..=TIME_NS_MAX).contains(&plan.peak_ns)
             }
             Measurement::Comparison(comparison) => {
                 // The report describes a load at which all placements were measured.

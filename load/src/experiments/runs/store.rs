@@ -13,7 +13,6 @@ use cleave_protocol::api::load_runs::{LoadRun, LoadRunPlacement};
 use cleave_protocol::{InvalidInput, invalid};
 
 use crate::reports::report::{PlacementResult, Report, RunInfo};
-use crate::reports::with_build::WithBuild;
 
 /// Number of runs that are kept. Of the others, those without a name are deleted first.
 pub const RUNS_MAX: usize = 100;
@@ -98,7 +97,8 @@ impl Store {
         Ok(())
     }
 
-    /// Stores a report, sets its [`Report::run`], and deletes the oldest runs above [`RUNS_MAX`].
+    /// Stores a report, sets its [`Report::run`], and deletes the oldest runs above [`RUNS_MAX`]. A report that is
+    /// stored again keeps its number.
     pub fn save(&self, report: &mut Report, name: Option<String>, ended_unix_ms: u64) -> Result<u32, Error> {
         let info = RunInfo {
             id: 0,
@@ -116,28 +116,16 @@ impl Store {
 
     /// Returns all runs, the newest first.
     pub fn list(&self) -> Result<Vec<LoadRun>, Error> {
-        let runs = self.list_with_builds()?;
-        Ok(runs.into_iter().map(|run| run.result).collect())
-    }
-
-    /// Like [`Store::list`], with the kind of build that each run has measured.
-    pub fn list_with_builds(&self) -> Result<Vec<WithBuild<LoadRun>>, Error> {
         let mut runs = Vec::new();
         for id in self.ids()? {
             runs.push(match self.read(id) {
-                Ok(report) => WithBuild {
-                    result: summarize(&report),
-                    build: report.build,
-                },
+                Ok(report) => summarize(&report),
                 // Another process deleted it.
                 Err(Error::NotFound(_)) => continue,
-                Err(Error::Damaged { reason, .. }) => WithBuild {
-                    result: LoadRun {
-                        id,
-                        damaged: Some(reason),
-                        ..LoadRun::default()
-                    },
-                    build: None,
+                Err(Error::Damaged { reason, .. }) => LoadRun {
+                    id,
+                    damaged: Some(reason),
+                    ..LoadRun::default()
                 },
                 Err(error) => return Err(error),
             });
@@ -206,7 +194,7 @@ impl Store {
         Ok(ids)
     }
 
-    /// Writes a report under the next number.
+    /// Writes a report under its number, or the next one.
     fn write(&self, report: &mut Report, info: RunInfo) -> io::Result<u32> {
         DirBuilder::new()
             .recursive(true)
@@ -215,7 +203,10 @@ impl Store {
         let mut counter = self.open(COUNTER_FILE)?;
         // Closing the file releases the lock.
         counter.lock()?;
-        let id = self.next_id(&mut counter)?;
+        let id = match &report.run {
+            Some(stored) => stored.id,
+            None => self.next_id(&mut counter)?,
+        };
         report.run = Some(RunInfo { id, ..info });
         let json = serde_json::to_vec(&report.with_summary()).expect("a report is plain data");
         let mut file = self.open(PARTIAL_FILE)?;
@@ -302,7 +293,7 @@ fn summarize(report: &Report) -> LoadRun {
         errors: placement.errors,
         p50_ns: placement.latency_ns.map(|latency| latency.p50),
         p99_ns: placement.latency_ns.map(|latency| latency.p99),
-        cpu_seconds_per_request: placement.cpu_seconds_per_request,
+        cpu_seconds_per_request: placement.own_cpu_seconds(),
     };
     LoadRun {
         id: info.id,
@@ -310,6 +301,7 @@ fn summarize(report: &Report) -> LoadRun {
         name: info.name,
         ended_unix_ms: info.ended_unix_ms,
         version: info.version,
+        build: report.build,
         exit_code: report.exit_code(),
         interrupted: report.interrupted,
         warnings: report.warnings(),

@@ -4,23 +4,9 @@
 //! side by side, but it can measure how much CPU time a request needs in each process. The handler whose processes are
 //! busy first limits the throughput. The result is an upper limit, because waiting is ignored.
 
-use serde::Serialize;
-
 use super::Block;
 use super::cpu_usage::HOME;
-
-/// Throughput with one core for each process of a handler.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct DedicatedCores {
-    /// Number of cores: one for each process of a handler, and those that the home node uses at this throughput.
-    pub cores: f64,
-    /// Highest number of requests per second.
-    pub throughput_per_s: f64,
-    /// Requests per second and core.
-    pub throughput_per_core: f64,
-    /// Handler whose processes are busy first. `None` if everything is in one process.
-    pub bottleneck: Option<String>,
-}
+use crate::reports::scale::DedicatedCores;
 
 /// CPU time of a handler or of home.
 #[derive(Debug, Clone, PartialEq)]

@@ -1,208 +1,70 @@
-//! `ScaleReport`: the result of a measurement of replicas, as JSON (schema 1) or as a document.
-//!
-//! The JSON is stable: fields are added, never renamed. A value that was not measured is `null`, never 0.
+//! Evaluates the rounds of a measurement of replicas.
 
 use cleave_common::statistics::{Difference, OBSERVATIONS_MIN, Test, Verdict};
-use cleave_os::MachineTime;
-use cleave_protocol::api::Build;
-use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind};
-use serde::Serialize;
 
-use super::dedicated::{self, DedicatedCores};
-use super::{Block, Run, VARIANTS, Variant};
-use crate::node::machine::Machine;
-use crate::node::placement::Side;
-use crate::reports::document::Document;
-use crate::reports::report::indented_json;
-use crate::reports::report::warnings::busy_machine;
+use super::{Block, Run, dedicated};
+use crate::node::side::Side;
+use crate::reports::plan::{Measurement, RunPlan};
+use crate::reports::report::{PlacementResult, Report};
+use crate::reports::scale::{
+    CpuShare, DedicatedCores, RatioAnswer, ScaleComparison, ScaleReport, ThroughputRatio, VARIANTS, Variant,
+    VariantResult,
+};
 use crate::statistics::rounds;
 
-/// Version of the JSON schema.
-const SCHEMA: u32 = 1;
 /// Share of the machine's cores from which on it is too small for the replicas.
 const CORES_BUSY: f64 = 0.85;
-/// Largest share of failed requests without a remark.
-const ERRORS_MAX: f64 = 0.01;
-
-/// What replicas of one handler bring, against replicas of the whole application.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct ScaleReport {
-    /// Version of the JSON schema.
-    pub schema: u32,
-    /// Reasons to distrust the run.
-    pub warnings: Vec<LoadWarning>,
-    /// Handler that got replicas.
-    pub handler: String,
-    /// Its number of replicas.
-    pub replicas: u32,
-    /// Name of the scenario.
-    pub scenario: String,
-    /// URL of the target.
-    pub target: String,
-    /// Seed of the operations and of the order of the blocks.
-    pub seed: u64,
-    /// Number of users of the closed loop, and so of requests in flight.
-    pub users: usize,
-    /// Complete rounds. Each measures every variant once.
-    pub rounds: usize,
-    /// Measured seconds of a variant in each round.
-    pub block_seconds: f64,
-    /// One process for everything, one of each handler, replicas of one handler, and replicas of every handler.
-    pub variants: Vec<VariantResult>,
-    /// Replicas of one handler, compared with each other variant.
-    pub comparisons: Vec<ScaleComparison>,
-    /// Share of each handler and of home in the CPU time, with one process per handler. The largest is first.
-    pub cpu_shares: Vec<CpuShare>,
-    /// True if the replicas of one handler used all cores. Then the measured throughput cannot show their gain.
-    pub too_few_cores: bool,
-    /// Machine of the load generator and the server.
-    pub machine: Machine,
-    /// Kind of build of the server, if it is known.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub build: Option<Build>,
-    /// True if the run was stopped early.
-    pub interrupted: bool,
-    /// Remarks that limit the validity of the numbers.
-    pub notes: Vec<String>,
-}
-
-/// Measurements of one variant.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct VariantResult {
-    /// Name in reports.
-    pub name: String,
-    pub placement: String,
-    /// Number of processes: the home node and its children.
-    pub processes: usize,
-    /// Successful requests.
-    pub requests: u64,
-    /// Failed requests.
-    pub errors: u64,
-    /// Successful requests per second.
-    pub throughput_per_s: f64,
-    /// CPU cores that the server used.
-    pub cores: f64,
-    /// CPU cores that the load generator used at the same time.
-    pub generator_cores: f64,
-    /// Successful requests per second of the server's CPU time.
-    pub throughput_per_core: f64,
-    /// Memory of all processes, on average over the rounds. Shared pages are counted once.
-    pub memory_bytes: Option<u64>,
-    /// Calculated throughput if each process had a core of its own.
-    pub dedicated: Option<DedicatedCores>,
-}
-
-/// Replicas of one handler, compared with another variant.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct ScaleComparison {
-    /// Name of the other variant.
-    pub with: String,
-    /// Calculated throughput per core if each process had a core of its own.
-    pub dedicated: ThroughputRatio,
-    /// Measured throughput per core that was used.
-    pub used: ThroughputRatio,
-}
-
-/// Throughput per core with replicas of one handler, divided by that of another variant.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct ThroughputRatio {
-    pub ratio: f64,
-    /// Ends of its 95 % interval. `None` if there are too few rounds.
-    pub interval: Option<(f64, f64)>,
-    /// `higher`, `lower`, `equivalent` or `inconclusive`.
-    pub answer: &'static str,
-    /// The same for the CPU time of a request, which is the inverse.
-    #[serde(skip)]
-    pub verdict: Verdict,
-}
-
-/// Share in the CPU time.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct CpuShare {
-    /// Name of the handler, or `home`.
-    pub process: String,
-    /// Share, from 0 to 1.
-    pub share: f64,
-}
-
-impl ScaleReport {
-    /// Returns indented JSON that ends with a newline.
-    pub fn to_json(&self) -> String {
-        indented_json(self)
-    }
-
-    /// Returns the result of a variant.
-    pub(super) fn variant(&self, variant: Variant) -> &VariantResult {
-        &self.variants[variant as usize]
-    }
-
-    /// Describes the result for people.
-    pub fn to_document(&self) -> Document {
-        super::document::describe(self)
-    }
-}
 
 impl Run<'_> {
     /// Evaluates the complete rounds.
-    pub(super) fn report(self) -> ScaleReport {
+    pub(super) fn report(mut self) -> Report {
+        let rounds = self.rounds.len();
+        if rounds < OBSERVATIONS_MIN {
+            self.driver.notes.push(format!(
+                "a confidence interval needs {OBSERVATIONS_MIN} complete rounds, and this run has {rounds}; allow more time"
+            ));
+        }
+
+        let options = self.driver.options;
         let blocks: Vec<Vec<&Block>> = (0..VARIANTS.len())
             .map(|side| self.rounds.iter().map(|round| &round[side]).collect())
             .collect();
         let variants = results(&self.sides, &blocks);
         let scaled = &variants[Variant::OneHandler as usize];
-        let machine = self.driver.machine;
-        let options = &self.scale.options;
-        let mut notes = self.driver.notes;
-        notes.extend(variants.iter().filter_map(VariantResult::error_note));
-        if self.rounds.len() < OBSERVATIONS_MIN {
-            notes.push(format!(
-                "a confidence interval needs {} complete rounds, and this run has {}; allow more time",
-                OBSERVATIONS_MIN,
-                self.rounds.len()
-            ));
-        }
-        let others = MachineTime::busy_share(blocks.iter().flatten().filter_map(|block| block.others));
-        let errors = variants
-            .iter()
-            .filter_map(VariantResult::error_note)
-            .map(|note| LoadWarning {
-                kind: LoadWarningKind::Errors,
-                spoils: true,
-                text: format!("{note}."),
-            });
-        ScaleReport {
-            schema: SCHEMA,
-            warnings: busy_machine(&machine, others).into_iter().chain(errors).collect(),
-            handler: self.scale.handler.as_str().to_owned(),
-            replicas: self.scale.replicas,
-            scenario: options.scenario.name.clone(),
-            target: options.target.clone(),
-            seed: options.seed,
+        let scale = ScaleReport {
+            handler: self.plan.handler.as_str().to_owned(),
+            replicas: self.plan.replicas,
             users: options.users,
-            rounds: self.rounds.len(),
-            block_seconds: self.scale.timing.block.as_secs_f64(),
             comparisons: comparisons(&variants, &blocks),
             cpu_shares: cpu_shares(&blocks[Variant::OneOfEach as usize]),
-            too_few_cores: scaled.cores + scaled.generator_cores >= CORES_BUSY * machine.cores as f64,
+            too_few_cores: scaled.cores + scaled.generator_cores
+                >= CORES_BUSY * self.driver.machine.cores as f64,
             variants,
-            machine,
-            build: self.driver.build,
-            interrupted: self.driver.stop.is_stopped(),
-            notes,
+        };
+
+        let operations = options.scenario.operation_names();
+        let plan = RunPlan::new(options, Measurement::Scale(self.plan.clone()));
+        Report {
+            rounds,
+            block_seconds: self.plan.block_ns as f64 / 1e9,
+            placements: self
+                .totals
+                .iter()
+                .map(|totals| PlacementResult::new(totals, &operations))
+                .collect(),
+            scale: Some(Box::new(scale)),
+            // A closed loop has no schedule that the generator could miss.
+            ..self.driver.report(plan, &[])
         }
     }
 }
 
 /// Returns the result of each variant.
-fn results(sides: &[Side], blocks: &[Vec<&Block>]) -> Vec<VariantResult> {
-    let sides = sides.iter().zip(blocks);
-    let mut results: Vec<VariantResult> = sides
-        .map(|(side, blocks)| VariantResult::new(side, blocks))
-        .collect();
-    for variant in VARIANTS {
-        results[variant as usize].dedicated = dedicated_cores(variant, blocks, None);
-    }
-    results
+fn results(sides: &[Side], blocks: &[Vec<&Block>]) -> [VariantResult; VARIANTS.len()] {
+    VARIANTS.map(|variant| VariantResult {
+        dedicated: dedicated_cores(variant, blocks, None),
+        ..VariantResult::new(&sides[variant as usize], &blocks[variant as usize])
+    })
 }
 
 /// Calculates the throughput of a variant if each process of a handler had a core of its own. `omitted` is a round to
@@ -213,7 +75,7 @@ fn dedicated_cores(
     omitted: Option<usize>,
 ) -> Option<DedicatedCores> {
     let demands = |variant: Variant| dedicated::demands(&rounds::without(&blocks[variant as usize], omitted));
-    if variant == Variant::Unsplit {
+    if matches!(variant, Variant::Unsplit | Variant::Monolith) {
         let scaled = dedicated_cores(Variant::OneHandler, blocks, omitted)?;
         return Some(DedicatedCores::unsplit(
             &demands(variant),
@@ -249,17 +111,6 @@ impl VariantResult {
             dedicated: None,
         }
     }
-
-    fn error_note(&self) -> Option<String> {
-        let share = self.errors as f64 / (self.requests + self.errors).max(1) as f64;
-        (share > ERRORS_MAX).then(|| {
-            format!(
-                "{} of the requests to {} failed; the throughput has only the others",
-                crate::format::percent(share),
-                self.name
-            )
-        })
-    }
 }
 
 /// Compares replicas of one handler with each other variant.
@@ -293,18 +144,17 @@ impl ThroughputRatio {
         let questions = 2 * (VARIANTS.len() - 1);
         let difference = Difference::of_sums(rounds, Test::new(questions), core_seconds);
         Self {
-            ratio: difference.base / difference.other,
+            ratio: Some(difference.base / difference.other).filter(|ratio| ratio.is_finite()),
             interval: difference
                 .ratio_interval
                 .filter(|(low, _)| *low > 0.0)
                 .map(|(low, high)| (1.0 / high, 1.0 / low)),
             answer: match difference.verdict {
-                Verdict::Shorter => "higher",
-                Verdict::Longer => "lower",
-                Verdict::Same => "equivalent",
-                Verdict::Undecided => "inconclusive",
+                Verdict::Shorter => RatioAnswer::Higher,
+                Verdict::Longer => RatioAnswer::Lower,
+                Verdict::Same => RatioAnswer::Equivalent,
+                Verdict::Undecided => RatioAnswer::Inconclusive,
             },
-            verdict: difference.verdict,
         }
     }
 }
@@ -333,7 +183,6 @@ mod tests {
             processes.extend((0..cart).map(|_| process("cart", 2.0 / cart as f64)));
             processes.extend((0..mail).map(|_| process("mail", 1.0 / mail as f64)));
             Block {
-                others: None,
                 answered: requests,
                 errors: 0,
                 seconds: 2.0,
@@ -348,15 +197,21 @@ mod tests {
     }
 
     fn evaluated() -> (Vec<VariantResult>, Vec<ScaleComparison>) {
-        let all = [rounds(0, 0), rounds(1, 1), rounds(2, 1), rounds(2, 2)];
+        let all = [
+            rounds(0, 0),
+            rounds(1, 1),
+            rounds(2, 1),
+            rounds(2, 2),
+            rounds(0, 0),
+        ];
         let blocks: Vec<Vec<&Block>> = all.iter().map(|blocks| blocks.iter().collect()).collect();
         let sides = VARIANTS.map(|variant| Side {
             name: format!("{variant:?}"),
-            placement: Default::default(),
+            ..Side::default()
         });
         let variants = results(&sides, &blocks);
         let comparisons = comparisons(&variants, &blocks);
-        (variants, comparisons)
+        (variants.into(), comparisons)
     }
 
     #[test]
@@ -366,17 +221,17 @@ mod tests {
             .map(|variant| variants[variant as usize].dedicated.clone().unwrap());
         // Both serve 1,000 requests/s: home needs one core, the handlers three or four.
         assert!((one.cores - 4.0).abs() < 1e-6 && (everything.cores - 5.0).abs() < 1e-6);
-        let with_everything = comparisons.last().unwrap();
-        assert!((with_everything.dedicated.ratio - 1.25).abs() < 1e-6);
+        let with_everything = &comparisons[2];
+        assert!((with_everything.dedicated.ratio.unwrap() - 1.25).abs() < 1e-6);
         let (low, high) = with_everything.dedicated.interval.unwrap();
         // All rounds are equal.
         assert!(
             (low - 1.25).abs() < 1e-6 && (high - 1.25).abs() < 1e-6,
             "{with_everything:?}"
         );
-        assert_eq!(with_everything.dedicated.answer, "higher");
+        assert_eq!(with_everything.dedicated.answer, RatioAnswer::Higher);
         // They do not change the CPU time of a request.
-        assert_eq!(with_everything.used.answer, "equivalent");
+        assert_eq!(with_everything.used.answer, RatioAnswer::Equivalent);
     }
 
     #[test]
@@ -385,7 +240,7 @@ mod tests {
         let unsplit = variants[0].dedicated.clone().unwrap();
         assert!((unsplit.throughput_per_s - 1000.0).abs() < 1e-6, "{unsplit:?}");
         assert!((unsplit.cores - 1.0).abs() < 1e-6, "{unsplit:?}");
-        assert_eq!(comparisons[0].dedicated.answer, "lower");
+        assert_eq!(comparisons[0].dedicated.answer, RatioAnswer::Lower);
     }
 
     #[test]

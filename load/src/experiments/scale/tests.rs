@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cleave_load_generator::progress::Event;
-use cleave_load_generator::stop;
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_generator::stop::{self, Stop};
 use cleave_load_generator::test_server::{Behaviour, TestServer};
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
@@ -11,8 +11,6 @@ use cleave_protocol::api::Build;
 use parking_lot::Mutex;
 
 use super::*;
-
-const MS: fn(u64) -> Duration = Duration::from_millis;
 
 async fn shop() -> TestServer {
     TestServer::start(Behaviour {
@@ -22,28 +20,36 @@ async fn shop() -> TestServer {
     .await
 }
 
-fn scale(fake: &TestServer, handler: &str, replicas: u32) -> Scale {
-    Scale {
-        options: Options {
-            target: fake.url.clone(),
-            server: fake.url.as_str().into(),
-            scenario: Scenario::shop(),
-            arrivals: Arrivals::Poisson,
-            users: 8,
-            adds_users: false,
-            seed: 7,
-            thresholds: Vec::new(),
-        },
+async fn scale(
+    fake: &TestServer,
+    handler: &str,
+    replicas: u32,
+    stop: &Stop,
+    sink: &Sink,
+) -> anyhow::Result<Report> {
+    let options = Options {
+        target: fake.url.clone(),
+        server: fake.url.as_str().into(),
+        scenario: Scenario::shop(),
+        arrivals: Arrivals::Poisson,
+        users: 8,
+        adds_users: false,
+        seed: 7,
+        thresholds: Vec::new(),
+    };
+    let plan = ScalePlan {
         handler: handler.parse().unwrap(),
         replicas,
         children_max: 64,
-        budget: Duration::ZERO,
-        timing: ScaleTiming {
-            warmup: MS(20),
-            block: MS(200),
-            rounds_max: 12,
-        },
-    }
+        budget_ns: 0,
+        warmup_ns: 20_000_000,
+        block_ns: 200_000_000,
+    };
+    options
+        .compare(String::new(), stop, sink, async |lease| {
+            run(&options, &plan, lease).await
+        })
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -51,9 +57,30 @@ async fn every_placement_is_measured_and_the_original_restored() {
     let fake = shop().await;
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
-    let report = run(&scale(&fake, "catalog", 3), &stop, &sink).await.unwrap();
+    let report = scale(&fake, "catalog", 3, &stop, &sink).await.unwrap();
     assert_eq!(report.to_document().build, Some(Build::Release));
-    let placements: Vec<&str> = report
+    let json = report.to_json();
+    let fields: serde_json::Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(fields["comparisons"][2]["with"], "3 × everything");
+    assert_eq!(
+        (&fields["handler"], &fields["users"]),
+        (&"catalog".into(), &8.into())
+    );
+
+    let stored = Report::from_json(json.as_bytes()).unwrap();
+    assert_eq!(stored.placements[0].name, "one process");
+    let scale = stored.scale.as_ref().unwrap();
+    let measured = scale.variants[2].throughput_per_core / scale.variants[4].throughput_per_core;
+    let headline = format!(
+        "3 × catalog instead of 3 × monolith: {} times",
+        crate::format::significant(measured)
+    );
+    assert!(
+        stored.summary().title.starts_with(&headline),
+        "{:?}",
+        stored.summary()
+    );
+    let placements: Vec<&str> = scale
         .variants
         .iter()
         .map(|variant| variant.placement.as_str())
@@ -63,9 +90,10 @@ async fn every_placement_is_measured_and_the_original_restored() {
         "apart, cart ×1, catalog ×1, frontend ×1",
         "apart, cart ×1, catalog ×3, frontend ×1",
         "apart, cart ×3, catalog ×3, frontend ×3",
+        "groups [cart, catalog, frontend], cart ×3, catalog ×3, frontend ×3",
     ];
     assert_eq!(placements, expected);
-    for variant in &report.variants {
+    for variant in &scale.variants {
         assert!(variant.requests > 0 && variant.errors == 0, "{variant:?}");
     }
     assert_eq!((report.rounds, report.interrupted), (1, false));
@@ -84,8 +112,8 @@ async fn stop_restores_the_placement() {
             handle.lock().take().unwrap().stop();
         }
     });
-    let error = run(&scale(&fake, "catalog", 3), &stop, &sink).await.unwrap_err();
-    assert!(error.to_string().contains("restored"), "{error:#}");
+    let error = scale(&fake, "catalog", 3, &stop, &sink).await.unwrap_err();
+    assert!(error.to_string().contains("stopped before"), "{error:#}");
     let puts = fake.puts();
     assert!(puts.contains(&Mode::Apart), "{puts:?}");
     assert_eq!(puts.last(), Some(&Mode::Together));
@@ -101,9 +129,7 @@ async fn impossible_measurements_are_refused_at_once() {
         ("catalog", 1, "use at least `catalog=2`"),
         ("catalog", 22, "use at most `catalog=21`"),
     ] {
-        let error = run(&scale(&fake, handler, replicas), &stop, &sink)
-            .await
-            .unwrap_err();
+        let error = scale(&fake, handler, replicas, &stop, &sink).await.unwrap_err();
         assert!(error.to_string().contains(expected), "{error:#}");
     }
     assert!(fake.puts().is_empty());

@@ -51,11 +51,16 @@ impl Api {
     /// consumers until `deadline`.
     pub async fn message_traces(&self, trace: &TraceDetail, deadline: Instant) -> Vec<TraceDetail> {
         let first = trace.summary.trace_id;
-        let mut waiting = Vec::from_iter((sent_messages(trace) > 0).then_some(first));
-        let mut seen = HashSet::from([first]);
-        let mut messages = Vec::new();
         let is_ready =
             |trace: &TraceDetail| is_complete(trace) && consumers(trace).count() >= sent_messages(trace);
+        let mut seen = HashSet::from([first]);
+        let mut waiting = match sent_messages(trace) {
+            0 => Vec::new(),
+            _ if is_ready(trace) => consumers(trace).filter(|id| seen.insert(*id)).collect(),
+            _ => vec![first],
+        };
+
+        let mut messages = Vec::new();
         while let Some(id) = waiting.pop().filter(|_| messages.len() < MESSAGES_MAX) {
             let Some(trace) = self.wait_for_trace(id, deadline, is_ready).await else {
                 continue;

@@ -6,6 +6,9 @@ use super::{CallsDiff, Change, Metric, MetricDiff, PlacementDiff, RunDiff};
 use crate::format;
 use crate::reports::document::{Cell, Document, Section, Table, Tone};
 
+/// Most open metrics that the summary names, so that it fits on a screen.
+const OPEN_MAX: usize = 3;
+
 impl Metric {
     /// Returns the name in tables.
     pub fn label(self) -> &'static str {
@@ -14,7 +17,16 @@ impl Metric {
             Self::P99 => "p99",
             Self::CpuPerRequest => "CPU per request",
             Self::Errors => "errors",
+            Self::FailedWhileKilled => "failures while killed",
+            Self::FailedWhileSlow => "failures while slow",
+            Self::FailedWhileOverloaded => "failures while overloaded",
+            Self::Throughput => "requests/s",
+            Self::Memory => "memory",
         }
+    }
+
+    fn is_time(self) -> bool {
+        matches!(self, Self::P50 | Self::P99 | Self::CpuPerRequest)
     }
 
     /// Formats a value or a difference.
@@ -22,7 +34,11 @@ impl Metric {
         match self {
             Self::P50 | Self::P99 => format::duration_f64(value),
             Self::CpuPerRequest => format::duration_f64(value * 1e9),
-            Self::Errors => format::percent(value),
+            Self::Errors | Self::FailedWhileKilled | Self::FailedWhileSlow | Self::FailedWhileOverloaded => {
+                format::percent(value)
+            }
+            Self::Throughput => format::significant(value),
+            Self::Memory => format::size_f64(value),
         }
     }
 
@@ -44,7 +60,7 @@ impl MetricDiff {
         let is_possible = |share: f64| self.interval.is_none_or(|(_, high)| high > share * self.baseline);
         self.change == Change::None
             && matches!(self.verdict, Verdict::Undecided | Verdict::Longer)
-            && self.metric != Metric::Errors
+            && self.metric.is_time()
             && tolerance.is_some_and(is_possible)
     }
 
@@ -53,7 +69,8 @@ impl MetricDiff {
         match (self.change, self.metric) {
             (Change::Regression, _) => "regression".to_owned(),
             (Change::Improvement, _) => "improvement".to_owned(),
-            (Change::None, Metric::Errors) => "no clear change".to_owned(),
+            (Change::None, Metric::Throughput | Metric::Memory) => "not judged".to_owned(),
+            (Change::None, metric) if !metric.is_time() => "no clear change".to_owned(),
             (Change::None, _) if self.verdict.has_winner() => {
                 format!(
                     "{}, though not clearly beyond the tolerance",
@@ -140,7 +157,7 @@ impl RunDiff {
             .tolerance
             .map(|share| format!(" (tolerance {} %)", format::round_number(share * 100.0)));
         let baseline = format!("{}{}", self.baseline, tolerance.unwrap_or_default());
-        let open = Vec::from_iter(self.placements.iter().flat_map(|placement| {
+        let mut open = Vec::from_iter(self.placements.iter().flat_map(|placement| {
             let of = if self.placements.len() > 1 {
                 format!(" of {}", placement.name)
             } else {
@@ -152,6 +169,11 @@ impl RunDiff {
                 .filter(|metric| metric.is_open(self.tolerance));
             open.map(move |metric| format!("{}{of} is {}", metric.metric.label(), metric.answer()))
         }));
+        if open.len() > OPEN_MAX {
+            let more = open.split_off(OPEN_MAX - 1).len();
+            open.push(format!("{more} more are open"));
+        }
+
         let result = match worse.as_slice() {
             [] if open.is_empty() => format!("No regression against {baseline}."),
             [] => format!(
@@ -182,11 +204,15 @@ impl RunDiff {
 
     /// Describes the comparison as parts of a report.
     pub fn sections(&self) -> Vec<Section> {
-        let mut sections: Vec<Section> = self
-            .placements
-            .iter()
-            .map(|placement| self.section(placement))
-            .collect();
+        // One screen has room for one table, which should be one with a change.
+        let mut placements = Vec::from_iter(&self.placements);
+        placements.sort_by_key(|placement| {
+            placement
+                .metrics
+                .iter()
+                .all(|metric| metric.change == Change::None)
+        });
+        let mut sections = Vec::from_iter(placements.into_iter().map(|placement| self.section(placement)));
         sections.push(self.calls_section());
         if !self.notes.is_empty() {
             sections.push(Section::with_paragraphs(
@@ -227,7 +253,7 @@ impl RunDiff {
         let heading = "Calls between handlers, per operation";
         if self.calls.is_empty() {
             let text = match self.compared_operations {
-                0 => "Not compared, because one of the runs has no traces.".to_owned(),
+                0 => "Not compared, because no operation has traces in both runs.".to_owned(),
                 1 => "The same number in the only compared operation.".to_owned(),
                 many => format!("The same number in all {many} compared operations."),
             };

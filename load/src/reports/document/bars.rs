@@ -129,6 +129,15 @@ pub(super) fn html(groups: &[BarGroup], out: &mut String) {
     let ends = all(groups).map(|bar| bar.interval_ns.map_or(bar.ns, |(_, high)| high.min(1.5 * bar.ns)));
     let longest = ends.fold(1.0, f64::max);
     let percent = |ns: f64| (ns / longest * 100.0).clamp(0.0, 100.0);
+
+    // A colour means one edge in all bars, so only the first edges have one.
+    let mut coloured = Vec::new();
+    for part in all(groups).flat_map(|bar| &bar.parts) {
+        if part.remote_calls.is_some() && coloured.len() < COLOURS && !coloured.contains(&&part.label) {
+            coloured.push(&part.label);
+        }
+    }
+
     out.push_str("<section class=\"card bars\" aria-label=\"Time of each operation\">\n");
     for group in groups {
         let _ = writeln!(out, "<h2>{}</h2>", escape(&group.label));
@@ -137,9 +146,9 @@ pub(super) fn html(groups: &[BarGroup], out: &mut String) {
             let positive_ns: f64 = bar.parts.iter().map(|part| part.ns.max(0.0)).sum();
             let mut pieces = format!("<i style=\"width:{:.2}%\"></i>", percent(bar.ns - added_ns));
             let mut legend = String::new();
-            for (index, part) in bar.parts.iter().enumerate() {
-                let class = match part.remote_calls {
-                    Some(_) => format!("edge-{}", index % COLOURS),
+            for part in &bar.parts {
+                let class = match coloured.iter().position(|label| **label == part.label) {
+                    Some(index) => format!("edge-{index}"),
                     None => "rest".to_owned(),
                 };
                 // A negative part has no length, so the others share the added time.

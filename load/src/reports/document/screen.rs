@@ -66,7 +66,12 @@ pub(super) fn render(document: &Document) -> String {
         .filter(|list| list.has_gap && !list.items.is_empty())
         .count();
     let mut method = document.method_lines();
-    let mut room = HEIGHT.saturating_sub(head.len() + gaps + method.len() + wrapped);
+    let conclusion = document
+        .conclusion
+        .as_ref()
+        .map(conclusion_lines)
+        .unwrap_or_default();
+    let mut room = HEIGHT.saturating_sub(head.len() + conclusion.len() + gaps + method.len() + wrapped);
     for turn in 0..HEIGHT {
         let mut order = Vec::from_iter(&mut lists);
         // Memory and capacity, which the second sentence usually has, matter more than a second operation.
@@ -87,6 +92,7 @@ pub(super) fn render(document: &Document) -> String {
         lines.extend(list.has_gap.then(String::new));
         lines.extend(list.items[..list.shown].concat());
     }
+    lines.extend(conclusion);
     let rest = match lists[0].items.len() - lists[0].shown {
         groups if groups > 0 && document.work_list.is_empty() => {
             format::plural(groups as u64, "more operation", "more operations")
@@ -100,6 +106,16 @@ pub(super) fn render(document: &Document) -> String {
 
     let lines = lines.iter().map(|line| format::truncated(line.trim_end(), WIDTH));
     text::joined(lines.chain(document.next.clone()))
+}
+
+/// Returns an empty line, the heading, the table and the sentences.
+fn conclusion_lines(section: &Section) -> Vec<String> {
+    let sentences = section.paragraphs.iter().flat_map(|text| wrap(text, WIDTH));
+    [String::new()]
+        .into_iter()
+        .chain(section_items(section).concat())
+        .chain(sentences)
+        .collect()
 }
 
 /// Shortens a line by its last parts, so that it does not end within a name.

@@ -112,7 +112,10 @@ pub(super) fn ranked<'r>(report: &Report, comparison: &'r Comparison) -> Vec<&'r
 /// Returns the median of each operation in each placement. Without a comparison, returns its median and its p99.
 pub(super) fn bars(report: &Report) -> Vec<BarGroup> {
     let Some(first) = report.comparisons.first() else {
-        let single = report.placements.first().filter(|_| report.peak.is_none());
+        let single = report
+            .placements
+            .first()
+            .filter(|_| report.peak.is_none() && report.resilience.is_none() && report.scale.is_none());
         return single.map(percentile_bars).unwrap_or_default();
     };
     let ranked = ranked(report, first).into_iter().map(|operation| &operation.name);
@@ -126,6 +129,11 @@ pub(super) fn bars(report: &Report) -> Vec<BarGroup> {
         if groups.iter().all(|group| group.label != *name) {
             groups.extend(compared_bars(report, name));
         }
+    }
+
+    // An operation that ran too seldom for a verdict can still be the one that changes most.
+    if let Some((_headline, others)) = groups.split_first_mut() {
+        others.sort_by_key(|group| std::cmp::Reverse((group.bars[1].ns - group.bars[0].ns).abs() as u64));
     }
     groups
 }

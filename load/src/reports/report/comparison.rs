@@ -91,7 +91,7 @@ impl Comparison {
                 .push(comparison.metric_of(quantity, difference, pairs.len()));
         }
         pairs.retain(|(base, other)| base.cpu_seconds.is_some() && other.cpu_seconds.is_some());
-        if !pairs.is_empty() {
+        if !(pairs.is_empty() || base.traffic.distorts_cpu() || other.traffic.distorts_cpu()) {
             let difference = Difference::of_sums(pairs.len(), test, |omitted| {
                 let (bases, others): (Vec<_>, Vec<_>) = rounds::without(&pairs, omitted).into_iter().unzip();
                 (cpu_per_request(&bases), cpu_per_request(&others))

@@ -11,12 +11,18 @@ use super::{
 use crate::format;
 use crate::reports::diff::RunDiff;
 use crate::reports::document::{Document, Section};
+use crate::reports::faults::FaultReport;
+use crate::reports::scale;
 
 impl Report {
     /// Returns the result in a few sentences, with which every format begins.
     pub fn summary(&self) -> LoadSummary {
         let mut summary = self.short_summary();
         // A document has these in its sections.
+        if let Some(faults) = &self.resilience {
+            summary.sentences.push(faults.verdict());
+            summary.sentences.extend(faults.sentences());
+        }
         summary
             .sentences
             .extend(summary::cause(self).into_iter().chain(summary::remarks(self)));
@@ -24,7 +30,7 @@ impl Report {
     }
 
     /// Returns the sentence about the latency of each compared placement, and then the warnings.
-    pub(crate) fn latency_answers(&self) -> Vec<String> {
+    pub fn latency_answers(&self) -> Vec<String> {
         let mut warnings = self.warnings();
         // These need capacities and calls, which are not measured yet.
         warnings.retain(|warning| {
@@ -72,7 +78,6 @@ impl Report {
     /// Describes the report independently of its format.
     pub fn to_document(&self) -> Document {
         let summary = self.short_summary();
-        let details = self.detail_sections().into_iter().map(Section::into_detail);
         let mixed_builds = self.baseline.iter().filter_map(|diff| diff.mixed_builds.clone());
         Document {
             title: summary.title,
@@ -82,9 +87,30 @@ impl Report {
             summary: summary.sentences,
             details: self.details(),
             build: self.build,
-            sections: self.leading_section().into_iter().chain(details).collect(),
+            sections: self.sections(),
+            conclusion: self.resilience.as_ref().map(FaultReport::conclusion),
             ..Document::default()
         }
+    }
+
+    fn sections(&self) -> Vec<Section> {
+        let mut details = Vec::new();
+        let mut sections = match (&self.scale, &self.resilience) {
+            (Some(scale), _) => return scale::description::sections(scale),
+            (None, Some(faults)) if self.comparisons.is_empty() && faults.handlers().len() > 1 => {
+                faults.sections()
+            }
+            // One screen has room for the sums of costs and benefits, but not for their parts.
+            (None, Some(faults)) => {
+                details.extend(self.leading_section().into_iter().chain(faults.sections()));
+                Vec::new()
+            }
+            (None, None) => Vec::from_iter(self.leading_section()),
+        };
+
+        details.extend(self.detail_sections());
+        sections.extend(details.into_iter().map(Section::into_detail));
+        sections
     }
 
     /// Returns the section that explains the headline: the phases of a peak, or the edges that cost most.
@@ -150,7 +176,7 @@ impl Report {
             ("a lower --rate", is_too_fast && self.knee.is_none()),
             (
                 "a longer --duration",
-                self.knee.is_none() && self.comparisons.iter().any(is_open),
+                self.knee.is_none() && self.ended_by().is_none() && self.comparisons.iter().any(is_open),
             ),
         ];
         options
@@ -172,6 +198,10 @@ impl Report {
 
     /// Describes in a short line how the report was measured.
     fn details(&self) -> String {
+        if let Some(scale) = &self.scale {
+            return scale::description::details(self, scale);
+        }
+
         let length = if self.comparisons.is_empty() {
             format!("{:.1} s", self.block_seconds)
         } else {
@@ -183,7 +213,14 @@ impl Report {
             .iter()
             .all(|placement| placement.operations.iter().all(|only| only.name == self.scenario));
         let load = if is_single { self.scenario.clone() } else { format::scenario(&self.scenario) };
-        format!("{length}{early}{} · {load}", self.at_rate())
+        let rate = self.at_rate();
+        match self.resilience.as_ref().map(FaultReport::details) {
+            None => format!("{length}{early}{rate} · {load}"),
+            Some(faults) if self.comparisons.is_empty() => {
+                format!("Measured{rate}{early} · {faults} · {load}")
+            }
+            Some(faults) => format!("{length}{early}{rate} · {faults} · {load}"),
+        }
     }
 }
 

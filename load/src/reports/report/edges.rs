@@ -11,6 +11,8 @@ use crate::statistics::traced_calls::AwaitedCalls;
 
 /// Number of edges in the answer of a plain run, those that cost most.
 pub(super) const COSTLIEST: usize = 3;
+/// The way from the ingress, and to the state and the queues, which a handler has only outside of the home node.
+const OWN_HOPS: &str = "Cleave's own hops";
 /// The time that no edge explains: the work of handlers and databases, and waiting for an instance or a CPU.
 const REMAINDER: &str = "in handlers and waiting";
 
@@ -25,8 +27,8 @@ pub(super) fn critical_paths<'r>(
     path(base).zip(path(other))
 }
 
-/// Divides the time that a placement adds to an operation: the costliest edges, all others, and the remainder. The parts
-/// add up to the measured difference. There are none without a verdict or without traces.
+/// Divides the time that a placement adds to an operation: the costliest edges, all others, Cleave's own hops, and the
+/// remainder. The parts add up to the measured difference. There are none without a verdict or without traces.
 pub(super) fn added(report: &Report, comparison: &Comparison, operation: &str) -> Vec<BarPart> {
     let metric = comparison
         .operation(operation)
@@ -37,7 +39,27 @@ pub(super) fn added(report: &Report, comparison: &Comparison, operation: &str) -
     };
 
     let total_ns = metric.other - metric.base;
-    let mut parts = rows::of_added_time(base, other, total_ns);
+    let [(base_hops, base), (other_hops, other)] = [base, other].map(|path| {
+        path.iter()
+            .cloned()
+            .partition::<Vec<_>, _>(AwaitedCalls::is_hop_of_cleave)
+    });
+    let mut parts = rows::of_added_time(&base, &other, total_ns);
+
+    let added = |value: fn(&AwaitedCalls) -> f64| {
+        other_hops.iter().map(value).sum::<f64>() - base_hops.iter().map(value).sum::<f64>()
+    };
+    if base_hops
+        .iter()
+        .chain(&other_hops)
+        .any(|hops| hops.remote_calls > 0.0)
+    {
+        parts.push(BarPart {
+            label: OWN_HOPS.to_owned(),
+            ns: added(|hops| hops.overhead_ns),
+            remote_calls: Some(added(|hops| hops.remote_calls)),
+        });
+    }
     parts.push(BarPart {
         label: REMAINDER.to_owned(),
         ns: total_ns - parts.iter().map(|part| part.ns).sum::<f64>(),
@@ -51,7 +73,10 @@ pub(super) fn added_section(report: &Report, comparison: &Comparison, operation:
     let parts = added(report, comparison, operation);
     let total_ns: f64 = parts.iter().map(|part| part.ns).sum();
     let mut table = Table::new(&[
-        ("calls", "The calling and the called handler."),
+        (
+            "calls",
+            "The calling and the called handler. Cleave's own hops are those of the ingress, the state and the queues.",
+        ),
         ("#added", "How much longer a request waits for these calls."),
         ("#share", "Their share of the whole added time."),
         (

@@ -13,7 +13,34 @@ use crate::statistics::timeline::TimeSlice;
 
 /// Returns the answer as sentences, the most important first.
 pub(super) fn sentences(peak: &PeakReport) -> Vec<String> {
-    let fallbacks = peak.sides.iter().filter_map(|side| {
+    results(peak).into_iter().chain(fallbacks(peak)).collect()
+}
+
+/// Does the same for sides that the user has chosen. The headline has the best and the worst, and the table all.
+pub(super) fn of_sides(peak: &PeakReport) -> Vec<String> {
+    let mut sides = peak.sides.clone();
+    sides.sort_by_key(|side| std::cmp::Reverse((side.during.errors, side.during.p99_ns)));
+    if sides.len() > 2 {
+        sides.drain(1..sides.len() - 1);
+    }
+
+    let queued = peak.sides.iter().filter(|side| !side.wait_max().is_zero());
+    let waits = queued.map(|side| {
+        format!(
+            "In {}, messages waited up to {}.",
+            side.name,
+            format::duration(nanos(side.wait_max()))
+        )
+    });
+    [side_by_side(&sides)]
+        .into_iter()
+        .chain(waits)
+        .chain(fallbacks(peak))
+        .collect()
+}
+
+fn fallbacks(peak: &PeakReport) -> impl Iterator<Item = String> {
+    peak.sides.iter().filter_map(|side| {
         let calls = format::plural(
             side.fallbacks.filter(|count| *count > 0)?,
             "failed call",
@@ -23,15 +50,14 @@ pub(super) fn sentences(peak: &PeakReport) -> Vec<String> {
             "{}: {calls} went to a fallback, which is no error for a visitor.",
             format::capitalized(&side.name)
         ))
-    });
-    results(peak).into_iter().chain(fallbacks).collect()
+    })
 }
 
 /// Compares two sides that differ in their policies, or of which only the second used a queue. Otherwise describes each
 /// side.
 fn results(peak: &PeakReport) -> Vec<String> {
     if peak.sides.iter().all(|side| side.policies.is_some()) {
-        return peak.sides.chunks(2).map(with_and_without_policies).collect();
+        return peak.sides.chunks(2).map(side_by_side).collect();
     }
     if let [direct, queued] = peak.sides.as_slice()
         && direct.messages_max() == 0
@@ -51,8 +77,8 @@ fn results(peak: &PeakReport) -> Vec<String> {
     peak.sides.iter().flat_map(|side| describe(peak, side)).collect()
 }
 
-/// Describes the sides of one operation. A run that was stopped can lack the second one.
-fn with_and_without_policies(sides: &[PeakSide]) -> String {
+/// Describes some sides in one sentence, the last one first.
+fn side_by_side(sides: &[PeakSide]) -> String {
     let results = sides.iter().rev().map(|side| {
         if side.during.requests == 0 {
             return format!("{} got no request", side.name);

@@ -3,18 +3,36 @@
 //! A difference is named only with its interval or its verdict.
 
 use cleave_common::statistics::Verdict;
+use cleave_protocol::TransportOptions;
+use cleave_protocol::api::placement::Mode;
 
 use super::comparison::CPU;
 use super::{ComparedOperation, Comparison, PlacementResult, Report, answers, edges, peak};
 use crate::format;
-use crate::reports::focus::process_of;
-use crate::reports::plan::Measurement;
+use crate::reports::scale;
 use crate::statistics::traced_calls::AwaitedCalls;
+
+const CPU_UNKNOWN: &str = "not known, because of other traffic";
 
 /// Returns the answer of a report as sentences, the most important first.
 pub(super) fn sentences(report: &Report) -> Vec<String> {
     if let Some(peak) = &report.peak {
-        return peak::sentences(peak);
+        return if report.sides().is_empty() {
+            peak::sentences(peak)
+        } else {
+            peak::of_sides(peak)
+        };
+    }
+    if let Some(scale) = &report.scale {
+        return scale::description::sentences(report, scale);
+    }
+    if let Some(faults) = report
+        .resilience
+        .as_ref()
+        .filter(|_| report.comparisons.is_empty())
+    {
+        // The conclusion has the figures of the other kinds.
+        return faults.sentences().into_iter().take(1).collect();
     }
     if report.comparisons.is_empty() {
         let placements = report.placements.iter();
@@ -30,7 +48,8 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
         comparisons.filter_map(|comparison| Some((comparison, report.compared(comparison)?)))
     };
     for (comparison, (base, other)) in compared() {
-        sentences.push(cost(report, comparison, &subject(report, base, other)));
+        let subject = subject(report, base, other) + &network(report, &other.name).unwrap_or_default();
+        sentences.push(cost(report, comparison, &subject));
     }
     for (comparison, (base, other)) in compared() {
         sentences.extend(resources(report, comparison, base, other));
@@ -59,6 +78,7 @@ pub(super) fn remarks(report: &Report) -> Vec<String> {
         return Vec::new();
     };
     let place = match report.other_machines() {
+        0 if report.resilience.is_some() => "All processes ran on one host.".to_owned(),
         0 => "All processes ran on one host. This shows the price of a split, not its benefits: independent scaling, \
               updates and failures. The experiments with replicas and with faults measure the first and the last."
             .to_owned(),
@@ -86,17 +106,39 @@ fn subject(report: &Report, base: &PlacementResult, other: &PlacementResult) -> 
     }
 }
 
+/// Names the emulated network of a side, as the end of its subject.
+fn network(report: &Report, side: &str) -> Option<String> {
+    let placement = &report.sides().iter().find(|known| known.name == side)?.placement;
+    let options = TransportOptions {
+        transport: None,
+        ..placement.transport_options()
+    };
+    let text = match options.delay {
+        _ if !options.has_emulation() => "an emulated network on some edges".to_owned(),
+        Some(delay)
+            if TransportOptions {
+                delay: None,
+                ..options
+            }
+            .is_empty() =>
+        {
+            format!("a network delay of {delay} each way")
+        }
+        _ => format!("the network {options}"),
+    };
+    (placement.has_emulation() && placement.mode != Mode::Together).then(|| format!(", at {text}"))
+}
+
 /// Names the change if it only gives the handlers of the focus processes of their own.
 fn split(report: &Report) -> Option<String> {
-    let Measurement::Comparison(plan) = &report.plan.as_ref()?.measurement else {
+    let (focus, [base, other]) = (report.focus()?, report.sides()) else {
         return None;
     };
-    let (focus, [base, other]) = (plan.focus.as_ref()?, plan.sides.as_slice()) else {
-        return None;
-    };
-    let is_split = focus.handlers.iter().all(|handler| {
-        process_of(&base.placement, handler).len() != 1 && process_of(&other.placement, handler).len() == 1
-    });
+    let is_split = base.placement.replicas == other.placement.replicas
+        && focus
+            .handlers
+            .iter()
+            .all(|handler| base.process_of(handler).len() != 1 && other.process_of(handler).len() == 1);
     let place = format::noun(
         focus.handlers.len() as u64,
         "its own process",
@@ -146,6 +188,8 @@ fn resources(
             answers::change(cpu)
         )
     });
+    let is_distorted = base.has_other_traffic() || other.has_other_traffic();
+    let cpu = cpu.or_else(|| is_distorted.then(|| format!("CPU time per request{of}: {CPU_UNKNOWN}.")));
     let memory = base
         .memory_bytes
         .zip(other.memory_bytes)
@@ -171,7 +215,8 @@ fn capacity(of: &PlacementResult, per_s: f64) -> String {
 /// Says how a slower network would change an operation.
 fn sequence(report: &Report, comparison: &Comparison, operation: &str) -> Option<String> {
     let (_, path) = edges::critical_paths(report, comparison, operation)?;
-    let count = (remote_count(path) * 10.0).round() / 10.0;
+    let between_handlers = path.iter().filter(|calls| !calls.is_hop_of_cleave());
+    let count = (remote_count(between_handlers) * 10.0).round() / 10.0;
     (count > 0.0).then(|| {
         format!(
             "In {}, \"{operation}\" waits for {} in sequence, so each millisecond of network round trip adds {count} ms.",
@@ -181,8 +226,8 @@ fn sequence(report: &Report, comparison: &Comparison, operation: &str) -> Option
     })
 }
 
-fn remote_count(path: &[AwaitedCalls]) -> f64 {
-    path.iter().map(|calls| calls.remote_calls).sum()
+fn remote_count<'c>(path: impl IntoIterator<Item = &'c AwaitedCalls>) -> f64 {
+    path.into_iter().map(|calls| calls.remote_calls).sum()
 }
 
 /// Describes the variation between runs, if stored runs show it.
@@ -254,11 +299,14 @@ fn single(report: &Report, placement: &PlacementResult) -> Vec<String> {
         format::duration(latency.p99)
     );
     let [errors, requests] = [placement.errors, placement.requests].map(format::count);
-    let cpu = placement.cpu_seconds_per_request;
+    let cpu = match placement.own_cpu_seconds() {
+        Some(seconds) => Some(format::duration_f64(seconds * 1e9)),
+        None => placement.has_other_traffic().then(|| CPU_UNKNOWN.to_owned()),
+    };
     let facts = [
         Some(format!("{errors} of {requests} requests failed.")),
         placement.statuses_text(),
-        cpu.map(|seconds| format!("CPU time per request: {}.", format::duration_f64(seconds * 1e9))),
+        cpu.map(|cpu| format!("CPU time per request: {cpu}.")),
         placement
             .memory_bytes
             .map(|bytes| format!("Memory: {}.", format::size(bytes))),

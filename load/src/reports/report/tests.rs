@@ -41,6 +41,7 @@ fn calls(edges: &[(&str, u64)]) -> TracedCalls {
 /// Returns two calls from the frontend to each callee, with the given overhead of both.
 pub(super) fn critical_path(edges: &[(&str, f64)], remote_calls: f64) -> Option<Vec<AwaitedCalls>> {
     let calls = |(callee, overhead_ns): &(&str, f64)| AwaitedCalls {
+        queued: false,
         caller: "frontend".to_owned(),
         callee: (*callee).to_owned(),
         calls: 2.0,
@@ -57,6 +58,7 @@ pub(crate) fn placement(name: &str) -> PlacementResult {
         ..latency
     });
     PlacementResult {
+        traffic: None,
         name: name.to_owned(),
         requests: 1000,
         errors: 1,
@@ -171,6 +173,9 @@ pub(super) fn compared_metric(quantity: &str, base: f64, ratio: f64, answer: &st
 
 pub(crate) fn comparison() -> Report {
     Report {
+        changes: Vec::new(),
+        resilience: None,
+        scale: None,
         schema: SCHEMA,
         run: None,
         scenario: "shop".to_owned(),

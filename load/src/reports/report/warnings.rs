@@ -3,6 +3,7 @@
 //! They follow from the numbers of a report, so stored runs of earlier versions have them too.
 
 use cleave_load_generator::client::Failure;
+use cleave_protocol::api::experiments::OutsideChange;
 use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind as Kind};
 
 use super::{PlacementResult, Report, cores};
@@ -15,12 +16,14 @@ pub(crate) const OTHERS_MAX: f64 = 0.4;
 const ERRORS_MAX: f64 = 0.01;
 /// Largest number of cold starts per call without a warning.
 const COLD_STARTS_MAX: f64 = 0.01;
+/// Most changes of the node that a warning names.
+const CHANGES_MAX: usize = 5;
 
 impl Report {
     /// Returns the warnings about the load that the report describes in detail.
     pub fn warnings(&self) -> Vec<LoadWarning> {
         // In a run of one placement, overload and errors are results. In a comparison, they hide the difference.
-        self.warnings_for(!self.comparisons.is_empty())
+        self.warnings_for(!self.comparisons.is_empty() || self.scale.is_some())
     }
 
     /// Returns the warnings. `needs_headroom` is true if the times are of use only while the target keeps up.
@@ -31,6 +34,13 @@ impl Report {
             .filter_map(|placement| placement.cores.other_processes_share);
         let mut warnings = Vec::from_iter(busy_machine(&self.machine, shares.reduce(f64::max)));
         let mut warn = |kind, spoils, text| warnings.push(LoadWarning { kind, spoils, text });
+        if let Some(text) = self.changes_text() {
+            warn(Kind::Changed, false, text);
+        }
+        if let Some(text) = other_traffic(&self.placements) {
+            // The result of a measurement of replicas is CPU time.
+            warn(Kind::OtherTraffic, self.scale.is_some(), text);
+        }
         if !self.faults.is_empty() {
             warn(
                 Kind::Fault,
@@ -53,9 +63,10 @@ impl Report {
             warn(Kind::GeneratorLimited, true, text);
         }
         for placement in &self.placements {
-            // A load peak is meant to overload the target.
+            // A load peak and a closed loop are meant to overload the target.
+            let is_meant = self.peak.is_some() || self.scale.is_some();
             let lacks_users = self.generator.limited && self.generator.ran_out_of_users;
-            if let Some(text) = overload(self, placement).filter(|_| self.peak.is_none() && !lacks_users) {
+            if let Some(text) = overload(self, placement).filter(|_| !is_meant && !lacks_users) {
                 warn(Kind::Overloaded, needs_headroom, text);
             }
             if let Some(text) = errors(placement) {
@@ -66,6 +77,28 @@ impl Report {
             warn(Kind::ColdStarts, false, text);
         }
         warnings
+    }
+
+    /// Says what others did to the node during the run.
+    fn changes_text(&self) -> Option<String> {
+        if let Some(OutsideChange { after_ms, text }) = self.ended_by() {
+            return Some(format!(
+                "The experiment ended after {} s, because {text}. The report has only what was measured before.",
+                after_ms / 1_000
+            ));
+        }
+
+        let named = self.changes.iter().take(CHANGES_MAX);
+        let mut texts = Vec::from_iter(
+            named.map(|change| format!("after {} s, {}", change.after_ms / 1_000, change.text)),
+        );
+        if self.changes.len() > CHANGES_MAX {
+            texts.push(format!(
+                "and {} more, which the JSON lists",
+                self.changes.len() - CHANGES_MAX
+            ));
+        }
+        (!texts.is_empty()).then(|| format!("The node changed during the run: {}.", texts.join("; ")))
     }
 
     /// Returns true if the times of the run are not reliable.
@@ -111,6 +144,22 @@ pub fn headline(result: String, warnings: &[LoadWarning]) -> String {
 /// Returns the sentences that stand below a headline.
 pub fn texts(warnings: &[LoadWarning]) -> Vec<String> {
     warnings.iter().map(|warning| warning.text.clone()).collect()
+}
+
+/// Counts the requests of other clients, if they distort the CPU time of a placement.
+fn other_traffic(placements: &[PlacementResult]) -> Option<String> {
+    let others = placements
+        .iter()
+        .filter_map(|placement| Some(placement.traffic?.other));
+    placements
+        .iter()
+        .any(PlacementResult::has_other_traffic)
+        .then(|| {
+            format!(
+                "The node also served {} of other clients. Stop that traffic to measure the CPU time.",
+                format::plural(others.sum(), "request", "requests")
+            )
+        })
 }
 
 fn overload(report: &Report, placement: &PlacementResult) -> Option<String> {

@@ -22,6 +22,7 @@ use cleave_ingress::forwarded;
 use cleave_ingress::{IpNetwork, any_contains};
 use cleave_placement::cluster::Role;
 use cleave_placement::cluster::access::{Access, Credential, Denied, User};
+use cleave_protocol::api::endpoints;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, HOST, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
@@ -232,7 +233,12 @@ impl AccessGuard {
         let access = self.access.as_ref()?;
         let is_change = !request_guard::is_read(request.method())
             && role_of(request).is_some_and(|role| role >= Role::Operate);
-        is_change.then(|| AuditedChange {
+        // A renewal each second would push all other entries out of the log.
+        let renewal = endpoints::RENEW_EXPERIMENT.route;
+        let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+        let is_renewal = request.method() == renewal.method && route == Some(renewal.path);
+
+        (is_change && !is_renewal).then(|| AuditedChange {
             access: Arc::clone(access),
             visitor: visitor.clone(),
             action: action(request),

@@ -12,6 +12,7 @@ mod doctor;
 mod edge_costs;
 mod edges;
 mod event_log;
+mod experiments;
 mod extract;
 mod facets;
 mod faults;
@@ -232,6 +233,10 @@ fn measurement_routes() -> Router<AppState> {
         .serve(endpoints::LOAD_RUN_REPORT, load_tests::report)
         .serve(endpoints::LOAD_RUN_SUMMARY, load_tests::summary)
         .serve(endpoints::LOAD_RUN_DIFF, load_tests::diff)
+        .serve(endpoints::BEGIN_EXPERIMENT, experiments::begin)
+        .serve(endpoints::RENEW_EXPERIMENT, experiments::renew)
+        .serve(endpoints::SET_OVERLAY, experiments::set_overlay)
+        .serve(endpoints::END_EXPERIMENT, experiments::end)
         .0
 }
 
@@ -245,7 +250,7 @@ async fn uncached(mut response: Response) -> Response {
 }
 
 async fn status(app: AppState) -> Json<Status> {
-    Json(app.home.status())
+    Json(app.status())
 }
 
 /// Returns the document that a test of `protocol` generates from the table of endpoints.

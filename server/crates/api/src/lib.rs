@@ -8,6 +8,7 @@
 //! - On shutdown, requests in progress finish within a time limit, and event streams end at once.
 //! - The CPU time of this listener is not the application's (`cleave_common::api_cpu`), except for calls of handlers.
 //! - [`load_tests`]: one test runs at a time, and its target is always this node's ingress.
+//! - [`experiments`]: the settings of an experiment end with its lease, and a change of the operator always wins.
 //!
 //! [`Context`] has the stores and the router. For everything else the API asks [`HomeApi`], which the node
 //! implements.
@@ -20,6 +21,7 @@ mod compat_tests;
 mod edge_list;
 mod error;
 mod events;
+pub mod experiments;
 mod foreign_edge_cache;
 #[cfg(test)]
 mod heatmap_tests;
@@ -60,7 +62,6 @@ use cleave_common::shutdown::Tasks;
 use cleave_placement::PlacementController;
 use cleave_placement::cluster;
 use cleave_placement::cluster::access::Access;
-use cleave_protocol::api::Page;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::canaries::{Canary, CanarySettings};
 use cleave_protocol::api::doctor::TestedConnection;
@@ -71,6 +72,7 @@ use cleave_protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, Lab}
 use cleave_protocol::api::machines::{CreatedMachineToken, Machine, NewMachineToken};
 use cleave_protocol::api::nodes::{Node, UsageHistory};
 use cleave_protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
+use cleave_protocol::api::{Page, Status};
 use cleave_protocol::control::RejectionCounters;
 use cleave_protocol::{EdgePattern, HandlerName, InvalidInput, NodeName};
 use cleave_router::Router;
@@ -81,6 +83,7 @@ use futures_util::future::BoxFuture;
 use hyper_util::service::TowerToHyperService;
 use tokio::net::TcpListener;
 
+use crate::experiments::Experiments;
 use crate::load_tests::LoadTests;
 
 use access_guard::AccessGuard;
@@ -99,6 +102,8 @@ pub struct Context {
     pub traces: Traces,
     /// Load tests of this node.
     pub load_tests: LoadTests,
+    /// Leases of the load tests and comparisons that run, wherever they were started.
+    pub experiments: Experiments,
     /// A recording of `cleave record`. If this folder exists, predictions are about it.
     pub recording: std::path::PathBuf,
     /// The log store.
@@ -121,6 +126,17 @@ pub struct Context {
     pub otlp: Arc<OtlpReceiver>,
     /// The WebSocket connections of the ingress.
     pub websockets: Arc<WebsocketService>,
+}
+
+impl Context {
+    /// Returns the status of the node, with what only the API knows.
+    fn status(&self) -> Status {
+        Status {
+            requests: Some(self.edges.request_count() + self.experiments.api_requests()),
+            experiment: self.experiments.running().map(Box::new),
+            ..self.home.status()
+        }
+    }
 }
 
 /// A change of a handler's canary.

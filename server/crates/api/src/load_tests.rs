@@ -20,15 +20,17 @@ use cleave_protocol::api::load_runs::{LoadDiff, LoadRun};
 use cleave_protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestState, SCENARIO_FILE};
 use cleave_protocol::format::shell_word;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use self::process::LoadProcess;
 use crate::ApiError;
 
 /// Folder below the data directory for stored runs, if the environment names no home directory.
 const RUNS_FOLDER: &str = "load-runs";
 /// Folder below the data directory for the files of a test.
 const INPUT_FOLDER: &str = "load-test";
-/// File in that folder with the report of a test that is no stored run.
+/// File in that folder with the report of the last test, if it has a page.
 const REPORT_FILE: &str = "report.html";
 
 /// Reason for a failed operation.
@@ -115,8 +117,12 @@ impl LoadTests {
         }
     }
 
-    /// Starts a test.
-    pub fn start(&self, request: &LoadTestRequest) -> Result<LoadTest, Error> {
+    /// Starts a test. `experiments` is their number on this node; the map's traffic pauses while there are any.
+    pub fn start(
+        &self,
+        request: &LoadTestRequest,
+        experiments: watch::Receiver<usize>,
+    ) -> Result<LoadTest, Error> {
         let mut current = self.current.lock();
         let is_running = |current: &Current| current.test.state == LoadTestState::Running;
         if current.as_ref().is_some_and(is_running) {
@@ -135,6 +141,7 @@ impl LoadTests {
         command.extend(scenario.iter().map(|option| format!(" {}", shell_word(option))));
         let test = LoadTest {
             command,
+            is_traffic: request.is_traffic(),
             started_unix_ms: self.clock.now_ms(),
             ..LoadTest::default()
         };
@@ -156,30 +163,38 @@ impl LoadTests {
         });
         arguments.extend(scenario);
         arguments.extend(self.own_options(request));
-        let report = self.input.join(REPORT_FILE);
+        let process = LoadProcess {
+            arguments,
+            input: piped,
+            scenario_remedy: remedy,
+            report: self.input.join(REPORT_FILE),
+            pauses_for: request.is_traffic().then_some(experiments),
+        };
+
         let shown = Arc::clone(&self.current);
         let update = move |change: &dyn Fn(&mut LoadTest)| {
             if let Some(current) = shown.lock().as_mut() {
                 change(&mut current.test);
             }
         };
-        self.tasks.for_api().spawn("load-test", async move {
-            process::run(&arguments, piped, remedy.as_deref(), &report, stop, update).await
-        });
+        self.tasks.for_api().spawn("load-test", process.run(stop, update));
         Ok(test)
     }
 
     /// Returns the options that no request can choose: the addresses, and the place of the result.
     fn own_options(&self, request: &LoadTestRequest) -> Vec<String> {
-        let mut options = vec![format!("--server=http://{}", self.api)];
+        let mut options = vec![
+            format!("--server=http://{}", self.api),
+            "--progress=json".to_owned(),
+        ];
+        options.extend(request.is_traffic().then(|| "--traffic".to_owned()));
         if !request.predict {
             options.push(format!("--target=http://{}", self.target));
-            options.push("--progress=json".to_owned());
         }
         if request.is_stored() || request.more_options.contains_key("baseline") {
             options.push(format!("--runs-dir={}", self.directory.display()));
         }
-        if !request.is_stored() {
+        if request.has_page() {
             options.push(format!("--html={}", self.input.join(REPORT_FILE).display()));
         }
         options
@@ -190,7 +205,7 @@ impl LoadTests {
         self.scenario.is_file().then_some(&self.scenario)
     }
 
-    /// Returns the report of the last test, if it has ended and is no stored run. Blocks on files.
+    /// Returns the report of the last test, if it has ended and has a page. Blocks on files.
     pub fn last_page(&self) -> Result<Option<String>, Error> {
         let file = self.input.join(REPORT_FILE);
         let has_report = self.current().is_some_and(|test| test.has_report);
@@ -203,8 +218,7 @@ impl LoadTests {
         self.current.lock().as_ref().map(|current| current.test.clone())
     }
 
-    /// Stops the running test. Its report covers what ran, and a comparison restores the placement. Returns false if
-    /// none is running.
+    /// Stops the running test. Its report covers what ran. Returns false if none is running.
     pub fn stop(&self) -> bool {
         let current = self.current.lock();
         let running = current

@@ -40,6 +40,8 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use super::*;
 use crate::ApiError;
+use crate::experiments::Experiments;
+use crate::experiments::tests::RecordingHost;
 use crate::load_tests::LoadTests;
 
 pub(super) const WATCHDOG: Duration = Duration::from_secs(60);
@@ -242,6 +244,8 @@ impl HomeState for FakeHome {
 
     fn status(&self) -> Status {
         Status {
+            requests: None,
+            experiment: None,
             version: "0.0.0".into(),
             data: "data".into(),
             build: None,
@@ -327,6 +331,7 @@ impl HomeApi for FakeHome {
 
     fn event_log(&self, query: &EventLogQuery) -> Page<LifecycleEvent> {
         let entry = LifecycleEvent {
+            placements: Vec::new(),
             number: 7,
             unix_ms: 5,
             kind: EventKind::NodeDied,
@@ -529,6 +534,7 @@ impl Harness {
             traces: traces.clone(),
             recording: folder.path().join("recording"),
             load_tests: load_tests(folder.path(), [&ingress, &ui], &clock, &tasks),
+            experiments: Experiments::new(Arc::new(RecordingHost::default()), desired.routed(), &tasks),
             logs,
             edges,
             placement: desired,

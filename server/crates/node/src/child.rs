@@ -32,8 +32,6 @@ use crate::cluster::CONNECTIONS_MAX;
 use metrics_timer::MetricsTimer;
 use outbox::Outbox;
 
-/// Number of worker threads. Two are enough: a child runs few handlers and shares the machine with other nodes.
-const WORKER_THREADS: usize = 2;
 /// Maximum time for calls in flight when home drains this node.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
 
@@ -46,11 +44,7 @@ pub fn child() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(WORKER_THREADS)
-        .enable_all()
-        .build();
-    match runtime
+    match crate::executor()
         .context("cannot start the async runtime")
         .and_then(|runtime| runtime.block_on(run(bootstrap)))
     {

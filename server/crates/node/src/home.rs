@@ -14,6 +14,7 @@ mod given_files;
 mod initial_scan;
 mod inventory;
 mod listeners;
+mod overlay;
 pub(crate) mod up;
 
 use std::path::{Path, PathBuf};
@@ -472,7 +473,9 @@ impl Home {
                     changed = placement.changed() => {
                         if changed.is_err() { return }
                         home.consumers.routes_changed();
-                        event_logger.observe(&home.placement.status(), &home.nodes.event_log);
+                        let status = home.placement.status();
+                        let is_of_experiment = home.placement.is_of_experiment(status.actual_generation);
+                        event_logger.observe(&status, is_of_experiment, &home.nodes.event_log);
                     }
                 }
                 home.handlers.notify_changed();

@@ -30,6 +30,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
 use self::encoded_routes::EncodedRoutes;
+pub(crate) use self::faults::CoveringFault;
 use self::instance_totals::{CreatedInstances, InstanceTotals};
 use self::replies::{ExpectedReply, FailedHandlers, PendingReplies};
 use super::event_log::EventLog;

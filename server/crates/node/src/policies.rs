@@ -30,7 +30,7 @@ pub use self::resolve::{ResolvedPolicies, resolve_policies};
 use crate::config::{Config, EdgeName, PolicySwitches};
 use crate::handlers::Handlers;
 use crate::nodes::NodeRegistry;
-use crate::queued_edges::edge_timeouts;
+use crate::queued_edges::{edge_timeouts, resolve_queued_edges};
 
 /// Maximum time for all nodes to apply a change, which waits for a change of the placement that is in progress.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -41,6 +41,8 @@ pub(crate) struct HomePolicies {
     handlers: Arc<Handlers>,
     nodes: Arc<NodeRegistry>,
     switches: Mutex<PolicySwitches>,
+    /// Whether an experiment has turned the policies on or off. It is locked after the switches.
+    overlay: Mutex<Option<bool>>,
     pub(crate) route_limits: Arc<RouteLimits>,
     activity: Mutex<Activity>,
 }
@@ -52,8 +54,27 @@ impl HomePolicies {
             handlers: Arc::clone(handlers),
             nodes: Arc::clone(nodes),
             switches: Mutex::new(config.policies),
+            overlay: Mutex::default(),
             route_limits: Arc::new(config.route_limits()),
             activity: Mutex::default(),
+        }
+    }
+
+    /// Turns the policies on or off for an experiment, or returns to the operator's setting.
+    pub(crate) fn cover(&self, is_enabled: Option<bool>) {
+        let switches = self.switches.lock();
+        if std::mem::replace(&mut *self.overlay.lock(), is_enabled) != is_enabled {
+            self.route_limits
+                .set_enabled(is_enabled.unwrap_or(switches.is_enabled));
+            self.handlers.notify_switched();
+        }
+    }
+
+    fn active_switches(&self) -> PolicySwitches {
+        let switches = *self.switches.lock();
+        PolicySwitches {
+            is_enabled: self.overlay.lock().unwrap_or(switches.is_enabled),
+            ..switches
         }
     }
 
@@ -68,7 +89,7 @@ impl HomePolicies {
 
     /// Returns the policies that the nodes must apply.
     pub(crate) fn for_nodes(&self, resolved: ResolvedPolicies) -> Policies {
-        let PolicySwitches { is_enabled, defaults } = *self.switches.lock();
+        let PolicySwitches { is_enabled, defaults } = self.active_switches();
         Policies {
             canaries: Vec::new(),
             ingress_timeout_ms: self.config.ingress.timeout.as_millis() as u64,
@@ -105,7 +126,7 @@ impl HomePolicies {
 
 impl PolicyApi for HomePolicies {
     fn settings(&self) -> PolicySettings {
-        let PolicySwitches { is_enabled, defaults } = *self.switches.lock();
+        let PolicySwitches { is_enabled, defaults } = self.active_switches();
         let mut problems = self.resolve().problems;
         let rules = self.handlers.edge_rules().into_iter();
         let artifacts = self.handlers.artifacts();
@@ -133,6 +154,7 @@ impl PolicyApi for HomePolicies {
         let wait_ms_max = change.wait_ms_max;
         (wait_ms_max.map(|ms| check_range("wait_ms_max", ms, DURATIONS_MS))).transpose()?;
         let mut switches = self.switches.lock();
+        *self.overlay.lock() = None;
         let PolicySwitches { is_enabled, defaults } = &mut *switches;
         for (subject, switch, wanted) in [
             ("policies are", &mut *is_enabled, change.enabled),
@@ -222,12 +244,14 @@ impl PolicyApi for HomePolicies {
                 // Resolved each time, because handlers and policies can change again meanwhile.
                 let wanted = self.for_nodes(self.resolve());
                 let timeouts = edge_timeouts(&self.handlers);
+                let queued = resolve_queued_edges(&self.handlers).edges;
                 let is_applied = {
                     // Canaries come with the placement.
                     let routes = applied.borrow_and_update();
                     let policies = &routes.policies.0;
                     (policies.defaults, &policies.edges) == (wanted.defaults, &wanted.edges)
                         && routes.edge_timeouts == timeouts
+                        && routes.queued_edges == queued
                 };
                 if is_applied || applied.changed().await.is_err() {
                     return;

@@ -3,7 +3,7 @@
 //! An edge can be queued if every function of the interface returns nothing or `result<_, E>`. The caller gets `ok`
 //! once the message is durable.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use cleave_broker::queue::{EdgeSettings, ErrorFormatter, ImmediateReply};
@@ -20,7 +20,7 @@ use cleave_transport::ExportEntry;
 
 use super::affinity::exported_functions;
 use super::handlers::{Handlers, Version};
-use crate::config::{ATTEMPT_TIMEOUT_DEFAULT, EdgeName};
+use crate::config::{ATTEMPT_TIMEOUT_DEFAULT, EdgeName, EdgeRule};
 
 /// Maximum size of an error value that is stored as JSON.
 const ERROR_JSON_BYTES_MAX: usize = 64 * 1_024;
@@ -42,8 +42,16 @@ pub(super) struct QueuedEdges {
 
 /// Resolves the queued edges of all callers. An edge needs no provider: its messages wait until there is one.
 pub(super) fn resolve_queued_edges(handlers: &Handlers) -> QueuedEdges {
+    let routed = resolve_rules(handlers, &handlers.edge_rules());
+    QueuedEdges {
+        edges: routed.edges,
+        problems: routed.problems,
+        ..resolve_rules(handlers, &handlers.edge_rules_of_consumers())
+    }
+}
+
+fn resolve_rules(handlers: &Handlers, rules: &BTreeMap<EdgeName, EdgeRule>) -> QueuedEdges {
     let mut queued = QueuedEdges::default();
-    let rules = handlers.edge_rules();
     for (name, rule) in rules.iter().filter(|(_, rule)| rule.via == Delivery::Queue) {
         let caller = &name.caller;
         if name.is_http() {
@@ -56,7 +64,7 @@ pub(super) fn resolve_queued_edges(handlers: &Handlers) -> QueuedEdges {
             continue;
         };
         let mut imports = handler_imports(&version);
-        let Some(import) = imports.find(|import| name.is_applied(&rules, &import.name)) else {
+        let Some(import) = imports.find(|import| name.is_applied(rules, &import.name)) else {
             continue;
         };
         let replies = match immediate_replies(import) {

@@ -24,6 +24,7 @@ use cleave_protocol::control::{Credentials, NodeBootstrap, incarnation};
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::process::LocalStarter;
 pub use self::starter::{NodeProcess, ProcessStarter};
@@ -171,11 +172,15 @@ pub struct Children {
     incarnations: Arc<Mutex<BTreeMap<NodeName, u64>>>,
 }
 
+/// If it has a token, the next restart waits for its cancellation instead of the usual pause.
+type NextStart = Arc<Mutex<Option<CancellationToken>>>;
+
 /// A supervised child. Dropping it kills the process at once.
 #[derive(Debug)]
 pub struct Child {
     stop: watch::Sender<Option<Duration>>,
     kill: Arc<Notify>,
+    next_start: NextStart,
     credentials: watch::Sender<Option<Credentials>>,
     status: watch::Receiver<ChildStatus>,
 }
@@ -233,6 +238,7 @@ impl Children {
         let child = Child {
             stop,
             kill: Arc::clone(&kill),
+            next_start: NextStart::default(),
             credentials,
             status: status_receiver,
         };
@@ -242,6 +248,7 @@ impl Children {
             bootstrap,
             stop: stop_receiver,
             kill,
+            next_start: Arc::clone(&child.next_start),
             credentials: credentials_receiver,
             status,
         };
@@ -282,6 +289,13 @@ impl Child {
         runs
     }
 
+    /// Kills the process, which starts again when the guard is dropped. Returns `None` if it was not running.
+    pub fn keep_down(&self) -> Option<DropGuard> {
+        let token = CancellationToken::new();
+        *self.next_start.lock() = Some(token.clone());
+        self.kill().then_some(token.drop_guard())
+    }
+
     /// Sets the certificate for the next start of the process. The running process gets it over the network.
     pub fn set_credentials(&self, credentials: Credentials) {
         self.credentials.send_replace(Some(credentials));
@@ -302,6 +316,7 @@ struct Supervisor {
     bootstrap: NodeBootstrap,
     stop: watch::Receiver<Option<Duration>>,
     kill: Arc<Notify>,
+    next_start: NextStart,
     credentials: watch::Receiver<Option<Credentials>>,
     status: watch::Sender<ChildStatus>,
 }
@@ -354,10 +369,18 @@ impl Supervisor {
             }
             let pause = backoff.next_pause();
             self.report_exit(reason, Some(pause)).await;
+
+            let next_start = self.next_start.lock().take();
+            let waiting = async {
+                match next_start {
+                    Some(token) => token.cancelled().await,
+                    None => tokio::time::sleep(pause).await,
+                }
+            };
             tokio::select! {
                 biased;
                 _ = stop_requested(&mut self.stop, &self.children.tasks) => break,
-                () = tokio::time::sleep(pause) => {}
+                () = waiting => {}
             }
         }
         self.status.send_modify(|status| {

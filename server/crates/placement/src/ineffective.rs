@@ -31,6 +31,10 @@ pub fn ineffective_settings(placement: &Placement, plan: &Plan, inventory: &Inve
 fn check_default_transport(options: TransportOptions, plan: &Plan) -> Option<String> {
     let is_alone = plan.children().is_empty();
     if is_alone && concerns_remote_calls(options) {
+        let transport = options
+            .transport
+            .filter(|transport| transport.in_process().is_none());
+        let options = TransportOptions { transport, ..options };
         return Some(format!(
             "`{options}` has no effect: no call between handlers leaves its node"
         ));

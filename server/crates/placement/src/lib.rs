@@ -25,6 +25,7 @@ pub mod reconciler;
 pub mod routes;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use cleave_protocol::api::placement::{Accepted, Placement, PlacementStatus};
@@ -59,6 +60,10 @@ pub enum Error {
 pub(crate) struct DesiredState {
     generation: u64,
     placement: Placement,
+    /// The operator's placement, while `placement` is that of an experiment.
+    covered: Option<Placement>,
+    /// The latest consecutive generations that experiments have requested.
+    experiment_generations: Range<u64>,
     inventory: Arc<Inventory>,
     machines: Arc<MachineSet>,
     /// Number of occasions on which nodes could move for a better balance: new placements and new machines.
@@ -76,6 +81,25 @@ impl DesiredState {
     /// Returns all handlers that a placement can name, also stopped ones.
     fn known_members(&self) -> Vec<Member> {
         self.machines.restrict(self.inventory.known_members())
+    }
+
+    /// Replaces the placement if it is valid, and returns the earlier one.
+    fn replace_placement(&mut self, mut placement: Placement) -> Result<Placement, Vec<PlanError>> {
+        placement.resolve_edges(&self.inventory.edges);
+        plan::plan(&placement, &self.known_members(), self.machines.children_max())?;
+        self.inventory.check_replicas(&placement)?;
+
+        self.balance_count += 1;
+        Ok(std::mem::replace(&mut self.placement, placement))
+    }
+
+    /// Marks the generation that is being created as that of an experiment.
+    fn count_experiment_generation(&mut self) {
+        let next = self.generation + 1;
+        if self.experiment_generations.end != next {
+            self.experiment_generations.start = next;
+        }
+        self.experiment_generations.end = next + 1;
     }
 }
 
@@ -112,6 +136,7 @@ impl PlacementController {
             generation: 1,
             actual_generation: 0,
             desired: start.clone(),
+            covered: None,
             actual: Placement::default(),
             settled: false,
             file,
@@ -122,6 +147,8 @@ impl PlacementController {
         let (desired, desired_receiver) = watch::channel(DesiredState {
             generation: 1,
             placement: start,
+            covered: None,
+            experiment_generations: 0..0,
             inventory: Arc::new(inventory),
             machines: Arc::default(),
             balance_count: 0,
@@ -152,17 +179,35 @@ impl PlacementController {
             if keep.edges {
                 placement.edges = desired.placement.edges.clone();
             }
-            placement.resolve_edges(&desired.inventory.edges);
-            plan::plan(
-                &placement,
-                &desired.known_members(),
-                desired.machines.children_max(),
-            )?;
-            desired.inventory.check_replicas(&placement)?;
-            desired.placement = placement;
-            desired.balance_count += 1;
+            desired.replace_placement(placement).map(drop)
+        })
+    }
+
+    /// Lays the placement of an experiment over the operator's, until [`Self::uncover`] or any request of the operator.
+    pub fn cover(&self, placement: Placement) -> Result<Accepted, Error> {
+        self.update(|desired| {
+            desired.covered = Some(desired.replace_placement(placement)?);
+            desired.count_experiment_generation();
             Ok(())
         })
+    }
+
+    /// Returns to the operator's placement, if an experiment covers it.
+    pub fn uncover(&self) {
+        self.desired.send_if_modified(|desired| {
+            let Some(placement) = desired.covered.take() else {
+                return false;
+            };
+            desired.placement = placement;
+            desired.count_experiment_generation();
+            desired.generation += 1;
+            true
+        });
+    }
+
+    /// Returns true if the beginning, a step or the end of a recent experiment has caused this generation.
+    pub fn is_of_experiment(&self, generation: u64) -> bool {
+        self.desired.borrow().experiment_generations.contains(&generation)
     }
 
     /// Sets the number of replicas of some handlers, and keeps everything else.
@@ -206,7 +251,8 @@ impl PlacementController {
         })
     }
 
-    /// Changes the desired state and increments its generation, unless `change` fails.
+    /// Changes the desired state and increments its generation, unless `change` fails. That starts from the operator's
+    /// placement.
     fn update(
         &self,
         change: impl FnOnce(&mut DesiredState) -> Result<(), Vec<PlanError>>,
@@ -214,8 +260,14 @@ impl PlacementController {
         let mut outcome = Ok(());
         let mut generation = 0;
         self.desired.send_if_modified(|desired| {
-            outcome = change(desired);
+            let mut changed = desired.clone();
+            if let Some(placement) = changed.covered.take() {
+                changed.placement = placement;
+            }
+            outcome = change(&mut changed);
+
             if outcome.is_ok() {
+                *desired = changed;
                 desired.generation += 1;
                 // Removes defaults (one replica, empty edge rules), so that equivalent placements are equal.
                 desired.placement.replicas.retain(|_, wanted| *wanted > 1);
@@ -237,7 +289,9 @@ impl PlacementController {
             if *desired.inventory == inventory {
                 return false;
             }
-            desired.placement.resolve_edges(&inventory.edges);
+            for placement in desired.covered.iter_mut().chain([&mut desired.placement]) {
+                placement.resolve_edges(&inventory.edges);
+            }
             desired.inventory = Arc::new(inventory);
             true
         });
@@ -264,6 +318,7 @@ impl PlacementController {
             // Accepted, but not yet seen by the reconciler.
             status.generation = desired.generation;
             status.desired = desired.placement.clone();
+            status.covered.clone_from(&desired.covered);
             status.settled = false;
             status.error = None;
         }

@@ -5,7 +5,7 @@
 //! to.
 //!
 //! A child node is named after its handlers, so that the same set of handlers has the same node in every placement.
-//! Replicas are only for handlers that are alone on their node. The first replica keeps the node's name, so that
+//! A child node has the fewest replicas that one of its handlers asks for. The first replica keeps the node's name, so that
 //! scaling does not restart it. `machines` then selects a machine for each node.
 
 mod error;
@@ -174,8 +174,8 @@ pub fn plan(placement: &Placement, members: &[Member], children_max: usize) -> R
     if errors.is_empty() { Ok(plan) } else { Err(errors) }
 }
 
-/// Validates replicas that were requested by name: each handler must be alone on its node. Replicas that are part of a
-/// placement have no such condition; they only take effect once the handler is alone.
+/// Validates replicas that were requested by name: each must take effect. Replicas that are part of a placement have no
+/// such condition; they wait for a placement that allows them.
 pub fn plan_scaled(
     placement: &Placement,
     replicas: &BTreeMap<HandlerName, u32>,
@@ -187,7 +187,7 @@ pub fn plan_scaled(
     for (name, wanted) in replicas {
         match plan.node_of(name) {
             None => errors.push(unknown_handler(name, members)),
-            Some(node) if *wanted > 1 && plan.nodes_of(name).count() == 1 => {
+            Some(node) if plan.nodes_of(name).count() < (*wanted).min(REPLICAS_MAX) as usize => {
                 errors.push(PlanError::ReplicaNotAlone {
                     name: name.clone(),
                     node: node.clone(),
@@ -214,10 +214,15 @@ pub fn ineffective_groups(placement: &Placement) -> Option<String> {
 pub fn warnings(placement: &Placement, plan: &Plan) -> Vec<String> {
     let wanted = placement.replicas.iter().filter(|(_, wanted)| **wanted > 1);
     let notes = wanted.filter_map(|(name, wanted)| {
-        let node = plan.node_of(name).filter(|_| plan.nodes_of(name).count() == 1)?;
+        let node = plan.node_of(name)?;
+        let replicas = match plan.nodes_of(name).count() {
+            count if count >= *wanted as usize => return None,
+            1 => "one replica".to_owned(),
+            count => format!("{count} replicas"),
+        };
         Some(format!(
-            "`{name}` has one replica instead of {wanted}, because `{node}` is a shared node; replicas need a node that serves \
-             nothing else, as with `apart`"
+            "`{name}` has {replicas} instead of {wanted}, because `{node}` is a shared node; give it a node of its own, \
+             or a group whose handlers all have so many replicas"
         ))
     });
     ineffective_groups(placement).into_iter().chain(notes).collect()
@@ -377,7 +382,7 @@ fn split_by_machines(group: Vec<HandlerName>, rules: &MachineRules<'_>) -> Vec<V
     parts.into_values().collect()
 }
 
-/// Returns the additional replicas of handlers that are alone on their node, named `catalog-2`, `catalog-3` and so on.
+/// Returns the additional replicas of child nodes, named `catalog-2`, `catalog-3` and so on.
 fn extra_replicas(
     placement: &Placement,
     children: &[NodeSpec],
@@ -385,16 +390,14 @@ fn extra_replicas(
 ) -> Vec<NodeSpec> {
     let mut extra = Vec::new();
     for node in children {
-        let [handler] = node.handlers.as_slice() else {
-            continue;
-        };
-        let wanted = placement.replicas.get(handler).copied().unwrap_or(1);
-        for number in 2..=wanted.min(REPLICAS_MAX) {
-            let named = std::iter::once(format!("{handler}-{number}"));
+        let wanted = |handler| placement.replicas.get(handler).copied().unwrap_or(1);
+        let replicas = node.handlers.iter().map(wanted).fold(REPLICAS_MAX, u32::min);
+        for number in 2..=replicas {
+            let named = std::iter::once(format!("{}-{number}", node.name));
             let numbered = (1..=taken.len() + 1).map(|number| format!("replica-{number}"));
             let name = first_unused_name(named.chain(numbered), taken);
             taken.insert(name.clone());
-            let handlers = vec![handler.clone()];
+            let handlers = node.handlers.clone();
             extra.push(NodeSpec { name, handlers });
         }
     }

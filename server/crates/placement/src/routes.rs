@@ -9,7 +9,8 @@ use cleave_protocol::control::{
 };
 use cleave_protocol::policy::Policies;
 use cleave_protocol::{
-    FunctionPath, Grants, HandlerName, InterfaceName, KnownEdge, NodeName, builtin, http_call,
+    EdgeName, FunctionPath, Grants, HandlerName, InterfaceName, KnownEdge, NodeName, TransportOptions,
+    builtin, http_call,
 };
 
 use super::plan::{LocalEdge, Member, NodeSpec};
@@ -153,11 +154,23 @@ pub fn build_routes(
         queued_edges: inventory.queued.clone(),
         edge_timeouts: inventory.edge_timeouts.clone(),
         affinities: inventory.affinities.clone(),
-        transport: placement.transport_options().resolve(),
+        transport: default_options(placement).resolve(),
         edge_transports: edge_transports(placement, inventory),
         permissions: permissions(inventory),
         services: inventory.services.clone(),
         policies: WithNames(inventory.policies.clone()),
+    }
+}
+
+/// Returns the transport settings of the calls for which the routes list no edge.
+fn default_options(placement: &Placement) -> TransportOptions {
+    if placement.emulates_only_between_handlers {
+        TransportOptions {
+            transport: placement.transport,
+            ..TransportOptions::default()
+        }
+    } else {
+        placement.transport_options()
     }
 }
 
@@ -173,14 +186,38 @@ fn edge_transports(placement: &Placement, inventory: &Inventory) -> Vec<EdgeTran
             .cloned()
             .chain(built_in_interface(&edge.interface));
         for interface in exported.filter(|exported| edge.is_applied(&rules, exported)) {
+            let defaults = match builtin::provider(interface.as_str()) {
+                Some(_) => default_options(placement),
+                None => placement.transport_options(),
+            };
             transports.push(EdgeTransport {
                 caller: edge.caller.clone(),
                 interface,
-                transport: options.or(placement.transport_options()).resolve(),
+                transport: options.or(defaults).resolve(),
             });
         }
     }
+
+    if default_options(placement) != placement.transport_options() {
+        let without_rule = edges_between_handlers(inventory)
+            .filter(|(caller, interface)| EdgeName::find_rule(&rules, caller, interface).is_none());
+        transports.extend(without_rule.map(|(caller, interface)| EdgeTransport {
+            caller: caller.clone(),
+            interface: interface.clone(),
+            transport: placement.transport_options().resolve(),
+        }));
+    }
     transports
+}
+
+/// Returns each handler with each interface by which it can reach another one.
+fn edges_between_handlers(inventory: &Inventory) -> impl Iterator<Item = (&HandlerName, &InterfaceName)> {
+    inventory.handlers.iter().flat_map(|handler| {
+        let called = handler.calls.iter().map(|function| &function.interface);
+        let of_handlers = called.filter(|interface| builtin::provider(interface.as_str()).is_none());
+        let interfaces = BTreeSet::from_iter(of_handlers.chain([http_call::interface()]));
+        interfaces.into_iter().map(|interface| (&handler.name, interface))
+    })
 }
 
 /// Returns the built-in interface that a rule matches.

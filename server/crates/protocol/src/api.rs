@@ -16,6 +16,7 @@ pub mod endpoint;
 pub mod endpoints;
 pub mod event_log;
 pub mod events;
+pub mod experiments;
 pub mod facets;
 pub mod faults;
 pub mod foreign_edges;
@@ -98,6 +99,12 @@ pub struct Status {
     /// Those of them that got a status of 500 or more, or whose call by gRPC failed.
     #[serde(default)]
     pub failed_requests_per_s: f64,
+    /// Requests since the start: those to the ingress, and those to this API that call a handler or send messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requests: Option<u64>,
+    /// The running experiment, whoever has started it. Of several load tests, it is the oldest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub experiment: Option<Box<experiments::Experiment>>,
     /// Counters of spans and traces.
     pub spans: SpanCounts,
     /// State of OTLP, if it is enabled.

@@ -224,6 +224,11 @@ impl Edges {
         }
     }
 
+    /// Returns the number of requests that the ingress has answered.
+    pub fn request_count(&self) -> u64 {
+        self.requests.calls_and_errors().0
+    }
+
     /// Counts a request that the ingress has answered.
     pub fn count_request(&self, latency: Duration, has_failed: bool) {
         let outcome = if has_failed { CallStatus::Failed } else { CallStatus::Ok };

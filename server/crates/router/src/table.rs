@@ -196,8 +196,27 @@ impl RouteTable {
             .iter()
             .map(|node| (&node.name, node.incarnation))
             .collect();
-        for handler in &routes.handlers {
-            if let Some(target) = target(&handler.node) {
+
+        // The replica of a group keeps its calls within its process, as a replicated monolith does.
+        let is_local = |target: &Target| !target.transport.is_between_nodes();
+        let targets = Vec::from_iter(
+            routes
+                .handlers
+                .iter()
+                .map(|handler| (handler, target(&handler.node))),
+        );
+        let local = targets
+            .iter()
+            .filter(|(_, target)| target.as_ref().is_some_and(is_local));
+        let local: FxHashSet<_> = local.map(|(handler, _)| &handler.name).collect();
+        let stays_local = |name: &HandlerName| {
+            local.len() > 1
+                && local.contains(name)
+                && routes.affinities.iter().all(|affinity| affinity.handler != *name)
+        };
+
+        for (handler, target) in targets {
+            if let Some(target) = target.filter(|target| is_local(target) || !stays_local(&handler.name)) {
                 let served = self
                     .handlers
                     .entry(handler.name.clone())

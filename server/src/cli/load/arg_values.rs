@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use cleave_common::text;
-use cleave_load::node::placement::Side;
+use cleave_load::node::side::Side;
 use cleave_load_generator::client::Target;
 use cleave_node::config::CONFIG_BYTES_MAX;
 use cleave_protocol::InvalidInput;

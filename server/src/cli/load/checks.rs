@@ -1,12 +1,13 @@
 //! Checks and output for CI: thresholds, a baseline, JUnit and Markdown.
 
+use std::collections::HashSet;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use cleave_load::experiments::runs::diff::{Baseline, TOLERANCE};
 use cleave_load::experiments::runs::{Store, junit};
 use cleave_load::format::parse_percent;
-use cleave_load::node::side_name;
 use cleave_load::reports::plan::Measurement;
 use cleave_load::reports::report::Report;
 use cleave_load_model::scenario::Scenario;
@@ -101,26 +102,28 @@ pub(super) fn find_baseline(
 impl LoadArgs {
     /// Rejects thresholds that no result could meet.
     pub(super) fn check_thresholds(&self, scenario: &Scenario) -> Result<(), InvalidInput> {
-        let (compared, peak) = match self.repeated.as_ref().map(|plan| &plan.measurement) {
-            Some(Measurement::Comparison(plan)) => (&plan.sides, None),
-            Some(Measurement::Peak(plan)) => {
-                (&self.compare, Some((&plan.operations, plan.compares_policies)))
-            }
-            _ => (&self.compare, None),
+        let repeated = self.repeated.as_ref().map(|plan| &plan.measurement);
+        let peak = match repeated {
+            Some(Measurement::Peak(plan)) => Some(plan.clone()),
+            // The names do not depend on the load.
+            _ => self.peak_plan(0.0, Duration::ZERO, Duration::ZERO),
         };
-        let (operations, compares_policies) = peak.unwrap_or((&self.peak.operations, self.compare_policies));
-        let mut placements: Vec<String> = compared.iter().map(|side| side.name.clone()).collect();
-        placements.extend_from_slice(operations);
-        if placements.is_empty() {
-            // The name of a single run is the mode of its node, or `target` for another server.
-            placements.extend(["together", "apart", "groups", "target"].map(str::to_owned));
-        }
-        if compares_policies {
-            let sides = |name: &String| [false, true].map(|policies| side_name(name, Some(policies)));
-            placements = placements.iter().flat_map(sides).collect();
-        }
+        // The name of a single run is the mode of its node, or `target` for another server.
+        let current = ["together", "apart", "groups", "target"].into_iter();
+        let mut placements: Vec<String> = match (peak, repeated.map_or(&self.sides[..], Measurement::sides)) {
+            (Some(peak), _) => current
+                .flat_map(|name| peak.blocks(name))
+                .map(|block| block.name)
+                .collect(),
+            (None, []) => current.map(str::to_owned).collect(),
+            (None, sides) => sides.iter().map(|side| side.name.clone()).collect(),
+        };
+        let mut seen = HashSet::new();
+        placements.retain(|name| seen.insert(name.clone()));
+
+        let has_capacity = self.is_comparison() || matches!(repeated, Some(Measurement::Comparison(_)));
         for threshold in &self.results.threshold {
-            if compared.is_empty() && !self.is_comparison() && threshold.is_of_capacity() {
+            if !has_capacity && threshold.is_of_capacity() {
                 return Err(invalid!(
                     "only a comparison measures the capacity for --threshold '{threshold}'; add --compare, or use `rate`"
                 ));

@@ -1,85 +1,88 @@
-//! `cleave load --faults`: shows which operations fail when a handler does, together and apart.
+//! `cleave load --faults`: shows which requests still succeed while a handler fails.
 
-use std::process::ExitCode;
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use clap::Args;
-use cleave_load::experiments::faults::{FAULT_TIME_MAX, FaultKind, FaultPlan, RATE_MAX};
+use cleave_load::experiments::faults::RATE_MAX;
+use cleave_load::reports::faults::FaultKind;
+use cleave_load::reports::plan::FaultPlan;
+use cleave_load::reports::report::Report;
+use cleave_load_generator::recorder::nanos;
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::HandlerName;
 
-use super::write_document::write_document;
-use super::{LoadArgs, interruptible, options};
-use crate::cli::error::{Error, usage};
+use super::LoadArgs;
 use crate::cli::one_of;
-
-/// Default time for which a handler is slow or overloaded.
-const FAULT_TIME: Duration = Duration::from_secs(2);
-/// Time after which a visitor gives up.
-const VISITOR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Arguments of `cleave load --faults`.
 #[derive(Debug, Args)]
 pub(super) struct FaultArgs {
-    /// Show which operations fail when a handler does.
+    /// Show which requests still succeed while a handler fails.
     ///
-    /// Kills, slows down and overloads one handler after the other, together and apart. `--faults=killed` selects one
-    /// kind. --duration is the time for which a handler is slow or overloaded [default: 2s]
+    /// With --split or --compare, handlers are killed and slowed down after the costs are measured. Otherwise each is
+    /// killed, slowed down and overloaded, together and apart, and --duration is the length of a fault [default: 2s, or
+    /// more at a low rate]. `--faults=killed` selects one kind
     #[arg(
         long,
         value_name = "KIND,…",
         num_args = 0..=1,
         require_equals = true,
         value_delimiter = ',',
-        default_missing_value = "killed,slow,overloaded",
         value_parser = one_of(FaultKind::ALL, FaultKind::as_str),
-        conflicts_with_all = [
-            "compare", "threshold", "arrivals", "users", "warmup", "baseline", "junit", "markdown", "name", "runs_dir",
-            "scale", "verify",
-        ]
+        conflicts_with = "verify"
     )]
-    faults: Vec<FaultKind>,
+    faults: Option<Vec<FaultKind>>,
 
-    /// Handlers that --faults affects [default: all that the scenario calls]
+    /// Handlers that --faults affects [default: those of --split, or all that the scenario calls]
     #[arg(long, value_name = "HANDLER,…", value_delimiter = ',', requires = "faults")]
-    fault_handlers: Vec<HandlerName>,
+    pub(super) fault_handlers: Vec<HandlerName>,
 }
 
 impl FaultArgs {
     /// Returns true if handlers shall fail.
     pub(super) fn is_requested(&self) -> bool {
-        !self.faults.is_empty()
+        self.faults.is_some()
+    }
+
+    fn kinds(&self, default: &[FaultKind]) -> Vec<FaultKind> {
+        let kinds = self
+            .faults
+            .as_deref()
+            .filter(|kinds| !kinds.is_empty())
+            .unwrap_or(default);
+        BTreeSet::from_iter(kinds).into_iter().copied().collect()
     }
 }
 
-/// Injects the faults and writes the report.
-pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> Result<ExitCode, Error> {
-    if args.rate.iter().any(|rate| *rate > RATE_MAX) {
-        return Err(usage!("--faults needs a --rate of at most {RATE_MAX}"));
+impl LoadArgs {
+    /// Returns the faults of a run that measures nothing else.
+    pub(super) fn faults_alone(&self, scenario: &Scenario, rate_per_s: f64) -> FaultPlan {
+        let usual = || FaultPlan::usual_fault_ns(scenario, rate_per_s, false);
+        FaultPlan {
+            sides: self.sides.clone(),
+            rate_per_s,
+            handlers: self.faults.fault_handlers.clone(),
+            kinds: self.faults.kinds(&FaultKind::ALL),
+            fault_ns: self.duration.map_or_else(usual, nanos),
+            patience_ns: FaultPlan::usual_patience_ns(None),
+        }
     }
-    let fault_time = args.duration.unwrap_or(FAULT_TIME);
-    if fault_time > FAULT_TIME_MAX {
-        let longest = humantime::format_duration(FAULT_TIME_MAX);
-        return Err(usage!("--faults needs a --duration of at most {longest}"));
-    }
-    let mut kinds = args.faults.faults.clone();
-    kinds.sort_unstable();
-    kinds.dedup();
 
-    let options = options(args, scenario)?;
-    let report = interruptible(async |stop| {
-        let plan = FaultPlan {
-            rate_per_s: args.single_rate(&options, stop).await?,
-            options,
-            handlers: args.faults.fault_handlers.clone(),
-            kinds,
-            fault_time,
-            visitor_timeout: VISITOR_TIMEOUT,
-            compares_policies: args.compare_policies,
+    /// Returns the faults that follow a comparison, at its rate.
+    pub(super) fn faults_after(&self, scenario: &Scenario, costs: &Report) -> FaultPlan {
+        let handlers = match (self.faults.fault_handlers.as_slice(), costs.focus()) {
+            ([], _) if self.split.is_requested() => &self.split.split,
+            ([], Some(focus)) => &focus.handlers,
+            (named, _) => named,
         };
-        cleave_load::experiments::faults::run(&plan, stop, &args.sink()).await
-    })
-    .await?;
-    write_document(args, &report.to_document(), &report.to_json())?;
-    Ok(ExitCode::SUCCESS)
+        let rate_per_s = costs.rate_per_s.min(RATE_MAX);
+        FaultPlan {
+            sides: self.sides.clone(),
+            rate_per_s,
+            handlers: handlers.to_vec(),
+            kinds: self.faults.kinds(&[FaultKind::Killed, FaultKind::Slow]),
+            fault_ns: FaultPlan::usual_fault_ns(scenario, rate_per_s, handlers.len() == 1),
+            patience_ns: FaultPlan::usual_patience_ns(Some(costs)),
+        }
+    }
 }

@@ -16,15 +16,14 @@ pub(crate) async fn interruptible<T>(run: impl AsyncFnOnce(&Stop) -> T) -> T {
     }
 }
 
-/// Stops the run at the first Ctrl-C, SIGTERM or SIGHUP: the report covers what ran, and a comparison restores the
-/// placement. The second signal exits at once.
+/// Stops the run at the first Ctrl-C, SIGTERM or SIGHUP: the report covers what ran. The second signal exits at once.
 async fn stop_on_ctrl_c(handle: StopHandle) -> std::convert::Infallible {
     let Ok(mut signals) = ShutdownSignals::listen().and_then(ShutdownSignals::with_hangup) else {
         return std::future::pending().await;
     };
     signals.next().await;
     handle.stop();
-    eprint_line("stopping; press Ctrl-C again to exit immediately without restoring placement and policies");
+    eprint_line("stopping; press Ctrl-C again to exit immediately, without a report");
     signals.skip_duplicates().await;
     signals.next().await;
     std::process::exit(INTERRUPTED)

@@ -8,6 +8,8 @@ use cleave_load_generator::recorder::nanos;
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::{InvalidInput, invalid};
 
+use super::LoadArgs;
+
 /// Largest peak, as a multiple of the usual load.
 const FACTOR_MAX: f64 = 1_000.0;
 
@@ -17,18 +19,18 @@ pub(super) struct PeakArgs {
     /// Send N times the load for a while.
     ///
     /// The usual load comes before and after it. The report shows the latency over time and the depth of the queues,
-    /// until they are empty
+    /// until they are empty. With --split or --compare, each side gets the same peak
     #[arg(
         long,
         value_name = "N",
         value_parser = factor,
-        conflicts_with_all = ["compare", "scale", "verify", "faults"]
+        conflicts_with_all = ["verify", "faults", "focus", "find_knee"]
     )]
     peak: Option<f64>,
 
     /// Operations of the scenario that --peak measures one after the other, to compare them [default: their mix]
     #[arg(long, value_name = "A,B,…", value_delimiter = ',', requires = "peak")]
-    pub(super) operations: Vec<String>,
+    operations: Vec<String>,
 }
 
 impl PeakArgs {
@@ -46,22 +48,24 @@ impl PeakArgs {
         }
         Ok(())
     }
+}
 
+impl LoadArgs {
     /// Returns the load to send, if a peak is requested. `duration` is the length of the peak.
-    pub(super) fn plan(
+    pub(super) fn peak_plan(
         &self,
         rate_per_s: f64,
         warmup: Duration,
         duration: Duration,
-        compares_policies: bool,
     ) -> Option<PeakPlan> {
         Some(PeakPlan {
             rate_per_s,
-            factor: self.peak?,
+            factor: self.peak.peak?,
             warmup_ns: nanos(warmup),
             peak_ns: nanos(duration),
-            operations: self.operations.clone(),
-            compares_policies,
+            operations: self.peak.operations.clone(),
+            compares_policies: self.compare_policies,
+            sides: self.sides.clone(),
         })
     }
 }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 use cleave_load_generator::progress::{Event, Sink, measured_duration};
-use cleave_protocol::api::load_tests::{LoadProgress, LoadTestSecond};
+use cleave_protocol::api::load_tests::{LoadFailure, LoadProgress, LoadTestSecond};
 use parking_lot::Mutex;
 
-use crate::cli::output::eprint_line;
+use crate::cli::error::Error;
+use crate::cli::output::{eprint_line, to_safe};
 use crate::cli::progress_line::ProgressLine;
 
 /// The format of the progress.
@@ -70,6 +71,29 @@ impl ProgressFormat {
             print(&LoadProgress::Stored(run));
         }
         self.is_json()
+    }
+}
+
+/// Tells a program that reads the progress why the command has no result.
+pub(crate) fn report_failure(error: &Error) {
+    // The arguments may be what is wrong, so they are not parsed here.
+    let arguments = Vec::from_iter(std::env::args_os());
+    let is_json = arguments.iter().any(|argument| argument == "--progress=json")
+        || arguments.windows(2).any(|pair| pair == ["--progress", "json"]);
+    if is_json {
+        print(&LoadProgress::Failed(LoadFailure {
+            message: to_safe(&error.to_string()).to_string(),
+            needs_scenario: matches!(error, Error::Scenario(_)),
+        }));
+    }
+}
+
+/// Does the same for an error of the parser, without its advice for a terminal.
+pub(crate) fn report_wrong_arguments(error: &clap::Error) {
+    if error.use_stderr() {
+        let text = error.to_string();
+        let reason = text.split("\n\n").next().unwrap_or_default();
+        report_failure(&Error::usage(reason.trim_start_matches("error: ")));
     }
 }
 

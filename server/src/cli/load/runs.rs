@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use cleave_common::clock::Clock;
 use cleave_load::reports::diff::RunDiff;
-use cleave_load::reports::with_build::WithBuild;
 use cleave_protocol::api::Build;
 use cleave_protocol::api::load_runs::{LoadRun, LoadRunPlacement};
 use cleave_protocol::format::{age, count, duration, significant};
@@ -132,50 +131,42 @@ impl RunsCommand {
 }
 
 fn ls(args: &ListArgs) -> Result<(), Error> {
-    let runs = args.folder.store()?.list_with_builds()?;
+    let runs = args.folder.store()?.list()?;
     if args.json {
         return print_json(&runs);
     }
     print(&table(&runs, Clock::system().now_ms()))
 }
 
-fn table(runs: &[WithBuild<LoadRun>], now_unix_ms: u64) -> String {
+fn table(runs: &[LoadRun], now_unix_ms: u64) -> String {
     let each = |run: &LoadRun, cell: fn(&LoadRunPlacement) -> String| list(run.placements.iter().map(cell));
     Table::new(runs)
         .if_empty("no stored runs; `cleave load` stores each run\n")
-        .right("RUN", |run| run.result.id)
-        .left("NAME", |run| or_dash(run.result.name.as_ref()))
-        .right("AGE", |run| {
-            age(now_unix_ms.saturating_sub(run.result.ended_unix_ms))
+        .right("RUN", |run| run.id)
+        .left("NAME", |run| or_dash(run.name.as_ref()))
+        .right("AGE", |run| age(now_unix_ms.saturating_sub(run.ended_unix_ms)))
+        .left("SCENARIO", |run| &run.scenario)
+        .right("RATE", |run| {
+            or_dash((run.rate_per_s > 0.0).then(|| format!("{}/s", significant(run.rate_per_s))))
         })
-        .left("SCENARIO", |run| &run.result.scenario)
-        .right("RATE", |run| format!("{}/s", significant(run.result.rate_per_s)))
-        .left("PLACEMENT", |run| {
-            each(&run.result, |placement| placement.name.clone())
-        })
+        .left("PLACEMENT", |run| each(run, |placement| placement.name.clone()))
         .right("P50", |run| {
-            each(&run.result, |placement| or_dash(placement.p50_ns.map(duration)))
+            each(run, |placement| or_dash(placement.p50_ns.map(duration)))
         })
         .right("P99", |run| {
-            each(&run.result, |placement| or_dash(placement.p99_ns.map(duration)))
+            each(run, |placement| or_dash(placement.p99_ns.map(duration)))
         })
         .right("ERRORS", |run| {
-            count(
-                run.result
-                    .placements
-                    .iter()
-                    .map(|placement| placement.errors)
-                    .sum(),
-            )
+            count(run.placements.iter().map(|placement| placement.errors).sum())
         })
-        .left("RESULT", |run| result(&run.result, run.build))
+        .left("RESULT", result)
         .optional(&["SCENARIO", "P99", "ERRORS", "RATE"])
-        .cut_short(|run| Some(format!("cannot be read: {}", run.result.damaged.as_ref()?)))
+        .cut_short(|run| Some(format!("cannot be read: {}", run.damaged.as_ref()?)))
         .render_list()
 }
 
 /// Describes the exit code of a run and its warnings.
-fn result(run: &LoadRun, build: Option<Build>) -> String {
+fn result(run: &LoadRun) -> String {
     let failure = match run.exit_code {
         // Each of these has a warning.
         0 | 3 | 4 => None,
@@ -192,7 +183,11 @@ fn result(run: &LoadRun, build: Option<Build>) -> String {
         parts.push("ok");
     }
     parts.extend(run.interrupted.then_some("ended early"));
-    parts.extend(build.filter(|build| *build != Build::Release).map(Build::label));
+    parts.extend(
+        run.build
+            .filter(|build| *build != Build::Release)
+            .map(Build::label),
+    );
     parts.join(", ")
 }
 
@@ -229,10 +224,7 @@ fn diff(args: &DiffArgs) -> Result<(), Error> {
     let diff = RunDiff::new(&baseline, &run)
         .map_err(|reason| failed!("the runs have nothing in common: {reason}"))?;
     if args.json {
-        return print_json(&WithBuild {
-            result: diff,
-            build: run.build,
-        });
+        return print_json(&diff);
     }
     let name = match &run.run {
         Some(info) => format!("run {}", info.id),

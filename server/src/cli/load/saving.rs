@@ -84,8 +84,14 @@ impl SavingArgs {
         }
         let ended_unix_ms = Clock::system().now_ms();
         let store = self.folder.store()?;
-        earlier::add_differences(&store, report);
+        if report.run.is_none() {
+            earlier::add_differences(&store, report);
+        }
         Ok(Some(store.save(report, self.name.clone(), ended_unix_ms)?))
+    }
+
+    pub(super) fn is_off(&self) -> bool {
+        self.no_save
     }
 
     /// Returns true if the user expects the run to be stored. Otherwise a failure is only a remark.

@@ -1,66 +1,46 @@
 //! `cleave load --scale`: measures what replicas of one handler bring.
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use cleave_load::experiments::scale::{Scale, ScaleTiming};
-use cleave_load_model::scenario::Scenario;
+use cleave_load::reports::plan::ScalePlan;
+use cleave_load_generator::recorder::nanos;
 use cleave_placement::plan::CHILDREN_MAX;
 use cleave_protocol::HandlerName;
 
-use super::write_document::write_document;
-use super::{LoadArgs, interruptible, options};
-use crate::cli::error::Error;
+use super::LoadArgs;
 use crate::cli::scale::parse_replicas;
 
 /// Default time limit. It is enough for an interval with ten handlers on two cores.
-const DURATION: Duration = Duration::from_secs(180);
+const DURATION: Duration = Duration::from_secs(210);
+/// Default warm-up after each change of placement.
+const WARMUP: Duration = Duration::from_millis(1_500);
+/// Measured time of a side in each round.
+const BLOCK: Duration = Duration::from_millis(2_500);
 
 /// Arguments of `cleave load --scale`.
 #[derive(Debug, Args)]
 pub(super) struct ScaleArgs {
     /// Measure what replicas of a handler bring.
     ///
-    /// Measures requests per core and memory with N replicas of one handler, with N replicas of everything, with one of
-    /// each, and in one process
-    #[arg(
-        long,
-        value_name = "HANDLER=N",
-        value_parser = parse_replicas,
-        conflicts_with_all = ["compare", "rate", "arrivals", "threshold", "baseline", "junit", "name", "runs_dir"]
-    )]
-    scale: Option<(HandlerName, u32)>,
+    /// Alone, it measures requests per core and memory with N replicas of the handler, of every handler and of the
+    /// monolith, and without replicas. With another experiment, the process of the handler has N replicas on each side
+    #[arg(long, value_name = "HANDLER=N", value_parser = parse_replicas)]
+    pub(super) scale: Option<(HandlerName, u32)>,
 }
 
-impl ScaleArgs {
-    /// Returns the handler to scale and its number of replicas.
-    pub(super) fn replicas(&self) -> Option<(HandlerName, u32)> {
-        self.scale.clone()
+impl LoadArgs {
+    /// Returns the closed loops to run, if `--scale` is the only experiment.
+    pub(super) fn scale_alone(&self) -> Option<ScalePlan> {
+        let is_alone = !(self.names_sides() || self.faults.is_requested() || self.peak.is_requested());
+        let (handler, replicas) = self.scale.scale.clone().filter(|_| is_alone)?;
+        Some(ScalePlan {
+            handler,
+            replicas,
+            children_max: CHILDREN_MAX,
+            budget_ns: nanos(self.duration.unwrap_or(DURATION)),
+            warmup_ns: nanos(self.warmup.unwrap_or(WARMUP)),
+            block_ns: nanos(BLOCK),
+        })
     }
-}
-
-/// Runs the measurement and writes its report.
-pub(super) async fn run(
-    args: &LoadArgs,
-    scenario: Scenario,
-    (handler, replicas): (HandlerName, u32),
-) -> Result<ExitCode, Error> {
-    let timing = ScaleTiming::default();
-    let scale = Scale {
-        options: options(args, scenario)?,
-        handler,
-        replicas,
-        children_max: CHILDREN_MAX,
-        budget: args.duration.unwrap_or(DURATION),
-        timing: ScaleTiming {
-            warmup: args.warmup.unwrap_or(timing.warmup),
-            ..timing
-        },
-    };
-    let sink = args.sink();
-    let report =
-        interruptible(async |stop| cleave_load::experiments::scale::run(&scale, stop, &sink).await).await?;
-    write_document(args, &report.to_document(), &report.to_json())?;
-    Ok(ExitCode::SUCCESS)
 }

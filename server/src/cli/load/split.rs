@@ -1,11 +1,10 @@
 //! `cleave load --split`: compares the current placement with and without a process for each of some handlers.
 
 use clap::Args;
-use cleave_load::node::placement::Side;
+use cleave_load::node::side::Side;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::load_tests::ComparedPlacement;
 
-use crate::cli::client;
 use crate::cli::error::{Error, usage};
 use crate::cli::split::Deployment;
 
@@ -20,9 +19,9 @@ pub(super) struct SplitArgs {
         long,
         value_name = "HANDLER,…",
         value_delimiter = ',',
-        conflicts_with_all = ["scale", "verify", "faults", "peak"]
+        conflicts_with = "verify"
     )]
-    split: Vec<HandlerName>,
+    pub(super) split: Vec<HandlerName>,
 
     /// With --compare: spend the time on the operations that use a moved handler, as --split does
     #[arg(long, requires = "compare")]
@@ -42,8 +41,7 @@ impl SplitArgs {
 
     /// Returns the placements to compare: the given ones, and the first of them with the split. Without any, the first
     /// is the current one without that split.
-    pub(super) async fn sides(&self, server: &str, given: &[Side]) -> Result<Vec<Side>, Error> {
-        let deployment = Deployment::read(&client::for_server(server)).await?;
+    pub(super) fn sides(&self, deployment: &Deployment, given: &[Side]) -> Result<Vec<Side>, Error> {
         let base = match given.first() {
             Some(first) => first.placement.clone(),
             None => deployment.without_split(&self.split)?,
@@ -58,6 +56,7 @@ impl SplitArgs {
         let side = |side: ComparedPlacement| Side {
             name: side.name,
             placement: side.placement,
+            ..given.first().cloned().unwrap_or_default()
         };
         let [base, other] = ComparedPlacement::pair(&base, &other).map(side);
         Ok(if given.is_empty() { vec![base, other] } else { [given, &[other]].concat() })

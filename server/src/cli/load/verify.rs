@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use cleave_load::experiments::verify::Verify;
-use cleave_load::node::placement::Side;
+use cleave_load::node::side::Side;
 use cleave_load_model::scenario::Scenario;
 
 use super::write_document::write_document;

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use cleave_common::clock::Clock;
-use cleave_load::reports::with_build::WithBuild;
 use cleave_load_generator::recorder::nanos;
 use cleave_load_predict::document::describe;
 use cleave_load_predict::handlers::ranking::{Advice, advise};
@@ -91,10 +90,7 @@ pub(super) async fn from_stored(args: &PredictArgs) -> Result<Prediction, Error>
 }
 
 /// Ranks the boundaries between the handlers of a node, and writes the proposed placement.
-pub(super) async fn of_handlers(
-    args: &PredictArgs,
-    deployment: &Deployment,
-) -> Result<WithBuild<Prediction>, Error> {
+pub(super) async fn of_handlers(args: &PredictArgs, deployment: &Deployment) -> Result<Prediction, Error> {
     let advice = Advice {
         predict: prediction(args, deployment)?,
         age_max: args.since.unwrap_or(AGE_DEFAULT),
@@ -115,20 +111,13 @@ pub(super) async fn of_handlers(
     }
 
     let status = args.remote.client().fetch(&endpoints::STATUS).await?;
-    Ok(WithBuild {
-        result: advised,
+    Ok(Prediction {
         build: status.build,
+        ..advised
     })
 }
 
 /// Writes the report as the arguments ask.
 pub(super) fn report(args: &PredictArgs, prediction: &Prediction) -> Result<(), Error> {
     show(args, &describe(prediction), || print_json(prediction))
-}
-
-/// Writes the ranking of handlers as the arguments ask.
-pub(super) fn report_ranking(args: &PredictArgs, ranking: &WithBuild<Prediction>) -> Result<(), Error> {
-    let mut document = describe(&ranking.result);
-    document.build = ranking.build;
-    show(args, &document, || print_json(ranking))
 }

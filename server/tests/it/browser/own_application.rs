@@ -208,6 +208,10 @@ async fn measure_split(page: &mut Page, home: &Home, gallery: &Gallery) {
     assert_eq!(asked, json!([true, ["together-5ms", "users-apart-5ms"]]));
     super::jobs::wait_report(page).await;
     let report = "document.querySelector('iframe').contentDocument";
+    // The costs are there while the faults still run.
+    page.wait_for("[data-benefits]").await;
+    let has_benefits = format!("{report}.body.innerText.includes('What users-apart-5ms brings')");
+    page.wait_until("what the split brings", &has_benefits).await;
     page.wait_until(
         "the warning below the headline",
         &format!("!!{report}.querySelector('h1 + .warning')"),

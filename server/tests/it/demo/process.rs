@@ -58,7 +58,7 @@ impl DemoProcess {
     }
 
     #[track_caller]
-    pub(super) fn wait_exit(&mut self) -> (ExitStatus, String) {
+    pub(crate) fn wait_exit(&mut self) -> (ExitStatus, String) {
         let status = wait_for("it to end", || match self.child.try_wait() {
             Ok(Some(status)) => Ok(status),
             other => Err(format!("{other:?}:\n{}", self.output())),

@@ -28,7 +28,7 @@ const MAY_DIFFER: &[(&str, &[&str])] = &[
     (
         "/status",
         &[
-            "/requests_per_s",
+            "/requests",
             "/failed_requests_per_s",
             "/spans",
             "/start_id",

@@ -63,6 +63,7 @@ fn event_label(what: EventKind) -> (&'static str, &'static str) {
         EventKind::SheddingEnded => ("state soft", "shedding ended"),
         EventKind::RateLimitStarted => ("state warn", "rate limit"),
         EventKind::RateLimitEnded => ("state soft", "below the limit"),
+        EventKind::Experiment => ("state soft", "experiment"),
         EventKind::PolicyChanged => ("state soft", "policy changed"),
     }
 }

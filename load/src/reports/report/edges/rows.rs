@@ -112,6 +112,7 @@ mod tests {
     /// Returns the rows of edges whose callers take turns. Each edge costs `decay` times as much as the one before.
     fn rows(edges: i32, callers: i32, decay: f64) -> (Vec<BarPart>, f64) {
         let path = Vec::from_iter((0..edges).map(|edge| AwaitedCalls {
+            queued: false,
             caller: format!("a{}", edge % callers),
             callee: format!("b{edge}"),
             calls: 1.0,

@@ -47,10 +47,24 @@ pub(super) async fn post(
 }
 
 async fn inject(app: &AppState, faults: Vec<HandlerFault>) -> Result<(), ApiError> {
-    let home = &app.home;
-    let listed = home.handlers();
+    check(app, &faults)?;
+
+    // The overlay goes first, or its end would take the operator's new fault along.
+    let targets = Vec::from_iter(faults.iter().map(|fault| format!("`{}`", fault.target())));
+    if !targets.is_empty() {
+        app.experiments
+            .note_change(&format!("a fault was injected into {}", targets.join(", ")));
+        app.experiments.lifted().await;
+    }
+    app.home.set_faults(faults).await;
+    Ok(())
+}
+
+/// Checks the ranges of faults, and that their handlers and replicas exist.
+pub(super) fn check(app: &AppState, faults: &[HandlerFault]) -> Result<(), ApiError> {
+    let listed = app.home.handlers();
     let handlers: BTreeSet<&HandlerName> = listed.iter().map(|handler| &handler.name).collect();
-    for fault in &faults {
+    for fault in faults {
         fault
             .check()
             .map_err(|reason| ApiError::invalid(format!("{}: {reason}", fault.target())))?;
@@ -78,15 +92,18 @@ async fn inject(app: &AppState, faults: Vec<HandlerFault>) -> Result<(), ApiErro
             find_replica(app, &fault.handler, node.as_str())?;
         }
     }
-    home.set_faults(faults).await;
     Ok(())
 }
 
 /// Returns the node of a replica, given its name or its number from 1.
 fn find_replica(app: &AppState, handler: &HandlerName, text: &str) -> Result<NodeName, ApiError> {
     find_handler(app, handler)?;
-    let nodes = app.home.nodes().into_iter();
-    let own = nodes.filter(|node| node.name != NodeName::home() && node.handlers == [handler.clone()]);
+    let mut nodes = app.home.nodes();
+    nodes.retain(|node| node.name != NodeName::home() && node.handlers.contains(handler));
+    let is_replicated = nodes.len() > 1;
+    let own = nodes
+        .into_iter()
+        .filter(|node| is_replicated || node.handlers.len() == 1);
     let mut replicas: Vec<NodeName> = own.map(|node| node.name).collect();
     // `catalog-10` comes after `catalog-9`.
     replicas.sort_by_key(|name| (name.as_str().len(), name.clone()));

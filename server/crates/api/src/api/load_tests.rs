@@ -33,7 +33,7 @@ pub(super) async fn start(
     app: AppState,
     JsonBody(request): JsonBody<LoadTestRequest>,
 ) -> Result<(StatusCode, Json<LoadTest>), ApiError> {
-    let started = app.load_tests.start(&request)?;
+    let started = app.load_tests.start(&request, app.experiments.count())?;
     Ok((StatusCode::ACCEPTED, Json(started)))
 }
 

@@ -52,6 +52,7 @@ pub(super) async fn put(
         loss: request.loss,
         bandwidth: request.bandwidth,
         edges: request.edges.unwrap_or_default(),
+        emulates_only_between_handlers: false,
     };
     let accepted = app.placement.put(placement, keep)?;
     Ok((StatusCode::ACCEPTED, Json(accepted)))

@@ -53,7 +53,9 @@ impl TypedRouter {
             method_filter(route),
             move |state: AppState, request: Request| async move {
                 let request = refuse_unused(route, request).await?;
-                Ok::<_, ApiError>(function(state, request).await)
+                let uri = request.uri().clone();
+                let serving = function(state.clone(), request);
+                Ok::<_, ApiError>(state.experiments.observe(route, uri.path(), serving).await)
             },
         );
         if let Some(old_path) = route.old_path {

@@ -181,7 +181,7 @@ impl Hub {
     async fn sample(&self, kind: SnapshotKind, queues: &OnceCell<QueueListing>) -> Event {
         let context = &self.context;
         match kind {
-            SnapshotKind::Status => Event::Status(Box::new(context.home.status())),
+            SnapshotKind::Status => Event::Status(Box::new(context.status())),
             SnapshotKind::Handlers => Event::Handlers(context.home.handlers()),
             SnapshotKind::Nodes => Event::Nodes(context.home.nodes()),
             SnapshotKind::Placement => Event::Placement(Box::new(context.placement.status())),

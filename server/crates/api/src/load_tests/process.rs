@@ -1,72 +1,119 @@
 //! The process of a load test: reads its progress and stops it.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use cleave_common::api_cpu;
 use cleave_placement::NodeCommand;
-use cleave_protocol::api::load_tests::{LoadProgress, LoadTest, LoadTestState, SECONDS_MAX};
+use cleave_protocol::api::load_tests::{LoadFailure, LoadProgress, LoadTest, LoadTestState, SECONDS_MAX};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// Maximum time for a stopped test to restore the placement and write its report.
+/// Maximum time for a stopped test to end its lease and write its report.
 const STOP_MAX: Duration = Duration::from_secs(30);
-/// Longest message of a failed test, in bytes.
-const ERROR_BYTES_MAX: usize = 4_000;
-/// Beginnings of error messages that a page does not need.
-const PREFIXES: [&str; 3] = ["cleave load: ", "cleave predict: ", "error: "];
-/// Beginnings of lines with advice for people in a terminal.
-const ADVICE: [&str; 3] = ["stopping; ", "Usage: ", "For more information"];
+/// Longest message of a failed test.
+const ERROR_CHARS_MAX: usize = 4_000;
 
-/// Runs `cleave` with these arguments and this standard input, and passes each change of its state to `update`.
-/// `scenario_remedy` is added to an error that asks for a scenario. A test that stores no run writes the file `report`.
-pub(super) async fn run(
-    arguments: &[String],
-    input: Option<String>,
-    scenario_remedy: Option<&str>,
-    report: &Path,
-    stop: CancellationToken,
-    update: impl Fn(&dyn Fn(&mut LoadTest)),
-) {
-    let outcome = match spawn(arguments) {
-        Ok(mut child) => {
-            let pipe = child.stdin.take();
-            let writing = async {
-                if let (Some(mut pipe), Some(input)) = (pipe, input) {
-                    // Fails only if the process has ended, and its output says why.
-                    let _ = pipe.write_all(input.as_bytes()).await;
+/// A command of `cleave` that reports its progress as JSON.
+pub(super) struct LoadProcess {
+    pub(super) arguments: Vec<String>,
+    /// Its standard input.
+    pub(super) input: Option<String>,
+    /// What is added to a failure that needs a scenario.
+    pub(super) scenario_remedy: Option<String>,
+    /// The file with its report, if it writes one.
+    pub(super) report: PathBuf,
+    /// For the map's traffic, the number of running experiments.
+    pub(super) pauses_for: Option<watch::Receiver<usize>>,
+}
+
+/// How a process has ended.
+#[derive(Debug)]
+pub(super) struct Exit {
+    status: ExitStatus,
+    failure: Option<LoadFailure>,
+}
+
+impl LoadProcess {
+    /// Runs the command, and passes each change of its state to `update`.
+    pub(super) async fn run(mut self, stop: CancellationToken, update: impl Fn(&dyn Fn(&mut LoadTest))) {
+        let outcome = match self.pauses_for.take() {
+            Some(experiments) => self.run_between(experiments, &stop, &update).await,
+            None => Some(self.run_once(stop, &update).await),
+        };
+
+        let has_report = self.report.is_file();
+        update(&|test| {
+            test.has_report = has_report;
+            test.error = match &outcome {
+                None => None,
+                Some(Err(error)) => Some(error.clone()),
+                Some(Ok(exit)) => {
+                    test.exit_code = exit.status.code();
+                    // A comparison stores its costs early, and can still fail afterwards.
+                    let is_broken =
+                        exit.failure.is_some() || (exit.status.code().is_none() && !test.is_traffic);
+                    (is_broken || (test.run.is_none() && !has_report)).then(|| self.describe(exit))
                 }
             };
-            tokio::join!(writing, follow(child, stop, STOP_MAX, &update)).1
+            test.state = if test.error.is_some() {
+                LoadTestState::Failed
+            } else {
+                LoadTestState::Finished
+            };
+        });
+    }
+
+    /// Stops the command for each experiment, and starts it again afterwards. Returns `None` if `stop` came meanwhile.
+    async fn run_between(
+        &self,
+        mut experiments: watch::Receiver<usize>,
+        stop: &CancellationToken,
+        update: &impl Fn(&dyn Fn(&mut LoadTest)),
+    ) -> Option<Result<Exit, String>> {
+        loop {
+            let idle = stop.run_until_cancelled(experiments.wait_for(|count| *count == 0));
+            drop(idle.await?.ok()?);
+
+            let pause = stop.child_token();
+            let mut running = std::pin::pin!(self.run_once(pause.clone(), update));
+            tokio::select! {
+                outcome = &mut running => return Some(outcome),
+                _ = experiments.wait_for(|count| *count > 0) => pause.cancel(),
+            }
+            // Traffic has no result.
+            let _ = running.await;
         }
-        Err(error) => Err(format!("cannot start `cleave load`: {error}")),
-    };
-    let has_report = report.is_file();
-    update(&|test| match &outcome {
-        Ok((status, _)) if test.run.is_some() || has_report => {
-            test.has_report = has_report;
-            test.state = LoadTestState::Finished;
-            test.exit_code = status.code();
-        }
-        Ok((status, message)) => {
-            test.state = LoadTestState::Failed;
-            test.exit_code = status.code();
-            test.error = Some(match (message.is_empty(), status.success()) {
-                (false, _) if message.contains("--scenario") => {
-                    format!("{message}{}", scenario_remedy.unwrap_or_default())
-                }
-                (false, _) => message.clone(),
-                (true, true) => "It was stopped before its first result.".to_owned(),
-                (true, false) => "No request succeeded. See the failed traces.".to_owned(),
-            });
-        }
-        Err(error) => {
-            test.state = LoadTestState::Failed;
-            test.error = Some(error.clone());
-        }
-    });
+    }
+
+    async fn run_once(
+        &self,
+        stop: CancellationToken,
+        update: &impl Fn(&dyn Fn(&mut LoadTest)),
+    ) -> Result<Exit, String> {
+        let mut child =
+            spawn(&self.arguments).map_err(|error| format!("cannot start `cleave load`: {error}"))?;
+        let pipe = child.stdin.take();
+        let writing = async {
+            if let (Some(mut pipe), Some(input)) = (pipe, &self.input) {
+                // Fails only if the process has ended, and its result says why.
+                let _ = pipe.write_all(input.as_bytes()).await;
+            }
+        };
+        tokio::join!(writing, follow(child, stop, STOP_MAX, update)).1
+    }
+
+    /// Says why there is no report.
+    fn describe(&self, exit: &Exit) -> String {
+        let Some(failure) = &exit.failure else {
+            return format!("The load generator ended before its report ({}).", exit.status);
+        };
+        let remedy = self.scenario_remedy.as_deref().filter(|_| failure.needs_scenario);
+        String::from_iter(failure.message.chars().take(ERROR_CHARS_MAX)) + remedy.unwrap_or_default()
+    }
 }
 
 fn spawn(arguments: &[String]) -> std::io::Result<Child> {
@@ -80,14 +127,13 @@ fn spawn(arguments: &[String]) -> std::io::Result<Child> {
         .spawn()
 }
 
-/// Waits until the process ends. Returns its status and the lines that are not progress. After `stop`, it has `stop_max`
-/// to end; then it is killed.
+/// Waits until the process ends. After `stop`, it has `stop_max` to end; then it is killed.
 pub(super) async fn follow(
     mut child: Child,
     stop: CancellationToken,
     stop_max: Duration,
     update: &impl Fn(&dyn Fn(&mut LoadTest)),
-) -> Result<(ExitStatus, String), String> {
+) -> Result<Exit, String> {
     let id = child.id();
     let overdue = async {
         stop.cancelled().await;
@@ -96,7 +142,7 @@ pub(super) async fn follow(
     };
     let ended = tokio::select! {
         ended = read_to_end(&mut child, update) => ended,
-        () = overdue => Err("it did not stop in time and was killed; check the placement".to_owned()),
+        () = overdue => Err("it did not stop in time and was killed".to_owned()),
     };
     // Only a process that is about to be killed still has its id.
     record_cpu_time(&child);
@@ -110,30 +156,22 @@ fn record_cpu_time(child: &Child) {
 }
 
 /// Reads the progress until the process ends.
-async fn read_to_end(
-    child: &mut Child,
-    update: &impl Fn(&dyn Fn(&mut LoadTest)),
-) -> Result<(ExitStatus, String), String> {
+async fn read_to_end(child: &mut Child, update: &impl Fn(&dyn Fn(&mut LoadTest))) -> Result<Exit, String> {
     let output = child.stderr.take().ok_or("its output cannot be read")?;
     let mut lines = BufReader::new(output).lines();
-    let mut message = String::new();
+    let mut failure = None;
     while let Some(line) = lines.next_line().await.map_err(|error| error.to_string())? {
         match serde_json::from_str::<LoadProgress>(&line) {
+            Ok(LoadProgress::Failed(reason)) => failure = Some(reason),
             Ok(progress) => update(&|test| apply(test, &progress)),
-            Err(_) if ADVICE.iter().any(|start| line.starts_with(start)) => {}
-            Err(_) if message.len() + line.len() < ERROR_BYTES_MAX => {
-                if !message.is_empty() {
-                    message.push('\n');
-                }
-                let mut bare = PREFIXES.iter().filter_map(|prefix| line.strip_prefix(prefix));
-                message.push_str(bare.next().unwrap_or(&line));
-            }
+            // The other lines are for people in a terminal.
             Err(_) => {}
         }
     }
+
     record_cpu_time(child);
     let status = child.wait().await.map_err(|error| error.to_string())?;
-    Ok((status, message))
+    Ok(Exit { status, failure })
 }
 
 pub(super) fn apply(test: &mut LoadTest, progress: &LoadProgress) {
@@ -147,6 +185,7 @@ pub(super) fn apply(test: &mut LoadTest, progress: &LoadProgress) {
             test.seconds.push(second.clone());
         }
         LoadProgress::Stored(run) => test.run = Some(*run),
+        LoadProgress::Failed(_) => {}
     }
 }
 

@@ -45,7 +45,7 @@ fn load_reads_the_files_of_a_request() {
     };
     prepare(&request, folder.path()).unwrap();
     let toml = std::fs::read_to_string(folder.path().join("after.toml")).unwrap();
-    let read = cleave_load::node::placement::Side::parse("after", &toml).unwrap();
+    let read = cleave_load::node::side::Side::parse("after", &toml).unwrap();
     assert_eq!(read.placement, groups);
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
 }

@@ -4,11 +4,27 @@ use std::collections::BTreeMap;
 
 use cleave_call::rejection::Rejection;
 use cleave_protocol::api::edges::Delivery;
-use cleave_protocol::{EdgePattern, HandlerName, InterfaceName, KnownEdge};
+use cleave_protocol::{EdgePattern, HandlerName, InterfaceName, InvalidInput, KnownEdge, invalid};
 
 use super::Handlers;
 use crate::config::{EdgeName, EdgeRule, Problem, known_edges};
 use crate::queued_edges;
+
+/// The deliveries of experiments.
+#[derive(Debug, Default)]
+pub(super) struct DeliveryOverlay {
+    current: Vec<EdgeDelivery>,
+    /// Edges that any experiment has queued. They keep their consumers, so that no message of theirs is left behind.
+    once_queued: Vec<EdgeDelivery>,
+}
+
+/// A delivery that is possible for an edge.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct EdgeDelivery {
+    edge: EdgeName,
+    import: InterfaceName,
+    via: Delivery,
+}
 
 impl Handlers {
     /// Returns the edges that the handlers can use.
@@ -28,7 +44,22 @@ impl Handlers {
 
     /// Returns the current rules of all edges that have one.
     pub(crate) fn edge_rules(&self) -> BTreeMap<EdgeName, EdgeRule> {
-        self.edge_rules.read().clone()
+        let current = self.delivery_overlay.lock().current.clone();
+        self.edge_rules_with(&current)
+    }
+
+    /// Returns the rules in which every edge is queued whose messages need a consumer.
+    pub(crate) fn edge_rules_of_consumers(&self) -> BTreeMap<EdgeName, EdgeRule> {
+        let once_queued = self.delivery_overlay.lock().once_queued.clone();
+        self.edge_rules_with(&once_queued)
+    }
+
+    fn edge_rules_with(&self, deliveries: &[EdgeDelivery]) -> BTreeMap<EdgeName, EdgeRule> {
+        let mut rules = self.edge_rules.read().clone();
+        for EdgeDelivery { edge, import, via } in deliveries {
+            set_via(&mut rules, edge, import, *via);
+        }
+        rules
     }
 
     /// Changes the rules until the home node restarts, and passes them on.
@@ -50,21 +81,48 @@ impl Handlers {
     /// Changes the delivery of an edge until the home node restarts. Messages that already wait are delivered when the
     /// edge is queued again.
     pub(crate) fn set_delivery(&self, edge: &EdgePattern, via: Delivery) -> Result<(), Rejection> {
+        let EdgeDelivery { edge, import, .. } = self.check_delivery(edge, via)?;
+        if set_via(&mut self.edge_rules.write(), &edge, &import, via) {
+            tracing::info!(edge = %edge, "calls of `{edge}` now use a {}", via.as_str());
+            self.notify_changed();
+            self.switched.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Replaces the deliveries of an experiment, which lie over the rules.
+    pub(crate) fn cover_deliveries(&self, via: &BTreeMap<EdgePattern, Delivery>) -> Result<(), InvalidInput> {
+        let check = |(edge, via): (&EdgePattern, &Delivery)| {
+            self.check_delivery(edge, *via)
+                .map_err(|rejection| invalid!("{rejection}"))
+        };
+        let wanted: Vec<EdgeDelivery> = via.iter().map(check).collect::<Result<_, _>>()?;
+
+        let mut overlay = self.delivery_overlay.lock();
+        for queued in wanted.iter().filter(|delivery| delivery.via == Delivery::Queue) {
+            if !overlay.once_queued.contains(queued) {
+                overlay.once_queued.push(queued.clone());
+            }
+        }
+        if overlay.current != wanted {
+            overlay.current = wanted;
+            self.switched.notify_one();
+        }
+        Ok(())
+    }
+
+    fn check_delivery(&self, edge: &EdgePattern, via: Delivery) -> Result<EdgeDelivery, Rejection> {
         let rejection = |reason| Rejection::new(reason, "see its imports with `cleave handler ls`");
-        let edge = &edge.only_name(&self.known_edges()).map_err(rejection)?;
-        let import = queued_edges::check(self, edge, via).map_err(rejection)?;
+        let edge = edge.only_name(&self.known_edges()).map_err(rejection)?;
+        let import = queued_edges::check(self, &edge, via).map_err(rejection)?;
+
         let rules = self.edge_rules();
         let applied = EdgeName::find_rule(&rules, &edge.caller, &import);
         if via == Delivery::Queue && applied.is_some_and(|(_, rule)| !rule.policy.is_empty()) {
             let reason = format!("`{edge}` has a policy, which queued calls cannot have");
             return Err(Rejection::new(reason, "remove it with `cleave policy rm`"));
         }
-        if set_via(&mut self.edge_rules.write(), edge, &import, via) {
-            tracing::info!(edge = %edge, "calls of `{edge}` now use a {}", via.as_str());
-            self.notify_changed();
-            self.switched.notify_one();
-        }
-        Ok(())
+        Ok(EdgeDelivery { edge, import, via })
     }
 }
 

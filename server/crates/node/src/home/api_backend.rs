@@ -263,6 +263,8 @@ impl HomeState for Home {
             start_id: self.start_id.clone(),
             requests_per_s,
             failed_requests_per_s,
+            requests: None,
+            experiment: None,
             spans: self.stores.traces.counts(),
             otlp: self.otlp.status().map(Box::new),
             store_faults: self.stores.faults(),

@@ -3,9 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use cleave_api::experiments::Experiments;
 use cleave_api::load_tests::LoadTests;
 
 use super::Home;
+use super::overlay::HomeOverlay;
 
 impl Home {
     /// Returns the shared state of the ingress, which has the same view of home as the API.
@@ -51,6 +53,11 @@ impl Home {
                 self.addresses.ui,
                 self.clock.clone(),
                 self.listener_tasks.clone(),
+            ),
+            experiments: Experiments::new(
+                Arc::new(HomeOverlay::new(self)),
+                self.placement.routed(),
+                &self.listener_tasks,
             ),
             recording: self.data.join(crate::dev::RECORDING_LINK),
             logs: self.stores.logs.clone(),

@@ -6,14 +6,23 @@ use std::time::{Duration, Instant};
 
 use cleave_call::faults::Faults;
 use cleave_placement::Child;
-use cleave_protocol::HandlerName;
 use cleave_protocol::api::event_log::EventKind;
 use cleave_protocol::api::faults::HandlerFault;
 use cleave_protocol::control::{Control, NodeRoute};
+use cleave_protocol::{HandlerName, NodeName};
 use cleave_transport::ControlMessage;
+use tokio_util::sync::DropGuard;
 
 use super::NodeRegistry;
 use super::replies::ExpectedReply;
+
+/// The fault of an experiment.
+pub(crate) struct CoveringFault {
+    own: HandlerFault,
+    /// The operator's fault with the same target, with the time that it had left at `since`.
+    covered: Option<HandlerFault>,
+    since: Instant,
+}
 
 impl NodeRegistry {
     /// Returns home's own faults, of which the other nodes get copies.
@@ -41,6 +50,47 @@ impl NodeRegistry {
     /// Ends the faults that `is_selected` accepts. Returns their number when all running nodes have ended them.
     pub(crate) async fn clear_faults(self: &Arc<Self>, is_selected: impl Fn(&HandlerFault) -> bool) -> usize {
         self.end_faults("removed", |fault, _| is_selected(fault)).await
+    }
+
+    /// Replaces the fault of an experiment, without events. The operator's fault below it returns for its remaining
+    /// time, unless the operator has ended the faults of that target.
+    pub(crate) async fn cover_fault(
+        self: &Arc<Self>,
+        earlier: Option<CoveringFault>,
+        new: Option<HandlerFault>,
+    ) -> Option<CoveringFault> {
+        if earlier.is_none() && new.is_none() {
+            return None;
+        }
+
+        if let Some(CoveringFault { own, covered, since }) = earlier {
+            let removed = self.faults().remove(|fault, _| fault.target() == own.target());
+            if let Some(mut covered) = covered.filter(|_| !removed.is_empty()) {
+                let passed_ms = since.elapsed().as_millis() as u64;
+                covered.fault.expires_in_ms = covered.fault.expires_in_ms.saturating_sub(passed_ms);
+                self.faults().set(vec![covered]);
+            }
+        }
+        let covering = new.map(|own| {
+            let covered = self
+                .faults()
+                .list()
+                .into_iter()
+                .find(|fault| fault.target() == own.target());
+            self.faults().set(vec![own.clone()]);
+            let since = Instant::now();
+            CoveringFault { own, covered, since }
+        });
+
+        self.faults_changed.notify_one();
+        self.publish_faults().await;
+        covering
+    }
+
+    /// Kills a child for an experiment, until the guard is dropped. Returns `None` if it is not running.
+    pub(crate) fn keep_down(&self, node: &NodeName) -> Option<DropGuard> {
+        self.event_log.hide_death(node);
+        self.child_states.lock().get(node)?.child.as_ref()?.keep_down()
     }
 
     /// Kills a handler on all nodes. It starts again at once. Returns false if it runs nowhere.

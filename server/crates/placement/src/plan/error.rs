@@ -45,7 +45,7 @@ pub enum PlanError {
     /// Replicas were requested for a handler that is not alone on its node.
     #[error(
         "`{name}` shares node `{node}` or runs on the home node, and replicas need nodes of their own; place it \
-         `apart`, or in a group of its own"
+         `apart` or in a group of its own, or scale all handlers of its group"
     )]
     ReplicaNotAlone { name: HandlerName, node: NodeName },
     /// Replicas were requested for a handler with a data folder.

@@ -307,6 +307,19 @@ endpoints! {
     /// Compares a run with another one.
     LOAD_RUN_DIFF: GET "/load-runs/{id}/diff", View, query load_runs::LoadDiffQuery => load_runs::LoadDiff;
 
+    ["Experiments"]
+    /// Grants the lease of an experiment, which expires ten seconds after its last renewal.
+    BEGIN_EXPERIMENT: POST "/experiments", Operate, body experiments::NewExperiment
+        => experiments::Experiment as 201;
+    /// Renews a lease, and returns what has happened to the node meanwhile.
+    RENEW_EXPERIMENT: PATCH "/experiments/{id}", Operate, body experiments::ExperimentProgress
+        => experiments::Experiment;
+    /// Replaces the settings of an experiment. All but the placement are applied when it responds.
+    SET_OVERLAY: PUT "/experiments/{id}/overlay", Operate, body experiments::Overlay
+        => placement::Accepted as 202;
+    /// Ends a lease, and responds when the settings of the operator apply again.
+    END_EXPERIMENT: DELETE "/experiments/{id}", Operate => experiments::Experiment;
+
     ["Machines"]
     /// Lists the machines of the cluster.
     MACHINES: GET "/machines", View => Page<machines::Machine>;

@@ -19,6 +19,9 @@ pub struct LoadRun {
     pub ended_unix_ms: u64,
     /// Version of Cleave that measured it.
     pub version: String,
+    /// Kind of build of the Cleave that was measured, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<super::Build>,
     /// Exit code of `cleave load`: 0 if all checks passed.
     pub exit_code: u8,
     /// True if the run was stopped early.

@@ -18,11 +18,16 @@ pub const PLACEMENTS_MAX: usize = 4;
 pub const NAME_BYTES_MAX: usize = 40;
 /// Number of seconds for which a running test keeps its progress.
 pub const SECONDS_MAX: usize = 600;
+/// Requests per second of the map's traffic. Any laptop stands it in every placement.
+pub const TRAFFIC_RATE_PER_S: f64 = 20.0;
+/// Time after which the map's traffic ends by itself.
+pub const TRAFFIC_MINUTES: u32 = 2;
 /// Names in [`LoadTestRequest::more_options`]. None of these options can name a file or a host.
-pub const MORE_OPTIONS: [&str; 19] = [
+pub const MORE_OPTIONS: [&str; 20] = [
     "arrivals",
     "baseline",
     "compare-policies",
+    "delay",
     "fault-handlers",
     "faults",
     "find-knee",
@@ -127,6 +132,9 @@ pub struct LoadTest {
     /// The equivalent command. It expects the files of the request in the current folder.
     pub command: String,
     pub started_unix_ms: u64,
+    /// True for the map's traffic, which measures nothing and pauses during experiments.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_traffic: bool,
     /// Description of the current phase.
     pub phase: String,
     /// What the test has announced so far: the requests that it sends, warnings, and a first result.
@@ -134,10 +142,10 @@ pub struct LoadTest {
     pub notices: Vec<String>,
     /// Results of the last [`SECONDS_MAX`] seconds, oldest first.
     pub seconds: Vec<LoadTestSecond>,
-    /// Number of the stored run.
+    /// Number of the stored run. A comparison stores its costs before it injects faults, and so before it ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<u32>,
-    /// True if the test is no stored run, and `load-tests/report` has its report until the next test starts.
+    /// True if `load-tests/report` has its report, until the next test starts.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_report: bool,
     /// Exit code of `cleave load`, once it has ended.
@@ -207,6 +215,10 @@ pub enum LoadWarningKind {
     ThresholdMissed,
     /// In a comparison, there was more than one cold start for 100 calls.
     ColdStarts,
+    /// The node has served so many other requests that its CPU time is not that of the run.
+    OtherTraffic,
+    /// The node was changed during the run.
+    Changed,
 }
 
 impl LoadWarningKind {
@@ -220,6 +232,8 @@ impl LoadWarningKind {
             Self::Fault => "fault",
             Self::ThresholdMissed => "threshold missed",
             Self::ColdStarts => "cold starts",
+            Self::OtherTraffic => "other traffic",
+            Self::Changed => "node changed",
         }
     }
 }
@@ -268,6 +282,16 @@ pub enum LoadProgress {
     Second(LoadTestSecond),
     /// Number under which the run is stored.
     Stored(u32),
+    /// Why the command ends without a stored run or a report.
+    Failed(LoadFailure),
+}
+
+/// Reason why a load test has no result.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadFailure {
+    pub message: String,
+    /// True if other requests would help.
+    pub needs_scenario: bool,
 }
 
 /// File with the scenario.
@@ -364,10 +388,44 @@ impl LoadTestRequest {
         }
     }
 
+    /// Adds what the placements bring when a handler fails.
+    #[must_use]
+    pub fn with_faults(mut self) -> Self {
+        self.more_options.insert("faults".to_owned(), String::new());
+        self
+    }
+
+    /// Returns the map's traffic: a load test that only keeps the application busy.
+    pub fn traffic(scenario: Option<String>) -> Self {
+        // A warm-up is not analysed, so the test ends at once when it is stopped.
+        let warmup = format!("{}s", TRAFFIC_MINUTES * 60);
+        let options = [
+            ("no-save".to_owned(), String::new()),
+            ("warmup".to_owned(), warmup),
+        ];
+        Self {
+            scenario,
+            rate_per_s: Some(TRAFFIC_RATE_PER_S),
+            duration_s: Some(1),
+            more_options: options.into(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns true for [`Self::traffic`].
+    pub fn is_traffic(&self) -> bool {
+        *self == Self::traffic(self.scenario.clone())
+    }
+
     /// Returns true if the command stores the result as a run. Other results are only a page.
     pub fn is_stored(&self) -> bool {
+        !(self.verify || self.predict || self.more_options.contains_key("no-save"))
+    }
+
+    /// Returns true if `load-tests/report` will have the report. Programs read those of faults and replicas there.
+    pub fn has_page(&self) -> bool {
         let has = |name: &&str| self.more_options.contains_key(*name);
-        !(self.verify || self.predict || ["faults", "scale", "no-save"].iter().any(has))
+        !self.is_stored() || ["faults", "scale"].iter().any(has)
     }
 
     /// Returns the words between `cleave` and the options.

@@ -74,8 +74,8 @@ pub struct Placement {
     /// Groups, with `mode = "groups"`. Handlers in no group run on the home node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Vec<HandlerName>>,
-    /// Number of replicas of handlers that have nodes of their own, by default one. `PUT placement` without this field
-    /// keeps the current numbers.
+    /// Number of replicas of handlers, by default one. A group has the smallest number of its handlers, and the home
+    /// node has none. `PUT placement` without this field keeps the current numbers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub replicas: BTreeMap<HandlerName, u32>,
     /// Transport: `direct` or `codec` applies to calls within a node, `uds`, `tcp` or `quic` to calls between nodes.
@@ -97,6 +97,9 @@ pub struct Placement {
     /// Settings of single edges, which override those above. `PUT placement` without this field keeps the current ones.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub edges: BTreeMap<EdgePattern, TransportOptions>,
+    /// True if the emulated network leaves out the ingress, the state and the queues. Only an experiment can ask for that.
+    #[serde(skip)]
+    pub emulates_only_between_handlers: bool,
 }
 
 impl Placement {
@@ -172,6 +175,12 @@ impl Placement {
         let options = rule.map(|(_, options)| *options).unwrap_or_default();
         options.or(self.transport_options())
     }
+
+    /// Returns true if any edge has network emulation.
+    pub fn has_emulation(&self) -> bool {
+        let mut options = self.edges.values().copied().chain([self.transport_options()]);
+        options.any(TransportOptions::has_emulation)
+    }
 }
 
 /// Formats JSON as a TOML value. Only tables are written differently.
@@ -235,6 +244,9 @@ pub struct PlacementStatus {
     pub actual_generation: u64,
     /// Requested placement.
     pub desired: Placement,
+    /// The operator's placement, while `desired` is that of an experiment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub covered: Option<Placement>,
     /// Active placement.
     pub actual: Placement,
     /// True if the desired placement is active and every handler runs.
@@ -249,6 +261,13 @@ pub struct PlacementStatus {
     /// Reason why the last change failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+}
+
+impl PlacementStatus {
+    /// Returns the placement that the operator has requested. A change starts from this one, also during an experiment.
+    pub fn of_operator(&self) -> &Placement {
+        self.covered.as_ref().unwrap_or(&self.desired)
+    }
 }
 
 /// Current and desired nodes of a handler.

@@ -72,6 +72,9 @@ pub struct Prediction {
     pub schema: u32,
     /// The result in one sentence.
     pub headline: String,
+    /// Kind of build of the Cleave that was measured, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<super::Build>,
     /// The request, with the attribute in `by` and the modules in `shared` that were used.
     pub request: PredictionRequest,
     /// Number of traces that were read.

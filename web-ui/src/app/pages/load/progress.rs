@@ -14,7 +14,6 @@ use crate::app::live::fetch_on_connect;
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
 use crate::app::while_shown;
-use crate::first_steps::is_measurement;
 use crate::format;
 use crate::route::Route;
 
@@ -50,16 +49,21 @@ pub fn poll_with_scenario(has_scenario: RwSignal<Option<bool>>) -> CurrentTest {
     test
 }
 
-/// Opens the report of a stored run when the user has watched its test end.
+/// Opens the report of a run when the user has watched its test store it.
 pub fn open_report_at_end(test: CurrentTest) {
     let navigation = navigation();
-    Effect::new(move |was_running: Option<bool>| {
-        let (runs, run) = test.with(|test| (is_running(test), test.as_ref().and_then(|test| test.run)));
-        if run.is_some() && !runs && was_running == Some(true) {
+    Effect::new(move |was_waiting: Option<bool>| {
+        let run = test.and_then(|test| test.run);
+        if run.is_some() && was_waiting == Some(true) {
             navigation.go(&Route::Load(run));
         }
-        runs
+        run.is_none() && test.with(is_running)
     });
+}
+
+/// Returns true for a measurement whose report is no stored run.
+pub fn has_only_page(test: &LoadTest) -> bool {
+    test.has_report && test.run.is_none() && !test.is_traffic
 }
 
 pub fn is_running(test: &Option<LoadTest>) -> bool {
@@ -101,15 +105,7 @@ pub fn stop_button() -> AnyView {
 /// Returns the card with the progress or the result, or nothing if no test was started.
 pub fn card(test: CurrentTest) -> AnyView {
     let shown = Memo::new(move |_| test.map(|test| test.state));
-    let ending = Memo::new(move |_| {
-        test.map(|test| {
-            (
-                test.run,
-                test.has_report && is_measurement(test),
-                test.error.clone(),
-            )
-        })
-    });
+    let ending = Memo::new(move |_| test.map(|test| (test.run, has_only_page(test), test.error.clone())));
     (move || {
         let state = shown.get()?;
         let stop_button = (state == LoadTestState::Running).then(stop_button);
@@ -130,7 +126,7 @@ pub fn card(test: CurrentTest) -> AnyView {
 pub fn notices(test: CurrentTest) -> AnyView {
     let notices = Memo::new(move |_| {
         test.and_then(|test| {
-            (test.state == LoadTestState::Running && is_measurement(test)).then(|| test.notices.clone())
+            (test.state == LoadTestState::Running && !test.is_traffic).then(|| test.notices.clone())
         })
     });
     let paragraph = |text: String| view! { <p class="small load-notice">{prose::with_code(&text)}</p> };
@@ -152,7 +148,7 @@ pub fn phase(test: &LoadTest) -> String {
         format!("{}{warmup}", second.label)
     });
     match (test.state, label) {
-        _ if !is_measurement(test) => "Traffic from the map, without a report.".to_owned(),
+        _ if test.is_traffic => "Traffic from the map, without a report.".to_owned(),
         (LoadTestState::Running, Some(label)) if !label.is_empty() => label,
         (LoadTestState::Running, _) if test.phase.is_empty() => "Starting …".to_owned(),
         (LoadTestState::Running, _) => test.phase.clone(),

@@ -4,13 +4,13 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::load_tests::LoadSummary;
 use leptos::prelude::*;
 
-use super::progress::CurrentTest;
+use super::progress::{self, CurrentTest};
 use crate::app::components::report_frame::report_frame;
 use crate::app::components::{async_state, badges, confirm};
 use crate::app::live::{FetchState, fetch_into, fetch_on_connect};
 use crate::app::navigation::navigation;
+use crate::app::optional::OptionalSignal;
 use crate::app::{api, shell};
-use crate::first_steps::is_measurement;
 use crate::route::Route;
 
 pub fn page(run: u32) -> AnyView {
@@ -31,18 +31,42 @@ pub fn page(run: u32) -> AnyView {
             });
         },
     );
+    let test = progress::poll();
+    let is_incomplete =
+        Memo::new(move |_| test.with(progress::is_running) && test.and_then(|test| test.run) == Some(run));
+    let error = move || test.and_then(|test| test.error.clone().filter(|_| test.run == Some(run)));
+    let page = source.clone();
+    let frame = move || {
+        // The stored run gets its second part at the end of the test.
+        is_incomplete.track();
+        report_frame(format!("Report of load test {run}"), page.clone())
+    };
+
     let repeat = format!("cleave load repeat {run}");
     let actions = view! {
         <div class="buttons">
             <a class="btn small" href="/load">"All runs"</a>
-            <a class="btn small" href=source.clone() download=format!("load-test-{run}.html")>"Download"</a>
+            <a class="btn small" href=source download=format!("load-test-{run}.html")>"Download"</a>
             <a class="btn small" href=endpoints::LOAD_RUN.at(run).url().to_owned() download=format!("load-test-{run}.json")>"JSON"</a>
             {remove}
         </div>
     };
     view! {
         {badges::page_header(format!("Load test {run}"), view! { "Repeat it with " <code>{repeat}</code> }, actions)}
-        {async_state::single(summary, read, move || report_frame(format!("Report of load test {run}"), source.clone()))}
+        {move || is_incomplete.get().then(|| benefits_follow(test))}
+        {move || error().map(|error| view! { <p class="bad small" role="alert">{error}</p> })}
+        {async_state::single(summary, read, move || frame.clone().into_any())}
+    }
+    .into_any()
+}
+
+fn benefits_follow(test: CurrentTest) -> AnyView {
+    view! {
+        <section class="card" aria-label="Current load test" data-benefits="">
+            <div class="card-head"><h2>"What the split brings follows"</h2>{progress::stop_button()}</div>
+            <p class="small">"The costs below are complete. Handlers are now killed and slowed down, so requests fail meanwhile."</p>
+            <p class="soft small" role="status">{move || test.map(progress::phase)}</p>
+        </section>
     }
     .into_any()
 }
@@ -52,7 +76,7 @@ pub fn of_last_test(test: CurrentTest) -> AnyView {
     let reported = Memo::new(move |_| {
         test.with(|test| {
             test.as_ref()
-                .filter(|test| test.has_report && is_measurement(test))
+                .filter(|test| progress::has_only_page(test))
                 .map(|test| test.started_unix_ms)
         })
     });

@@ -3,6 +3,7 @@
 //! The steps follow the state of the node, so they work in any order. Only the next one is a primary button, and
 //! the line below the buttons explains it.
 
+use cleave_protocol::api::load_tests::{LoadTestRequest, TRAFFIC_MINUTES, TRAFFIC_RATE_PER_S};
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::api::traces::TraceSummary;
 use leptos::prelude::*;
@@ -15,7 +16,7 @@ use crate::app::components::prose;
 use crate::app::live::Live;
 use crate::app::optional::OptionalSignal;
 use crate::app::pages::load::progress::{self, is_running};
-use crate::first_steps::{self, MINUTES, RATE_PER_S, is_better_crossing, is_traffic, served_path};
+use crate::first_steps::{self, is_better_crossing, is_traffic, served_path};
 use crate::format;
 use crate::route::Route;
 
@@ -39,6 +40,8 @@ pub struct FirstSteps {
     /// True if a load test has a target: a handler that serves HTTP, or a scenario, which may call public functions.
     has_target: Memo<bool>,
     is_split: Memo<bool>,
+    /// True while an experiment runs, wherever it was started.
+    has_experiment: Memo<bool>,
     /// `None` while a proposed change waits for its own button.
     next: Memo<Option<Step>>,
 }
@@ -47,7 +50,7 @@ impl FirstSteps {
     pub fn start(view: MapState, traffic: Traffic, toggle: PlacementToggle) -> Self {
         let live = view.live;
         let is_split = Memo::new(move |_| {
-            toggle.placement_matches(&|placement| placement.desired.mode != Mode::Together)
+            toggle.placement_matches(&|placement| placement.of_operator().mode != Mode::Together)
         });
         let next = Memo::new(move |_| {
             let has_calls = live.edges.is_some_and(|edges| !edges.is_empty());
@@ -74,6 +77,7 @@ impl FirstSteps {
                     })
             }),
             is_split,
+            has_experiment: Memo::new(move |_| live.status.is_some_and(|status| status.experiment.is_some())),
             next,
         };
         Effect::new(move |_| live.new_traces.with(|traces| steps.note(traces.iter())));
@@ -131,7 +135,7 @@ impl FirstSteps {
             Step::Send => "Cleave runs WebAssembly handlers in one process or in many, with the same code, and measures what the split costs.".to_owned(),
             Step::Split => "“Split” gives each handler its own process, like microservices. Or drag one out of its box.".to_owned(),
             Step::Measure if self.has_target.get() => {
-                format!("“See the cost” compares {} in a load test.", traffic::names(&self.compared()?))
+                format!("“See the cost” compares {} in a load test, and then with failing handlers.", traffic::names(&self.compared()?))
             }
             Step::Measure => "“See the cost” shows the overhead of each call between handlers.".to_owned(),
         })
@@ -146,7 +150,12 @@ impl FirstSteps {
                 "requests",
             );
             let failed: u64 = seconds.iter().map(|second| second.errors).sum();
-            Some(format!("{sent} sent, {failed} failed."))
+            let pause = if self.has_experiment.get() {
+                " The traffic pauses during the experiment."
+            } else {
+                ""
+            };
+            Some(format!("{sent} sent, {failed} failed.{pause}"))
         })
     }
 
@@ -163,7 +172,7 @@ impl FirstSteps {
     fn compared(self) -> Option<(Placement, Placement)> {
         self.live
             .placement
-            .map(|status| self.traffic.compared(&status.desired))
+            .map(|status| self.traffic.compared(status.of_operator()))
     }
 
     /// Returns the classes of a step's button. That of the next step stands out.
@@ -191,7 +200,7 @@ impl FirstSteps {
         let traffic = self.traffic;
         let is_sending = Memo::new(move |_| traffic.test.is_some_and(is_traffic));
         let send = move |_| {
-            let request = first_steps::traffic(traffic.scenario());
+            let request = LoadTestRequest::traffic(traffic.scenario());
             spawn_local(async move {
                 let _ = self
                     .started
@@ -202,7 +211,7 @@ impl FirstSteps {
             if is_sending.get() {
                 return progress::stop_button();
             }
-            let title = format!("{RATE_PER_S} requests per second, for {MINUTES} minutes");
+            let title = format!("{TRAFFIC_RATE_PER_S} requests per second, for {TRAFFIC_MINUTES} minutes");
             view! {
                 <button class=class data-action="start-traffic" title=title disabled=move || self.cannot_send() on:click=send>"Send traffic"</button>
             }

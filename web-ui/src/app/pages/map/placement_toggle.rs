@@ -1,6 +1,7 @@
 //! Switch between together and apart, with the progress of the change and its errors.
 
 use cleave_protocol::api::endpoints;
+use cleave_protocol::api::experiments::ExperimentKind;
 use cleave_protocol::api::placement::{Mode, Placement, PlacementStatus};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -23,13 +24,14 @@ pub struct PlacementToggle {
 pub fn buttons(switch: PlacementToggle) -> AnyView {
     let PlacementToggle { live, requested, .. } = switch;
     Effect::new(move |_| {
-        let desired = live.placement.map(|placement| placement.desired.mode);
+        let desired = live.placement.map(|placement| placement.of_operator().mode);
         if desired == requested.get_untracked() {
             requested.set(None);
         }
     });
-    let has_groups =
-        Memo::new(move |_| switch.placement_matches(&|placement| placement.desired.mode == Mode::Groups));
+    let has_groups = Memo::new(move |_| {
+        switch.placement_matches(&|placement| placement.of_operator().mode == Mode::Groups)
+    });
     let groups = move || {
         has_groups.get().then(|| view! { <button data-action="groups" aria-pressed="true" title="Define groups in cleave.toml or with `cleave place FILE`">"Groups"</button> })
     };
@@ -77,7 +79,7 @@ impl PlacementToggle {
     fn button(self, mode: Mode, label: &'static str) -> AnyView {
         let pressed = move || {
             self.requested.get().map_or_else(
-                || self.placement_matches(&|placement| placement.desired.mode == mode),
+                || self.placement_matches(&|placement| placement.of_operator().mode == mode),
                 |requested| requested == mode,
             )
         };
@@ -88,7 +90,7 @@ impl PlacementToggle {
                 aria-pressed=move || pressed().to_string()
                 disabled=waiting
                 on:click=move |_| {
-                    if !self.placement_matches(&|placement| placement.desired.mode == mode && placement.settled) {
+                    if !self.placement_matches(&|placement| placement.of_operator().mode == mode && placement.settled) {
                         self.set_mode(mode);
                     }
                 }
@@ -104,10 +106,9 @@ impl PlacementToggle {
         self.requested.set(Some(mode));
         spawn_local(async move {
             // Keeps the transport options. The switch only changes which handlers share a node.
-            let transport = self
-                .live
-                .placement
-                .with_untracked(|placement| placement.ready().map(|now| now.desired.transport_options()));
+            let transport = self.live.placement.with_untracked(|placement| {
+                placement.ready().map(|now| now.of_operator().transport_options())
+            });
             let wanted = Placement {
                 mode,
                 ..Placement::default()
@@ -129,6 +130,18 @@ fn failure(live: Live) -> Option<String> {
 }
 
 fn progress(live: Live, settled: bool, requested: Option<Mode>) -> AnyView {
+    if let Some(experiment) = live.status.and_then(|status| status.experiment.clone()) {
+        let consequence = match experiment.kind {
+            ExperimentKind::Comparison => " Any change ends it.",
+            ExperimentKind::LoadTest => "",
+        };
+        let text = format!(
+            "{}.{consequence}",
+            headlines::sentence_case(&experiment.to_string())
+        );
+        return view! { <span class="small" data-experiment="">{text}</span> }.into_any();
+    }
+
     let text = live.placement.and_then(|placement| {
         let nodes = live.nodes.map_or_default(Clone::clone);
         if let (Some(mode), true) = (requested, placement.settled) {

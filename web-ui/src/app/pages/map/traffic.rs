@@ -1,10 +1,9 @@
-//! Measures a placement change in the same way as `cleave load --split`. Its end opens the report.
+//! Measures a placement change in the same way as `cleave load --split --faults`. Its costs open the report.
 //!
 //! The measurement outlives the page. Its card stays until the user closes it or the placement changes again.
 
 use std::cmp::Ordering;
 
-use cleave_protocol::api::endpoints;
 use cleave_protocol::api::load_tests::{
     ComparedPlacement, LoadTestRequest, LoadTestState, scenario_for_path,
 };
@@ -12,7 +11,6 @@ use cleave_protocol::api::placement::Placement;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
-use crate::app::api;
 use crate::app::components::prose;
 use crate::app::live::Live;
 use crate::app::navigation::navigation;
@@ -71,7 +69,7 @@ impl LastChange {
         }
     }
 
-    /// Compares the placement with the last one. Ignores the changes of a comparison, which restores the placement.
+    /// Compares the placement with the last one.
     fn update(self, now: Placement) {
         let Some(before) = self.shown.get_value() else {
             self.shown.set_value(Some(now));
@@ -80,36 +78,31 @@ impl LastChange {
         if before == now {
             return;
         }
-        spawn_local(async move {
-            let status = api::fetch(&endpoints::LOAD_TEST).await;
-            if status
-                .is_ok_and(|status| is_running(&status.test) && !status.test.as_ref().is_some_and(is_traffic))
-            {
-                return;
-            }
-            self.shown.set_value(Some(now.clone()));
-            // The user has asked for the cost of this change before it was complete.
-            let is_asked = matches!(
-                self.measurement.get_untracked(),
-                Measurement::Waiting | Measurement::Requested
-            );
-            if is_asked
-                && self
-                    .placements
-                    .with_untracked(|known| known.as_ref().is_some_and(|(_, after)| *after == now))
-            {
-                return;
-            }
-            self.placements.set(Some((before, now)));
-            self.measurement.set(Measurement::Idle);
-        });
+
+        self.shown.set_value(Some(now.clone()));
+        // The user has asked for the cost of this change before it was complete.
+        let is_asked = matches!(
+            self.measurement.get_untracked(),
+            Measurement::Waiting | Measurement::Requested | Measurement::Running(_)
+        );
+        if is_asked
+            && self
+                .placements
+                .with_untracked(|known| known.as_ref().is_some_and(|(_, after)| *after == now))
+        {
+            return;
+        }
+        self.placements.set(Some((before, now)));
+        self.measurement.set(Measurement::Idle);
     }
 }
 
 pub fn card(live: Live, traffic: Traffic) -> AnyView {
     let settled = Memo::new(move |_| {
         live.placement.with(|placement| {
-            let status = placement.ready().filter(|status| status.settled)?;
+            let status = placement
+                .ready()
+                .filter(|status| status.settled && status.covered.is_none())?;
             Some(status.actual.clone())
         })
     });
@@ -194,7 +187,7 @@ impl Traffic {
         measurement.set(Measurement::Requested);
         let request = LoadTestRequest {
             scenario: self.scenario(),
-            ..LoadTestRequest::for_change(&before, &after)
+            ..LoadTestRequest::for_change(&before, &after).with_faults()
         };
         spawn_local(async move {
             let started = progress::start(self.test, &request).await;
@@ -222,8 +215,10 @@ impl Traffic {
                 match (test.started_unix_ms.cmp(&started_unix_ms), test.state) {
                     // Another test was started, so the result of this one is unknown.
                     (Ordering::Greater, _) => Some(Measurement::Idle),
-                    (Ordering::Less, _) | (_, LoadTestState::Running) => None,
-                    (_, LoadTestState::Finished) => test.run.map(Measurement::Finished),
+                    (Ordering::Less, _) => None,
+                    (_, LoadTestState::Running | LoadTestState::Finished) => {
+                        test.run.map(Measurement::Finished)
+                    }
                     (_, LoadTestState::Failed) => {
                         Some(Measurement::Failed(test.error.clone().unwrap_or_default()))
                     }

@@ -1,107 +1,76 @@
 //! Describes a measurement of replicas for people: the answer in sentences, then the tables.
 
-use cleave_common::statistics::Verdict;
-
-use super::cpu_usage::HOME;
-use super::{DedicatedCores, ScaleComparison, ScaleReport, VARIANTS, Variant, VariantResult};
-use crate::format::{percent, plural, sentences, significant, size};
-use crate::reports::document::{Cell, Document, Section, Table, Tone};
-use crate::reports::report::warnings::{headline, texts};
+use super::{RatioAnswer, ScaleReport, Variant, VariantResult};
+use crate::format::{percent, plural, significant, size};
+use crate::reports::document::{Cell, Section, Table, Tone};
+use crate::reports::report::Report;
 
 /// Largest number of rows in the table of CPU time.
 const SHARES_MAX: usize = 12;
 
-pub(super) fn describe(report: &ScaleReport) -> Document {
-    let sections = vec![
-        dedicated(report),
-        measured(report).into_detail(),
-        comparisons(report).into_detail(),
-        cpu_shares(report).into_detail(),
-    ];
-    Document {
-        title: headline(title(report), &report.warnings),
-        warnings: texts(&report.warnings),
-        details: details(report),
-        build: report.build,
-        summary: [sentences(&report.notes), summary(report)].concat(),
-        sections,
-        ..Document::default()
-    }
+/// Returns the answer, the most important sentence first. Its figures are all measured.
+pub(in crate::reports) fn sentences(run: &Report, report: &ScaleReport) -> Vec<String> {
+    let against =
+        [Variant::Monolith, Variant::Everything].map(|other| against(report, report.variant(other)));
+    let limit = report.too_few_cores.then(|| {
+        format!(
+            "The server and the load generator used the whole CPU of this machine ({}), so more processes could not \
+             serve more requests.",
+            run.machine.cores_text()
+        )
+    });
+
+    let bottleneck = |variant| report.variant(variant).dedicated.as_ref()?.bottleneck.as_ref();
+    let bottlenecks = bottleneck(Variant::OneOfEach).zip(bottleneck(Variant::OneHandler));
+    let advice = bottlenecks
+        .filter(|_| !run.is_spoiled())
+        .and_then(|(before, after)| advice(report, before, after));
+    against.into_iter().chain([limit, advice]).flatten().collect()
 }
 
-fn title(report: &ScaleReport) -> String {
-    let [scaled, everything] =
-        [Variant::OneHandler, Variant::Everything].map(|variant| report.variant(variant));
-    let find = |comparison: &&ScaleComparison| comparison.with == everything.name;
-    let throughput = report.comparisons.iter().find(find).map(throughput_text);
-    let memory = scaled
-        .memory_bytes
-        .zip(everything.memory_bytes)
-        .map(|(scaled, everything)| format!("{} instead of {} of memory", size(scaled), size(everything)));
-    let facts: Vec<String> = throughput.into_iter().chain(memory).collect();
-    format!(
-        "{} instead of {}: {}",
+/// Compares the replicas of one handler with another variant.
+fn against(report: &ScaleReport, other: &VariantResult) -> Option<String> {
+    let scaled = report.variant(Variant::OneHandler);
+    let used = &report
+        .comparisons
+        .iter()
+        .find(|comparison| comparison.with == other.name)?
+        .used;
+    let verdict = match used.answer {
+        RatioAnswer::Higher | RatioAnswer::Lower => "",
+        RatioAnswer::Equivalent => " (the same)",
+        RatioAnswer::Inconclusive => " (not decided)",
+    };
+    let memory = scaled.memory_bytes.zip(other.memory_bytes);
+    let memory =
+        memory.map(|(scaled, other)| format!(", {} instead of {} of memory", size(scaled), size(other)));
+    Some(format!(
+        "{} instead of {}: {} times the requests per core{verdict}{}.",
         scaled.name,
-        everything.name,
-        facts.join(", ")
-    )
+        other.name,
+        significant(used.ratio?),
+        memory.unwrap_or_default()
+    ))
 }
 
-/// Formats a comparison, as in `2.10 times the requests per core`.
-fn throughput_text(comparison: &ScaleComparison) -> String {
-    let dedicated = &comparison.dedicated;
-    let text = format!("{} times the requests per core", significant(dedicated.ratio));
-    if dedicated.verdict.has_winner() {
-        text
-    } else {
-        format!("{text} ({})", dedicated.verdict.describe(None))
-    }
+/// Returns the measured table, and then the details.
+pub(in crate::reports) fn sections(report: &ScaleReport) -> Vec<Section> {
+    let details = [dedicated(report), comparisons(report), cpu_shares(report)];
+    [measured(report)]
+        .into_iter()
+        .chain(details.map(Section::into_detail))
+        .collect()
 }
 
-fn details(report: &ScaleReport) -> String {
+/// Describes in a short line how the report was measured.
+pub(in crate::reports) fn details(run: &Report, report: &ScaleReport) -> String {
     format!(
-        "{} · closed model with {} · {} of {:.1} s per placement · {}",
-        crate::format::scenario(&report.scenario),
+        "{} of {:.1} s · closed model with {} · {} · {}",
+        plural(run.rounds as u64, "round", "rounds"),
+        run.block_seconds,
         plural(report.users as u64, "user", "users"),
-        plural(report.rounds as u64, "round", "rounds"),
-        report.block_seconds,
-        report.machine.run_details(report.seed, report.interrupted)
-    )
-}
-
-fn summary(report: &ScaleReport) -> Vec<String> {
-    let [unsplit, one_of_each, scaled, everything] =
-        VARIANTS.map(|variant| report.variant(variant).dedicated.as_ref());
-    let mut found = Vec::new();
-    if let (Some(scaled), Some(everything)) = (scaled, everything) {
-        found.push(format!(
-            "If each process has a core of its own, {} of {} serve {}. Replicas of everything serve {}.",
-            report.replicas,
-            report.handler,
-            capacity(scaled),
-            capacity(everything)
-        ));
-    }
-    if let Some(unsplit) = unsplit {
-        found.push(format!(
-            "Without a split, {} cores are enough for {} requests/s.",
-            significant(unsplit.cores),
-            significant(unsplit.throughput_per_s)
-        ));
-    }
-    let bottlenecks = one_of_each
-        .and_then(|one| one.bottleneck.as_ref())
-        .zip(scaled.and_then(|scaled| scaled.bottleneck.as_ref()))
-        .filter(|_| !report.warnings.iter().any(|warning| warning.spoils));
-    found.extend(bottlenecks.and_then(|(before, after)| advice(report, before, after)));
-    found
-}
-
-fn capacity(dedicated: &DedicatedCores) -> String {
-    format!(
-        "up to {} requests/s on {} cores",
-        significant(dedicated.throughput_per_s),
-        significant(dedicated.cores)
+        crate::format::scenario(&run.scenario),
+        run.machine.run_details(run.seed, run.interrupted)
     )
 }
 
@@ -150,7 +119,7 @@ fn dedicated(report: &ScaleReport) -> Section {
     let method = "Calculated from the CPU time that a request needs in each process, measured with one process per \
                   handler. Each process of a handler has one core, and the home node and the monolith have as many \
                   as they use. Waiting is ignored, so these are upper limits.";
-    Section::with_table("One core for each process", table).introduced_by([method])
+    Section::with_table("Calculated for one core for each process", table).introduced_by([method])
 }
 
 fn measured(report: &ScaleReport) -> Section {
@@ -171,14 +140,7 @@ fn measured(report: &ScaleReport) -> Section {
     for variant in &report.variants {
         table.row(measured_row(variant));
     }
-    let limit = report.too_few_cores.then(|| {
-        format!(
-            "The server and the load generator used the whole CPU of this machine ({}), so its requests/s cannot show \
-             what replicas bring.",
-            report.machine.cores_text()
-        )
-    });
-    Section::with_table("Measured on this machine", table).introduced_by(limit)
+    Section::with_table("Measured on this machine", table)
 }
 
 fn measured_row(variant: &VariantResult) -> [Cell; 6] {
@@ -221,13 +183,18 @@ fn comparisons(report: &ScaleReport) -> Section {
                 || "—".to_owned(),
                 |(low, high)| format!("{} – {}", significant(low), significant(high)),
             );
-            let tone = match ratio.verdict {
-                Verdict::Shorter => Tone::Good,
-                Verdict::Longer => Tone::Bad,
+            let tone = match ratio.answer {
+                RatioAnswer::Higher => Tone::Good,
+                RatioAnswer::Lower => Tone::Bad,
                 _ => Tone::Plain,
             };
             [
-                Cell::new(format!("{} ×", significant(ratio.ratio)), tone),
+                Cell::new(
+                    ratio
+                        .ratio
+                        .map_or_else(|| "—".to_owned(), |ratio| format!("{} ×", significant(ratio))),
+                    tone,
+                ),
                 Cell::new(interval, Tone::Soft),
             ]
         });
@@ -250,8 +217,7 @@ fn cpu_shares(report: &ScaleReport) -> Section {
             Cell::from(percent(share.share)),
         ]);
     }
-    let home = format!(
-        "The {HOME} node receives the requests, and stores state, queues and traces. It has no replicas."
-    );
+    let home =
+        "The home node receives the requests, and stores state, queues and traces. It has no replicas.";
     Section::with_table("CPU time with one process per handler", table).introduced_by([home])
 }

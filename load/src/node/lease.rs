@@ -1,0 +1,270 @@
+//! `Lease`: tells a node that an experiment runs, and learns what else happens to the node meanwhile.
+//!
+//! An experiment changes the node only through the overlay of its lease. The node lifts that when the lease ends or
+//! expires, so nothing here restores anything.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use cleave_client::{Client, Error};
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_generator::stop::{self, Stop, StopHandle};
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::experiments::{
+    Experiment, ExperimentKind, ExperimentProgress, LEASE_MS, NewExperiment, OutsideChange, Overlay,
+};
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+use crate::node::api::Api;
+
+/// Time between two renewals. Each also updates the progress that the node shows.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout of a placement change.
+const PLACE_MAX: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(20);
+
+/// A running experiment.
+pub struct Lease {
+    /// Requested by the user, or by the end of the lease of a comparison.
+    pub stop: Stop,
+    /// Passes progress on to the user and to the node.
+    pub sink: Sink,
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    api: Api,
+    kind: ExperimentKind,
+    began: Instant,
+    /// As the node has last described it. A load test without a lease has one that has ended.
+    experiment: Mutex<Experiment>,
+    progress: Mutex<String>,
+    stop: StopHandle,
+}
+
+impl Lease {
+    /// Runs an experiment with a lease of the node that serves `target`. Fails if another experiment excludes it. A load
+    /// test also runs without a lease: against another server, or for a user who may only view.
+    pub async fn hold<T>(
+        server: &Client,
+        target: &str,
+        new: &NewExperiment,
+        stop: &Stop,
+        sink: &Sink,
+        run: impl AsyncFnOnce(&Self) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let api = Api::new(server);
+        let experiment = begin(&api, target, new).await?;
+        let lease = Self::new(api, new.kind, experiment, sink);
+
+        // A task of its own, so that a long calculation of the experiment does not delay a renewal.
+        let mut tasks = JoinSet::new();
+        tasks.spawn(Arc::clone(&lease.shared).keep_renewing());
+        let mut stop = stop.clone();
+        let outcome = tokio::select! {
+            biased;
+            never = lease.follow(&mut stop) => match never {},
+            outcome = Box::pin(run(&lease)) => outcome,
+        };
+
+        let is_disturbed = outcome.is_err() && !lease.is_undisturbed().await;
+        let cause = lease
+            .shared
+            .experiment
+            .lock()
+            .changes
+            .pop()
+            .filter(|_| is_disturbed);
+        drop(tasks);
+        lease.end().await;
+        match cause {
+            Some(cause) => bail!(
+                "the experiment has no result, because {}; start it again",
+                cause.text
+            ),
+            None => outcome,
+        }
+    }
+
+    fn new(api: Api, kind: ExperimentKind, experiment: Experiment, sink: &Sink) -> Self {
+        let (handle, stop) = stop::channel();
+        let shared = Arc::new(Shared {
+            api,
+            kind,
+            began: Instant::now(),
+            experiment: Mutex::new(experiment),
+            progress: Mutex::default(),
+            stop: handle,
+        });
+
+        let of_user = Arc::clone(sink);
+        let own = Arc::clone(&shared);
+        let sink: Sink = Arc::new(move |event| {
+            match event {
+                Event::Phase(text) => text.trim().clone_into(&mut own.progress.lock()),
+                Event::Second(second) => {
+                    *own.progress.lock() = match kind {
+                        ExperimentKind::Comparison => second.label.clone(),
+                        ExperimentKind::LoadTest => format!("{} s so far", second.elapsed.as_secs()),
+                    };
+                }
+                Event::Notice(_) => {}
+            }
+            of_user(event);
+        });
+        Self { stop, sink, shared }
+    }
+
+    /// Passes on the user's request to stop.
+    async fn follow(&self, stop: &mut Stop) -> std::convert::Infallible {
+        stop.stopped().await;
+        self.shared.stop.stop();
+        std::future::pending().await
+    }
+
+    /// Asks the node whether everything that a comparison has measured so far is valid. That of a load test always is.
+    pub async fn is_undisturbed(&self) -> bool {
+        self.shared.renew().await;
+        self.shared.kind == ExperimentKind::LoadTest || !self.shared.experiment.lock().has_ended
+    }
+
+    /// Asks the node what has happened to it since the start.
+    pub async fn changes(&self) -> Vec<OutsideChange> {
+        self.shared.renew().await;
+        self.shared.experiment.lock().changes.clone()
+    }
+
+    /// Replaces the overlay, without waiting for its placement. Returns the generation of that, or `None` if the lease
+    /// has ended.
+    pub async fn set_overlay(&self, overlay: &Overlay) -> anyhow::Result<Option<u64>> {
+        let endpoint = endpoints::SET_OVERLAY.at(self.shared.id());
+        match self.shared.api.client.send(&endpoint, overlay).await {
+            Ok(accepted) => Ok(Some(accepted.generation)),
+            Err(error) if self.is_undisturbed().await => Err(error.into()),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Replaces the overlay, and waits until every handler runs in its place. Returns false if the stop came first.
+    pub async fn apply(&self, overlay: &Overlay) -> anyhow::Result<bool> {
+        let deadline = Instant::now() + PLACE_MAX;
+        let Some(generation) = self.set_overlay(overlay).await? else {
+            return Ok(false);
+        };
+
+        while !self.stop.is_stopped() {
+            let status = match self.shared.api.placement().await {
+                Ok(status) => status,
+                Err(error) if self.is_undisturbed().await => return Err(error),
+                Err(_) => break,
+            };
+            if status.settled && status.actual_generation >= generation {
+                return Ok(true);
+            }
+            if Instant::now() >= deadline {
+                let reason = status
+                    .error
+                    .unwrap_or_else(|| "see `cleave handler ls`".to_owned());
+                bail!(
+                    "the placement is not applied after {}: {reason}",
+                    humantime::format_duration(PLACE_MAX)
+                );
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(false)
+    }
+
+    async fn end(&self) {
+        let id = self.shared.id();
+        if !id.is_empty() {
+            // If this fails, the lease expires.
+            let _ = self.shared.api.fetch(&endpoints::END_EXPERIMENT.at(id)).await;
+        }
+    }
+}
+
+async fn begin(api: &Api, target: &str, new: &NewExperiment) -> anyhow::Result<Experiment> {
+    let refusal = match api.check_target(target).await {
+        Err(error) => Err(error),
+        Ok(()) => match api.client.send(&endpoints::BEGIN_EXPERIMENT, new).await {
+            Ok(experiment) => return Ok(experiment),
+            Err(Error::Refused(problem)) if problem.status == 409 => bail!(problem.detail),
+            Err(Error::Refused(problem)) if problem.status == 404 => Err(anyhow::anyhow!(
+                "the node runs an earlier version of Cleave; upgrade it, or measure with the `cleave` of its version"
+            )),
+            Err(error) => Err(error).context("begin the experiment"),
+        },
+    };
+
+    match new.kind {
+        ExperimentKind::Comparison => refusal,
+        ExperimentKind::LoadTest => Ok(Experiment {
+            has_ended: true,
+            ..Experiment::default()
+        }),
+    }
+}
+
+impl Shared {
+    fn id(&self) -> String {
+        self.experiment.lock().id.clone()
+    }
+
+    async fn keep_renewing(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(RENEWAL_INTERVAL).await;
+            self.renew().await;
+        }
+    }
+
+    /// Renews the lease unless it has ended, and stops a comparison that has lost it.
+    async fn renew(&self) {
+        if self.experiment.lock().has_ended {
+            return;
+        }
+        let renewed = self.ask_node().await;
+
+        let mut known = self.experiment.lock();
+        match renewed {
+            // Two renewals can overtake each other.
+            _ if known.has_ended => {}
+            Ok(experiment) if experiment.changes.len() < known.changes.len() => {}
+            Ok(experiment) => *known = experiment,
+            Err(text) => {
+                let after_ms = self.began.elapsed().as_millis() as u64;
+                known.changes.push(OutsideChange { after_ms, text });
+                known.has_ended = true;
+            }
+        }
+        if known.has_ended && self.kind == ExperimentKind::Comparison {
+            self.stop.stop();
+        }
+    }
+
+    /// Returns the experiment, or why its lease is lost.
+    async fn ask_node(&self) -> Result<Experiment, String> {
+        let deadline = Instant::now() + Duration::from_millis(LEASE_MS);
+        let endpoint = endpoints::RENEW_EXPERIMENT.at(self.id());
+        let progress = self.progress.lock().clone();
+        let body = ExperimentProgress { progress };
+        loop {
+            match self.api.client.send(&endpoint, &body).await {
+                Ok(experiment) if experiment.has_ended && experiment.changes.is_empty() => {
+                    return Err("another client ended the experiment".to_owned());
+                }
+                Ok(experiment) => return Ok(experiment),
+                Err(Error::NotRunning { .. }) => return Err("the node could no longer be reached".to_owned()),
+                Err(Error::Refused(problem)) if problem.status == 404 => {
+                    return Err("the node was restarted".to_owned());
+                }
+                Err(error) if Instant::now() >= deadline => {
+                    return Err(format!("the node did not renew the lease ({error})"));
+                }
+                Err(_) => tokio::time::sleep(RENEWAL_INTERVAL).await,
+            }
+        }
+    }
+}

@@ -1,0 +1,359 @@
+//! Describes for people what the sides bring when a handler fails: a verdict, its figures, and one row per handler.
+
+use std::collections::BTreeSet;
+
+use cleave_common::statistics::{MARGIN, mean};
+use cleave_protocol::HandlerName;
+
+use super::{FaultKind, FaultReport, Impact, Recovery};
+use crate::format;
+use crate::reports::document::{Cell, Section, Table, Tone};
+
+/// Most names of operations in a cell.
+const NAMES_MAX: usize = 2;
+const ISOLATION: &str = "Cleave's monolith already isolates traps, endless loops, leaks and deployments; an ordinary monolith does not.";
+
+/// One kind of fault on all sides. It covers only handlers that had it on each side, which a stopped run can lack.
+struct Row<'r> {
+    kind: FaultKind,
+    handlers: Vec<&'r HandlerName>,
+    /// In the order of the sides.
+    results: Vec<SideResult>,
+}
+
+struct SideResult {
+    /// The mean over the handlers.
+    success_share: Option<f64>,
+    /// Standard error of that mean, at most.
+    success_error: f64,
+    /// The longest of any handler.
+    recovery: Option<Recovery>,
+}
+
+/// How the successful requests of a side differ from those of its base.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Gain {
+    More,
+    Fewer,
+    None,
+    Unknown,
+}
+
+impl FaultReport {
+    /// Returns one sentence for each kind of fault.
+    pub(in crate::reports) fn sentences(&self) -> Vec<String> {
+        let sentence = |row: Row<'_>| {
+            let results = row.results.iter().zip(self.sides());
+            let shares = results.map(|(result, side)| format!("{} in {side}", percent(result.success_share)));
+            let mean = if row.handlers.len() > 1 { " on average" } else { "" };
+            format!(
+                "Requests that still succeed{mean} while {}: {}.",
+                row.condition(),
+                format::list(&Vec::from_iter(shares))
+            )
+        };
+        self.rows().into_iter().map(sentence).collect()
+    }
+
+    /// Says what the other sides bring. Each is compared with the first one that has its setting of the policies, so
+    /// that a split gets no credit for these, or else with the very first.
+    pub(in crate::reports) fn verdict(&self) -> String {
+        let rows = self.rows();
+        let sides = self.sides();
+        let policies = |side: &str| self.impacts.iter().find(|impact| impact.side == side)?.policies;
+        let verdicts = sides.iter().enumerate().skip(1).map(|(side, name)| {
+            let base = sides[..side]
+                .iter()
+                .position(|other| policies(other) == policies(name))
+                .unwrap_or(0);
+            let when = |gain: Gain| {
+                let meant = Vec::from_iter(rows.iter().filter(|row| row.gain(base, side) == gain));
+                let kinds = Vec::from_iter(meant.iter().map(|row| row.kind.as_str()));
+                Some(format!(
+                    "while {} is {}",
+                    meant.first()?.subject(),
+                    kinds.join(" or ")
+                ))
+            };
+
+            let result = match [Gain::More, Gain::Fewer, Gain::None].map(when) {
+                [Some(more), None, _] => format!("more requests succeed {more}"),
+                [Some(more), Some(fewer), _] => format!("more requests succeed {more}, but fewer {fewer}"),
+                [None, Some(fewer), _] => format!("nothing; fewer requests succeed {fewer}"),
+                [None, None, Some(measured)] => format!("nothing {measured}"),
+                [None, None, None] => "not known; the faults need more time, requests or users".to_owned(),
+            };
+            format!("What {name} brings: {result}.")
+        });
+        let text = verdicts.reduce(|first, next| format!("{first} {next}"));
+        text.unwrap_or_else(|| {
+            "What a split brings is not known: the run ended before its faults.".to_owned()
+        })
+    }
+
+    /// Returns the verdict with its figures.
+    pub(in crate::reports) fn conclusion(&self) -> Section {
+        let mut table = self.table(
+            ("succeeding while", "The fault. For several handlers, the mean share and the longest recovery."),
+            "The share of the requests that succeed during the fault, of those that do without it. Then the time from \
+             the end of the fault until all work again.",
+        );
+        for row in self.rows() {
+            let cells = row.results.iter().map(|result| {
+                let text = percent(result.success_share) + &recovery(result.recovery);
+                Cell::new(text, Tone::Strong)
+            });
+            table.row([Cell::from(row.condition())].into_iter().chain(cells));
+        }
+        Section::with_table(self.verdict().trim_end_matches('.'), table).introduced_by([ISOLATION])
+    }
+
+    /// Returns a table for each kind of fault, with one row per handler.
+    pub(in crate::reports) fn sections(&self) -> Vec<Section> {
+        let kinds = BTreeSet::from_iter(self.impacts.iter().map(|impact| impact.fault));
+        kinds.into_iter().map(|kind| self.section(kind)).collect()
+    }
+
+    /// Describes in a few words how the faults were measured.
+    pub(in crate::reports) fn details(&self) -> String {
+        let [fault, patience] = [self.fault_seconds, self.patience_seconds].map(seconds);
+        format!("faults of {fault} · visitors give up after {patience}")
+    }
+
+    fn section(&self, kind: FaultKind) -> Section {
+        let mut table = self.table(
+            ("handler", "The handler into which the fault was injected."),
+            "The share of the requests that still succeed, the time to recover, and the operations that fail.",
+        );
+        for handler in self.handlers() {
+            let cells = self
+                .sides()
+                .into_iter()
+                .map(|side| match self.find(kind, side, handler) {
+                    None => Cell::new("—", Tone::Soft),
+                    Some(impact) if impact.broken_operations().is_empty() => {
+                        Cell::new(impact.effect(), Tone::Good)
+                    }
+                    Some(impact) => Cell::new(impact.effect(), Tone::Bad),
+                });
+            table.row([Cell::from(handler.as_str())].into_iter().chain(cells));
+        }
+
+        let explanation = match kind {
+            FaultKind::Killed => {
+                "The process of the handler is down, with all handlers in it. Of replicas, one is down."
+            }
+            FaultKind::Slow => "Each call of the handler takes longer than visitors wait.",
+            FaultKind::Overloaded => {
+                "The calls of the handler need all cores. A process gives such calls all but one."
+            }
+        };
+        let heading = format!("Requests that succeed while a handler is {kind}");
+        Section::with_table(&heading, table).introduced_by([explanation])
+    }
+
+    /// Returns a table with a first column, and one for each side.
+    fn table(&self, first: (&str, &'static str), explanation: &'static str) -> Table {
+        let sides = self.sides().into_iter().map(|side| (side, explanation));
+        Table::new(&Vec::from_iter([first].into_iter().chain(sides)))
+    }
+
+    fn rows(&self) -> Vec<Row<'_>> {
+        let sides = self.sides();
+        let row = |kind| {
+            let is_complete =
+                |handler: &&HandlerName| sides.iter().all(|side| self.find(kind, side, handler).is_some());
+            let handlers = Vec::from_iter(self.handlers().into_iter().filter(is_complete));
+            let result = |side: &&str| {
+                let impacts = || {
+                    handlers
+                        .iter()
+                        .filter_map(|handler| self.find(kind, side, handler))
+                };
+                let shares: Option<Vec<f64>> = impacts().map(|impact| impact.success_share).collect();
+                SideResult {
+                    success_share: shares.as_deref().map(mean),
+                    success_error: mean(&Vec::from_iter(impacts().map(|impact| impact.success_error))),
+                    recovery: impacts().try_fold(Recovery::default(), |longest, impact| {
+                        Some(impact.recovery?.longer(longest))
+                    }),
+                }
+            };
+            let results = sides.iter().map(result).collect();
+            (!handlers.is_empty()).then_some(Row {
+                kind,
+                handlers,
+                results,
+            })
+        };
+        FaultKind::ALL.into_iter().filter_map(row).collect()
+    }
+
+    fn sides(&self) -> Vec<&str> {
+        let mut sides = Vec::from_iter(self.impacts.iter().map(|impact| impact.side.as_str()));
+        sides.dedup();
+        sides
+    }
+}
+
+impl Row<'_> {
+    fn gain(&self, base: usize, side: usize) -> Gain {
+        let [base, side] = [&self.results[base], &self.results[side]];
+        let noise = 2.0 * base.success_error.hypot(side.success_error);
+        match base
+            .success_share
+            .zip(side.success_share)
+            .map(|(base, side)| side - base)
+        {
+            Some(gain) if gain.abs() <= MARGIN => Gain::None,
+            Some(gain) if gain > noise => Gain::More,
+            Some(gain) if gain < -noise => Gain::Fewer,
+            _ => Gain::Unknown,
+        }
+    }
+
+    fn subject(&self) -> &str {
+        match self.handlers.as_slice() {
+            [only] => only.as_str(),
+            _ => "a handler",
+        }
+    }
+
+    fn condition(&self) -> String {
+        format!("{} is {}", self.subject(), self.kind)
+    }
+}
+
+impl Impact {
+    /// Returns the names of the operations that failed more often than without the fault.
+    fn broken_operations(&self) -> Vec<&str> {
+        let broken = self
+            .operations
+            .iter()
+            .filter(|operation| operation.outage_seconds != Some(0.0));
+        broken.map(|operation| operation.name.as_str()).collect()
+    }
+
+    /// Describes the effect: `96 %, back in 0.10–0.12 s; fails: check out`.
+    pub(crate) fn effect(&self) -> String {
+        let broken = self.broken_operations();
+        let names = match broken.len() {
+            count if count == 0 || count == self.operations.len() => String::new(),
+            count if count > NAMES_MAX => format!("; {count} operations fail"),
+            _ => format!("; fails: {}", broken.join(", ")),
+        };
+        let fallbacks = match self.fallbacks.unwrap_or_default() {
+            0 => String::new(),
+            count => format!(" ({})", format::plural(count, "fallback", "fallbacks")),
+        };
+        percent(self.success_share) + &recovery(self.recovery) + &names + &fallbacks
+    }
+}
+
+/// Formats a share without decimals, which a few hundred requests cannot support. Only all requests are 100 %.
+fn percent(share: Option<f64>) -> String {
+    match share {
+        None => "not known".to_owned(),
+        Some(share) if share >= 1.0 => "100 %".to_owned(),
+        Some(share) => format!("{:.0} %", 100.0 * share.min(0.99)),
+    }
+}
+
+/// Describes the time to recover, as the end of a cell.
+fn recovery(recovery: Option<Recovery>) -> String {
+    match recovery {
+        None => ", not back at the end".to_owned(),
+        Some(Recovery { max_seconds: 0.0, .. }) => String::new(),
+        Some(Recovery {
+            min_seconds,
+            max_seconds,
+        }) => format!(", back in {min_seconds:.2}–{max_seconds:.2} s"),
+    }
+}
+
+fn seconds(seconds: f64) -> String {
+    format::duration_f64(seconds * 1e9)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(results: &[(&str, FaultKind, &str, f64)]) -> FaultReport {
+        let impact = |&(side, fault, handlers, share): &(&str, FaultKind, &str, f64)| Impact {
+            side: side.to_owned(),
+            fault,
+            handlers: handlers.split(' ').map(|name| name.parse().unwrap()).collect(),
+            success_share: Some(share),
+            recovery: Some(Recovery {
+                min_seconds: 0.2,
+                max_seconds: 0.25,
+            }),
+            ..Impact::default()
+        };
+        FaultReport {
+            impacts: results.iter().map(impact).collect(),
+            ..FaultReport::default()
+        }
+    }
+
+    #[test]
+    fn verdict_says_whether_the_split_brings_anything() {
+        for (killed, slow, expected) in [
+            (0.9, 0.5, "more requests succeed while ad is killed"),
+            (0.02, 0.5, "nothing while ad is killed or slow"),
+            (0.0, 0.3, "nothing; fewer requests succeed while ad is slow"),
+            (
+                0.9,
+                0.3,
+                "more requests succeed while ad is killed, but fewer while ad is slow",
+            ),
+        ] {
+            let report = report(&[
+                ("together", FaultKind::Killed, "ad", 0.0),
+                ("together", FaultKind::Slow, "ad", 0.5),
+                ("apart", FaultKind::Killed, "ad", killed),
+                ("apart", FaultKind::Slow, "ad", slow),
+            ]);
+            assert_eq!(report.verdict(), format!("What apart brings: {expected}."));
+        }
+    }
+
+    #[test]
+    fn split_gets_no_credit_for_noise_or_for_policies() {
+        let sides = [("a", 0.2), ("a on", 0.9), ("b", 0.3), ("b on", 0.9)];
+        let mut report = report(&sides.map(|(side, share)| (side, FaultKind::Slow, "ad", share)));
+        for impact in &mut report.impacts {
+            impact.policies = Some(impact.side.ends_with("on"));
+            impact.success_error = 0.05;
+        }
+
+        let verdict = report.verdict();
+        for expected in ["a on brings: more", "b brings: not known", "b on brings: nothing"] {
+            assert!(verdict.contains(expected), "{verdict}");
+        }
+    }
+
+    #[test]
+    fn stopped_run_compares_only_what_all_sides_had() {
+        let mut report = report(&[
+            ("together", FaultKind::Killed, "ad cart email", 0.0),
+            ("together", FaultKind::Slow, "ad", 1.0),
+            ("apart", FaultKind::Killed, "ad", 1.0),
+            ("apart", FaultKind::Killed, "cart", 0.2),
+        ]);
+        assert_eq!(
+            report.sentences(),
+            [
+                "Requests that still succeed on average while a handler is killed: 0 % in together and 60 % in apart."
+            ]
+        );
+        assert_eq!(
+            report.conclusion().table.unwrap().rows[0][2].text,
+            "60 %, back in 0.20–0.25 s"
+        );
+
+        report.impacts.truncate(2);
+        assert!(report.verdict().contains("not known"));
+    }
+}

@@ -1,0 +1,97 @@
+//! Writes and reads the JSON of a report.
+
+use std::collections::BTreeMap;
+
+use cleave_protocol::api::load_tests::LoadSummary;
+use cleave_protocol::{InvalidInput, invalid};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use super::{Comparison, Report, SCHEMA, indented_json};
+
+/// Second key of [`Report::faults`], for JSON in which the results of faults take its place.
+const ACTIVE_FAULTS: &str = "active_faults";
+
+/// The JSON of a report. It begins with the summary, which follows from the rest and is not read again.
+#[derive(Debug, Serialize)]
+struct ReportJson<'r> {
+    summary: LoadSummary,
+    #[serde(flatten)]
+    report: &'r Report,
+}
+
+/// The top level of JSON. The values stay text, because the order of the placements has a meaning.
+type Fields = BTreeMap<String, Box<RawValue>>;
+
+/// Tells whether JSON has the fields of faults or replicas at its top level.
+#[derive(Deserialize)]
+struct TopLevel {
+    fault_seconds: Option<IgnoredAny>,
+    variants: Option<IgnoredAny>,
+}
+
+impl Report {
+    /// Returns indented JSON that ends with a newline. Programs read the results of faults and of replicas at the top
+    /// level, so they are there too, in place of the usual `faults` or `comparisons`.
+    pub fn to_json(&self) -> String {
+        let part = match (&self.resilience, &self.scale) {
+            (Some(faults), _) => fields(faults),
+            (None, Some(scale)) => fields(scale),
+            (None, None) => return indented_json(&self.with_summary()),
+        };
+
+        let mut whole = fields(&self.with_summary());
+        if let Some(active) = whole.get("faults").cloned() {
+            whole.insert(ACTIVE_FAULTS.to_owned(), active);
+        }
+        whole.extend(part);
+        whole.extend(fields(&BTreeMap::from([("warnings", self.warnings())])));
+        indented_json(&whole)
+    }
+
+    /// Returns what is stored as JSON.
+    pub(crate) fn with_summary(&self) -> impl Serialize {
+        ReportJson {
+            summary: self.summary(),
+            report: self,
+        }
+    }
+
+    /// Reads a report that any version with the same schema wrote.
+    pub fn from_json(json: &[u8]) -> Result<Self, InvalidInput> {
+        let mut report = Self::parse(json).map_err(|error| format!("not a report: {error}"))?;
+        let of_levels = report.levels.iter_mut().flat_map(|level| &mut level.comparisons);
+        of_levels
+            .chain(&mut report.comparisons)
+            .for_each(Comparison::read_verdicts);
+
+        match report.schema {
+            SCHEMA if !report.placements.is_empty() => Ok(report),
+            0 | SCHEMA => Err(invalid!("not a report of `cleave load`")),
+            newer => Err(invalid!(
+                "it has schema {newer}, which only a later version of Cleave can read"
+            )),
+        }
+    }
+
+    fn parse(json: &[u8]) -> serde_json::Result<Self> {
+        let top: TopLevel = serde_json::from_slice(json)?;
+        let replaced = match (top.fault_seconds, top.variants) {
+            (Some(_), _) => "faults",
+            (None, Some(_)) => "comparisons",
+            (None, None) => return serde_json::from_slice(json),
+        };
+
+        let mut fields: Fields = serde_json::from_slice(json)?;
+        fields.remove(replaced);
+        if let Some(active) = fields.remove(ACTIVE_FAULTS) {
+            fields.insert("faults".to_owned(), active);
+        }
+        serde_json::from_slice(&serde_json::to_vec(&fields)?)
+    }
+}
+
+fn fields(object: &impl Serialize) -> Fields {
+    serde_json::from_str(&indented_json(object)).expect("a part of a report is an object")
+}

@@ -1,0 +1,262 @@
+//! `Experiments`: the leases of running experiments, and what has happened to the node since each began.
+//!
+//! One comparison runs alone, or several load tests run together. Each lease has a task (`lease_task`), which alone sets
+//! and lifts its overlay. So an overlay never outlives its lease, whatever happens to the client.
+//!
+//! Not here: what an overlay does to the node, which is behind [`ExperimentHost`].
+
+mod lease_task;
+pub(crate) mod route_effects;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use cleave_common::shutdown::Tasks;
+use cleave_placement::Inventory;
+use cleave_protocol::api::experiments::{
+    Experiment, ExperimentKind, LEASE_MS, NewExperiment, OutsideChange, Overlay,
+};
+use cleave_protocol::api::placement::Accepted;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::time::Instant;
+
+use crate::ApiError;
+
+/// Most leases that are kept, including ended ones whose holders may still ask for the cause.
+const LEASES_MAX: usize = 64;
+/// Most changes that a load test lists.
+const CHANGES_MAX: usize = 100;
+/// Longest title or progress. The rest is cut off.
+const TEXT_CHARS_MAX: usize = 200;
+/// Longest time for which a renewal waits for running changes. The next one must come within the lease.
+const PENDING_WAIT_MAX: Duration = Duration::from_millis(LEASE_MS / 2);
+
+/// The node as experiments need it.
+pub trait ExperimentHost: Send + Sync + 'static {
+    /// Records the beginning of an experiment in the event log, and returns the number of that event.
+    fn record_begin(&self, experiment: &Experiment) -> u64;
+
+    /// Replaces the overlay. The default one lifts all settings.
+    fn set_overlay(&self, overlay: Overlay) -> BoxFuture<'_, Result<Accepted, ApiError>>;
+
+    /// Waits a few seconds at most until only the processes of the operator's placement run.
+    fn settle(&self) -> BoxFuture<'_, ()>;
+
+    /// Replaces the text of the event of an experiment that has ended.
+    fn record_end(&self, event: u64, text: String);
+}
+
+/// The experiments of one home node.
+pub struct Experiments {
+    host: Arc<dyn ExperimentHost>,
+    /// The handlers that get calls.
+    routed: watch::Receiver<Arc<Inventory>>,
+    tasks: Tasks,
+    /// The oldest first.
+    leases: Mutex<Vec<Arc<Lease>>>,
+    /// Number of leases that have not reached their last stage.
+    unfinished: watch::Sender<usize>,
+    /// Number of running requests that change the node.
+    pending_changes: watch::Sender<usize>,
+    /// Number of requests to the API that gave the handlers work.
+    api_requests: AtomicU64,
+}
+
+/// The stages of a lease, in their order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Held,
+    Ended,
+    /// Its overlay is gone.
+    Lifted,
+    /// The operator's placement is active again.
+    Settled,
+}
+
+struct Lease {
+    experiment: Mutex<Experiment>,
+    began: Instant,
+    stage: watch::Sender<Stage>,
+    renewed: Notify,
+    overlays: mpsc::Sender<OverlayRequest>,
+}
+
+struct OverlayRequest {
+    overlay: Overlay,
+    reply: oneshot::Sender<Result<Accepted, ApiError>>,
+}
+
+impl Experiments {
+    /// Creates the experiments of a node. Their leases end with `tasks`.
+    pub fn new(
+        host: Arc<dyn ExperimentHost>,
+        routed: watch::Receiver<Arc<Inventory>>,
+        tasks: &Tasks,
+    ) -> Self {
+        Self {
+            host,
+            routed,
+            tasks: tasks.for_api(),
+            leases: Mutex::default(),
+            unfinished: watch::Sender::new(0),
+            pending_changes: watch::Sender::new(0),
+            api_requests: AtomicU64::new(0),
+        }
+    }
+
+    /// Grants a lease, unless a running experiment excludes it.
+    pub(crate) async fn begin(&self, new: &NewExperiment) -> Result<Experiment, ApiError> {
+        for lease in self.all().iter().filter(|lease| lease.stage() > Stage::Held) {
+            lease.reach(Stage::Settled).await;
+        }
+
+        let mut leases = self.leases.lock();
+        if leases.len() == LEASES_MAX {
+            leases.retain(|lease| lease.stage() < Stage::Settled);
+        }
+        let needs_node_alone = new.kind == ExperimentKind::Comparison || leases.len() == LEASES_MAX;
+        let mut running = leases.iter().filter(|lease| lease.stage() < Stage::Settled);
+        if let Some(first) = running.find(|lease| needs_node_alone || lease.is_comparison()) {
+            return Err(ApiError::load_test_running(format!(
+                "another experiment is running ({}); wait for its end, or stop it",
+                first.experiment()
+            )));
+        }
+
+        let experiment = Experiment {
+            id: format!("{:016x}", rand::random::<u64>()),
+            kind: new.kind,
+            title: shortened(&new.title),
+            ..Experiment::default()
+        };
+        leases.push(self.start_lease(experiment.clone()));
+        Ok(experiment)
+    }
+
+    /// Renews a lease, unless it has ended. A change can take effect before its request ends, so this waits for those.
+    pub(crate) async fn renew(&self, id: &str, progress: &str) -> Result<Experiment, ApiError> {
+        let lease = self.find(id)?;
+        lease.experiment.lock().progress = shortened(progress);
+        lease.renewed.notify_one();
+
+        let mut pending = self.pending_changes.subscribe();
+        let _ = tokio::time::timeout(PENDING_WAIT_MAX, pending.wait_for(|count| *count == 0)).await;
+        Ok(lease.experiment())
+    }
+
+    /// Replaces the overlay of a running comparison.
+    pub(crate) async fn set_overlay(&self, id: &str, overlay: Overlay) -> Result<Accepted, ApiError> {
+        let lease = self.find(id)?;
+        if !lease.is_comparison() {
+            return Err(ApiError::invalid(
+                "a load test has no overlay; begin a `comparison`",
+            ));
+        }
+
+        let (reply, replied) = oneshot::channel();
+        // If the task has ended, the reply is dropped.
+        let _ = lease.overlays.send(OverlayRequest { overlay, reply }).await;
+        let ended = |_| ApiError::not_found("the experiment has ended; begin a new one");
+        replied.await.map_err(ended)?
+    }
+
+    /// Ends a lease, and waits for the settings of the operator.
+    pub(crate) async fn end(&self, id: &str) -> Result<Experiment, ApiError> {
+        let lease = self.find(id)?;
+        lease.advance(Stage::Ended);
+        lease.reach(Stage::Settled).await;
+        Ok(lease.experiment())
+    }
+
+    /// Tells the running experiments about a change of the operator, which ends a comparison.
+    pub(crate) fn note_change(&self, text: &str) {
+        self.all().iter().for_each(|lease| lease.note_change(text));
+    }
+
+    /// Waits until no ended comparison has an overlay.
+    pub(crate) async fn lifted(&self) {
+        for lease in self.all().iter().filter(|lease| lease.stage() > Stage::Held) {
+            lease.reach(Stage::Lifted).await;
+        }
+    }
+
+    /// Returns the oldest running experiment.
+    pub(crate) fn running(&self) -> Option<Experiment> {
+        let leases = self.leases.lock();
+        let oldest = leases.iter().find(|lease| lease.stage() == Stage::Held);
+        oldest.map(|lease| lease.experiment())
+    }
+
+    /// Returns a receiver of the number of experiments that use the node.
+    pub(crate) fn count(&self) -> watch::Receiver<usize> {
+        self.unfinished.subscribe()
+    }
+
+    /// Returns the number of requests to the API that gave the handlers work.
+    pub(crate) fn api_requests(&self) -> u64 {
+        self.api_requests.load(Ordering::Relaxed)
+    }
+
+    fn all(&self) -> Vec<Arc<Lease>> {
+        self.leases.lock().clone()
+    }
+
+    fn find(&self, id: &str) -> Result<Arc<Lease>, ApiError> {
+        let found = self
+            .all()
+            .into_iter()
+            .find(|lease| lease.experiment.lock().id == id);
+        found.ok_or_else(|| ApiError::not_found("no experiment has this id; a restart of the node ends all"))
+    }
+}
+
+impl Lease {
+    fn experiment(&self) -> Experiment {
+        // Read first, so that an experiment that has ended has its cause.
+        let has_ended = self.stage() > Stage::Held;
+        Experiment {
+            has_ended,
+            ..self.experiment.lock().clone()
+        }
+    }
+
+    fn is_comparison(&self) -> bool {
+        self.experiment.lock().kind == ExperimentKind::Comparison
+    }
+
+    fn stage(&self) -> Stage {
+        *self.stage.borrow()
+    }
+
+    fn advance(&self, next: Stage) {
+        self.stage.send_modify(|stage| *stage = next.max(*stage));
+    }
+
+    async fn reach(&self, wanted: Stage) {
+        // This cannot fail, because the lease has the sender.
+        let _ = self.stage.subscribe().wait_for(|stage| *stage >= wanted).await;
+    }
+
+    fn note_change(&self, text: &str) {
+        let mut experiment = self.experiment.lock();
+        if self.stage() == Stage::Held && experiment.changes.len() < CHANGES_MAX {
+            experiment.changes.push(OutsideChange {
+                after_ms: self.began.elapsed().as_millis() as u64,
+                text: shortened(text),
+            });
+        }
+        if experiment.kind == ExperimentKind::Comparison {
+            self.advance(Stage::Ended);
+        }
+    }
+}
+
+fn shortened(text: &str) -> String {
+    text.chars().take(TEXT_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+pub(crate) mod tests;
