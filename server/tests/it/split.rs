@@ -64,10 +64,9 @@ fn known_delay_is_put_on_the_call_that_a_request_waits_for() {
     let of_payment = |key: &str| payment.and_then(|calls| calls[key].as_f64()).expect("a number");
     let round_trips = of_payment("overhead_ns") / of_payment("remote_calls") / ROUND_TRIP_NS as f64;
     assert!((1.0..2.0).contains(&round_trips), "{path:?}");
-    assert!(
-        apart["calls"]["delivery_ns"]["email"].as_u64() > Some(ROUND_TRIP_NS),
-        "{apart}"
-    );
+    // In a comparison, no side pays the network on the way from a queue.
+    let delivery_ns = apart["calls"]["delivery_ns"]["email"].as_u64();
+    assert!(delivery_ns.is_some_and(|ns| ns < ROUND_TRIP_NS), "{apart}");
     // The arguments and results of a payment and of an email have some hundred bytes, and their spans thousands.
     assert!(
         (20.0..300.0).contains(&apart["bytes_per_request"].as_f64().expect("bytes")),
