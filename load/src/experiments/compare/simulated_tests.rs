@@ -389,3 +389,10 @@ async fn side_has_one_median_in_all_comparisons_and_in_the_list() {
         }
     }
 }
+
+#[tokio::test]
+async fn only_operation_has_the_verdict_of_all_requests() {
+    let (report, _) = simulate(world(&[20.0, 20.0], 0.3), |compare| compare.options.seed = 1).await;
+    let comparison = &report.comparisons[0];
+    assert_eq!(comparison.metric("p50"), Some(&comparison.operations[0].metric));
+}

@@ -10,6 +10,7 @@ use cleave_common::statistics::{
     Difference, Estimate, OBSERVATIONS_MIN, Series, Test, Verdict, mean, standard_deviation,
 };
 use cleave_load_generator::open_loop::PARTS;
+use cleave_protocol::api::load_tests::LoadWarningKind;
 use cleave_protocol::{HandlerName, InvalidInput, invalid};
 
 use crate::format;
@@ -175,6 +176,10 @@ impl RunDiff {
 fn flaw(run: &Report) -> Option<&'static str> {
     if run.interrupted {
         return Some("ended early");
+    }
+    // Such a run has no verdict of its own, which matters more than a busy machine.
+    if run.generator.limited {
+        return Some(LoadWarningKind::GeneratorLimited.label());
     }
     let warning = run.warnings().into_iter().find(|warning| warning.spoils)?;
     Some(warning.kind.label())

@@ -128,6 +128,20 @@ impl Comparison {
             })
         });
         self.operations = compared.collect();
+
+        // If all requests are one operation, both ask the same question, which must have one answer.
+        let is_one_step = pairs
+            .iter()
+            .all(|(base, _)| base.operations.first() == Some(&base.latencies));
+        let median = self
+            .differences
+            .iter_mut()
+            .find(|metric| metric.quantity == "p50");
+        if let (true, [only], Some(median)) = (is_one_step, self.operations.as_slice(), median)
+            && median.interval.is_some()
+        {
+            median.clone_from(&only.metric);
+        }
         if is_shedding(base) || is_shedding(other) {
             self.withdraw_verdicts();
         }

@@ -217,6 +217,13 @@ fn sequence(report: &Report, comparison: &Comparison, operation: &str) -> Option
     let (_, path) = edges::critical_paths(report, comparison, operation)?;
     let between_handlers = path.iter().filter(|calls| !calls.is_hop_of_cleave());
     let count = (remote_count(between_handlers) * 10.0).round() / 10.0;
+    if count == 0.0 && network(report, &comparison.other).is_some() {
+        return Some(format!(
+            "The network has no effect on \"{operation}\" in {}: it waits for no remote call between handlers.",
+            comparison.other
+        ));
+    }
+
     (count > 0.0).then(|| {
         format!(
             "In {}, \"{operation}\" waits for {} in sequence, so each millisecond of network round trip adds {count} ms.",
