@@ -61,7 +61,7 @@ pub fn capitalized(text: &str) -> String {
 pub fn sentences<'r>(remarks: impl IntoIterator<Item = &'r String>) -> Vec<String> {
     remarks
         .into_iter()
-        .map(|remark| capitalized(remark.strip_suffix('.').unwrap_or(remark)) + ".")
+        .map(|remark| capitalized(remark) + if remark.ends_with(['.', '?']) { "" } else { "." })
         .collect()
 }
 
@@ -76,12 +76,14 @@ pub fn list(names: &[impl ToString]) -> String {
 
 /// Joins the ends of a range, and writes a common unit once: `2.1 to 2.6 ms`.
 pub fn range(low: &str, high: &str) -> String {
-    if low == high {
-        return low.to_owned();
-    }
-    match (low.rsplit_once(' '), high.rsplit_once(' ')) {
-        (Some((number, unit)), Some((_, same))) if unit == same => format!("{number} to {high}"),
-        _ => format!("{low} to {high}"),
+    if low == high { low.to_owned() } else { pair(low, "to", high) }
+}
+
+/// Joins two quantities with some words, and names a common unit once.
+pub fn pair(first: &str, words: &str, second: &str) -> String {
+    match (first.rsplit_once(' '), second.rsplit_once(' ')) {
+        (Some((number, unit)), Some((_, same))) if unit == same => format!("{number} {words} {second}"),
+        _ => format!("{first} {words} {second}"),
     }
 }
 

@@ -111,7 +111,7 @@ async fn stall_counts_from_intended_start() {
 async fn sends_all_operations_and_excludes_warmup() {
     let fake = TestServer::start(Behaviour::default()).await;
     let (_handle, stop) = stop::channel();
-    let mut plan = plan(&fake.url, cleave_load_model::scenario::SHOP, 200.0, 16).await;
+    let mut plan = plan(&fake.url, cleave_load_generator::test_server::SHOP, 200.0, 16).await;
     plan.arrivals = Arrivals::Poisson;
     let discovery = fake.requests();
     let outcome = run_quietly(&plan, &stop).await;

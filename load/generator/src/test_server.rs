@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use bytes::Bytes;
+use cleave_load_model::scenario::Scenario;
 use cleave_protocol::api::START_ID_HEADER;
 use cleave_protocol::api::experiments::Overlay;
 use cleave_protocol::api::handlers::HandlerStats;
@@ -28,6 +29,13 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinSet;
 
 use traces::{call, trace};
+
+/// The requests that the fake shop answers.
+pub const SHOP: &str = include_str!("../../scenarios/shop.toml");
+
+pub fn shop_scenario() -> Scenario {
+    Scenario::parse(SHOP).unwrap()
+}
 
 /// Behaviour of the fake server.
 #[derive(Debug, Clone, Default)]

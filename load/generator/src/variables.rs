@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use anyhow::{Context, bail, ensure};
-use cleave_load_model::scenario::{Discovery, SHOP, Scenario, Source, Value, Variable};
+use cleave_load_model::scenario::{Discovery, Scenario, Source, Value, Variable};
 use cleave_load_model::schedule::splitmix64;
 
 use crate::client::Target;
@@ -48,16 +48,8 @@ impl VariableValues {
                 values: Arc::new(all.clone()),
             };
             let values = discover(&work, discovery).await;
-            all.0[discovery.variable] = if scenario.source == SHOP {
-                values?
-            } else {
-                values.with_context(|| {
-                    format!(
-                        "find the values of `{{{}}}`",
-                        scenario.variables[discovery.variable].name
-                    )
-                })?
-            };
+            let name = &scenario.variables[discovery.variable].name;
+            all.0[discovery.variable] = values.with_context(|| format!("find the values of `{{{name}}}`"))?;
         }
         Ok(all)
     }
@@ -143,15 +135,9 @@ async fn discover(work: &Workload, discovery: &Discovery) -> anyhow::Result<Vec<
         (true, true) => format!("`{url}` has no attribute `{attribute}=\"…\"`"),
         (false, _) => format!("`{url}` responds with {status}"),
     };
-    if work.scenario.source == SHOP {
-        bail!(UnfitScenario(format!(
-            "the default requests are for the demo shop, but the target is another application: {reason}\n\
-             Name its requests: one path with `--target /PATH` or `--target URL/PATH`, or several with `--scenario FILE` or \
-             in a `scenario.toml` beside `cleave.toml`. `cleave load scenario --from RECORDING` writes that file from a \
-             HAR file of a browser or from `curl` commands."
-        )));
-    }
-    bail!("{reason}; list the values in the scenario instead")
+    bail!(UnfitScenario(format!(
+        "{reason}; list the values in the scenario instead"
+    )))
 }
 
 /// Returns the distinct values of an attribute, in page order. This is no HTML parser: the pages are expected to write

@@ -11,6 +11,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use cleave_load_model::scenario::{Scenario, Step, Template, Value};
 use cleave_load_model::schedule::{Arrival, splitmix64};
+use cleave_protocol::api::load_requests::CALL_TOKEN_HEADER;
 use http::{HeaderValue, Request, Uri};
 
 use crate::client::{Connection, Failure, Response, START_BYTES_MAX, Target};
@@ -203,6 +204,9 @@ impl Workload {
                 name,
                 value.expect("a template of a header has no control characters"),
             );
+        }
+        if let Some(token) = step.call.as_ref().and_then(|call| call.token.get()) {
+            request.headers_mut().insert(CALL_TOKEN_HEADER, token.clone());
         }
         Ok(request)
     }

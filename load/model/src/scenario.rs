@@ -1,8 +1,7 @@
-//! Scenario of a run: a weighted mix of operations, each with a few HTTP requests or gRPC calls, and variables in their
+//! Scenario of a run: a weighted mix of operations, each with a few HTTP requests or calls, and variables in their
 //! templates.
 //!
-//! The format is TOML. `Scenario::parse` reports all problems of a file at once, with line numbers. The default is the
-//! mix of the demo shop (`load/scenarios/shop.toml`).
+//! The format is TOML. `Scenario::parse` reports all problems of a file at once, with line numbers.
 //! `convert` writes one from recorded requests.
 //! Not here: the times of the requests (`schedule`), and sending them (`client`).
 
@@ -18,22 +17,20 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cleave_common::toml_document::Problem;
+use cleave_protocol::api::load_requests::{CalledFunction, RequestLine, scenario_for};
 use cleave_protocol::{InvalidInput, invalid, suggest};
 use grpc::GrpcCall;
-use http::HeaderName;
+use http::{HeaderName, HeaderValue};
 use regex::bytes::Regex;
 use users::SetUpUsers;
 
 pub(crate) use template::{Piece, split};
 pub use template::{Template, Unusable, Value};
-
-/// Text of the default scenario.
-pub const SHOP: &str = include_str!("../../scenarios/shop.toml");
 
 /// A valid scenario: it has at least one operation, every operation has a step, and all weights are above zero.
 ///
@@ -154,6 +151,8 @@ pub struct Step {
     pub body: Template,
     /// The method of a gRPC step. Its body is the JSON of the message.
     pub grpc: Option<Arc<GrpcCall>>,
+    /// The function of a `call` step. Its body is the JSON of the arguments.
+    pub call: Option<Arc<FunctionCall>>,
     /// Variables that get a new value, because this is the first step that uses them.
     pub draws: Vec<usize>,
     /// Expected response.
@@ -169,6 +168,14 @@ impl Step {
             || !self.expect.fields.is_empty()
             || parts.any(|part| !matches!(part, ResponsePart::Header(_)))
     }
+}
+
+/// A function of a handler that a step calls.
+#[derive(Debug)]
+pub struct FunctionCall {
+    pub called: CalledFunction,
+    /// What the ingress asks for. The node gives it before the first request.
+    pub token: OnceLock<HeaderValue>,
 }
 
 /// Takes the value of a variable from a response.
@@ -225,9 +232,10 @@ impl Scenario {
         parse::scenario(text, Some(inputs))
     }
 
-    /// Returns the scenario of the demo shop.
-    pub fn shop() -> Self {
-        Self::parse(SHOP).expect("the embedded scenario is valid; a test holds it so")
+    /// Returns the scenario that sends these requests equally often.
+    pub fn of_lines(requests: &[RequestLine]) -> Result<Self, InvalidInput> {
+        Self::parse(&scenario_for(requests))
+            .map_err(|problems| invalid!("the request cannot be sent: {problems}"))
     }
 
     /// Returns the scenario with only one of its operations. The error names similar ones.
@@ -338,7 +346,7 @@ mod tests {
 
     #[test]
     fn shop_scenario_has_documented_weights() {
-        let shop = Scenario::shop();
+        let shop = Scenario::parse(include_str!("../../scenarios/shop.toml")).unwrap();
         let mix: Vec<(&str, u32)> = shop
             .operations
             .iter()

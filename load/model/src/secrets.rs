@@ -14,8 +14,7 @@ use toml::{Table, Value};
 use crate::scenario;
 use crate::scenario::{Piece, Scenario, json_text, split};
 
-/// Replaces a secret value.
-pub const REDACTED: &str = "[redacted]";
+pub use cleave_protocol::api::load_requests::REDACTED;
 
 /// Words in the names of secret values.
 const SECRET_WORDS: [&str; 28] = [
@@ -342,12 +341,40 @@ impl Secrets {
     }
 }
 
+/// Returns a path without the secret values of its query, or `None` if the path itself seems to have one. With `hides_all`,
+/// every value counts as secret.
+pub fn without_secret_parameters(path: &str, hides_all: bool) -> Option<String> {
+    // These names mean other things in bodies.
+    const CREDENTIALS: [&str; 3] = ["session", "sid", "sig"];
+    let hide = |parameter: &str| {
+        let (key, value) = parameter.split_at(parameter.find('=').map_or(0, |at| at + 1));
+        let name = key.trim_end_matches('=');
+        let is_secret = hides_all || is_secret_name(name) || CREDENTIALS.contains(&name) || has_secret(value);
+        format!("{key}{}", if is_secret { REDACTED } else { value })
+    };
+
+    match path.split_once('?') {
+        Some((path, query)) => (!has_secret(path))
+            .then(|| format!("{path}?{}", Vec::from_iter(query.split('&').map(hide)).join("&"))),
+        None => (!has_secret(path)).then(|| path.to_owned()),
+    }
+}
+
+/// Does what [`hide_in_json`] does, and also replaces the values that look secret.
+pub fn without_secret_values(json: &str) -> String {
+    replace_in_json(json, has_secret)
+}
+
 /// Replaces each value of JSON text that is below a secret name, however short it is.
 pub fn hide_in_json(json: &str) -> String {
+    replace_in_json(json, |_| false)
+}
+
+fn replace_in_json(json: &str, is_secret_value: fn(&str) -> bool) -> String {
     let mut out = String::new();
     let mut done = 0;
     json_text::for_each_scalar(json, |levels, start, scalar| {
-        if levels.last().is_some_and(|level| level.is_secret) {
+        if levels.last().is_some_and(|level| level.is_secret) || is_secret_value(scalar) {
             out.extend([&json[done..start], "\"", REDACTED, "\""]);
             done = start + scalar.len();
         }

@@ -130,6 +130,7 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
     report.build = status.build;
     report.warnings = warnings;
     report.notes = notes;
+    report.set_unreached(&input.unreached());
     stored.statements.move_handlers(&predict.target.nodes);
     report.shared_tables = stored.statements.shared_tables();
     report.interrupted = stop.is_stopped();
@@ -200,8 +201,8 @@ fn notes(stored: &Stored, estimate: &Estimate<'_>, costs: &Costs, target: &Place
             .is_none_or(|costs| costs.basis == Basis::Estimate)
         {
             notes.push(format!(
-                "no past calls over {} are stored on this machine, so their cost is assumed; one measurement \
-                 changes that",
+                "too few calls over {} were traced since the node's last start, so their cost is assumed; earlier calls \
+                 may be of another build or network; `--run` measures the cost, also for later predictions",
                 transport.as_str()
             ));
         }

@@ -11,13 +11,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use cleave_load_generator::journal::{Attempt, Journal};
 use cleave_load_generator::open_loop::OpenLoopPlan;
 use cleave_load_generator::progress::Event;
 use cleave_load_model::schedule::Arrivals;
-use cleave_protocol::api::handlers::HandlerState;
-use cleave_protocol::{HandlerName, suggest};
+use cleave_protocol::HandlerName;
 
 use self::injection::{Injection, RECOVERY_MIN};
 pub use self::planning::RATE_MAX;
@@ -42,7 +41,7 @@ const WARMUP: Duration = Duration::from_secs(1);
 /// faults so far.
 pub async fn run(options: &Options, plan: &FaultPlan, lease: &Lease) -> anyhow::Result<Report> {
     plan.check()?;
-    let all = serving_handlers(&Api::new(&options.server), &plan.handlers).await?;
+    let all = Api::new(&options.server).serving_handlers(&plan.handlers).await?;
     let affected = if plan.handlers.is_empty() { &all } else { &plan.handlers };
     let sides = Vec::from_iter(
         plan.sides
@@ -106,21 +105,6 @@ pub async fn add_to(report: &mut Report, options: &Options, plan: FaultPlan, lea
     if let Some(Measurement::Comparison(comparison)) = report.plan.as_mut().map(|plan| &mut plan.measurement)
     {
         comparison.faults = Some(Box::new(plan));
-    }
-}
-
-/// Returns the names of the serving handlers. Fails if one of `named` is not among them.
-pub async fn serving_handlers(api: &Api, named: &[HandlerName]) -> anyhow::Result<Vec<HandlerName>> {
-    let mut handlers = api.handlers().await.context("list the handlers")?;
-    handlers.retain(|handler| handler.state == HandlerState::Serving);
-    let serving = Vec::from_iter(handlers.into_iter().map(|handler| handler.name));
-
-    let Some(unknown) = named.iter().find(|name| !serving.contains(name)) else {
-        return Ok(serving);
-    };
-    match suggest(unknown.as_str(), serving.iter().map(HandlerName::as_str)) {
-        Some(near) => bail!("no handler `{unknown}` is serving; did you mean `{near}`?"),
-        None => bail!("no handler `{unknown}` is serving; see `cleave handler ls`"),
     }
 }
 

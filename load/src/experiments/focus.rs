@@ -13,8 +13,10 @@ use cleave_load_model::schedule::splitmix64;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::traces::TraceDetail;
 
+use crate::experiments::once;
 use crate::experiments::run::{Options, prepare};
 use crate::experiments::runs::calls::perform;
+use crate::format;
 use crate::node::api::Api;
 use crate::node::side::Side;
 use crate::reports::focus::Focus;
@@ -39,6 +41,17 @@ struct Trial {
     handlers: BTreeSet<HandlerName>,
 }
 
+/// No operation of a scenario uses the handlers that a comparison moves.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error(
+    "no request of \"{scenario}\" reaches {}; choose a request that does",
+    format::list(handlers)
+)]
+pub struct NotReached {
+    pub scenario: String,
+    pub handlers: Vec<HandlerName>,
+}
+
 impl Focus {
     /// Finds the operations that use the moved handlers. Those are the `named` ones, if there are any. Fails if
     /// there is no such operation.
@@ -52,13 +65,10 @@ impl Focus {
         let trials = try_operations(&api, options).await?;
         let focus = Self::new(&options.scenario, handlers, &trials);
         if focus.operations.is_empty() {
-            let names: Vec<String> = focus.handlers.iter().map(|name| format!("`{name}`")).collect();
-            bail!(UnfitScenario(format!(
-                "no operation of the scenario `{}` uses {}, so there is nothing to measure; add an operation that \
-                 does, or pass another --scenario",
-                options.scenario.name,
-                names.join(" or ")
-            )));
+            bail!(NotReached {
+                scenario: options.scenario.name.clone(),
+                handlers: focus.handlers
+            });
         }
         Ok(focus)
     }
@@ -94,7 +104,13 @@ impl Focus {
                 others_share * f64::from(operation.weight) / others
             }
         });
+        let may_reach = |name: &HandlerName| {
+            trials
+                .iter()
+                .any(|trial| trial.handlers.is_empty() || trial.handlers.contains(name))
+        };
         Self {
+            unreached: handlers.iter().filter(|name| !may_reach(name)).cloned().collect(),
             weights: shares
                 .map(|share| (share * WEIGHTS).round().max(1.0) as u32)
                 .collect(),
@@ -135,10 +151,14 @@ async fn try_operations(api: &Api, options: &Options) -> anyhow::Result<Vec<Tria
         tokio::time::sleep(PAUSE * operation.steps.len() as u32).await;
     }
     if sent.is_empty() {
-        bail!(
-            "every operation of the scenario `{}` failed; `cleave load --once` with the same requests shows the errors",
-            options.scenario.name
-        );
+        let reason = once::run(options.clone()).await?.first_failure();
+        bail!(UnfitScenario(format!(
+            "every request of \"{}\" failed: {}",
+            options.scenario.name,
+            reason
+                .as_deref()
+                .unwrap_or("`cleave load --once` with the same requests shows the responses")
+        )));
     }
     let deadline = Instant::now() + WAIT_MAX;
     for (index, ids) in sent {
@@ -169,6 +189,8 @@ impl Trial {
 
 #[cfg(test)]
 mod tests {
+    use cleave_load_generator::test_server::shop_scenario;
+
     use super::*;
 
     fn names(names: &[&str]) -> Vec<HandlerName> {
@@ -188,7 +210,7 @@ mod tests {
         let cart = &["web", "cart"][..];
         let order = &["web", "cart", "checkout"][..];
         let trials = trials([web, web, web, cart, cart, order]);
-        let focus = |handler| Focus::new(&Scenario::shop(), names(&[handler]), &trials);
+        let focus = |handler| Focus::new(&shop_scenario(), names(&[handler]), &trials);
         assert_eq!(focus("checkout").operations, ["check out"]);
         assert_eq!(focus("checkout").weights, [111, 222, 1111, 222, 333, 8000]);
         assert_eq!(focus("cart").weights, [154, 308, 1538, 2667, 2667, 2667]);
@@ -200,14 +222,14 @@ mod tests {
     fn operation_without_a_trace_is_measured() {
         let web = &["web"][..];
         let trials = trials([web, &[], web, web, web, web]);
-        let focus = Focus::new(&Scenario::shop(), names(&["cart"]), &trials);
+        let focus = Focus::new(&shop_scenario(), names(&["cart"]), &trials);
         assert_eq!(focus.operations, ["set currency"]);
         assert_eq!(focus.untraced, focus.operations);
     }
 
     #[test]
     fn one_operation_can_get_most_of_the_mix() {
-        let mut focus = Focus::new(&Scenario::shop(), names(&["web"]), &trials([&["web"]; 6]));
+        let mut focus = Focus::new(&shop_scenario(), names(&["web"]), &trials([&["web"]; 6]));
         focus.concentrate_on(5);
         assert_eq!(focus.weights, [1667, 1667, 1667, 1667, 1667, 4 * 5 * 1667]);
     }

@@ -13,6 +13,7 @@ use cleave_load_generator::transcript::{SentStep, Transcript};
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::{Arrival, splitmix64};
 use cleave_load_model::secrets::{REDACTED, Secrets, hide_in_json, is_secret_name};
+use cleave_protocol::api::problem::Problem;
 use http::HeaderMap;
 use regex::{Captures, Regex};
 use serde::Serialize;
@@ -46,9 +47,31 @@ pub struct ShownStep {
     pub request: Vec<String>,
     /// Status, some headers, and the body.
     pub response: Vec<String>,
+    #[serde(skip)]
+    has_body: bool,
+    /// The reason in a response that is a problem document.
+    #[serde(skip)]
+    detail: Option<String>,
     /// `NAME: VALUE`.
     pub captures: Vec<String>,
     pub error: Option<String>,
+}
+
+impl OnceReport {
+    /// Describes the first step that failed, with the body of its response.
+    pub fn first_failure(&self) -> Option<String> {
+        let (step, error) = self
+            .steps
+            .iter()
+            .find_map(|step| Some((step, step.error.as_ref()?)))?;
+        let body = step.response.last().filter(|_| step.has_body);
+        let reason = step
+            .detail
+            .as_ref()
+            .or(body)
+            .map(|text| format!(": {}", format::truncated(text, 2 * WIDTH_MAX)));
+        Some(format!("{error}{}", reason.unwrap_or_default()))
+    }
 }
 
 /// Sends the steps. Fails if the reason is not one of them.
@@ -142,6 +165,9 @@ fn show(sent: &SentStep, scenario: &Scenario, secrets: &Secrets) -> ShownStep {
     if let Some(response) = &sent.response {
         let headers = &response.headers;
         let is_shown = |name: &str| RESPONSE_HEADERS.contains(&name);
+        let problem = serde_json::from_slice::<Problem>(&sent.body).ok();
+        shown.detail = problem.map(|problem| one_line(&hide(&problem.detail, secrets)));
+        shown.has_body = response.body_bytes > 0;
         shown.response.push(describe_status(response.code()));
         shown.response.extend(header_lines(headers, is_shown, secrets));
         shown

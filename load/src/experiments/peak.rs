@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_load_generator::open_loop::OpenLoopPlan;
+use cleave_load_generator::progress::Event;
 use cleave_load_generator::timeline::SLICES_MAX;
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::api::experiments::Overlay;
@@ -41,6 +42,16 @@ pub async fn run(options: &Options, plan: &PeakPlan, lease: &Lease) -> anyhow::R
         sides => Some(PlacementSwitch::new(lease, &driver.api, sides).await?),
     };
 
+    let blocks = plan.blocks(&current);
+    let seconds = Duration::from_nanos(plan.warmup_ns.saturating_add(plan.duration_ns())).as_secs()
+        * blocks.len() as u64;
+    (lease.sink)(&Event::Notice(format!(
+        "Measuring {} of {} times {} requests/s: about {seconds} s.",
+        format::plural(blocks.len() as u64, "peak", "peaks"),
+        plan.factor,
+        plan.rate_per_s
+    )));
+
     let mut sides = Vec::new();
     let mut placements = Vec::new();
     let mut totals = Vec::new();
@@ -49,7 +60,7 @@ pub async fn run(options: &Options, plan: &PeakPlan, lease: &Lease) -> anyhow::R
         scenario,
         side,
         policies,
-    } in plan.blocks(&current)
+    } in blocks
     {
         let is_applied = match &mut switch {
             Some(switch) => switch.apply(side).await?,

@@ -102,7 +102,7 @@ mod tests {
     use cleave_load_generator::test_server::{Behaviour, TestServer};
     use cleave_load_model::scenario::Scenario;
     use cleave_load_model::schedule::Arrivals;
-    use cleave_protocol::api::load_tests::scenario_for_path;
+    use cleave_protocol::api::load_requests::{RequestLine, scenario_for};
 
     use super::*;
     use crate::experiments::run::USERS;
@@ -114,7 +114,11 @@ mod tests {
         let options = Options {
             target: fake.url.clone(),
             server: fake.url.as_str().into(),
-            scenario: Scenario::parse(&format!("timeout = '3s'\n{}", scenario_for_path("/cart"))).unwrap(),
+            scenario: Scenario::parse(&format!(
+                "timeout = '3s'\n{}",
+                scenario_for(&[RequestLine::get("/cart")])
+            ))
+            .unwrap(),
             arrivals: Arrivals::Poisson,
             users: USERS,
             adds_users: true,

@@ -49,6 +49,20 @@ pub struct Options {
 }
 
 impl Options {
+    /// Returns the default options for these requests.
+    pub fn new(target: &str, server: &Client, scenario: Scenario) -> Self {
+        Self {
+            target: target.to_owned(),
+            server: server.clone(),
+            scenario,
+            arrivals: Arrivals::Poisson,
+            users: USERS,
+            adds_users: true,
+            seed: 0,
+            thresholds: Vec::new(),
+        }
+    }
+
     /// Runs an experiment that has the target's node alone.
     pub async fn compare<T>(
         &self,
@@ -156,6 +170,9 @@ pub async fn prepare(options: &Options) -> anyhow::Result<Prepared> {
 /// Finds the methods and variable values of the scenario at a target, and sends the setup of the first user.
 pub(super) async fn workload(options: &Options, target: Target) -> anyhow::Result<Workload> {
     Workload::bind_by_reflection(&options.scenario, &target).await?;
+    Api::new(&options.server)
+        .open_functions(&options.scenario, &options.target)
+        .await?;
     let values = match VariableValues::load(&options.scenario, &target).await {
         Ok(values) => values,
         Err(error) => match active_faults(options).await.as_slice() {

@@ -5,14 +5,19 @@ mod traces;
 
 use std::time::Duration;
 
+use anyhow::{Context, bail};
 use cleave_client::Client;
+use cleave_load_generator::workload::UnfitScenario;
+use cleave_load_model::scenario::Scenario;
 use cleave_protocol::api::edge_costs::EdgeCosts;
 use cleave_protocol::api::endpoint::Endpoint;
 use cleave_protocol::api::faults::HandlerFault;
-use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::handlers::{Handler, HandlerState};
+use cleave_protocol::api::load_requests::{Proposal, ProposalsQuery};
 use cleave_protocol::api::nodes::Node;
 use cleave_protocol::api::placement::PlacementStatus;
 use cleave_protocol::api::{Status, endpoints};
+use cleave_protocol::{HandlerName, suggest};
 use serde::de::DeserializeOwned;
 
 pub use ingress::serves;
@@ -59,6 +64,46 @@ impl Api {
 
     pub async fn handlers(&self) -> anyhow::Result<Vec<Handler>> {
         Ok(self.fetch(&endpoints::HANDLERS).await?.items)
+    }
+
+    /// Returns the names of the serving handlers. Fails if one of `named` is not among them.
+    pub async fn serving_handlers(&self, named: &[HandlerName]) -> anyhow::Result<Vec<HandlerName>> {
+        let mut handlers = self.handlers().await.context("list the handlers")?;
+        handlers.retain(|handler| handler.state == HandlerState::Serving);
+        let serving = Vec::from_iter(handlers.into_iter().map(|handler| handler.name));
+
+        let Some(unknown) = named.iter().find(|name| !serving.contains(name)) else {
+            return Ok(serving);
+        };
+        match suggest(unknown.as_str(), serving.iter().map(HandlerName::as_str)) {
+            Some(near) => bail!("no handler `{unknown}` is serving; did you mean `{near}`?"),
+            None => bail!("no handler `{unknown}` is serving; see `cleave handler ls`"),
+        }
+    }
+
+    /// Gives the `call` steps of a scenario their tokens. `target` gets these, so it must be this node.
+    pub async fn open_functions(&self, scenario: &Scenario, target: &str) -> anyhow::Result<()> {
+        let steps = scenario.setup.iter().chain(scenario.steps());
+        let calls = Vec::from_iter(steps.filter_map(|step| step.call.as_deref()));
+        if calls.iter().all(|call| call.token.get().is_some()) {
+            return Ok(());
+        }
+
+        self.check_target(target).await?;
+        for call in calls {
+            let issued = self.client.send(&endpoints::CALL_TOKEN, &call.called).await;
+            let issued =
+                issued.map_err(|error| UnfitScenario(format!("cannot call `{}`: {error}", call.called)))?;
+            let token = issued.token.try_into().context("read the token of a call")?;
+            call.token.get_or_init(|| token);
+        }
+        Ok(())
+    }
+
+    /// Returns requests that reach one of these handlers, or any handler if there are none.
+    pub async fn proposals(&self, handlers: &[HandlerName]) -> anyhow::Result<Vec<Proposal>> {
+        let query = ProposalsQuery::of(handlers);
+        Ok(self.fetch(&endpoints::PROPOSALS.query(&query)).await?.items)
     }
 
     /// Returns the costs of the calls between handlers in requests that started in this period, in ms since the Unix

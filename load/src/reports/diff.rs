@@ -1,10 +1,13 @@
 //! `RunDiff`: the differences between a run and earlier ones.
 
 mod description;
+mod split_cost;
 
 use cleave_common::statistics::Verdict;
 use cleave_protocol::api::Build;
 use serde::{Deserialize, Serialize};
+
+pub use split_cost::CostChange;
 
 /// Comparison of a run with a baseline.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -17,6 +20,15 @@ pub struct RunDiff {
     /// Largest slowdown that is no regression, as a share. Absent in reports that do not name it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tolerance: Option<f64>,
+    /// If both runs are comparisons, how the cost of their split has changed, the largest change first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub split_costs: Vec<CostChange>,
+    /// Modules with another version, such as `cart (4c5b6a instead of 1f2e3d)`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changed_modules: Vec<String>,
+    /// A warning, if the runs have different scenarios or rates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub other_load: Option<String>,
     /// Compared metrics of each placement.
     pub placements: Vec<PlacementDiff>,
     /// Edges with another number of calls per operation.

@@ -10,6 +10,7 @@ mod html;
 mod markdown;
 mod module_map;
 mod screen;
+mod side_picture;
 mod text;
 
 use cleave_protocol::api::Build;
@@ -17,6 +18,7 @@ use cleave_protocol::api::Build;
 pub use bars::{Bar, BarGroup, BarPart};
 pub use chart::{Axis, Chart, Series, Style};
 pub use module_map::{MapModule, ModuleMap};
+pub use side_picture::SidePicture;
 pub use text::wrap;
 
 /// Heading of the explanations below a table.
@@ -46,6 +48,9 @@ pub struct Document {
     /// The second half of the answer. It follows the main sections, and one screen always has all of it.
     pub conclusion: Option<Section>,
     pub map: Option<ModuleMap>,
+    pub sides: Vec<SidePicture>,
+    /// When it was measured, and with which versions. One screen leaves these sentences out.
+    pub provenance: Vec<String>,
     /// What the reader has to do, as a table for each kind of work. HTML never folds them.
     pub work_list: Vec<Section>,
     /// The command to run next, with a word before it.

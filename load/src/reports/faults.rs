@@ -4,8 +4,19 @@ pub(super) mod description;
 
 use std::collections::BTreeSet;
 
+use cleave_common::statistics::{MARGIN, Verdict};
 use cleave_protocol::HandlerName;
 use serde::{Deserialize, Serialize};
+
+/// Judges the difference of two shares of requests, which has this standard error. `Longer` is the larger share.
+pub(crate) fn judge_shares(difference: f64, error: f64) -> Verdict {
+    match difference.abs() {
+        size if size <= MARGIN => Verdict::Same,
+        size if size <= 2.0 * error => Verdict::Undecided,
+        _ if difference > 0.0 => Verdict::Longer,
+        _ => Verdict::Shorter,
+    }
+}
 
 /// Results of all faults on all sides.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

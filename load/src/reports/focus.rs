@@ -12,6 +12,9 @@ use crate::format;
 pub struct Focus {
     /// Handlers that the placements run in different places.
     pub handlers: Vec<HandlerName>,
+    /// Those of them that no request of a trial has reached.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreached: Vec<HandlerName>,
     /// Names of the operations that use one of them, or that may.
     pub operations: Vec<String>,
     /// Those of the operations that had no trace, so that their handlers are unknown.

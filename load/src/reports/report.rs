@@ -13,9 +13,11 @@ mod json;
 pub mod levels;
 mod loads;
 mod medians;
+mod modules;
 mod operations;
 mod over_time;
 mod peak;
+mod pictures;
 mod placement_map;
 mod placements;
 mod quality;
@@ -51,9 +53,11 @@ use crate::statistics::knee::KneeReport;
 use crate::statistics::timeline::{self, TimeSlice};
 use crate::statistics::totals::{BlockTotals, Parts, PlacementTotals};
 use crate::statistics::traced_calls::{AwaitedCalls, TracedCalls};
+use crate::statistics::waterfall::Waterfall;
 
 pub use comparison::{ComparedMetric, ComparedOperation, Comparison};
 pub use cores::Cores;
+pub use modules::ModuleVersion;
 pub use queries::{EdgeQueries, Queries};
 
 /// Version of the JSON schema.
@@ -72,6 +76,12 @@ pub struct Report {
     /// Identity of a stored run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<RunInfo>,
+    /// Start of the measurement. Absent in reports of versions that did not store it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub started_unix_ms: Option<u64>,
+    /// The handlers of the node at that time.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub modules: Vec<ModuleVersion>,
     /// Name of the scenario.
     pub scenario: String,
     /// URL of the target.
@@ -273,6 +283,9 @@ pub struct OperationStats {
     /// Calls that it waits for. Absent without traces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub critical_path: Option<Vec<AwaitedCalls>>,
+    /// A traced request of median duration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub typical_request: Option<Waterfall>,
 }
 
 /// Stats of one block.
@@ -361,9 +374,10 @@ impl PlacementResult {
                 .iter()
                 .zip(&recorder.operations)
                 .enumerate()
-                .map(|(index, (name, record))| {
-                    let path = calls.and_then(|calls| calls.critical_paths.get(&index));
-                    OperationStats::new(name, record, path.cloned())
+                .map(|(index, (name, record))| OperationStats {
+                    critical_path: calls.and_then(|calls| calls.critical_paths.get(&index).cloned()),
+                    typical_request: calls.and_then(|calls| calls.typical_requests.get(&index).cloned()),
+                    ..OperationStats::new(name, record)
                 })
                 .collect(),
             curve: distribution::curve(&recorder.response),
@@ -446,7 +460,7 @@ impl Latency {
 }
 
 impl OperationStats {
-    fn new(name: &str, record: &OperationRecord, critical_path: Option<Vec<AwaitedCalls>>) -> Self {
+    fn new(name: &str, record: &OperationRecord) -> Self {
         Self {
             name: name.to_owned(),
             requests: record.requests,
@@ -454,7 +468,7 @@ impl OperationStats {
             completed: record.duration.len(),
             latency_ns: Latency::from_histogram(&record.response),
             duration_ns: Latency::from_histogram(&record.duration),
-            critical_path,
+            ..Self::default()
         }
     }
 }

@@ -4,7 +4,7 @@
 //! on the critical path of a request. So these overheads add up, and their differences show which boundary makes a
 //! placement slower. Calls in consumers of messages are counted, but no request waits for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_call::telemetry::fields::{ARGS_BYTES, VALUE_BYTES};
 use cleave_common::statistics::median;
@@ -14,6 +14,8 @@ use cleave_protocol::name::RESERVED;
 use cleave_protocol::span::Stages;
 use cleave_protocol::{NodeName, SpanKind, Transport};
 use serde::{Deserialize, Serialize};
+
+use super::waterfall::Waterfall;
 
 /// Calls in the traced requests of a placement.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -26,6 +28,12 @@ pub struct TracedCalls {
     /// Median time from sending a message to the end of its processing, by the name of the consumer.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub delivery_ns: BTreeMap<String, u64>,
+    /// The node of each handler that ran. Of replicas, it is the first by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub nodes: BTreeMap<String, String>,
+    /// A request of median duration of each operation, by its index.
+    #[serde(skip)]
+    pub typical_requests: BTreeMap<usize, Waterfall>,
     /// Arguments and results of the calls between processes, on average for a request.
     #[serde(skip)]
     pub bytes_per_request: f64,
@@ -90,6 +98,9 @@ pub struct TracedRequest {
     calls: Vec<Call>,
     /// Consumer and time until the end of each message.
     deliveries: Vec<(String, u64)>,
+    /// Pairs of a handler and its node.
+    nodes: BTreeSet<(String, String)>,
+    waterfall: Waterfall,
 }
 
 #[derive(Debug, Clone)]
@@ -145,7 +156,17 @@ impl TracedRequest {
                 end_ns.saturating_sub(sent.span.start_unix_ns),
             ))
         });
+        let all = messages
+            .iter()
+            .chain([trace])
+            .flat_map(|trace| &trace.spans)
+            .map(|row| &row.span);
+        let served = all.filter(|span| span.kind == SpanKind::Server);
         Self {
+            nodes: served
+                .map(|span| (span.handler.to_string(), span.node.to_string()))
+                .collect(),
+            waterfall: Waterfall::new(trace),
             step,
             duration_ns: trace.summary.duration_ns,
             calls: calls.collect(),
@@ -179,7 +200,11 @@ impl TracedCalls {
         let deliveries = grouped(requests.iter().flat_map(|request| request.deliveries.clone())).into_iter();
         let remote = calls().filter(|call| call.is_remote);
         let paths = steps.iter().enumerate();
+        let nodes = BTreeSet::from_iter(requests.iter().flat_map(|request| &request.nodes));
+        let typical = |operation| Some((operation, typical_request(requests, operation)?));
         Self {
+            nodes: nodes.into_iter().rev().cloned().collect(),
+            typical_requests: (0..steps.len()).filter_map(typical).collect(),
             requests: requests.len() as u64,
             edges,
             delivery_ns: deliveries
@@ -225,6 +250,24 @@ fn critical_path(requests: &[TracedRequest], operation: usize, steps: usize) -> 
         }
     });
     Some(edges.collect())
+}
+
+/// Returns the request of median duration. Of several steps, it is from the one with the most calls.
+fn typical_request(requests: &[TracedRequest], operation: usize) -> Option<Waterfall> {
+    let own = requests.iter().filter_map(|request| {
+        let index = request.step.filter(|index| index.operation == operation)?;
+        Some((index.step, request))
+    });
+    let medians = grouped(own).into_values().map(|mut of_step| {
+        of_step.sort_by_key(|request| request.duration_ns);
+        of_step[of_step.len() / 2]
+    });
+    Some(
+        medians
+            .max_by_key(|request| request.calls.len())?
+            .waterfall
+            .clone(),
+    )
 }
 
 fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, Vec<V>> {

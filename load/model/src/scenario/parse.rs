@@ -1,6 +1,7 @@
 //! Parses a scenario from TOML. Problems quote no values of bodies, headers or variables, which may be secret.
 
 mod body;
+mod call;
 mod grpc;
 mod response;
 mod step;

@@ -34,7 +34,7 @@ steps = [
 
 #[test]
 fn shop_has_no_secrets() {
-    let redacted = redact(scenario::SHOP);
+    let redacted = redact(include_str!("../../../scenarios/shop.toml"));
     assert_eq!(redacted.names, Vec::<String>::new());
     assert!(redacted.toml.contains("data-product"));
     assert_eq!(redact(&redacted.toml), redacted);

@@ -93,6 +93,20 @@ impl<'i> Input<'i> {
         self.requests.iter().flat_map(Request::calls_with_messages)
     }
 
+    /// Returns the handlers that would move, if no call reaches any of them. The requests then say nothing about the move.
+    pub fn unreached(self) -> Vec<String> {
+        let moves = |name: &HandlerName| self.current.nodes.get(name) != self.target.nodes.get(name);
+        if self
+            .calls()
+            .any(|call| moves(&call.callee) || moves(&call.edge.caller))
+        {
+            return Vec::new();
+        }
+
+        let moved = self.target.nodes.keys().filter(|name| moves(name));
+        moved.map(ToString::to_string).collect()
+    }
+
     /// Replays all requests.
     pub fn estimate(&self) -> Estimate<'i> {
         let usage = self

@@ -56,6 +56,9 @@ pub struct Report {
     /// The same in the form of all predictions.
     #[serde(skip)]
     common: Prediction,
+    /// The headline, if the requests say nothing about the change.
+    #[serde(skip)]
+    unknown: Option<String>,
 }
 
 /// Latency of one kind of request or call in both placements.
@@ -168,12 +171,27 @@ impl Report {
             shared_tables: Vec::new(),
             notes: Vec::new(),
             interrupted: false,
+            unknown: None,
             common: Prediction {
                 total,
                 operations,
                 ..Prediction::default()
             },
         }
+    }
+
+    /// Records that no request reaches the handlers that would move.
+    pub(super) fn set_unreached(&mut self, handlers: &[String]) {
+        if handlers.is_empty() || self.total.is_affected {
+            return;
+        }
+
+        let names = headline::names(handlers);
+        self.unknown = Some(format!(
+            "The effect is not known: no traced request reaches {names}."
+        ));
+        self.notes
+            .push(format!("send requests that reach {names}, then predict again"));
     }
 
     pub fn to_json(&self) -> String {
@@ -202,6 +220,7 @@ impl Report {
                     self.to
                 )
             });
+        let result = self.unknown.clone().unwrap_or(result);
         let mut document = document::describe(&prediction);
         document.title = warnings::headline(result, &self.warnings);
         document.warnings = warnings::texts(&self.warnings);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cleave_common::polling::eventually;
 use cleave_load_generator::stop;
+use cleave_load_generator::test_server::shop_scenario;
 use cleave_load_generator::test_server::{Behaviour, ClosedPort, TestServer};
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
@@ -23,7 +24,7 @@ fn compare(fake: &TestServer) -> Compare {
         options: Options {
             target: fake.url.clone(),
             server: fake.url.as_str().into(),
-            scenario: Scenario::shop(),
+            scenario: shop_scenario(),
             arrivals: Arrivals::Poisson,
             users: 8,
             adds_users: false,

@@ -94,13 +94,15 @@ pub(super) fn turns(scenario: &Scenario) -> Vec<usize> {
 
 #[cfg(test)]
 mod tests {
+    use cleave_load_generator::test_server::shop_scenario;
+
     use std::collections::BTreeSet;
 
     use super::*;
 
     #[test]
     fn usual_fault_meets_every_operation_whenever_it_begins() {
-        let scenario = Scenario::shop();
+        let scenario = shop_scenario();
         let turns = turns(&scenario);
         let requests: usize = turns
             .iter()

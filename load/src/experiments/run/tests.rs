@@ -1,6 +1,7 @@
 //! Runs against a fake shop, and against no server.
 
 use cleave_load_generator::stop;
+use cleave_load_generator::test_server::shop_scenario;
 use cleave_load_generator::test_server::{Behaviour, ClosedPort, TestServer};
 
 use super::*;
@@ -9,7 +10,7 @@ fn options(fake: &TestServer, server: &str) -> Options {
     Options {
         target: fake.url.clone(),
         server: server.into(),
-        scenario: Scenario::shop(),
+        scenario: shop_scenario(),
         arrivals: Arrivals::Poisson,
         users: 16,
         adds_users: false,

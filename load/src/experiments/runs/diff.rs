@@ -15,7 +15,8 @@ use cleave_protocol::{HandlerName, InvalidInput, invalid};
 
 use crate::format;
 use crate::reports::calls::OperationCalls;
-use crate::reports::diff::{CallsDiff, Change, Metric, MetricDiff, PlacementDiff, RunDiff};
+use crate::reports::diff::{CallsDiff, Change, CostChange, Metric, MetricDiff, PlacementDiff, RunDiff};
+use crate::reports::plan::Measurement;
 use crate::reports::report::{PlacementResult, Report};
 use crate::statistics::distribution::has_quantile;
 use crate::statistics::timeline::TimeSlice;
@@ -158,6 +159,12 @@ impl RunDiff {
             baseline: baseline.name.clone(),
             runs: baseline.runs.len(),
             tolerance: Some(baseline.tolerance),
+            split_costs: CostChange::of_runs(baseline.newest(), run),
+            changed_modules: changed_modules(baseline.newest(), run),
+            other_load: baseline
+                .check(&run.scenario, run.rate_per_s)
+                .err()
+                .map(String::from),
             placements: placements.collect(),
             calls,
             compared_operations,
@@ -172,9 +179,21 @@ impl RunDiff {
     }
 }
 
+fn changed_modules(earlier: &Report, run: &Report) -> Vec<String> {
+    let changed = run.used_modules().filter_map(|now| {
+        let before = earlier.modules.iter().find(|before| before.name == now.name)?;
+        (before.version != now.version)
+            .then(|| format!("{} ({} instead of {})", now.name, now.version, before.version))
+    });
+    changed.collect()
+}
+
 /// Returns the reason if the times of a run are not reliable.
 fn flaw(run: &Report) -> Option<&'static str> {
-    if run.interrupted {
+    // Faults begin only after the last round.
+    let measurement = run.plan.as_ref().map(|plan| &plan.measurement);
+    let has_all_rounds = matches!(measurement, Some(Measurement::Comparison(plan)) if plan.faults.is_some());
+    if run.interrupted && !has_all_rounds {
         return Some("ended early");
     }
     // Such a run has no verdict of its own, which matters more than a busy machine.
@@ -366,6 +385,9 @@ fn notes(baseline: &Baseline, run: &Report) -> Vec<String> {
         .map(String::from)
         .into_iter()
         .collect();
+    if earlier.run.is_some() && earlier.run == run.run {
+        notes.push("the run is compared with itself".to_owned());
+    }
     let machine = |run: &Report| format!("{}, {}", run.machine.cores_text(), run.machine.model);
     if machine(earlier) != machine(run) {
         notes.push(format!(
@@ -384,6 +406,8 @@ fn notes(baseline: &Baseline, run: &Report) -> Vec<String> {
     }
     if let (Some(before), Some(now)) = (&earlier.plan, &run.plan)
         && before.schedule_hash != now.schedule_hash
+        // With one seed, two comparisons differ only in the number and length of their rounds.
+        && (run.comparisons.is_empty() || before.seed != now.seed)
     {
         notes.push("the runs have different schedules; a repetition sends the identical one".to_owned());
     }
@@ -399,7 +423,7 @@ fn notes(baseline: &Baseline, run: &Report) -> Vec<String> {
     if earlier.resilience.is_some() != run.resilience.is_some() {
         notes.push("only one of the runs has measured faults, so these are not compared".to_owned());
     }
-    if earlier.focus() != run.focus() {
+    if earlier.focus().map(|focus| &focus.weights) != run.focus().map(|focus| &focus.weights) {
         notes.push("the runs weight the operations differently".to_owned());
     }
     if earlier.faults != run.faults {

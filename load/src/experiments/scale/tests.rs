@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::{self, Stop};
+use cleave_load_generator::test_server::shop_scenario;
 use cleave_load_generator::test_server::{Behaviour, TestServer};
-use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
 use cleave_protocol::api::Build;
 use parking_lot::Mutex;
@@ -30,7 +30,7 @@ async fn scale(
     let options = Options {
         target: fake.url.clone(),
         server: fake.url.as_str().into(),
-        scenario: Scenario::shop(),
+        scenario: shop_scenario(),
         arrivals: Arrivals::Poisson,
         users: 8,
         adds_users: false,

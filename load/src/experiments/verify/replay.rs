@@ -156,11 +156,13 @@ pub(super) fn describe_request(work: &Workload, request: &PlannedRequest) -> Str
 
 #[cfg(test)]
 mod tests {
+    use cleave_load_generator::test_server::shop_scenario;
+
     use super::*;
 
     #[test]
     fn each_visitor_performs_every_operation_once() {
-        let scenario = Scenario::shop();
+        let scenario = shop_scenario();
         let ReplayPlan { requests, middle } = plan(&scenario, 3, 7);
         assert_eq!(requests, plan(&scenario, 3, 7).requests);
         assert_ne!(requests, plan(&scenario, 3, 8).requests);

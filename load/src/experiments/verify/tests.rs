@@ -45,7 +45,7 @@ async fn run_verify(verify: &Verify, stop: &Stop) -> anyhow::Result<VerifyReport
 async fn equal_placements_have_no_findings() {
     let fake = TestServer::start(Behaviour::default()).await;
     let (_handle, stop) = stop::channel();
-    let report = run_verify(&verify(&fake, cleave_load_model::scenario::SHOP, 2), &stop)
+    let report = run_verify(&verify(&fake, cleave_load_generator::test_server::SHOP, 2), &stop)
         .await
         .unwrap();
     assert_eq!((report.findings.as_slice(), report.exit_code()), (&[][..], 0));
@@ -92,7 +92,7 @@ async fn stopped_verification_restores_the_placement() {
             handle.stop();
         }
     });
-    let verify = verify(&fake, cleave_load_model::scenario::SHOP, 2);
+    let verify = verify(&fake, cleave_load_generator::test_server::SHOP, 2);
     let error = run(&verify, &stop, &sink).await.unwrap_err();
     assert!(error.to_string().contains("no result"), "{error:#}");
     assert_eq!(fake.puts().last(), Some(&Mode::Together));

@@ -5,6 +5,7 @@ use cleave_common::statistics::Verdict;
 use super::{CallsDiff, Change, Metric, MetricDiff, PlacementDiff, RunDiff};
 use crate::format;
 use crate::reports::document::{Cell, Document, Section, Table, Tone};
+use crate::reports::report::Report;
 
 /// Most open metrics that the summary names, so that it fits on a screen.
 const OPEN_MAX: usize = 3;
@@ -175,6 +176,10 @@ impl RunDiff {
         }
 
         let result = match worse.as_slice() {
+            // Short rounds leave most tails open. The headline has the answer, and the tables have these.
+            [] if !self.split_costs.is_empty() && !open.is_empty() => {
+                format!("No regression was found against {baseline}, but not every metric is decided.")
+            }
             [] if open.is_empty() => format!("No regression against {baseline}."),
             [] => format!(
                 "No regression was found against {baseline}, but {}.",
@@ -190,11 +195,36 @@ impl RunDiff {
         }
     }
 
-    /// Describes the comparison as a document of its own. `run` is the name of the compared run.
-    pub fn to_document(&self, run: &str) -> Document {
+    /// Says how the cost of a split has changed, if both runs have measured it.
+    pub(in crate::reports) fn headline(&self) -> Option<String> {
+        let tolerance = self.tolerance.unwrap_or_default();
+        Some(
+            self.split_costs
+                .first()?
+                .sentence(tolerance, self.split_costs.len() > 1),
+        )
+    }
+
+    /// Returns the reasons why the times of the runs cannot be compared.
+    pub(in crate::reports) fn warnings(&self) -> Vec<String> {
+        self.mixed_builds
+            .iter()
+            .cloned()
+            .chain(format::sentences(&self.other_load))
+            .collect()
+    }
+
+    /// Describes the comparison with the later `run`, which has this name. For a split, that is its ordinary report.
+    pub fn into_document(self, mut run: Report, name: &str) -> Document {
+        if !self.split_costs.is_empty() {
+            run.baseline = Some(self);
+            return run.to_document();
+        }
+
         Document {
-            title: format!("{run} compared with {}", self.baseline),
-            warnings: Vec::from_iter(self.mixed_builds.clone()),
+            title: format!("{name} compared with {}", self.baseline),
+            warnings: self.warnings(),
+            build: run.build,
             summary: vec![self.summary()],
             details: format::plural(self.runs as u64, "earlier run", "earlier runs"),
             sections: self.sections(),

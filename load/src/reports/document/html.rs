@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use html_escape::encode_quoted_attribute as escape;
 
-use super::{Document, LEGEND, Section, Table, Tone, bars};
+use super::{Document, LEGEND, Section, Table, Tone, bars, side_picture};
 
 const TOKENS: &str = include_str!("../../../../web-ui/style/tokens.css");
 /// The fonts, by their URL in the tokens.
@@ -58,14 +58,19 @@ pub(super) fn render(document: &Document) -> String {
     for text in &document.summary {
         let _ = writeln!(out, "<p class=\"summary\">{}</p>", with_code(text));
     }
-    for line in document.method_lines() {
-        let _ = writeln!(out, "<p class=\"soft\">{}</p>", with_code(&line));
+    for line in document.method_lines().iter().chain(&document.provenance) {
+        let _ = writeln!(out, "<p class=\"soft\">{}</p>", with_code(line));
     }
     out.push_str("</div>\n");
     if let Some(map) = &document.map {
         map.render(&mut out);
     }
-    for (section, is_folded) in document.all_sections() {
+    let mut sections = document.all_sections().peekable();
+    while let Some((section, _)) = sections.next_if(|(_, is_folded)| !is_folded) {
+        section_html(section, false, &mut out);
+    }
+    side_picture::html(&document.sides, &mut out);
+    for (section, is_folded) in sections {
         section_html(section, is_folded, &mut out);
     }
     if let Some(next) = &document.next {

@@ -10,10 +10,15 @@ pub(super) fn render(document: &Document) -> String {
     if !document.bars.is_empty() {
         table_text(&bars::table(&document.bars), &mut out);
     }
-    for text in document.summary.iter().chain(&document.method_lines()) {
+    for text in document
+        .summary
+        .iter()
+        .chain(&document.method_lines())
+        .chain(&document.provenance)
+    {
         paragraph(text, &mut out);
     }
-    for section in &document.sections {
+    for (section, _) in document.all_sections() {
         section_text(section, &mut out);
     }
     out
@@ -80,8 +85,29 @@ fn row(cells: impl Iterator<Item = String>, out: &mut String) {
     out.push_str(&format!("| {} |\n", cells.join(" | ")));
 }
 
-/// Escapes everything that Markdown or HTML would interpret. A line break would end a table row.
+/// Escapes a text, and keeps plain words between two backticks as code.
 fn escape(text: &str) -> String {
+    let mut out = String::new();
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once('`')
+        && let Some((code, after)) = after.split_once('`')
+    {
+        // Code has no escapes, so a bar would end a cell. Two backticks in a row would not end the code.
+        let is_plain = !code.is_empty()
+            && !after.starts_with('`')
+            && code
+                .chars()
+                .all(|char| char.is_alphanumeric() || " -_./:=+,".contains(char));
+        let quoted = format!("`{code}`");
+        out.push_str(&escape_all(before));
+        out.push_str(&if is_plain { quoted } else { escape_all(&quoted) });
+        rest = after;
+    }
+    out + &escape_all(rest)
+}
+
+/// Escapes everything that Markdown or HTML would interpret. A line break would end a table row.
+fn escape_all(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for char in text.chars() {
         match char {

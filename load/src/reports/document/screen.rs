@@ -1,7 +1,8 @@
 //! The most important parts of a document for a terminal with 24 lines and 80 columns.
 //!
-//! The title, the warnings and the last line come first. Work, bars, tables and sentences then take turns until the screen
-//! is full. So each of them shows its most important item, and a last line names what was left out.
+//! The title and the last line come first. Work, bars, tables and sentences then take turns until the screen
+//! is full. So each of them shows its most important item, and a last line names what was left out. Warnings make the
+//! text longer, so that they displace no result.
 
 use super::text::{self, wrap};
 use super::{Document, Section, bars};
@@ -10,7 +11,7 @@ use crate::format;
 const WIDTH: usize = 80;
 /// One more line follows, about the stored run or the next command.
 const HEIGHT: usize = 23;
-/// Most lines of the title together with the warnings.
+/// Most lines of the title, and most of the warnings.
 const HEAD_MAX: usize = 14;
 
 /// Lines that are shown together or not at all.
@@ -35,7 +36,7 @@ impl List {
 }
 
 pub(super) fn render(document: &Document) -> String {
-    let mut head = text::head(document, WIDTH);
+    let mut head = text::title_lines(document, WIDTH);
     head.truncate(HEAD_MAX);
     let sections = document.sections.iter().filter(|section| !section.is_detail);
     let work = document.work_list.iter().filter(|section| !section.is_detail);
@@ -88,6 +89,7 @@ pub(super) fn render(document: &Document) -> String {
     }
 
     let mut lines = head;
+    lines.extend(text::warning_lines(document, WIDTH).into_iter().take(HEAD_MAX));
     for list in lists.iter().filter(|list| list.shown > 0) {
         lines.extend(list.has_gap.then(String::new));
         lines.extend(list.items[..list.shown].concat());

@@ -93,7 +93,7 @@ fn numbers_are_aligned_and_long_text_wraps() {
     assert_eq!(ends[0], ends[1], "{text}");
 }
 
-/// Every mode of `cleave load` is a document, so none can exceed the screen.
+/// Every mode of `cleave load` is a document, so no result can exceed the screen. Warnings add lines.
 #[test]
 fn any_document_fits_one_screen() {
     use unicode_width::UnicodeWidthStr;
@@ -118,9 +118,13 @@ fn any_document_fits_one_screen() {
             ..one
         };
         let screen = many.to_screen();
-        assert!(screen.lines().count() <= 23, "{screen}");
         assert!(screen.lines().all(|line| line.width() <= 80), "{screen}");
         assert!(screen.lines().last().unwrap().contains("--details"), "{screen}");
+
+        let warnings = Vec::new();
+        let result = Document { warnings, ..many }.to_screen();
+        assert!(result.lines().count() <= 23, "{result}");
+        assert!(result.lines().all(|line| screen.contains(line)), "{screen}");
     }
 }
 

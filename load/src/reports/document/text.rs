@@ -16,10 +16,11 @@ pub(super) fn render(document: &Document) -> String {
         let texts = texts.iter().filter(|text| !text.is_empty());
         texts.flat_map(|text| wrap(text, WIDTH)).collect()
     };
-    let mut lines = head(document, WIDTH);
+    let mut lines = [title_lines(document, WIDTH), warning_lines(document, WIDTH)].concat();
     lines.extend(bars::lines(&document.bars, WIDTH).concat());
     lines.extend(paragraphs(&document.summary));
     lines.extend(paragraphs(&document.method_lines()));
+    lines.extend(paragraphs(&document.provenance));
     let mut explained = Vec::new();
     let sections = document.all_sections().map(|(section, _)| section);
     for section in sections.filter(|section| section.table.is_some() || !section.paragraphs.is_empty()) {
@@ -59,12 +60,10 @@ fn legend<'t>(table: &'t Table, explained: &mut Vec<&'t Column>) -> Vec<String> 
     lines
 }
 
-/// Returns the lines of the title, the warnings and the options that help.
-pub(super) fn head(document: &Document, width: usize) -> Vec<String> {
-    const INDENT: &str = "  ";
+pub(super) fn title_lines(document: &Document, width: usize) -> Vec<String> {
     // The numbers of an answer begin a line, and its interval stays in one piece.
     let title = &document.title;
-    let mut lines = match title
+    match title
         .split_once(": ")
         .filter(|_| title.width() > width && title.contains(" ("))
     {
@@ -74,7 +73,13 @@ pub(super) fn head(document: &Document, width: usize) -> Vec<String> {
         ]
         .concat(),
         None => wrap_before_parenthesis(title, width),
-    };
+    }
+}
+
+/// Returns the lines of the warnings and of the options that help.
+pub(super) fn warning_lines(document: &Document, width: usize) -> Vec<String> {
+    const INDENT: &str = "  ";
+    let mut lines = Vec::new();
     for text in &document.warnings {
         let parts = wrap(&format!("Warning: {text}"), width - INDENT.len());
         let indents = [""].into_iter().chain(std::iter::repeat(INDENT));

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use cleave_common::statistics::{MARGIN, mean};
+use cleave_common::statistics::{Verdict, mean};
 use cleave_protocol::HandlerName;
 
-use super::{FaultKind, FaultReport, Impact, Recovery};
+use super::{FaultKind, FaultReport, Impact, Recovery, judge_shares};
 use crate::format;
 use crate::reports::document::{Cell, Section, Table, Tone};
 
@@ -199,16 +199,13 @@ impl FaultReport {
 impl Row<'_> {
     fn gain(&self, base: usize, side: usize) -> Gain {
         let [base, side] = [&self.results[base], &self.results[side]];
-        let noise = 2.0 * base.success_error.hypot(side.success_error);
-        match base
-            .success_share
-            .zip(side.success_share)
-            .map(|(base, side)| side - base)
-        {
-            Some(gain) if gain.abs() <= MARGIN => Gain::None,
-            Some(gain) if gain > noise => Gain::More,
-            Some(gain) if gain < -noise => Gain::Fewer,
-            _ => Gain::Unknown,
+        let error = base.success_error.hypot(side.success_error);
+        let shares = base.success_share.zip(side.success_share);
+        match shares.map(|(base, side)| judge_shares(side - base, error)) {
+            Some(Verdict::Same) => Gain::None,
+            Some(Verdict::Longer) => Gain::More,
+            Some(Verdict::Shorter) => Gain::Fewer,
+            Some(Verdict::Undecided) | None => Gain::Unknown,
         }
     }
 

@@ -5,8 +5,8 @@ use cleave_protocol::api::load_tests::{LoadSummary, LoadWarningKind};
 
 use super::warnings::{headline, texts};
 use super::{
-    Comparison, PlacementResult, Report, answers, edges, loads, operations, over_time, peak, placements,
-    quality, queries, shed, summary,
+    Comparison, PlacementResult, Report, answers, edges, loads, operations, over_time, peak, pictures,
+    placements, quality, queries, shed, summary,
 };
 use crate::format;
 use crate::reports::diff::RunDiff;
@@ -53,7 +53,15 @@ impl Report {
     fn short_summary(&self) -> LoadSummary {
         let mut sentences = summary::sentences(self).into_iter();
         let warnings = self.warnings();
-        let title = headline(sentences.next().unwrap_or_default(), &warnings);
+        let result = sentences.next().unwrap_or_default();
+        let (title, result) = match self.baseline.as_ref().and_then(RunDiff::headline) {
+            Some(change) => (headline(change, &warnings), Some(result)),
+            None => (headline(result, &warnings), None),
+        };
+        let changed = self.baseline.iter().map(|diff| diff.changed_modules.join(", "));
+        let changed = changed
+            .filter(|names| !names.is_empty())
+            .map(|names| format!("Changed: {names}."));
         let held = self.thresholds.iter().filter(|threshold| threshold.held).count() as u64;
         let held = (held > 0).then(|| format!("{} held.", format::plural(held, "threshold", "thresholds")));
         LoadSummary {
@@ -62,13 +70,13 @@ impl Report {
             answers: answers::all(self),
             sentences: (self.baseline.iter().map(RunDiff::summary))
                 .chain(held)
-                .chain(format::sentences(
-                    self.baseline
-                        .iter()
-                        .flat_map(|diff| &diff.notes)
-                        .chain(&self.notes),
-                ))
+                .chain(changed)
+                .chain(format::sentences(&self.notes))
+                .chain(result)
                 .chain(sentences)
+                .chain(format::sentences(
+                    self.baseline.iter().flat_map(|diff| &diff.notes),
+                ))
                 .chain(shed::sentences(self))
                 .chain(queries::sentences(self))
                 .collect(),
@@ -78,16 +86,35 @@ impl Report {
     /// Describes the report independently of its format.
     pub fn to_document(&self) -> Document {
         let summary = self.short_summary();
-        let mixed_builds = self.baseline.iter().filter_map(|diff| diff.mixed_builds.clone());
+        let of_baseline = self.baseline.iter().flat_map(RunDiff::warnings);
+
+        let mut bars = answers::bars(self);
+        let change = self.baseline.as_ref().and_then(|diff| diff.split_costs.first());
+        if let Some(change) = change {
+            bars.sort_by_key(|group| group.label != change.operation);
+        }
+        let sides = pictures::of_sides(self, bars.first().map(|group| group.label.as_str()));
+        if let Some((change, now)) = change.zip(bars.first_mut()) {
+            "now".clone_into(&mut now.label);
+            bars.insert(1, change.earlier_bars());
+        }
+
+        let mut sections = self.sections();
+        // One screen needs its room for the bars of both runs.
+        sections
+            .iter_mut()
+            .for_each(|section| section.is_detail |= change.is_some());
         Document {
             title: summary.title,
-            warnings: mixed_builds.chain(texts(&summary.warnings)).collect(),
+            warnings: of_baseline.chain(texts(&summary.warnings)).collect(),
             options: self.helpful_options(),
-            bars: answers::bars(self),
+            bars,
+            sides,
+            provenance: self.provenance(),
             summary: summary.sentences,
             details: self.details(),
             build: self.build,
-            sections: self.sections(),
+            sections,
             conclusion: self.resilience.as_ref().map(FaultReport::conclusion),
             ..Document::default()
         }
@@ -191,7 +218,10 @@ impl Report {
     }
 
     /// Returns the base and the other placement of a comparison.
-    pub(super) fn compared(&self, comparison: &Comparison) -> Option<(&PlacementResult, &PlacementResult)> {
+    pub(in crate::reports) fn compared(
+        &self,
+        comparison: &Comparison,
+    ) -> Option<(&PlacementResult, &PlacementResult)> {
         let find = |name: &str| self.placements.iter().find(|placement| placement.name == name);
         Some((find(&comparison.base)?, find(&comparison.other)?))
     }

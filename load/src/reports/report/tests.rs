@@ -83,6 +83,7 @@ pub(crate) fn placement(name: &str) -> PlacementResult {
         processes: Some(1),
         other_machines: None,
         operations: vec![OperationStats {
+            typical_request: None,
             name: "index".to_owned(),
             requests: 1000,
             errors: 1,
@@ -173,6 +174,8 @@ pub(super) fn compared_metric(quantity: &str, base: f64, ratio: f64, answer: &st
 
 pub(crate) fn comparison() -> Report {
     Report {
+        started_unix_ms: None,
+        modules: Vec::new(),
         changes: Vec::new(),
         resilience: None,
         scale: None,

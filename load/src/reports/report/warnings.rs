@@ -73,10 +73,30 @@ impl Report {
                 warn(Kind::Errors, needs_headroom, text);
             }
         }
-        if let Some(text) = cold_starts(&self.placements).filter(|_| !self.comparisons.is_empty()) {
+        // No warm-up avoids the cold starts of such a module, and each side pays for them.
+        let are_avoidable = !self.used_modules().any(|module| module.instance_per_call);
+        if let Some(text) =
+            cold_starts(&self.placements).filter(|_| are_avoidable && !self.comparisons.is_empty())
+        {
             warn(Kind::ColdStarts, false, text);
         }
+        if let Some(text) = self.unreached_text() {
+            warn(Kind::Unreached, false, text);
+        }
         warnings
+    }
+
+    /// Names the moved handlers that neither the trial nor the traces of the run have.
+    fn unreached_text(&self) -> Option<String> {
+        let mut unreached = self.focus()?.unreached.clone();
+        unreached.retain(|name| self.used_modules().all(|module| module.name != name.as_str()));
+        let pronoun = format::noun(unreached.len() as u64, "its", "their");
+        (!unreached.is_empty()).then(|| {
+            format!(
+                "No request reached {}, so only the memory shows {pronoun} split. Choose other requests, or split off fewer handlers.",
+                format::list(&unreached)
+            )
+        })
     }
 
     /// Says what others did to the node during the run.
@@ -189,8 +209,12 @@ fn cold_starts(placements: &[PlacementResult]) -> Option<String> {
         let [starts, requests] = [starts, placement.requests].map(format::count);
         Some(format!("{starts} in {requests} requests to {}", placement.name))
     }));
-    (!counts.is_empty()).then(|| format!("The times include cold starts: {}. A longer warm-up helps, unless each call gets a new instance, as in a \
-             JavaScript web service.", format::list(&counts)))
+    (!counts.is_empty()).then(|| {
+        format!(
+            "The times include cold starts: {}. A longer warm-up helps.",
+            format::list(&counts)
+        )
+    })
 }
 
 /// Describes the failed requests of a placement, if there are more than a few.

@@ -23,6 +23,7 @@ pub mod foreign_edges;
 pub mod handlers;
 pub mod heatmap;
 pub mod history;
+pub mod load_requests;
 pub mod load_runs;
 pub mod load_tests;
 pub mod logs;
@@ -99,6 +100,9 @@ pub struct Status {
     /// Those of them that got a status of 500 or more, or whose call by gRPC failed.
     #[serde(default)]
     pub failed_requests_per_s: f64,
+    /// Requests per second that got a status from 400 to 499, without those for a browser's icon.
+    #[serde(default)]
+    pub refused_requests_per_s: f64,
     /// Requests since the start: those to the ingress, and those to this API that call a handler or send messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests: Option<u64>,

@@ -31,6 +31,9 @@ pub struct Grants {
     /// True if the home node has settings, secrets, root certificates or the addresses of storage for it, which its
     /// nodes load.
     pub settings: bool,
+    /// Changes when a deployment changes these settings, so that its nodes load them again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settings_version: Option<u32>,
     /// Hosts and ports to which it may open TCP connections.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sockets: Vec<HostGrant>,

@@ -14,7 +14,8 @@ use super::values::{duration, non_empty, scalar};
 use crate::scenario::template::{self, Place};
 use crate::scenario::{Step, Template};
 
-const KEYS: [&str; 13] = [
+const KEYS: [&str; 14] = [
+    "call",
     "grpc",
     "method",
     "path",
@@ -42,7 +43,10 @@ impl Reader<'_> {
             expect: self.expect(&mut table),
             ..Step::default()
         };
-        let media_type = if table.has("grpc") {
+        let media_type = if table.has("call") {
+            step.call = self.function_call(&table, &mut step).map(Into::into);
+            None
+        } else if table.has("grpc") {
             step.grpc = self.grpc_call(&table, &mut step).map(Into::into);
             None
         } else {
@@ -83,7 +87,13 @@ impl Reader<'_> {
             .flat_map(Template::variables)
             .collect();
         let media_type = media_type.map(|text| (CONTENT_TYPE, Template::literal(text, Place::Header)));
-        for (name, value) in self.headers.iter().chain(&media_type) {
+        // A function gets no headers.
+        for (name, value) in self
+            .headers
+            .iter()
+            .chain(&media_type)
+            .filter(|_| step.call.is_none())
+        {
             let is_replaced = step.headers.iter().any(|(own, _)| own == name)
                 || (step.grpc.is_some() && name == CONTENT_TYPE);
             if !is_replaced && value.variables().all(|variable| self.is_available(variable)) {

@@ -96,6 +96,27 @@ fn estimate(target: &Places, usage: Option<Usage>) -> Rows {
 }
 
 #[test]
+fn moved_handler_without_calls_is_unreached() {
+    for (callee, expected) in [("cart", ""), ("ad", "cart")] {
+        let requests = [request(
+            1_000_000,
+            Transport::Direct,
+            &[(callee, 100_000, 50_000)],
+        )];
+        let input = Input {
+            requests: &requests,
+            operations: &operations(&requests),
+            current: &places("home", ""),
+            target: &places("cart", ""),
+            costs: &Costs::default(),
+            usage: None,
+            seed: 1,
+        };
+        assert_eq!(input.unreached().concat(), expected);
+    }
+}
+
+#[test]
 fn only_calls_between_processes_get_the_cost_of_their_transport() {
     let estimate = estimate(&places("cart", ""), None);
     // The recorded call already travelled for 10 µs.

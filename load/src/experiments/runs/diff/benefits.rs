@@ -1,9 +1,9 @@
 //! Compares what a side brings in two runs: with faults, or with replicas.
 
-use cleave_common::statistics::{MARGIN, Verdict, mean};
+use cleave_common::statistics::mean;
 
 use crate::reports::diff::{Metric, MetricDiff};
-use crate::reports::faults::{FaultKind, FaultReport};
+use crate::reports::faults::{FaultKind, FaultReport, judge_shares};
 use crate::reports::report::Report;
 
 /// Returns the metrics that both runs have for a side.
@@ -47,12 +47,7 @@ fn failures(earlier: &FaultReport, run: &FaultReport, side: &str, kind: FaultKin
     let (before, now, errors): (Vec<f64>, Vec<f64>, Vec<f64>) = results.collect();
 
     let [baseline, run] = [&before, &now].map(|shares| 1.0 - mean(shares));
-    let noise = 2.0 * mean(&errors);
-    let verdict = match run - baseline {
-        change if change.abs() <= MARGIN.max(noise) => Verdict::Undecided,
-        change if change > 0.0 => Verdict::Longer,
-        _ => Verdict::Shorter,
-    };
+    let verdict = judge_shares(run - baseline, mean(&errors));
     let metric = match kind {
         FaultKind::Killed => Metric::FailedWhileKilled,
         FaultKind::Slow => Metric::FailedWhileSlow,

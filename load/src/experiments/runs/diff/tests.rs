@@ -198,7 +198,7 @@ fn one_additional_call_is_a_regression() {
     let diff = compare(&before, &now);
     assert!(diff.has_regression());
     assert_eq!((diff.calls.len(), diff.compared_operations), (1, 1));
-    let text = diff.to_document("run 2").to_text();
+    let text = diff.into_document(now.clone(), "run 2").to_text();
     assert!(
         text.replace('\n', " ")
             .contains("frontend → catalog: 4 calls instead of 3"),
@@ -207,7 +207,7 @@ fn one_additional_call_is_a_regression() {
     now.operation_calls = vec![calls_of("check out", 2)];
     assert!(!compare(&before, &now).has_regression());
     now.operation_calls.clear();
-    let text = compare(&before, &now).to_document("run 2").to_text();
+    let text = compare(&before, &now).into_document(now, "run 2").to_text();
     assert!(text.contains("Not compared"), "{text}");
 }
 
@@ -280,7 +280,7 @@ fn comparison_of_two_kinds_of_build_is_not_reliable() {
         let verdict = format!("Not reliable: {} (another kind of build).", diff.baseline);
         assert_eq!(diff.summary().ends_with(&verdict), is_mixed);
         for text in [
-            diff.to_document("run 2").to_markdown(),
+            diff.into_document(report.clone(), "run 2").to_markdown(),
             report.to_document().to_markdown(),
             report.to_json(),
             crate::experiments::runs::junit::render(&report),

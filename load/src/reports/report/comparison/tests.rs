@@ -36,6 +36,8 @@ struct World {
     drift: f64,
     /// Share of the blocks with a pause that delays most of their requests.
     pauses: f64,
+    /// Rounds from one look at the result to the next.
+    look_rounds: usize,
 }
 
 impl World {
@@ -66,7 +68,7 @@ impl World {
         noise: &mut Noise,
     ) -> (ComparedMetric, usize) {
         let plan = RoundPlan {
-            rounds: 6 * looks,
+            rounds: self.look_rounds * looks,
             looks,
             block: std::time::Duration::ZERO,
         };
@@ -93,7 +95,7 @@ impl World {
                     cpu_seconds: None,
                 });
             }
-            if (round + 1).is_multiple_of(6) {
+            if (round + 1).is_multiple_of(self.look_rounds) {
                 let mut comparison = Comparison::default();
                 comparison.compare_operations(&totals[0], &totals[1], &["page".to_owned()], test);
                 let metric = comparison.operations.remove(0).metric;
@@ -129,7 +131,25 @@ fn shared_machine(noise: &mut Noise) -> World {
         delay_ns: 0.0,
         drift: 0.15 * noise.uniform(),
         pauses: 0.05 * noise.uniform(),
+        look_rounds: 6,
     }
+}
+
+#[test]
+fn intervals_of_twice_as_many_rounds_have_the_truth_as_often() {
+    const COMPARISONS: usize = 1_000;
+    let found = simulate(COMPARISONS, 1, |noise| World {
+        factor: 1.3,
+        look_rounds: 12,
+        ..shared_machine(noise)
+    });
+    let right = found.iter().filter(|(world, metric, _)| {
+        metric
+            .interval
+            .is_some_and(|(low, high)| (low..=high).contains(&world.added_ns()))
+    });
+    let share = right.count() as f64 / COMPARISONS as f64;
+    assert!((0.93..=0.98).contains(&share), "{share}");
 }
 
 #[test]
@@ -192,6 +212,7 @@ fn change_that_a_run_could_detect_is_usually_found() {
             factor,
             delay_ns: 0.0,
             drift: 0.15,
+            look_rounds: 6,
             pauses: 0.0,
         }
     };
@@ -202,4 +223,13 @@ fn change_that_a_run_could_detect_is_usually_found() {
     let found = longest(factor).filter(|(_, metric, _)| metric.verdict == Verdict::Longer);
     let found = found.count();
     assert!((105..=135).contains(&found), "{found} of 150 runs find {factor}");
+}
+
+#[test]
+fn memory_of_a_side_leaves_out_processes_that_are_still_ending() {
+    let mut totals = PlacementTotals::new("together", 0);
+    for (bytes, processes) in [(170, 10), (80, 1), (82, 1), (120, 4), (81, 1)] {
+        totals.add_memory(bytes, processes);
+    }
+    assert_eq!((totals.memory_bytes, totals.processes), (Some(82), Some(1)));
 }

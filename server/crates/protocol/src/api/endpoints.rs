@@ -294,6 +294,12 @@ endpoints! {
     STOP_LOAD_TEST: DELETE "/load-tests", Operate => () as 202;
     /// Returns the report of the last load test as a page, if that test was not stored as a run.
     LOAD_TEST_REPORT: GET "/load-tests/report", View => Html;
+    /// Proposes requests for a load test: those that the node has served lately, and examples.
+    PROPOSALS: GET "/load-tests/proposals", Operate, query load_requests::ProposalsQuery
+        => Page<load_requests::Proposal>;
+    /// Lets a load generator on the node's machine call a function that is not public.
+    CALL_TOKEN: POST "/load-tests/call-tokens", Operate, body load_requests::CalledFunction
+        => load_requests::CallToken;
     /// Lists the stored runs.
     LOAD_RUNS: GET "/load-runs", View => Page<load_runs::LoadRun>;
     /// Returns the complete report of a run as JSON.
@@ -301,7 +307,7 @@ endpoints! {
     /// Deletes a stored run.
     DELETE_LOAD_RUN: DELETE "/load-runs/{id}", Operate => ();
     /// Returns the report of a run as a page.
-    LOAD_RUN_REPORT: GET "/load-runs/{id}/report", View => Html;
+    LOAD_RUN_REPORT: GET "/load-runs/{id}/report", View, query load_runs::LoadReportQuery => Html;
     /// Returns the main results of a run.
     LOAD_RUN_SUMMARY: GET "/load-runs/{id}/summary", View => load_tests::LoadSummary;
     /// Compares a run with another one.

@@ -249,6 +249,11 @@ pub struct Handler {
 }
 
 impl Handler {
+    /// Returns true if work begins here: it serves HTTP, or no handler imports its functions.
+    pub fn is_entry_point(&self) -> bool {
+        self.http || self.callers.is_empty()
+    }
+
     /// Returns the name for people: the handler's name, or that of a file that is rejected for its name.
     pub fn display_name(&self) -> &str {
         self.file.as_deref().unwrap_or(self.name.as_str())

@@ -65,6 +65,14 @@ pub struct LoadDiffQuery {
     pub baseline: u32,
 }
 
+/// Query parameters of `load-runs/{id}/report`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadReportQuery {
+    /// Number of an earlier run. The page then begins with what has changed since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<u32>,
+}
+
 /// `GET load-runs/{id}/diff`: comparison of a run with an earlier one, in the words and tables of `cleave load diff`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadDiff {

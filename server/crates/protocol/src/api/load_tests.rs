@@ -53,7 +53,7 @@ pub struct LoadTestRequest {
     /// Name under which the run is stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Scenario in TOML. The default is `scenario.toml` beside the node's `cleave.toml`, else the mix of the demo shop.
+    /// Scenario in TOML. The default is `scenario.toml` beside the node's `cleave.toml`, else the proposed GET requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenario: Option<String>,
     /// Placements to compare, the base first. Empty for a test of the current placement.
@@ -154,6 +154,9 @@ pub struct LoadTest {
     /// Message of a failed test.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// True if it has failed, and other requests would help.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_scenario: bool,
 }
 
 /// Results of one second.
@@ -219,6 +222,8 @@ pub enum LoadWarningKind {
     OtherTraffic,
     /// The node was changed during the run.
     Changed,
+    /// No request has reached some of the handlers that a comparison moves.
+    Unreached,
 }
 
 impl LoadWarningKind {
@@ -234,6 +239,7 @@ impl LoadWarningKind {
             Self::ColdStarts => "cold starts",
             Self::OtherTraffic => "other traffic",
             Self::Changed => "node changed",
+            Self::Unreached => "handlers not reached",
         }
     }
 }
@@ -304,19 +310,6 @@ const VARIANT: &str = "-variant";
 const TARGET: &str = "127.0.0.1:8080";
 const SERVER: &str = "127.0.0.1:7070";
 
-/// Returns a scenario that requests one path.
-pub fn scenario_for_path(path: &str) -> String {
-    // A string of JSON is one of TOML too.
-    let quoted = |text: String| serde_json::Value::from(text).to_string();
-    let path = format!("/{}", path.trim().trim_start_matches('/'));
-    // Names are stored, and a query can have a token.
-    let name = quoted(format!("GET {}", path.split('?').next().unwrap_or_default()));
-    let template = quoted(path.replace('{', "{{").replace('}', "}}"));
-    format!(
-        "name = {name}\n[[operations]]\nname = {name}\nsteps = [{{ method = \"GET\", path = {template} }}]\n"
-    )
-}
-
 impl ComparedPlacement {
     /// Names a placement by what it is.
     pub fn new(placement: &Placement) -> Self {
@@ -362,7 +355,11 @@ fn descriptive_name(placement: &Placement) -> String {
         Mode::Apart => ("apart".to_owned(), "apart".to_owned()),
     };
     let mut settings = placement.transport_options().to_string();
-    for (handler, replicas) in &placement.replicas {
+    for (handler, replicas) in placement
+        .replicas
+        .iter()
+        .filter(|_| placement.mode != Mode::Together)
+    {
         settings.push_str(&format!(" {handler} x{replicas}"));
     }
     let words = |text: String| {
@@ -540,13 +537,6 @@ mod tests {
                 ..Placement::default()
             },
         }
-    }
-
-    #[test]
-    fn typed_path_stays_text() {
-        let scenario = scenario_for_path(" a\"b?key={c} ");
-        assert!(scenario.contains(r#"path = "/a\"b?key={{c}}" }"#), "{scenario}");
-        assert!(scenario.contains(r#"name = "GET /a\"b""#), "{scenario}");
     }
 
     #[test]
