@@ -248,6 +248,12 @@ impl AccessGuard {
 }
 
 impl Visitor {
+    /// Returns the name of a user on another machine.
+    pub(super) fn user_name(&self) -> Option<&str> {
+        let (user, _) = self.identity();
+        Some(user?.name.as_str())
+    }
+
     /// Returns user and address for the audit log.
     fn identity(&self) -> (Option<&User>, IpAddr) {
         match self {

@@ -28,6 +28,7 @@ mod nodes;
 mod placement;
 mod policies;
 mod predictions;
+mod proposals;
 mod queues;
 mod recorded_calls;
 mod schedules;
@@ -227,6 +228,8 @@ fn measurement_routes() -> Router<AppState> {
         .serve(endpoints::START_LOAD_TEST, load_tests::start)
         .serve(endpoints::STOP_LOAD_TEST, load_tests::stop)
         .serve(endpoints::LOAD_TEST_REPORT, load_tests::last_report)
+        .serve(endpoints::PROPOSALS, proposals::list)
+        .serve(endpoints::CALL_TOKEN, load_tests::call_token)
         .serve(endpoints::LOAD_RUNS, load_tests::runs)
         .serve(endpoints::LOAD_RUN, load_tests::run)
         .serve(endpoints::DELETE_LOAD_RUN, load_tests::remove)

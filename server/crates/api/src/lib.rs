@@ -33,6 +33,7 @@ mod login;
 mod map;
 mod metrics;
 mod otlp;
+mod recent_requests;
 mod request_guard;
 mod route_roles;
 mod state;
@@ -52,6 +53,7 @@ use std::sync::Arc;
 
 pub use error::ApiError;
 pub use otlp::{OtlpReceiver, serve_otlp};
+pub use recent_requests::RecentRequests;
 
 use bytes::Bytes;
 use cleave_broker::queue::{Consumers, Queues};
@@ -88,7 +90,7 @@ use crate::load_tests::LoadTests;
 
 use access_guard::AccessGuard;
 use cleave_ingress::connections::{self, ClientKind};
-use cleave_ingress::{HomeState, Listener, WebsocketService};
+use cleave_ingress::{CallTokens, HomeState, Listener, WebsocketService};
 
 /// Shared state of the API.
 pub struct Context {
@@ -102,6 +104,9 @@ pub struct Context {
     pub traces: Traces,
     /// Load tests of this node.
     pub load_tests: LoadTests,
+    /// What load tests can send without a scenario.
+    pub recent_requests: Arc<RecentRequests>,
+    pub call_tokens: Arc<CallTokens>,
     /// Leases of the load tests and comparisons that run, wherever they were started.
     pub experiments: Experiments,
     /// A recording of `cleave record`. If this folder exists, predictions are about it.

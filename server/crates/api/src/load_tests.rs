@@ -8,6 +8,7 @@ mod diff;
 mod input;
 mod process;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,7 +19,6 @@ use cleave_load::experiments::runs::{self, Store};
 use cleave_load::reports::report::Report;
 use cleave_protocol::api::load_runs::{LoadDiff, LoadRun};
 use cleave_protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestState, SCENARIO_FILE};
-use cleave_protocol::format::shell_word;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -32,6 +32,9 @@ const RUNS_FOLDER: &str = "load-runs";
 const INPUT_FOLDER: &str = "load-test";
 /// File in that folder with the report of the last test, if it has a page.
 const REPORT_FILE: &str = "report.html";
+
+/// Most entered scenarios that are kept in memory.
+const ENTERED_MAX: usize = 16;
 
 /// Reason for a failed operation.
 #[derive(Debug, thiserror::Error)]
@@ -83,12 +86,16 @@ pub struct LoadTests {
     clock: Clock,
     tasks: Tasks,
     current: Arc<Mutex<Option<Current>>>,
+    /// The entered scenarios of the last runs, by their numbers. A stored run lacks the secret values that a repetition needs.
+    entered: Mutex<BTreeMap<u32, String>>,
 }
 
 /// The running or last test.
 struct Current {
     test: LoadTest,
     stop: CancellationToken,
+    /// Its scenario, if that was entered.
+    entered: Option<String>,
 }
 
 impl LoadTests {
@@ -114,6 +121,7 @@ impl LoadTests {
             clock,
             tasks,
             current: Arc::default(),
+            entered: Mutex::default(),
         }
     }
 
@@ -130,15 +138,14 @@ impl LoadTests {
         }
         // The scenario of a request can have passwords, so it goes through a pipe and not into a file.
         let mut stored = request.clone();
-        let piped = stored.scenario.take();
+        stored.scenario = None;
         input::prepare(&stored, &self.input)?;
-        let needs_scenario = request.scenario.is_none() && !request.predict && request.repeat.is_none();
-        let scenario = self
+        let piped = self.entered_scenario(request, current.as_ref());
+        let project = self
             .scenario_file()
-            .filter(|_| needs_scenario)
-            .map(|file| format!("--scenario={}", file.display()));
-        let mut command = request.command(&self.target.to_string(), &self.api.to_string());
-        command.extend(scenario.iter().map(|option| format!(" {}", shell_word(option))));
+            .filter(|_| piped.is_none() && !request.predict);
+
+        let command = request.command(&self.target.to_string(), &self.api.to_string());
         let test = LoadTest {
             command,
             is_traffic: request.is_traffic(),
@@ -149,24 +156,18 @@ impl LoadTests {
         let started = Current {
             test: test.clone(),
             stop: stop.clone(),
+            entered: piped.clone(),
         };
         *current = Some(started);
         drop(current);
         let mut arguments = request.subcommand();
         arguments.extend(stored.options(&format!("{}/", self.input.display())));
         arguments.extend(piped.is_some().then(|| "--untrusted-scenario".to_owned()));
-        let remedy = needs_scenario.then(|| {
-            format!(
-                "\nTests that the web UI starts without a scenario use the file `{}`.",
-                self.scenario.display()
-            )
-        });
-        arguments.extend(scenario);
+        arguments.extend(project.map(|file| format!("--project-scenario={}", file.display())));
         arguments.extend(self.own_options(request));
         let process = LoadProcess {
             arguments,
             input: piped,
-            scenario_remedy: remedy,
             report: self.input.join(REPORT_FILE),
             pauses_for: request.is_traffic().then_some(experiments),
         };
@@ -179,6 +180,19 @@ impl LoadTests {
         };
         self.tasks.for_api().spawn("load-test", process.run(stop, update));
         Ok(test)
+    }
+
+    /// Returns the scenario of a request, or the entered one of the run that it repeats.
+    fn entered_scenario(&self, request: &LoadTestRequest, last: Option<&Current>) -> Option<String> {
+        let mut entered = self.entered.lock();
+        entered.extend(last.and_then(|last| last.test.run.zip(last.entered.clone())));
+        if entered.len() > ENTERED_MAX {
+            entered.pop_first();
+        }
+        request
+            .scenario
+            .clone()
+            .or_else(|| entered.get(&request.repeat?).cloned())
     }
 
     /// Returns the options that no request can choose: the addresses, and the place of the result.
@@ -239,7 +253,18 @@ impl LoadTests {
 
     /// Compares a stored run with an earlier one. Blocks on files.
     pub fn diff(&self, id: u32, baseline: u32) -> Result<LoadDiff, Error> {
-        diff::compare(&self.report(id)?, baseline, self.report(baseline)?)
+        diff::compare(&self.report(id)?, baseline, self.report(baseline)?).map(|diff| diff::to_api(&diff))
+    }
+
+    /// Returns the report of a stored run as HTML, compared with an earlier one if that is given. Blocks on files.
+    pub fn page(&self, id: u32, baseline: Option<u32>) -> Result<String, Error> {
+        let report = self.report(id)?;
+        let document = match baseline {
+            Some(baseline) => diff::compare(&report, baseline, self.report(baseline)?)?
+                .into_document(report, &format!("run {id}")),
+            None => report.to_document(),
+        };
+        Ok(document.to_html())
     }
 
     /// Deletes a stored run. Blocks on files.

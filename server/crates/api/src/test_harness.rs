@@ -260,6 +260,7 @@ impl HomeState for FakeHome {
             start_id: "4e21".into(),
             requests_per_s: 0.0,
             failed_requests_per_s: 0.0,
+            refused_requests_per_s: 0.0,
             spans: SpanCounts::default(),
             otlp: None,
             store_faults: self.store_faults.lock().clone(),
@@ -511,6 +512,8 @@ impl Harness {
         let websockets = Arc::new(WebsocketService::new(Default::default(), Arc::clone(&recorder)));
         let of_ingress = Arc::new(cleave_ingress::Context {
             shows_stacks: false,
+            call_tokens: Arc::default(),
+            served_pages: Arc::new(RecentRequests::default()),
             websocket_guards: Default::default(),
             router: Arc::clone(&router),
             recorder: Arc::clone(&recorder),
@@ -531,6 +534,8 @@ impl Harness {
             recorder,
             sampler,
             policies: Arc::new(NoPolicies),
+            call_tokens: Arc::clone(&of_ingress.call_tokens),
+            recent_requests: Arc::default(),
             traces: traces.clone(),
             recording: folder.path().join("recording"),
             load_tests: load_tests(folder.path(), [&ingress, &ui], &clock, &tasks),

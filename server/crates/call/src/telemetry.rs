@@ -14,8 +14,8 @@ mod sampler;
 mod secrets;
 
 use std::cell::Cell;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use cleave_common::splitmix64;
 use cleave_protocol::log_record::LogRecord;
@@ -48,7 +48,7 @@ pub struct Recorder {
     dropped: AtomicU64,
     log_lines: LogQueue,
     /// The secrets of all handlers. Only home knows them.
-    secrets: OnceLock<Secrets>,
+    secrets: secrets::KnownSecrets,
 }
 
 impl Recorder {
@@ -62,16 +62,14 @@ impl Recorder {
             finished: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
             log_lines: LogQueue::default(),
-            secrets: OnceLock::new(),
+            secrets: secrets::KnownSecrets::default(),
         };
         (Arc::new(recorder), out)
     }
 
     /// Removes these secrets from all further spans and log lines, whichever handler has written them.
     pub fn hide_secrets(&self, secrets: Secrets) {
-        if !secrets.is_empty() {
-            let _ = self.secrets.set(secrets);
-        }
+        self.secrets.add(secrets);
     }
 
     /// Returns the secrets of all handlers on home, and none on other nodes.

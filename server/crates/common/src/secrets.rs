@@ -56,6 +56,16 @@ impl Secrets {
             forms.extend(in_base64(value.as_bytes()));
         }
         forms.retain(|form| form.len() >= TRIMMED_BYTES_MIN);
+        Self::from_forms(forms)
+    }
+
+    /// Returns these secrets together with others, or `None` if none of the others is new.
+    pub fn extended(&self, others: &Self) -> Option<Self> {
+        let all = Self::from_forms(self.0.iter().chain(&others.0).cloned().collect());
+        (all.0.len() > self.0.len()).then_some(all)
+    }
+
+    fn from_forms(mut forms: Vec<String>) -> Self {
         forms.sort_by(|a, b| b.len().cmp(&a.len()).then_with(|| a.cmp(b)));
         forms.dedup();
         Self(forms)

@@ -64,6 +64,11 @@ pub fn demo_config() -> &'static str {
     include_str!("../../../../cleave.toml")
 }
 
+/// Returns the requests of the demo shop's visitors, in the format of `scenario.toml`.
+pub fn demo_scenario() -> &'static str {
+    include_str!("../../../../load/scenarios/shop.toml")
+}
+
 /// Returns true if the demo shop defines this interface, such as `shop:catalog/catalog@0.1.0`.
 pub fn is_shop_interface(name: &str) -> bool {
     name.starts_with("shop:")

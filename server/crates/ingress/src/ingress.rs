@@ -33,7 +33,7 @@ use cleave_protocol::http_call::{self, FORWARDED_PREFIX, HEADERS_MAX, KEPT_PREFI
 use cleave_protocol::span::Value;
 use cleave_protocol::{CallError, ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext, TraceId};
 use functions::{Exchange, Protocol};
-use http::header::LOCATION;
+use http::header::{AUTHORIZATION, LOCATION};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use request::{
@@ -49,6 +49,7 @@ use super::error::Failure;
 use super::{forwarded, headers};
 
 pub use admission::Admission;
+pub use functions::CallTokens;
 pub use origins::Origins;
 pub use route_limits::RouteLimits;
 pub use routes::{DEFAULT_ROOT, IngressRoutes, RoutePattern};
@@ -138,6 +139,7 @@ pub(super) async fn respond(
         _ => response.status().is_server_error(),
     };
     context.router.edges().count_request(began.elapsed(), has_failed);
+    note_outcome(context, &request, response.status(), trace);
     if let Some(mut span) = span {
         let code = response.status().as_u16();
         let record = span.span_mut();
@@ -151,6 +153,29 @@ pub(super) async fn respond(
     let id = HeaderValue::try_from(trace.trace_id.to_string()).expect("hexadecimal digits");
     response.headers_mut().insert(X_TRACE_ID, id);
     response
+}
+
+/// Counts a refused request, or offers a served one to later load tests.
+fn note_outcome(context: &Context, request: &Request<()>, status: StatusCode, trace: TraceContext) {
+    // Browsers ask every site for this file.
+    if status.is_client_error() && request.uri().path() != "/favicon.ico" {
+        context.router.edges().count_refusal();
+    }
+
+    // Only a trace tells which handlers it has reached. Without its credentials, a request would not succeed again.
+    if trace.sampled
+        && status.is_success()
+        && request.method() == Method::GET
+        && !request.headers().contains_key(AUTHORIZATION)
+        && let Some(path) = request.uri().path_and_query()
+    {
+        context.served_pages.note(
+            path.as_str(),
+            is_local(request),
+            trace.trace_id,
+            context.recorder.secrets(),
+        );
+    }
 }
 
 fn open_span(

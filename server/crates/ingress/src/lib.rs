@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use ingress::{Admission, DEFAULT_ROOT, IngressRoutes, Origins, RouteLimits, RoutePattern};
+pub use ingress::{Admission, CallTokens, DEFAULT_ROOT, IngressRoutes, Origins, RouteLimits, RoutePattern};
 pub use ip_network::{IpNetwork, any_contains};
 pub use listener::Listener;
 pub use websocket::{WebsocketLimits, WebsocketService};
@@ -34,13 +34,14 @@ use cleave_broker::queue::Queues;
 use cleave_call::dispatch::boxed_in_place;
 use cleave_call::telemetry::{Recorder, Sampler};
 use cleave_call::wit_type::FunctionType;
+use cleave_common::secrets::Secrets;
 use cleave_common::shutdown::Tasks;
 use cleave_grpc::access::GuardName;
 use cleave_grpc::errors::HIDDEN_EXCEPTION;
 use cleave_grpc::public::PublicApi;
 use cleave_protocol::api::Status;
 use cleave_protocol::api::handlers::Handler;
-use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName};
+use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, TraceId};
 use cleave_router::Router;
 use futures_util::future::{BoxFuture, join_all};
 use hyper::body::Incoming;
@@ -73,6 +74,8 @@ pub struct Context {
     pub has_public_interfaces: bool,
     /// True if all clients get the exception of a crashed handler, and error pages for this machine its stack.
     pub shows_stacks: bool,
+    pub call_tokens: Arc<CallTokens>,
+    pub served_pages: Arc<dyn ServedPages>,
     /// The WebSocket connections of the ingress.
     pub websockets: Arc<WebsocketService>,
     /// The guards that decide before a handler is asked to accept a WebSocket.
@@ -99,6 +102,12 @@ pub struct CallableFunction {
     /// Versioned interface and function name.
     pub path: Arc<FunctionPath>,
     pub ty: FunctionType,
+}
+
+/// Learns of the traced GET requests that have succeeded.
+pub trait ServedPages: Send + Sync + 'static {
+    /// `path` has its query, which can contain `secrets`. `is_local` is true if a program on this machine has sent it.
+    fn note(&self, path: &str, is_local: bool, trace_id: TraceId, secrets: &Secrets);
 }
 
 /// What both listeners need to know about the home node.

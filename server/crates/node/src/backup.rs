@@ -47,6 +47,7 @@ fn is_plain_file(name: &str) -> bool {
         name,
         "handlers.seen"
             | "demo.b3sums"
+            | "root-handler"
             | HANDLER_FILES
             | MIGRATIONS_FILE
             | PROTOS_FILE

@@ -18,6 +18,7 @@ mod listeners;
 mod policies;
 mod quantity;
 mod queues;
+mod reload;
 mod sections;
 mod services;
 mod settings;
@@ -125,6 +126,9 @@ pub struct Config {
     pub(crate) lab_handlers: BTreeSet<HandlerName>,
     /// Handlers that `cleave dev` builds and deploys after the start of the node.
     pub(crate) dev_handlers: BTreeSet<HandlerName>,
+    /// The file from which each deployment reads the section of its handler. It need not exist. `cleave dev` has none,
+    /// because it restarts the node after each change.
+    pub(crate) reloaded_file: Option<PathBuf>,
     /// Path of the file and its text encoding, for error messages.
     file: Option<(PathBuf, &'static str)>,
     /// The places in the file that name a handler.

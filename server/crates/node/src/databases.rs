@@ -40,7 +40,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The databases of all handlers.
 pub(crate) struct Databases {
-    databases: BTreeMap<DatabaseName, Arc<Database>>,
+    databases: parking_lot::RwLock<BTreeMap<DatabaseName, Arc<Database>>>,
+    stores: Arc<StoreMonitor>,
     accepted: Arc<Accepted>,
     data: PathBuf,
     tasks: Tasks,
@@ -70,32 +71,59 @@ impl Databases {
         stores: &Arc<StoreMonitor>,
         tasks: Tasks,
     ) -> Self {
-        let accepted = Arc::new(if settings.is_empty() { Accepted::default() } else { Accepted::open(data) });
-        let database = |settings: DatabaseSettings| {
-            let name = DatabaseName::parse(&settings.name).ok()?;
-            let database = Database {
-                migrations: config.migrations_folder(&name),
-                accepted: Arc::clone(&accepted),
-                stores: Arc::clone(stores),
-                probe: Probe::new(&settings),
-                settings,
-                migrating: Mutex::default(),
-                is_awaited: AtomicBool::new(false),
-                is_used: AtomicBool::new(false),
-                failure: Default::default(),
-            };
-            Some((name, Arc::new(database)))
-        };
-        Self {
-            databases: settings.into_iter().filter_map(database).collect(),
-            accepted,
+        let databases = Self {
+            databases: Default::default(),
+            stores: Arc::clone(stores),
+            accepted: Arc::default(),
             data: std::path::absolute(data).unwrap_or_else(|_| data.to_owned()),
             tasks,
+        };
+        for one in settings {
+            databases.insert(config, one);
+        }
+        databases
+    }
+
+    /// Adds the databases that a deployment grants, unless the node has them already.
+    pub(crate) async fn add(&self, config: &Config, settings: &[DatabaseSettings]) {
+        for one in settings {
+            if self.insert(config, one.clone()) || !self.stores.watches(&one.name) {
+                Box::pin(self.stores.watch(one)).await;
+            }
         }
     }
 
+    /// Returns true if the database is new, or has other settings now.
+    fn insert(&self, config: &Config, settings: DatabaseSettings) -> bool {
+        let Ok(name) = DatabaseName::parse(&settings.name) else {
+            return false;
+        };
+        self.accepted.open_once(&self.data);
+
+        let migrations = config.migrations_folder(&name);
+        let mut databases = self.databases.write();
+        let known = databases.get(&name);
+        if known.is_some_and(|known| known.settings == settings && known.migrations == migrations) {
+            return false;
+        }
+
+        let database = Database {
+            migrations,
+            accepted: Arc::clone(&self.accepted),
+            stores: Arc::clone(&self.stores),
+            probe: Probe::new(&settings),
+            settings,
+            migrating: Mutex::default(),
+            is_awaited: AtomicBool::new(false),
+            is_used: AtomicBool::new(false),
+            failure: Default::default(),
+        };
+        databases.insert(name, Arc::new(database));
+        true
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.databases.is_empty()
+        self.databases.read().is_empty()
     }
 
     /// Checks databases, and applies the migrations of a deployment. Returns these.
@@ -106,7 +134,7 @@ impl Databases {
     ) -> Result<Migrated, Rejection> {
         let databases = self.named(names);
         // No file runs before all databases are checked. The first one is checked as it migrates.
-        for &database in databases.iter().skip(1) {
+        for database in databases.iter().skip(1) {
             let own_database = Arc::clone(database);
             let own_deployment = deployment.clone();
             let checked = async move { own_database.check_deployed(&own_deployment).await };
@@ -118,7 +146,7 @@ impl Databases {
 
         let mut migrated = Migrated::new();
         let mut changes = Vec::new();
-        for database in databases {
+        for database in &databases {
             let own_database = Arc::clone(database);
             let own_deployment = deployment.clone();
             let files = Arc::new(parking_lot::Mutex::new(Vec::new()));
@@ -150,7 +178,7 @@ impl Databases {
 
     /// Prepares databases for an accepted version, which serves even if that fails.
     pub(crate) async fn resume(&self, names: &[DatabaseName], handler: &HandlerName) {
-        for database in self.named(names) {
+        for database in &self.named(names) {
             let own_database = Arc::clone(database);
             let applied = async move { own_database.apply_accepted().await };
             match self.migrate_in_task(Box::pin(applied)).await {
@@ -217,7 +245,7 @@ impl Databases {
     }
 
     pub(crate) async fn has_pending(&self, names: &[DatabaseName]) -> bool {
-        for database in self.named(names) {
+        for database in &self.named(names) {
             if Box::pin(database.pending())
                 .await
                 .is_ok_and(|pending| !pending.files.is_empty())
@@ -237,7 +265,7 @@ impl Databases {
     ) -> Rejection {
         let mut pending = Vec::new();
         let mut unknown = Vec::new();
-        for database in self.named(names) {
+        for database in &self.named(names) {
             let held = Box::pin(database.hold_pending(handler)).await;
             let files = if held.are_pending { &mut pending } else { &mut unknown };
             files.extend(held.names);
@@ -261,7 +289,7 @@ impl Databases {
     /// Names the migrations that are held for refused versions.
     pub(crate) fn warnings(&self, names: &[DatabaseName]) -> Vec<String> {
         let mut warnings = Vec::new();
-        for database in self.named(names) {
+        for database in &self.named(names) {
             let Some(folder) = &database.migrations else {
                 continue;
             };
@@ -281,8 +309,9 @@ impl Databases {
 
     /// Returns the problems of the databases and their migrations. `users` has the handlers of each one.
     pub(crate) async fn concerns(&self, users: &BTreeMap<DatabaseName, Vec<HandlerName>>) -> Vec<Concern> {
+        let databases = self.databases.read().clone();
         let mut concerns = Vec::new();
-        for (name, database) in &self.databases {
+        for (name, database) in &databases {
             concerns.push(self.concern(database, users.get(name).map_or(&[], Vec::as_slice)));
         }
         join_all(concerns).await.into_iter().flatten().collect()
@@ -349,8 +378,9 @@ impl Databases {
         })
     }
 
-    fn named(&self, names: &[DatabaseName]) -> Vec<&Arc<Database>> {
-        names.iter().filter_map(|name| self.databases.get(name)).collect()
+    fn named(&self, names: &[DatabaseName]) -> Vec<Arc<Database>> {
+        let all = self.databases.read();
+        names.iter().filter_map(|name| all.get(name).cloned()).collect()
     }
 
     /// Migrates in a task, because a file without a transaction must not stop when its deployment is given up.

@@ -42,7 +42,7 @@ pub struct StartupSummary {
     pub ui_url: SocketAddr,
     /// Default ports that were in use, each with its replacement.
     pub replaced_ports: Vec<(u16, u16)>,
-    /// Handlers that were not updated, because the user changed them.
+    /// Handlers and other files that were not updated, because the user changed them.
     pub modified_handlers: Vec<String>,
     /// Data directory, if it is not temporary.
     pub data: Option<PathBuf>,
@@ -61,26 +61,31 @@ pub async fn run(
         // The page Labs can deploy their participants beside the shop.
         content.config.to_mut().push_str(&labs::config());
     }
-    let mut config = Config::parse(&content.config).expect("each demo is tested with its configuration");
-    for handler in labs::list().into_iter().flat_map(|lab| lab.handlers) {
-        config.expect_handler(&handler);
-        config.lab_handlers.insert(handler);
-    }
-    let requested = initial_placement(&config, args.node.placement.as_deref())?;
-    let placement = if args.labs { labs::placement(requested) } else { requested };
     let directory = data.insert(DataDirectory::open(args.data.as_deref())?);
     let path = directory.path().to_owned();
     let mut lock = DataLock::acquire(&path)?;
     if args.data.is_none() {
         lock.mark_temporary()?;
     }
+
+    let mut modified = files::install_project(&path, &content)?;
+    let file = path.join(files::CONFIG_FILE);
+    let mut config = Config::load(&file)?;
+    config.reloaded_file = Some(file);
+    for handler in labs::list().into_iter().flat_map(|lab| lab.handlers) {
+        config.expect_handler(&handler);
+        config.lab_handlers.insert(handler);
+    }
+    let requested = initial_placement(&config, args.node.placement.as_deref())?;
+    let placement = if args.labs { labs::placement(requested) } else { requested };
+
     let (ui, ui_replaced) = listen_near(args.node.ui, config.ui.listen, "--ui").await?;
     let (ingress, ingress_replaced) =
         listen_near(args.node.ingress, config.ingress.listen, "--ingress").await?;
     if !args.labs {
         content.handlers.extend(labs::deployed(&path));
     }
-    let modified = install(&path, &content.handlers)?;
+    modified.extend(install(&path, &content.handlers)?);
     let subject = if args.labs { "labs" } else { "shop" };
     print_line(&format!(
         "starting the {subject}; the first start takes some seconds"

@@ -4,8 +4,11 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use anyhow::Context as _;
+use cleave_common::atomic_file;
+use cleave_common::console::print_line;
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_embedded as embedded;
 use cleave_protocol::HandlerName;
@@ -15,9 +18,12 @@ use super::demo;
 use super::home::{HomeConfig, initial_placement};
 use super::listen::listen_near;
 use crate::config::Config;
+use crate::handler_files::HandlerFiles;
 
 /// The link in a data directory to the recording that `cleave record --open` shows.
 pub const RECORDING_LINK: &str = "shown-recording";
+/// The file in a data directory with the handlers that the project had at the last start, one per line.
+const PROJECT_HANDLERS: &str = "project-handlers";
 
 /// Input for starting the node.
 #[derive(Debug)]
@@ -62,6 +68,7 @@ pub async fn run<F: Future>(
     let _lock = DataLock::acquire(&node.data)?;
     let (ui, _) = listen_near(node.ui, node.config.ui.listen, "--ui").await?;
     let (ingress, _) = listen_near(node.ingress, node.config.ingress.listen, "--ingress").await?;
+    remove_former_handlers(&node.data, &node.handlers)?;
     if node.with_shop {
         demo::install(&node.data, &demo::Content::new(false).handlers)?;
     }
@@ -88,6 +95,24 @@ pub async fn run<F: Future>(
     Ok(ended)
 }
 
+/// Removes the handlers that have left the project. Those that a user has deployed beside it stay.
+fn remove_former_handlers(data: &Path, current: &[HandlerName]) -> anyhow::Result<()> {
+    let record = data.join(PROJECT_HANDLERS);
+    let before = std::fs::read_to_string(&record).unwrap_or_default();
+    let files = HandlerFiles::read(data);
+    for name in before.lines().filter_map(|line| HandlerName::parse(line).ok()) {
+        if !current.contains(&name) && files.owner(&name).is_some() {
+            let file = files.path(&name);
+            std::fs::remove_file(&file).with_context(|| format!("cannot delete `{}`", file.display()))?;
+            print_line(&format!("{name} has left the project, and no longer serves"));
+        }
+    }
+
+    let names = Vec::from_iter(current.iter().map(HandlerName::as_str)).join("\n");
+    atomic_file::write(&record, names.as_bytes())
+        .with_context(|| format!("cannot write `{}`", record.display()))
+}
+
 /// Adds the settings of the shop. Those of the project take precedence, except for the page at `/`, which is the shop.
 fn add_shop(config: &mut Config, shop: Config) {
     config.ingress.root = shop.ingress.root;
@@ -107,6 +132,21 @@ fn add_shop(config: &mut Config, shop: Config) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_handlers_that_left_the_project_are_removed() {
+        let data = tempfile::tempdir().unwrap();
+        let names = ["stays", "leaves", "dropped"].map(|name| HandlerName::parse(name).unwrap());
+        let files = HandlerFiles::read(data.path());
+        std::fs::create_dir(data.path().join("handlers")).unwrap();
+        for name in &names {
+            std::fs::write(files.path(name), "").unwrap();
+        }
+
+        remove_former_handlers(data.path(), &names[..2]).unwrap();
+        remove_former_handlers(data.path(), &names[..1]).unwrap();
+        assert_eq!(names.map(|name| files.path(&name).exists()), [true, false, true]);
+    }
 
     #[test]
     fn the_project_overrides_settings_of_the_shop() {

@@ -10,9 +10,11 @@ mod canaries;
 mod delivery;
 mod describe;
 mod file_names;
+mod last_good;
 mod loading;
 mod migration;
 pub(crate) mod public;
+mod section;
 mod stop;
 mod upload;
 
@@ -24,15 +26,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use cleave_call::rejection::Rejection;
 use cleave_common::clock::Clock;
 use cleave_grpc::public::PublicApi;
-use cleave_placement::{DeployedHandler, Inventory, plan};
+use cleave_placement::{DeployedHandler, Inventory, PlacementController, plan};
 use cleave_protocol::api::event_log::EventKind;
 use cleave_protocol::control::{InstancePolicy, Limits, ServiceRoute};
-use cleave_protocol::{HandlerName, InterfaceName};
+use cleave_protocol::{Grants, HandlerName, InterfaceName};
 use cleave_runtime::artifact::Artifact;
 use cleave_runtime::catalog::{self, Artifacts, Resolution, compat};
 use cleave_runtime::compile_queue::CompileQueue;
 use cleave_runtime::load_component::LoadedComponent;
-use cleave_runtime::{HandlerPolicy, Runtime, grants};
+use cleave_runtime::{Runtime, grants};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -43,10 +45,13 @@ use super::local_node::LocalNode;
 use crate::config::{Config, EdgeName, EdgeRule};
 use crate::handler_files::HandlerFiles;
 use file_names::MisnamedFile;
+use last_good::LastGood;
 use loading::{Loading, READS_MAX};
 use migration::MigrationState;
 use public::PublicInterfaces;
-use upload::Upload;
+use section::Section;
+pub(crate) use section::SectionReader;
+use upload::{TemporaryFile, Upload};
 
 /// A component that can be served.
 #[derive(Clone)]
@@ -56,11 +61,25 @@ pub(super) struct Version {
     /// Hash of the component without its read-only folders, which a refused release can have changed too. Empty on a node
     /// without databases.
     file_hash: String,
+    pub(super) section: Arc<Section>,
+    /// A copy of the file, until the version is active.
+    copy: Option<Arc<TemporaryFile>>,
 }
 
 impl Version {
     pub(super) fn artifact(&self) -> &Arc<Artifact> {
         &self.accepted.artifact
+    }
+
+    fn grants(&self) -> &Grants {
+        &self.section.terms.grants
+    }
+
+    /// Takes over what another deployment of the same component has read.
+    fn renew(&mut self, again: Self) {
+        self.file_hash = again.file_hash;
+        self.section = again.section;
+        self.copy = again.copy;
     }
 
     /// Returns the version's name in the API: the first 12 characters of the content hash.
@@ -213,7 +232,11 @@ impl HandlerTable {
 /// All handlers of a home node.
 pub(super) struct Handlers {
     runtime: Arc<Runtime>,
+    /// The configuration at the start. Grants, limits and settings are in the section of each version.
     config: Arc<Config>,
+    sections: Arc<SectionReader>,
+    last_good: LastGood,
+    placement: PlacementController,
     clock: Clock,
     event_log: Arc<EventLog>,
     table: RwLock<HandlerTable>,
@@ -240,14 +263,15 @@ pub(super) struct Handlers {
 
 impl Handlers {
     pub(super) fn new(
-        node: &LocalNode,
+        (node, placement): (&LocalNode, &PlacementController),
         data: &Path,
-        config: Arc<Config>,
+        sections: SectionReader,
         clock: Clock,
         event_log: Arc<EventLog>,
         databases: Databases,
         public: PublicInterfaces,
     ) -> Self {
+        let config = Arc::clone(&sections.started);
         let changes = watch::Sender::new(0);
         let edge_rules = RwLock::new(config.edges.clone());
         Self {
@@ -255,6 +279,9 @@ impl Handlers {
             delivery_overlay: Mutex::default(),
             runtime: Arc::clone(&node.runtime),
             config,
+            sections: Arc::new(sections),
+            last_good: LastGood::open(data),
+            placement: placement.clone(),
             clock,
             event_log,
             databases,
@@ -297,6 +324,16 @@ impl Handlers {
 
     fn resolve_table(&self, table: &mut HandlerTable) {
         table.resolve(&self.config, &self.event_log);
+        for (name, entry) in &mut table.entries {
+            let Some(version) = &mut entry.version else {
+                continue;
+            };
+            self.sections.apply(name, &version.section);
+            if let Some(copy) = version.copy.take() {
+                self.last_good.commit(name, &copy);
+            }
+        }
+
         self.end_outdated_canaries(table);
         self.public.update(table);
     }
@@ -395,20 +432,12 @@ impl Handlers {
                 name: name.clone(),
                 artifact: version.artifact().hash.clone(),
                 http: version.artifact().http,
-                limits: self.config.limits(name),
-                calls: grants::allowed_functions(version.artifact(), &self.config.grants(name)),
-                grants: self.config.grants(name),
+                limits: version.section.terms.limits,
+                calls: grants::allowed_functions(version.artifact(), version.grants()),
+                grants: version.grants().clone(),
                 local_edges: member.map(|member| member.bound_to.clone()).unwrap_or_default(),
             });
         }
         inventory
-    }
-}
-
-/// Returns the limits and grants of a handler in `cleave.toml`.
-fn configured_terms(config: &Config, name: &HandlerName) -> HandlerPolicy {
-    HandlerPolicy {
-        limits: config.limits(name),
-        grants: config.grants(name),
     }
 }

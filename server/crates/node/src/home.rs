@@ -32,7 +32,7 @@ use cleave_common::clock::Clock;
 use cleave_common::console::print_line;
 use cleave_common::shutdown::Tasks;
 use cleave_common::shutdown_signals::ShutdownSignals;
-use cleave_ingress::{Listener, WebsocketService, serve_ingress};
+use cleave_ingress::{IngressRoutes, Listener, WebsocketService, serve_ingress};
 use cleave_placement::cluster::ClusterStore;
 use cleave_placement::cluster::access::Access;
 use cleave_placement::{ChildEvent, PlacementController};
@@ -45,8 +45,8 @@ use futures_util::future::LocalBoxFuture;
 use tokio::sync::mpsc;
 
 use super::databases::Databases;
-use super::handlers::Handlers;
 use super::handlers::public::PublicInterfaces;
+use super::handlers::{Handlers, SectionReader};
 use super::listen::{Addresses, Sockets, bind_for_proxies, open_certificate};
 use super::local_node::LocalNode;
 use super::nodes::NodeRegistry;
@@ -152,6 +152,7 @@ pub(super) struct Home {
     edges: Arc<Edges>,
     queue_edge: Arc<QueueEdge>,
     websockets: Arc<WebsocketService>,
+    ingress_routes: IngressRoutes,
     local_node: Arc<LocalNode>,
     handlers: Arc<Handlers>,
     nodes: Arc<NodeRegistry>,
@@ -211,6 +212,7 @@ impl Home {
         let services = Services::new(data, &config, &stores, settings);
         let queue_edge = Arc::clone(&services.queued_edges);
         let websockets = Arc::clone(&services.websockets);
+        let sections = SectionReader::new(data, &config, &services, &stores.recorder);
         let cluster_config = ClusterConfig {
             data,
             config: &config,
@@ -228,9 +230,9 @@ impl Home {
             }
         };
         let handlers = Arc::new(Handlers::new(
-            &cluster.local_node,
+            (&*cluster.local_node, &cluster.placement),
             data,
-            Arc::clone(&config),
+            sections,
             clock.clone(),
             Arc::clone(&cluster.nodes.event_log),
             Databases::new(
@@ -248,6 +250,7 @@ impl Home {
             consumers: spawn_consumers(&stores, &cluster.local_node, &handlers, &listener_tasks),
             policies: Arc::new(HomePolicies::new(&config, &handlers, &cluster.nodes)),
             handlers,
+            ingress_routes: config.ingress_routes(),
             sampler: Arc::new(Sampler::new(config.traces.sampling)),
             config,
             clock,

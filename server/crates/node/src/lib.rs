@@ -48,6 +48,7 @@ mod queue_consumers;
 mod queued_edges;
 mod services;
 mod stores;
+pub mod temporary;
 
 pub use agent::args::JoinArgs;
 pub use agent::join;

@@ -3,12 +3,13 @@
 //! The API, the log and `cleave check` all show these steps.
 
 use cleave_call::json::example_arguments;
-use cleave_protocol::HandlerName;
 use cleave_protocol::api::handlers::{Import, MissingImport, NextStep, NextStepKind, describe_unsupported};
 use cleave_protocol::builtin::program::is_run;
 use cleave_protocol::builtin::websocket;
 use cleave_protocol::format::shell_word;
+use cleave_protocol::{Grants, HandlerName, InterfaceName};
 use cleave_runtime::artifact::{Artifact, ExportedFunction, ExportedInterface};
+use cleave_runtime::catalog::Resolution;
 use cleave_runtime::describe::describe_missing;
 use cleave_runtime::grants::suggested_grants;
 use cleave_runtime::message_consumer::is_consumer;
@@ -25,9 +26,13 @@ pub struct NextSteps<'a> {
     pub artifact: &'a Artifact,
     pub imports: &'a [Import],
     pub missing: &'a [MissingImport],
+    pub resolution: &'a Resolution,
+    pub grants: &'a Grants,
     pub config: &'a Config,
     /// URL of the ingress, without a path.
     pub ingress_url: &'a str,
+    /// Path at which the ingress serves the component.
+    pub path: &'a str,
 }
 
 impl NextSteps<'_> {
@@ -35,10 +40,13 @@ impl NextSteps<'_> {
     pub fn list(self) -> Vec<NextStep> {
         let mut steps = self.ways_to_reach();
 
-        let grants = suggested_grants(self.artifact, self.name, &self.config.grants(self.name));
+        let grants = suggested_grants(self.artifact, self.name, self.grants);
         steps.extend(grants.map(|lines| {
-            let text = "its imports may need these grants; add those that it uses to cleave.toml, and restart Cleave";
-            step(NextStepKind::Configure, text, lines)
+            let text = format!(
+                "its imports may need these grants; add those that it uses to {}, and deploy it again",
+                self.config.describe_file()
+            );
+            step(NextStepKind::Configure, &text, lines)
         }));
 
         let missing = self.missing.iter().map(describe_missing);
@@ -59,11 +67,7 @@ impl NextSteps<'_> {
         let exports = || artifact.exports.iter();
         let mut steps = Vec::new();
 
-        let url = format!(
-            "{}{}",
-            self.ingress_url,
-            self.config.ingress_routes().path_to(name)
-        );
+        let url = format!("{}{}", self.ingress_url, self.path);
         if artifact.http {
             steps.push(step(NextStepKind::Open, "send it a request", url.clone()));
         }
@@ -71,7 +75,14 @@ impl NextSteps<'_> {
             let url = url.replacen("http", "ws", 1);
             steps.push(step(NextStepKind::Open, "connect a WebSocket", url));
         }
-        if exports().any(|export| is_run(&export.name)) {
+
+        // Toolchains for C and C++ also give libraries a `run`, which traps.
+        let is_library = self
+            .resolution
+            .served_by
+            .values()
+            .any(|provider| provider == name);
+        if !is_library && exports().any(|export| is_run(&export.name)) {
             steps.push(step(
                 NextStepKind::Command,
                 "run it",
@@ -101,7 +112,10 @@ impl NextSteps<'_> {
             }
             None => step(
                 NextStepKind::Configure,
-                "to send it messages, add a queue to cleave.toml, and restart Cleave",
+                &format!(
+                    "to send it messages, add a queue to {}, and restart Cleave",
+                    self.config.describe_file()
+                ),
                 format!("[queue.{name}]\nhandler = \"{name}\""),
             ),
         }
@@ -124,7 +138,19 @@ impl NextSteps<'_> {
         if !function.ty.params.is_empty() {
             command = format!("{command} {}", shell_word(&example_arguments(&function.ty)?));
         }
-        Some(step(NextStepKind::Command, "call a function", command))
+        let remark = self.provider_remark(&path.interface).unwrap_or_default();
+        Some(step(
+            NextStepKind::Command,
+            &format!("call a function{remark}"),
+            command,
+        ))
+    }
+
+    /// Says who gets the calls of other handlers, if several export an interface.
+    fn provider_remark(self, interface: &InterfaceName) -> Option<String> {
+        let mut shadowed = self.resolution.shadowed_by.iter();
+        let (_, first) = shadowed.find(|((_, export), _)| export.is_compatible_with(interface))?;
+        Some(format!(" (imports of its interface go to `{first}`)"))
     }
 }
 

@@ -170,6 +170,12 @@ pub(crate) fn check_restored(data: &Path, config: &mut Config) -> anyhow::Result
             data.join(FILE).display()
         );
     }
+    isolate_copy(config);
+    Ok(())
+}
+
+/// Removes the servers and machines of the original from the configuration of a copy.
+pub(crate) fn isolate_copy(config: &mut Config) {
     config.store = None;
     config.machines.clear();
     config
@@ -179,7 +185,6 @@ pub(crate) fn check_restored(data: &Path, config: &mut Config) -> anyhow::Result
     config.queue.engine = EngineAddress::Sqlite;
     let consumers = config.queue.consumers.values_mut();
     consumers.for_each(|queue| queue.engine = None);
-    Ok(())
 }
 
 /// Returns all servers that store data of the node.

@@ -25,6 +25,8 @@ pub(super) struct Services {
     /// The callee of queued edges.
     queue_name: HandlerName,
     pub(super) websockets: Arc<WebsocketService>,
+    pub(super) settings: Arc<SettingsDispatch>,
+    pub(super) queue: Arc<QueueDispatch>,
 }
 
 impl Services {
@@ -34,12 +36,14 @@ impl Services {
         let state = StateDispatch::new(stores.state.clone(), transactions, recorder());
         let blobs = BlobDispatch::new(data.join("blobs"), config.blobs.max_bytes, recorder());
         let queue = QueueDispatch::new(stores.queues.clone(), recorder(), config.grants.clone());
+        let queue = Arc::new(queue);
+        let settings = Arc::new(settings);
         let websockets = Arc::new(WebsocketService::new(config.websocket, recorder()));
         let services: Vec<(_, Dispatcher)> = vec![
             (builtin::state::INTERFACE, Arc::new(state)),
             (blobs::INTERFACE, Arc::new(blobs)),
-            (builtin::settings::INTERFACE, Arc::new(settings)),
-            (builtin::queue::INTERFACE, Arc::new(queue)),
+            (builtin::settings::INTERFACE, Arc::clone(&settings) as _),
+            (builtin::queue::INTERFACE, Arc::clone(&queue) as _),
             (builtin::websocket::INTERFACE, Arc::clone(&websockets) as _),
         ];
         let is_started =
@@ -53,6 +57,8 @@ impl Services {
             queued_edges: Arc::new(QueueEdge::new(stores.queues.clone(), recorder())),
             queue_name: HandlerName::queue(),
             websockets,
+            settings,
+            queue,
         }
     }
 }

@@ -321,7 +321,7 @@ impl<F: NodeManager> Reconciler<F> {
         self.pending.insert(NodeName::home(), home);
     }
 
-    /// Prepares child nodes that stay and have handlers with new versions, limits or canaries.
+    /// Prepares child nodes that stay and have handlers with new versions, limits, grants or canaries.
     fn reload_changed_handlers(&mut self) {
         let (Some(transition), Some(applied)) = (&self.transition, &self.applied) else {
             return;
@@ -332,7 +332,10 @@ impl<F: NodeManager> Reconciler<F> {
             let canary = canaries
                 .find(|canary| canary.handler == *name)
                 .map(|canary| canary.id);
-            handler.map(|handler| (handler.artifact.clone(), handler.limits, canary))
+            handler.map(|handler| {
+                let terms = (handler.limits, handler.grants.clone());
+                (handler.artifact.clone(), terms, canary)
+            })
         };
         let is_renewed = |name: &HandlerName| {
             version(&transition.desired.inventory, name) != version(&applied.inventory, name)

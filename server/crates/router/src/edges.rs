@@ -20,6 +20,7 @@ mod rate;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
@@ -117,6 +118,9 @@ pub struct Edges {
     /// The requests of the ingress. No edge has their number: one request can be no call, or several.
     requests: EdgeCounters,
     request_rate: Mutex<EdgeRate>,
+    /// Requests that got a status from 400 to 499.
+    refusals: AtomicU64,
+    refusal_rate: Mutex<EdgeRate>,
     limit_warning: Once,
 }
 
@@ -131,6 +135,8 @@ impl Edges {
             history: Mutex::default(),
             requests: EdgeCounters::new(),
             request_rate: Mutex::default(),
+            refusals: AtomicU64::new(0),
+            refusal_rate: Mutex::default(),
             limit_warning: Once::new(),
         }
     }
@@ -235,6 +241,21 @@ impl Edges {
         self.requests.record_empty(Transport::Direct, outcome, latency);
     }
 
+    /// Notes that a counted request got a status from 400 to 499.
+    pub fn count_refusal(&self) {
+        self.refusals.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of such requests per second.
+    pub fn refusal_rate(&self) -> f64 {
+        let refusals = self.refusals.load(Ordering::Relaxed);
+        let (per_s, _) = self
+            .refusal_rate
+            .lock()
+            .sample(self.clock.steady_ns(), refusals, 0);
+        per_s
+    }
+
     /// Returns the requests and the failed requests per second.
     pub fn request_rates(&self) -> (f64, f64) {
         let (calls, errors) = self.requests.calls_and_errors();
@@ -311,6 +332,7 @@ impl Edges {
 
     fn sample(&self) {
         self.request_rates();
+        self.refusal_rate();
         let aggregate = self.updated();
         let now = self.clock.now_ms();
         let mut history = self.history();

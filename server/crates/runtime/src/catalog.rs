@@ -21,7 +21,6 @@ use cleave_protocol::control::{EdgeProvider, InterfaceRoute};
 use cleave_protocol::{HandlerName, InterfaceName};
 
 use super::artifact::{Artifact, ImportedFunction, ImportedInterface, OWN_PACKAGE};
-use super::host::names::NAMES;
 use super::host::unsupported::composition_warnings;
 use super::host::websocket::is_events;
 use super::message_consumer::is_consumer;
@@ -85,15 +84,17 @@ pub fn resolve(artifacts: &Artifacts, preferred: &PreferredProviders) -> Resolut
         let left_out = artifact.left_out.iter();
         let mut warnings = Vec::from_iter(left_out.map(|reason| format!("an export is left out: {reason}")));
         warnings.extend(composition_warnings(artifact));
+        let mut called = Vec::new();
         for import in handler_imports(artifact) {
             if is_unsupported(&providers, name, import) {
                 resolution.unsupported.insert((name.clone(), import.name.clone()));
                 continue;
             }
             resolution.add_import(artifacts, &providers, name, import);
-            warnings.extend(unreportable_failure_warning(import));
+            called.push(import);
         }
-        warnings.extend(resolution.add_shadowed_exports(artifacts, &providers, name, artifact));
+        warnings.extend(unreportable_failure_warning(&called));
+        resolution.add_shadowed_exports(&providers, name, artifact);
         if !warnings.is_empty() {
             resolution.warnings.insert(name.clone(), warnings);
         }
@@ -168,16 +169,9 @@ impl Resolution {
         self.missing.entry(importer.clone()).or_default().push(missing);
     }
 
-    /// Records the exports of a handler that another handler serves instead. Returns a warning for each, except for
-    /// interfaces whose callers select the handler by name.
-    fn add_shadowed_exports(
-        &mut self,
-        artifacts: &Artifacts,
-        providers: &Providers,
-        name: &HandlerName,
-        artifact: &Artifact,
-    ) -> Vec<String> {
-        let mut warnings = Vec::new();
+    /// Records the exports of a handler that another handler serves instead. That is no fault, because callers can still
+    /// name the handler.
+    fn add_shadowed_exports(&mut self, providers: &Providers, name: &HandlerName, artifact: &Artifact) {
         // Callers of these interfaces name the handler, so it does not matter which one of them comes first.
         let names_handler = |interface: &InterfaceName| {
             is_consumer(interface)
@@ -194,27 +188,11 @@ impl Resolution {
                 .get(&export.name.semver_range())
                 .and_then(|names| names.first());
             if let Some(first) = first.filter(|first| *first != name) {
-                if !is_called_by_name(artifacts, &export.name) {
-                    warnings.push(format!(
-                        "`{}` is served by `{first}`; call this one as `{name}@{}`",
-                        export.name, export.name
-                    ));
-                }
                 self.shadowed_by
                     .insert((name.clone(), export.name.clone()), first.clone());
             }
         }
-        warnings
     }
-}
-
-/// Returns true if a handler imports the interface and can select its callees by name.
-fn is_called_by_name(artifacts: &Artifacts, interface: &InterfaceName) -> bool {
-    artifacts.values().any(|artifact| {
-        let selects = |import: &ImportedInterface| import.name.unversioned() == NAMES;
-        artifact.imports.iter().any(selects)
-            && handler_imports(artifact).any(|import| import.name.is_compatible_with(interface))
-    })
 }
 
 /// Returns the imports that other handlers provide.
@@ -323,21 +301,30 @@ fn exported_name(artifact: &Artifact, range: &str) -> Option<InterfaceName> {
     Some(interface.name.clone())
 }
 
-/// Returns a warning about imported functions whose type cannot report a failed call.
-fn unreportable_failure_warning(import: &ImportedInterface) -> Option<String> {
-    let silent: Vec<_> = import
-        .functions
-        .iter()
-        .filter(|function| function.ty.is_serializable() && function.ty.call_failed().is_none())
-        .map(|function| format!("`{}`", function.path.function))
-        .collect();
-    (!silent.is_empty()).then(|| {
-        format!(
-            "a failed call of {} in `{}` traps this handler: its error has no case `call-failed`",
-            silent.join(", "),
-            import.name
-        )
-    })
+/// Returns one warning about all imported functions whose type cannot report a failed call. Interfaces that were not
+/// written for Cleave have only such functions.
+fn unreportable_failure_warning(imports: &[&ImportedInterface]) -> Option<String> {
+    let mut functions = Vec::new();
+    let mut interfaces = Vec::new();
+    for import in imports {
+        for function in &import.functions {
+            if function.ty.is_serializable() && function.ty.call_failed().is_none() {
+                functions.push(format!("`{}`", function.path.function));
+                interfaces.push(format!("`{}`", import.name));
+            }
+        }
+    }
+    interfaces.dedup();
+
+    let functions = match interfaces.len() {
+        0 => return None,
+        1 => functions.join(", "),
+        _ => format!("one of {} functions", functions.len()),
+    };
+    Some(format!(
+        "a failed call of {functions} in {} traps this handler: its error has no case `call-failed`",
+        interfaces.join(", ")
+    ))
 }
 
 #[cfg(test)]

@@ -49,7 +49,7 @@ pub fn check_imports(artifact: &Artifact, handler: &HandlerName, grants: &Grants
             return Err(Rejection::new(
                 format!("it imports `{name}`, which is not in `interfaces` of [handler.{handler}]"),
                 format!(
-                    "write `interfaces = {list:?}` under [handler.{handler}] in cleave.toml and restart Cleave"
+                    "write `interfaces = {list:?}` under [handler.{handler}] in cleave.toml and deploy it again"
                 ),
             ));
         }

@@ -27,13 +27,24 @@ impl Runtime {
         &self,
         name: &HandlerName,
         artifact: &Arc<Artifact>,
+        policy: HandlerPolicy,
+    ) -> Result<(), Rejection> {
+        self.try_start_with(name, artifact, policy, None).await
+    }
+
+    /// Like [`Self::try_start`]. `new_settings` serves settings that are not in effect yet.
+    pub async fn try_start_with(
+        &self,
+        name: &HandlerName,
+        artifact: &Arc<Artifact>,
         mut policy: HandlerPolicy,
+        new_settings: Option<Dispatcher>,
     ) -> Result<(), Rejection> {
         // The data folder belongs to the version that serves.
         let lacks_data = policy.grants.data_folder.take().is_some();
         let ended = CancellationToken::new();
         let router: Dispatcher = Arc::new(TrialRouter {
-            router: Arc::clone(&self.router),
+            router: new_settings.unwrap_or_else(|| Arc::clone(&self.router)),
             ended: ended.clone(),
         });
         let linked = self.link(name, artifact, policy, Arc::default(), &router);
@@ -88,7 +99,7 @@ fn start_rejection(name: &HandlerName, error: CallError) -> Rejection {
     }
     let remedy = match error.code {
         ErrorCode::Deadline => "do less in its initialization, or try again when the machine is less busy",
-        _ if error.message.contains("; raise `") => "change that limit in cleave.toml, and restart Cleave",
+        _ if error.message.contains("; raise `") => "change that limit in cleave.toml and deploy it again",
         _ => "correct it and build it again",
     };
     Rejection::new(error.message, remedy)

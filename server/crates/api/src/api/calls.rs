@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::Json;
 use axum::extract::Request;
+use axum::{Extension, Json};
 use cleave_call::dispatch::{Call, Dispatch};
 use cleave_call::json;
 use cleave_call::telemetry::{OpenSpan, redact_error, redact_json};
@@ -16,6 +16,7 @@ use cleave_common::api_cpu;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::calls::{CallReply, CallRequest, ProtoFile};
 use cleave_protocol::api::handlers::{Export, Handler, HandlerState};
+use cleave_protocol::api::load_requests::CalledFunction;
 use cleave_protocol::{
     CallError, HandlerName, InterfaceName, SpanKind, SpanStatus, TraceContext, TraceId, did_you_mean,
 };
@@ -27,6 +28,8 @@ use super::extract::{FunctionParam, parse_json, read_json};
 use super::handlers::handler_not_found;
 use super::{AppState, JsonResult, single_page};
 use crate::Context;
+use crate::access_guard::Visitor;
+use crate::recent_requests::{ManualCall, RecentRequests};
 use cleave_ingress::CallableFunction;
 
 use crate::ApiError;
@@ -37,6 +40,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
 pub(super) async fn call(
     app: AppState,
+    Extension(visitor): Extension<Visitor>,
     FunctionParam { interface, function }: FunctionParam,
     request: Request,
 ) -> JsonResult<CallReply> {
@@ -57,7 +61,7 @@ pub(super) async fn call(
         handler: Some(function.handler.clone()),
         function: Arc::clone(&function.path),
         type_hash: None,
-        args,
+        args: args.clone(),
         deadline: began + timeout,
         trace: head,
         hop: 0,
@@ -67,11 +71,39 @@ pub(super) async fn call(
     let result = dispatch_call(&app, call, &function).await;
     let duration_ns = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
     let result = result.map_err(|failure| failure.with_trace_id(head.trace_id))?;
+    if head.sampled && RecentRequests::has_room_for(args.len()) {
+        offer_to_load_tests(&app, &function, &args, head.trace_id, &visitor);
+    }
     Ok(Json(CallReply {
         result,
         trace_id: head.trace_id,
         duration_ns,
     }))
+}
+
+/// Keeps a call of a handler. Its arguments get their names, by which secret ones are known.
+fn offer_to_load_tests(
+    context: &Context,
+    function: &CallableFunction,
+    args: &[u8],
+    trace_id: TraceId,
+    visitor: &Visitor,
+) {
+    let CallableFunction { handler, path, ty } = function;
+    if let Ok(arguments) = json::decode_arguments(ty, args) {
+        let call = ManualCall {
+            called: CalledFunction {
+                owner: format!("{handler}@{}", path.interface),
+                function: path.function.to_string(),
+            },
+            arguments: &if ty.params.is_empty() { Value::Null } else { arguments }.to_string(),
+            trace_id,
+            user: visitor.user_name(),
+        };
+        context
+            .recent_requests
+            .note_call(call, context.recorder.secrets());
+    }
 }
 
 pub(super) async fn protos(app: AppState) -> Json<Page<ProtoFile>> {

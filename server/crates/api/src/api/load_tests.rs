@@ -1,17 +1,20 @@
 //! `load-tests` and `load-runs`: starts load tests, and lists and shows stored runs.
 
-use axum::Json;
 use axum::response::{Html, IntoResponse, Response};
+use axum::{Extension, Json};
 use cleave_ingress::blocking::run_blocking;
 use cleave_protocol::api::Page;
-use cleave_protocol::api::load_runs::{LoadDiff, LoadDiffQuery, LoadRun};
+use cleave_protocol::api::load_requests::{CallToken, CalledFunction};
+use cleave_protocol::api::load_runs::{LoadDiff, LoadDiffQuery, LoadReportQuery, LoadRun};
 use cleave_protocol::api::load_tests::{LoadSummary, LoadTest, LoadTestRequest, LoadTestStatus};
 use http::StatusCode;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 
+use super::calls::find_remotable;
 use super::extract::{JsonBody, PathParam, QueryParams};
 use super::{AppState, JsonResult, single_page};
 use crate::ApiError;
+use crate::access_guard::Visitor;
 use crate::load_tests::{Error, LoadTests};
 use crate::request_guard::APPLICATION_JSON;
 
@@ -45,6 +48,23 @@ pub(super) async fn stop(app: AppState) -> Result<StatusCode, ApiError> {
     }
 }
 
+pub(super) async fn call_token(
+    app: AppState,
+    Extension(visitor): Extension<Visitor>,
+    JsonBody(called): JsonBody<CalledFunction>,
+) -> JsonResult<CallToken> {
+    // A token would outlive the access of a user, and the ingress may have no TLS.
+    if !matches!(visitor, Visitor::Local) {
+        return Err(ApiError::invalid(
+            "only a load test on the node's machine can call functions that are not public; start it there, or in the web UI",
+        ));
+    }
+
+    let function = find_remotable(&app, &called.owner, &called.function)?;
+    let token = app.call_tokens.issue(function, rand::random());
+    Ok(Json(CallToken { token }))
+}
+
 pub(super) async fn runs(app: AppState) -> JsonResult<Page<LoadRun>> {
     read(app, LoadTests::runs).await.map(single_page)
 }
@@ -73,8 +93,12 @@ pub(super) async fn diff(
     read(app, move |tests| tests.diff(id, baseline)).await.map(Json)
 }
 
-pub(super) async fn report(app: AppState, PathParam(id): PathParam<u32>) -> Result<Response, ApiError> {
-    read(app, move |tests| Ok(tests.report(id)?.to_document().to_html()))
+pub(super) async fn report(
+    app: AppState,
+    PathParam(id): PathParam<u32>,
+    QueryParams(query): QueryParams<LoadReportQuery>,
+) -> Result<Response, ApiError> {
+    read(app, move |tests| tests.page(id, query.baseline))
         .await
         .map(report_page)
 }

@@ -99,7 +99,7 @@ fn check_pixels(name: &str, pixels: u32, allowed: RangeInclusive<u32>) -> Result
     )))
 }
 
-fn parse_names(list: &str) -> Result<BTreeSet<HandlerName>, ApiError> {
+pub(super) fn parse_names(list: &str) -> Result<BTreeSet<HandlerName>, ApiError> {
     let names = list.split(',').filter(|name| !name.is_empty());
     names
         .map(|name| HandlerName::parse(name).map_err(ApiError::invalid))

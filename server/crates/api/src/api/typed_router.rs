@@ -9,7 +9,7 @@ use axum::extract::{Path, RawQuery, Request};
 use axum::handler::Handler;
 use axum::response::Response;
 use axum::routing::{MethodFilter, on};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use cleave_protocol::api::calls::CallRequest;
 use cleave_protocol::api::endpoint::{Endpoint, Route, Wasm};
 use cleave_protocol::api::heatmap::HeatmapQuery;
@@ -26,6 +26,7 @@ use super::extract::{
 use super::placement::PlacementRequest;
 use super::queues::send::Messages;
 use crate::ApiError;
+use crate::access_guard::Visitor;
 use crate::state::AppState;
 
 /// The function of an endpoint. All have one type, because axum generates kilobytes of code for each.
@@ -92,6 +93,7 @@ impl<Q, B> Reads<Q, B> for AppState {}
 impl<Q, B, T> Reads<Q, B> for Path<T> {}
 impl<Q, B, T> Reads<Q, B> for PathParam<T> {}
 impl<Q, B> Reads<Q, B> for FunctionParam {}
+impl<Q, B> Reads<Q, B> for Extension<Visitor> {}
 impl<Q, B> Reads<Q, B> for QueueItemParam {}
 impl<Q, B> Reads<Q, B> for QueryParams<Q> {}
 impl<B> Reads<(HeatmapQuery, TraceQuery), B> for RawQuery {}

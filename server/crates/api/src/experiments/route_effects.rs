@@ -16,6 +16,7 @@ const HARMLESS: &[&Route] = &[
     &endpoints::ACCEPT_LOSS.route,
     &endpoints::START_LOAD_TEST.route,
     &endpoints::STOP_LOAD_TEST.route,
+    &endpoints::CALL_TOKEN.route,
     &endpoints::DELETE_LOAD_RUN.route,
     &endpoints::BEGIN_EXPERIMENT.route,
     &endpoints::RENEW_EXPERIMENT.route,

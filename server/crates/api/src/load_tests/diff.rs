@@ -9,18 +9,21 @@ use cleave_protocol::api::load_runs::{LoadDiff, LoadDiffCell, LoadDiffColumn, Lo
 use super::Error;
 
 /// Compares a run with the earlier run of this number. Fails if they have no placement in common.
-pub(super) fn compare(run: &Report, baseline: u32, earlier: Report) -> Result<LoadDiff, Error> {
+pub(super) fn compare(run: &Report, baseline: u32, earlier: Report) -> Result<RunDiff, Error> {
     let baseline = Baseline {
         name: format!("run {baseline}"),
         runs: vec![earlier],
         tolerance: TOLERANCE,
     };
-    let diff = RunDiff::new(&baseline, run)
-        .map_err(|reason| Error::Invalid(format!("the runs have nothing in common: {reason}")))?;
-    Ok(LoadDiff {
+    RunDiff::new(&baseline, run)
+        .map_err(|reason| Error::Invalid(format!("the runs have nothing in common: {reason}")))
+}
+
+pub(super) fn to_api(diff: &RunDiff) -> LoadDiff {
+    LoadDiff {
         summary: diff.summary(),
         sections: diff.sections().into_iter().map(section).collect(),
-    })
+    }
 }
 
 fn section(section: Section) -> LoadDiffSection {

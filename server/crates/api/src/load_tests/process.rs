@@ -22,8 +22,6 @@ pub(super) struct LoadProcess {
     pub(super) arguments: Vec<String>,
     /// Its standard input.
     pub(super) input: Option<String>,
-    /// What is added to a failure that needs a scenario.
-    pub(super) scenario_remedy: Option<String>,
     /// The file with its report, if it writes one.
     pub(super) report: PathBuf,
     /// For the map's traffic, the number of running experiments.
@@ -53,10 +51,14 @@ impl LoadProcess {
                 Some(Err(error)) => Some(error.clone()),
                 Some(Ok(exit)) => {
                     test.exit_code = exit.status.code();
+                    test.needs_scenario = exit
+                        .failure
+                        .as_ref()
+                        .is_some_and(|failure| failure.needs_scenario);
                     // A comparison stores its costs early, and can still fail afterwards.
                     let is_broken =
                         exit.failure.is_some() || (exit.status.code().is_none() && !test.is_traffic);
-                    (is_broken || (test.run.is_none() && !has_report)).then(|| self.describe(exit))
+                    (is_broken || (test.run.is_none() && !has_report)).then(|| exit.describe())
                 }
             };
             test.state = if test.error.is_some() {
@@ -105,14 +107,15 @@ impl LoadProcess {
         };
         tokio::join!(writing, follow(child, stop, STOP_MAX, update)).1
     }
+}
 
+impl Exit {
     /// Says why there is no report.
-    fn describe(&self, exit: &Exit) -> String {
-        let Some(failure) = &exit.failure else {
-            return format!("The load generator ended before its report ({}).", exit.status);
-        };
-        let remedy = self.scenario_remedy.as_deref().filter(|_| failure.needs_scenario);
-        String::from_iter(failure.message.chars().take(ERROR_CHARS_MAX)) + remedy.unwrap_or_default()
+    fn describe(&self) -> String {
+        match &self.failure {
+            Some(failure) => failure.message.chars().take(ERROR_CHARS_MAX).collect(),
+            None => format!("The load generator ended before its report ({}).", self.status),
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use cleave_call::telemetry::Recorder;
 use cleave_protocol::builtin::queue::{Function, QueueFault, RESERVED_HEADER_PREFIX, Request, encode_reply};
 use cleave_protocol::{CallError, ErrorCode, Grants, HandlerName, QueueName};
 use cleave_queue_engines::{BODY_BYTES_MAX, Error, NewMessage, RejectReason};
+use parking_lot::RwLock;
 use tokio::time::timeout_at;
 
 use super::Queues;
@@ -27,7 +28,7 @@ type Outcome<T> = Result<Result<T, QueueFault>, CallError>;
 pub struct QueueDispatch {
     queues: Queues,
     recorder: Arc<Recorder>,
-    granted: BTreeMap<HandlerName, Grants>,
+    granted: RwLock<BTreeMap<HandlerName, Grants>>,
 }
 
 impl QueueDispatch {
@@ -36,8 +37,13 @@ impl QueueDispatch {
         Self {
             queues,
             recorder,
-            granted,
+            granted: RwLock::new(granted),
         }
+    }
+
+    /// Replaces the grants of a handler.
+    pub fn set_grants(&self, handler: &HandlerName, grants: Grants) {
+        self.granted.write().insert(handler.clone(), grants);
     }
 
     /// Returns true if a function sends to the topic of this name, and false if it sends to the queue.
@@ -51,7 +57,6 @@ impl QueueDispatch {
 
     /// Returns true if the caller may use this queue or topic. The command line always may.
     fn is_granted(&self, caller: &HandlerName, is_topic: bool, destination: &str) -> bool {
-        let grants = self.granted.get(caller);
         let allows = |grants: &Grants| {
             if is_topic {
                 grants.allows_topic(destination)
@@ -59,7 +64,7 @@ impl QueueDispatch {
                 grants.allows_queue(destination)
             }
         };
-        grants.is_some_and(allows) || *caller == HandlerName::cli()
+        self.granted.read().get(caller).is_some_and(allows) || *caller == HandlerName::cli()
     }
 
     async fn serve(&self, call: &Call, serving: &ServerSpan) -> Result<(Bytes, bool), CallError> {

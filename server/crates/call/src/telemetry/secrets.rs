@@ -1,9 +1,40 @@
 //! Removes the secrets of handlers from spans, log lines and errors. [`Secrets`] finds them.
 
+use std::sync::OnceLock;
+
 use cleave_common::secrets::Secrets;
 use cleave_protocol::log_record::LogRecord;
 use cleave_protocol::span::Value;
 use cleave_protocol::{CallError, Span, SpanStatus};
+
+/// The secrets that a node has seen. A replaced one stays, because running instances still have it.
+///
+/// Each deployment with a new secret appends a set that includes the earlier ones, so readers need no lock.
+#[derive(Debug, Default)]
+pub(super) struct KnownSecrets(OnceLock<Box<(Secrets, Self)>>);
+
+impl KnownSecrets {
+    /// Returns all secrets, or `None` if there are none.
+    pub(super) fn get(&self) -> Option<&Secrets> {
+        let mut last = self.0.get()?;
+        while let Some(next) = last.1.0.get() {
+            last = next;
+        }
+        Some(&last.0)
+    }
+
+    pub(super) fn add(&self, secrets: Secrets) {
+        let mut link = self;
+        let mut wanted = Some(secrets).filter(|secrets| !secrets.is_empty());
+        while let Some(secrets) = wanted {
+            let (known, next) = &**link
+                .0
+                .get_or_init(|| Box::new((secrets.clone(), Self::default())));
+            wanted = known.extended(&secrets);
+            link = next;
+        }
+    }
+}
 
 pub(super) fn redact_span(secrets: &Secrets, span: &mut Span) {
     secrets.redact_in_place(&mut span.name);
@@ -58,6 +89,19 @@ mod tests {
     use super::*;
     use crate::telemetry::Recorder;
     use cleave_common::clock::Clock;
+
+    #[test]
+    fn later_secrets_are_hidden_together_with_earlier_ones() {
+        let known = KnownSecrets::default();
+        known.add(Secrets::NONE);
+        assert!(known.get().is_none());
+
+        for secret in ["first", "second", "first", "third"] {
+            known.add(Secrets::new([secret]));
+        }
+        let redacted = known.get().unwrap().redact("first, second, third");
+        assert_eq!(redacted, "[secret], [secret], [secret]");
+    }
 
     #[test]
     fn secrets_are_hidden_in_errors() {

@@ -3,6 +3,7 @@
 //! Both protocols convert a request to the value encoding and pass it to the router, like a call of a handler. Without
 //! a public interface, gRPC requests go to the handlers as any other HTTP request.
 
+mod call_tokens;
 mod grpc;
 mod json;
 mod openapi;
@@ -29,6 +30,8 @@ use super::response::ResponseBody;
 use crate::Context;
 use crate::blocking::run_blocking;
 use crate::error::Failure;
+
+pub use call_tokens::CallTokens;
 
 /// Maximum size of the message of a request in bytes, which is also the default of gRPC libraries.
 const REQUEST_BYTES_MAX: usize = 4 << 20;

@@ -78,6 +78,16 @@ impl RouteLimits {
         Vec::from_iter(state.routes.iter().map(|route| route.pattern.to_string()))
     }
 
+    /// Applies the limit of the root route to another handler.
+    pub fn set_root(&self, handler: &HandlerName) {
+        let mut state = self.state.lock();
+        for route in &mut state.routes {
+            if route.pattern == RoutePattern::default() {
+                route.handler = handler.clone();
+            }
+        }
+    }
+
     /// Turns all limits on or off.
     pub fn set_enabled(&self, is_enabled: bool) {
         self.update(|state| state.is_enabled = is_enabled);

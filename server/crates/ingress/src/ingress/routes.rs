@@ -11,12 +11,14 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use cleave_protocol::api::policies::ROOT_ROUTE;
 use cleave_protocol::http_call::FORWARDED_PREFIX;
 use cleave_protocol::{HandlerName, InvalidInput, TraceId, invalid};
 use http::uri::Authority;
 use http::{HeaderMap, Uri};
+use parking_lot::RwLock;
 
 use crate::error::Failure;
 
@@ -136,7 +138,8 @@ pub const DEFAULT_ROOT: &str = "frontend";
 /// The handlers that serve the requests of the ingress.
 #[derive(Debug, Clone)]
 pub struct IngressRoutes {
-    root: HandlerName,
+    /// Shared by all clones, because a deployment can change it.
+    root: Arc<RwLock<HandlerName>>,
     /// In the order in which they are tried.
     routes: Vec<(RoutePattern, HandlerName)>,
     folders: Vec<(RoutePattern, PathBuf)>,
@@ -173,11 +176,16 @@ impl IngressRoutes {
     ) -> Self {
         routes.sort_by_key(|(pattern, _)| pattern.rank());
         Self {
-            root,
+            root: Arc::new(RwLock::new(root)),
             routes,
             folders: Vec::new(),
             keep_prefix,
         }
+    }
+
+    /// Gives a handler the requests without a route, also in all clones.
+    pub fn set_root(&self, handler: HandlerName) {
+        *self.root.write() = handler;
     }
 
     /// Adds folders of static files.
@@ -216,7 +224,7 @@ impl IngressRoutes {
         // `OPTIONS *` concerns the server as a whole, so the root handler gets it.
         let path = if path.starts_with('/') { path } else { "/" };
         if self.routes.is_empty() && self.folders.is_empty() {
-            return Ok(self.target(&self.root, "", path, outer_prefix));
+            return Ok(self.target(&self.root.read(), "", path, outer_prefix));
         }
         let parsed = authority.parse::<Authority>().ok();
         let host = parsed.as_ref().map_or("", Authority::host);
@@ -230,7 +238,7 @@ impl IngressRoutes {
         }
         Ok(match route {
             Some((pattern, name, rest)) => self.target(name, &pattern.path, rest, outer_prefix),
-            None => self.target(&self.root, "", path, outer_prefix),
+            None => self.target(&self.root.read(), "", path, outer_prefix),
         })
     }
 

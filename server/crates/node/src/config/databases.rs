@@ -32,6 +32,21 @@ pub struct Database {
     line: usize,
 }
 
+impl Database {
+    pub(crate) fn has_server(&self) -> bool {
+        self.url.is_some()
+    }
+
+    /// Returns true if both sections say the same, wherever they are in the file.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        let moved = Self {
+            line: other.line,
+            ..self.clone()
+        };
+        moved == *other
+    }
+}
+
 /// Reads the sections. They must be read before the handlers.
 pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
     for (name, mut section) in root.sections("database") {

@@ -130,7 +130,7 @@ pub(super) fn is_private(folder: &Path, data: &Path) -> bool {
 
 impl Config {
     /// Returns true if a handler has data in files on home's machine.
-    fn has_local_data(&self, handler: &HandlerName) -> bool {
+    pub(crate) fn has_local_data(&self, handler: &HandlerName) -> bool {
         self.grants(handler).data_folder.is_some() || self.uses_embedded_database(handler)
     }
 

@@ -84,13 +84,32 @@ impl Config {
 
     /// Gives a handler the requests without a route, unless the file names one.
     pub(crate) fn set_default_root(&mut self, handler: &HandlerName) {
-        if self
-            .handler_refs
-            .iter()
-            .all(|named| !named.key.starts_with("ingress.root"))
-        {
+        if !self.names_root() {
             self.ingress.root = handler.clone();
         }
+    }
+
+    fn names_root(&self) -> bool {
+        let mut handler_refs = self.handler_refs.iter();
+        handler_refs.any(|named| named.key.starts_with("ingress.root"))
+    }
+
+    /// Returns the web handler that gets `/` because the operator has chosen none: the `former` one, or the only one. `web`
+    /// has those of `all` handlers that serve HTTP.
+    pub(crate) fn implicit_root(
+        &self,
+        all: &[HandlerName],
+        web: &[HandlerName],
+        former: Option<&HandlerName>,
+    ) -> Option<HandlerName> {
+        let Ingress { root, routes, .. } = &self.ingress;
+        let chosen = former
+            .filter(|former| all.contains(former))
+            .or_else(|| web.first().filter(|_| web.len() == 1))?;
+
+        // For a handler with a route, `/` would be a way around the host and the limit of that route.
+        let has_route = routes.iter().any(|(_, routed)| routed == chosen);
+        (!self.names_root() && !all.contains(root) && !has_route).then(|| chosen.clone())
     }
 
     /// Returns the rate limits for the listener.
@@ -211,6 +230,33 @@ fn read_folders(section: &mut Section<'_, '_>, ingress: &mut Ingress) {
             }
             Ok(pattern) => ingress.folders.push((pattern, key.with(folder))),
             Err(reason) => section.report_at(&key, reason),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lone_web_handler_is_the_root_unless_the_operator_has_decided() {
+        let names =
+            |text: &str| Vec::from_iter(text.split(' ').map(|name| HandlerName::parse(name).unwrap()));
+        for (text, all, web, expected) in [
+            ("", "a b", "a", "a"),
+            ("", "a b", "a b", "frontend"),
+            ("", "a frontend", "a", "frontend"),
+            ("ingress.root = 'frontend'", "a", "a", "frontend"),
+            ("ingress.routes = { 'a.localhost' = 'a' }", "a", "a", "frontend"),
+        ] {
+            let root = Config::parse(text)
+                .unwrap()
+                .implicit_root(&names(all), &names(web), None);
+            assert_eq!(
+                root.as_ref().map_or("frontend", HandlerName::as_str),
+                expected,
+                "{text}: {web} of {all}"
+            );
         }
     }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use cleave_common::atomic_file;
 use cleave_handler_sql::migrations::Checksums;
@@ -88,8 +89,8 @@ pub(super) struct RefusedFile {
 
 #[derive(Default)]
 pub(super) struct Accepted {
-    /// `None` on a node without databases, which stores nothing.
-    path: Option<PathBuf>,
+    /// Unset on a node without databases, which stores nothing.
+    path: OnceLock<PathBuf>,
     document: Mutex<Document>,
 }
 
@@ -113,9 +114,17 @@ impl Accepted {
             document
         });
         Self {
-            path: Some(path),
+            path: OnceLock::from(path),
             document: Mutex::new(document),
         }
+    }
+
+    /// Opens the file when a running node gets its first database.
+    pub(super) fn open_once(&self, data: &Path) {
+        self.path.get_or_init(|| {
+            *self.document.lock() = Self::open(data).document.into_inner();
+            data.join(MIGRATIONS_FILE)
+        });
     }
 
     pub(super) fn status(
@@ -161,7 +170,7 @@ impl Accepted {
 
     /// Changes the document, and writes it if the disk has another one. That also repairs a failed write.
     pub(super) fn update(&self, change: impl FnOnce(&mut Document)) {
-        let Some(path) = &self.path else { return };
+        let Some(path) = self.path.get() else { return };
         let mut document = self.document.lock();
         change(&mut document);
         document.refused.retain(|_, files| !files.is_empty());

@@ -16,6 +16,8 @@ pub struct Content {
     pub handlers: Vec<Component>,
     /// The configuration, in the format of `cleave.toml`.
     pub config: Cow<'static, str>,
+    /// The requests of its visitors, in the format of `scenario.toml`.
+    pub scenario: Option<&'static str>,
 }
 
 impl Content {
@@ -31,6 +33,7 @@ impl Content {
                 .map(|file| (file.path.to_owned(), file.bytes()))
                 .collect(),
             config: embedded::demo_config().into(),
+            scenario: Some(embedded::demo_scenario()),
         }
     }
 
@@ -39,6 +42,7 @@ impl Content {
         Self {
             handlers: labs::components(|_, _| true),
             config: labs::config().into(),
+            scenario: None,
         }
     }
 }

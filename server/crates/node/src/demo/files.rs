@@ -9,10 +9,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail};
 use cleave_common::atomic_file;
+use cleave_protocol::api::load_tests::SCENARIO_FILE;
 use cleave_protocol::format::noun;
 
 use super::content::{Component, Content};
 
+pub(super) const CONFIG_FILE: &str = "cleave.toml";
 /// Checksums of the installed files, in the format of `b3sum`. A file with another checksum was changed by the user.
 const CHECKSUM_FILE: &str = "demo.b3sums";
 
@@ -30,14 +32,34 @@ pub struct Exported {
 /// Installs the handlers of a demo into a data directory. Returns the names of those that were skipped, because the user
 /// changed them.
 pub(crate) fn install(data: &Path, handlers: &[Component]) -> anyhow::Result<Vec<String>> {
-    let folder = data.join("handlers");
+    install_in(data, &data.join("handlers"), handlers)
+}
+
+/// Installs the configuration and the scenario into a data directory. Returns the names of those that were skipped.
+pub(super) fn install_project(data: &Path, content: &Content) -> anyhow::Result<Vec<String>> {
+    install_in(data, data, &project_files(content))
+}
+
+fn project_files(content: &Content) -> Vec<Component> {
+    let texts = [
+        (CONFIG_FILE, Some(&*content.config)),
+        (SCENARIO_FILE, content.scenario),
+    ]
+    .into_iter();
+    texts
+        .filter_map(|(name, text)| Some((name.to_owned(), text?.as_bytes().to_vec().into())))
+        .collect()
+}
+
+/// Installs files into a folder of a data directory, except those that the user changed. Returns their names.
+fn install_in(data: &Path, folder: &Path, files: &[Component]) -> anyhow::Result<Vec<String>> {
     let record = data.join(CHECKSUM_FILE);
     let before = fs::read_to_string(&record).unwrap_or_default();
     let before = read_checksums(&before);
     // Other handlers keep their checksums, because labs are installed one by one.
     let mut after = before.clone();
     let mut modified = Vec::new();
-    for (name, bytes) in handlers {
+    for (name, bytes) in files {
         let path = folder.join(name);
         let current = read(&path)?;
         let hash = |bytes: &[u8]| blake3::hash(bytes).to_hex().to_string();
@@ -61,16 +83,21 @@ pub(crate) fn install(data: &Path, handlers: &[Component]) -> anyhow::Result<Vec
     Ok(modified)
 }
 
-/// Writes the handlers and the configuration of a demo. `cleave up` finds both if it is started in `directory`.
+/// Writes a demo as a project. `cleave up` finds its files if it is started in `directory`.
 pub fn export(directory: &Path, content: &Content, force: bool) -> anyhow::Result<Exported> {
     let handlers = directory.join("data/handlers");
-    let config = directory.join("cleave.toml");
+    let config = directory.join(CONFIG_FILE);
+    let project = project_files(content);
     let mut files: Vec<(PathBuf, &[u8])> = content
         .handlers
         .iter()
         .map(|(name, bytes)| (handlers.join(name), bytes.as_ref()))
         .collect();
-    files.push((config.clone(), content.config.as_bytes()));
+    files.extend(
+        project
+            .iter()
+            .map(|(name, bytes)| (directory.join(name), bytes.as_ref())),
+    );
     let mut differing = Vec::new();
     for (path, bytes) in &files {
         if read(path)?.is_some_and(|current| current != *bytes) {
@@ -129,6 +156,29 @@ fn read_checksums(text: &str) -> BTreeMap<&str, String> {
 mod tests {
     use super::*;
     use cleave_embedded as embedded;
+
+    #[test]
+    fn updates_the_configuration_until_the_user_changes_it() {
+        let data = tempfile::tempdir().unwrap();
+        let file = data.path().join(CONFIG_FILE);
+        let install = |text: &'static str| {
+            install_project(
+                data.path(),
+                &Content {
+                    config: text.into(),
+                    ..Content::shop()
+                },
+            )
+            .unwrap()
+        };
+        install("# first");
+        install("# second");
+        assert_eq!(fs::read_to_string(&file).unwrap(), "# second");
+
+        fs::write(&file, "# mine").unwrap();
+        assert_eq!(install("# third"), ["cleave.toml"]);
+        assert_eq!(fs::read_to_string(&file).unwrap(), "# mine");
+    }
 
     #[test]
     fn keeps_dangling_symlink() {

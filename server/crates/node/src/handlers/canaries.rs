@@ -124,9 +124,9 @@ impl Handlers {
     /// Returns the running canaries for the nodes, each with the functions that it may call.
     pub(crate) fn canary_routes(&self) -> Vec<(CanaryRoute, Vec<FunctionPath>)> {
         let canaries = self.canaries.lock();
-        let routes = canaries.iter().filter_map(|(name, release)| {
-            let artifact = release.candidate.as_ref()?.version.artifact();
-            let calls = grants::allowed_functions(artifact, &self.config.grants(name));
+        let routes = canaries.values().filter_map(|release| {
+            let version = &release.candidate.as_ref()?.version;
+            let calls = grants::allowed_functions(version.artifact(), version.grants());
             Some((release.route.clone(), calls))
         });
         routes.collect()
@@ -246,7 +246,9 @@ impl Handlers {
                 None => Some("the handler was stopped or removed".to_owned()),
                 Some(active) if active.short_hash() == release.stable_version => {
                     match self.check_imports(table, name, candidate.version.artifact()) {
-                        Ok(()) => continue,
+                        Ok(()) if active.section.terms == candidate.version.section.terms => continue,
+                        // The canary was checked against the former ones.
+                        Ok(()) => Some("a deployment changed the handler's grants or limits".to_owned()),
                         Err(rejection) => Some(rejection.reason),
                     }
                 }

@@ -9,7 +9,7 @@ use cleave_runtime::catalog::Resolution;
 use cleave_runtime::{HandlerPolicy, describe, grants};
 
 use super::file_names::file_name;
-use super::{Entry, Handlers, Version, configured_terms};
+use super::{Entry, Handlers, Version};
 
 impl Handlers {
     /// Returns all handlers for the API, without nodes and metrics. Files that are rejected for their names come last.
@@ -38,14 +38,19 @@ impl Handlers {
     fn to_api_handler(&self, name: &HandlerName, entry: &Entry, resolution: &Resolution) -> Handler {
         let is_queued = |interface: &InterfaceName| self.is_queued(name, interface);
         let missing = describe::missing(name, resolution, is_queued);
-        let listed = describe_entry(name, entry, resolution, configured_terms(&self.config, name));
+        let section = self.sections.of(name, entry.version.as_ref());
+        let listed = describe_entry(name, entry, resolution, section.terms.clone());
         let descriptions = missing.iter().map(describe::describe_missing);
         let mut handler = Handler {
             warnings: listed.warnings.into_iter().chain(descriptions).collect(),
             missing,
-            policy: entry.policy(self.config.limits(name)),
+            policy: entry.policy(section.terms.limits),
             ..listed
         };
+        for warning in &mut handler.warnings {
+            *warning = self.config.locate_hint(warning);
+        }
+        handler.warnings.extend(section.warning.clone());
         handler.warnings.extend(self.public.api().notes(name).cloned());
         handler
             .warnings

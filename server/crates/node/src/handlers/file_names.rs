@@ -91,6 +91,7 @@ impl Handlers {
         drop(table);
 
         self.files.lock().set(name, None);
+        self.last_good.remove(name);
         tracing::info!(handler = %name, "handler `{name}` was removed");
         self.event_log
             .record_handler(name, EventKind::HandlerGone, "its file was deleted");

@@ -17,7 +17,8 @@ use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::file_names::file_name;
-use super::{Handlers, MigrationState, Version, configured_terms};
+use super::upload::modified_time;
+use super::{Handlers, MigrationState, Section, Version};
 use crate::folder;
 
 /// Interval at which subscribers are notified of the progress.
@@ -65,11 +66,15 @@ impl Handlers {
 
     /// Loads a file, and activates its version if its callers can use it. Returns true if that is the first version of a
     /// handler, and nobody has uploaded it.
-    pub(crate) async fn finish_load(&self, load: &FileLoad) -> bool {
+    pub(crate) async fn finish_load(&self, load: &FileLoad, is_start: bool) -> bool {
+        let mut last_good = None;
         let loaded = async {
-            let mut version = self.load(&load.path, &load.name, Some(load)).await;
+            let mut version = Box::pin(self.load_file(load, is_start)).await;
             if version.is_err() && !self.was_file_accepted(load).await {
                 version = self.hold_if_refused(&load.name, version).await;
+            }
+            if version.is_err() && is_start {
+                last_good = Box::pin(self.load_last_good(load)).await;
             }
             let version = version?;
             let migration = self.migrate_for_file(&load.name, &load.path, &version).await?;
@@ -80,8 +85,48 @@ impl Handlers {
 
         let is_first = outcome.is_ok() && self.version(&load.name).is_none();
         let is_copied = is_first && !self.is_uploaded(&load.name, &load.path).await;
-        self.record_load_result(load, outcome);
+        self.record_load_result(load, outcome, last_good);
         is_copied
+    }
+
+    /// Loads a file with its section, and prepares its copy.
+    async fn load_file(&self, load: &FileLoad, is_start: bool) -> Result<Version, Rejection> {
+        let modified = modified_time(&load.path).await;
+        let section = match self.uploaded_section(&load.name, modified) {
+            Some(section) => section,
+            None if is_start => self.section(&load.name),
+            None => self.read_section(&load.name).await?,
+        };
+        let mut version = self.load(&load.path, &load.name, section, Some(load)).await?;
+
+        let copies = self.last_good.clone();
+        let name = load.name.clone();
+        let path = load.path.clone();
+        let copy = spawn_blocking(move || copies.prepare(&name, &path, modified?)).await;
+        version.copy = copy.ok().flatten().map(Arc::new);
+        Ok(version)
+    }
+
+    /// Loads the version that served before a file was damaged.
+    async fn load_last_good(&self, load: &FileLoad) -> Option<Version> {
+        let name = &load.name;
+        let copies = self.last_good.clone();
+        let own_name = name.clone();
+        let path = load.path.clone();
+        let found = spawn_blocking(move || copies.instead_of(&own_name, &path)).await;
+        let copy = found.ok().flatten()?;
+        let version = self
+            .load(&copy, name, self.section(name), Some(load))
+            .await
+            .ok()?;
+
+        // After a restore, the copy can be newer than the tables.
+        let databases = &version.grants().databases;
+        if !databases.is_empty() && !self.was_accepted(name, &version) {
+            return None;
+        }
+        self.databases.resume(databases, name).await;
+        Some(version)
     }
 
     async fn was_file_accepted(&self, load: &FileLoad) -> bool {
@@ -126,11 +171,12 @@ impl Handlers {
         &self,
         path: &Path,
         name: &HandlerName,
+        section: Arc<Section>,
         listed: Option<&FileLoad>,
     ) -> Result<Version, Rejection> {
-        let file = self.read(path, name).await?;
+        let file = self.read(path, name, &section).await?;
         let file_hash = self.hash_file(path).await?;
-        let terms = configured_terms(&self.config, name);
+        let terms = section.terms.clone();
         let progress = file.compile_progress();
         let runtime = Arc::clone(&self.runtime);
         let own_name = name.clone();
@@ -145,7 +191,9 @@ impl Handlers {
                 self.compile(&progress, compile).await
             }
         };
-        let mut accepted = compiled.unwrap_or_else(|| Err(unexpected_failure()))?;
+        let locate =
+            |refusal: Rejection| Rejection::new(refusal.reason, self.config.locate_hint(&refusal.remedy));
+        let mut accepted = compiled.ok_or_else(unexpected_failure)?.map_err(locate)?;
         // The check of an upload compiles the component, so the load of its file always finds the code in the cache.
         if accepted.compile_ms == 0
             && let Some(compile_ms) = self.upload_compile_ms(name, &accepted.artifact.hash)
@@ -153,20 +201,29 @@ impl Handlers {
             accepted.compile_ms = compile_ms;
         }
         let artifact = &accepted.artifact;
-        self.runtime.try_start(name, artifact, terms).await?;
+        let settings = section.changed_settings(name);
+        let started = self.runtime.try_start_with(name, artifact, terms, settings).await;
+        started.map_err(locate)?;
         Ok(Version {
             accepted: Arc::new(accepted),
             since_unix_ms: self.clock.now_ms(),
             file_hash,
+            section,
+            copy: None,
         })
     }
 
-    async fn read(&self, path: &Path, name: &HandlerName) -> Result<ComponentFile, Rejection> {
+    async fn read(
+        &self,
+        path: &Path,
+        name: &HandlerName,
+        section: &Section,
+    ) -> Result<ComponentFile, Rejection> {
         let _permit = self.reads.acquire().await;
         let runtime = Arc::clone(&self.runtime);
         let path = path.to_owned();
-        let folders = self.config.folder_sources(name);
-        let wit = self.config.wit_folder(name);
+        let folders = section.config.folder_sources(name);
+        let wit = section.config.wit_folder(name);
         let read = spawn_blocking(move || ComponentFile::read(&runtime, &path, &folders, wit.as_deref()));
         read.await.unwrap_or_else(|_| Err(unexpected_failure()))
     }
@@ -208,7 +265,12 @@ impl Handlers {
     }
 
     /// Records the result of a load, unless another load has replaced it.
-    fn record_load_result(&self, load: &FileLoad, outcome: Result<(Version, MigrationState), Rejection>) {
+    fn record_load_result(
+        &self,
+        load: &FileLoad,
+        outcome: Result<(Version, MigrationState), Rejection>,
+        last_good: Option<Version>,
+    ) {
         let name = &load.name;
         let mut table = self.table.write();
         let entry = table.entries.get_mut(name);
@@ -220,9 +282,16 @@ impl Handlers {
         entry.pending_version = None;
         entry.rejection = None;
         entry.migration = MigrationState::Done;
-        match (outcome, &entry.version) {
+        if entry.version.is_none() && last_good.is_some() {
+            tracing::warn!(handler = %name, "`{name}` serves its last good version instead of `{}`", entry.file);
+            entry.version = last_good;
+        }
+
+        match (outcome, &mut entry.version) {
             // The file is the active version again.
-            (Ok((version, _)), Some(serving)) if serving.artifact().hash == version.artifact().hash => {}
+            (Ok((version, _)), Some(serving)) if serving.artifact().hash == version.artifact().hash => {
+                serving.renew(version);
+            }
             (Ok((version, migration)), Some(_)) => {
                 entry.migration = migration;
                 entry.pending_version = Some(version);
@@ -274,6 +343,6 @@ impl Handlers {
     }
 }
 
-fn unexpected_failure() -> Rejection {
+pub(super) fn unexpected_failure() -> Rejection {
     Rejection::new("loading the file failed unexpectedly", "report this as a bug")
 }

@@ -17,7 +17,7 @@ use crate::databases::{ComponentStatus, Deployment, Migrated};
 impl Handlers {
     /// Checks and migrates the databases of a handler for a version that a user deploys.
     pub(super) async fn migrate(&self, name: &HandlerName, version: &Version) -> Result<Migrated, Rejection> {
-        let databases = self.config.grants(name).databases;
+        let databases = version.grants().databases.clone();
         let migrated = self
             .databases
             .deploy(&databases, &self.deployment(name, version))
@@ -37,7 +37,8 @@ impl Handlers {
         match checked {
             Ok(passed) => Ok(passed),
             Err(rejection) => {
-                let databases = self.config.grants(name).databases;
+                let wanted = self.sections.last_databases.lock().get(name).cloned();
+                let databases = wanted.unwrap_or_else(|| self.grants(name).databases);
                 Err(self.databases.refuse(&databases, name, rejection).await)
             }
         }
@@ -50,7 +51,7 @@ impl Handlers {
         path: &Path,
         version: &Version,
     ) -> Result<MigrationState, Rejection> {
-        let databases = self.config.grants(name).databases;
+        let databases = version.grants().databases.clone();
         let status = self.status(name, version);
         let is_at_start = !self.is_initial_scan_done();
         let is_accepted =
@@ -139,7 +140,7 @@ impl Handlers {
     pub(crate) async fn database_concerns(&self) -> Vec<Concern> {
         let mut users = BTreeMap::<_, Vec<_>>::new();
         for name in self.artifacts().into_keys() {
-            for database in self.config.grants(&name).databases {
+            for database in self.grants(&name).databases {
                 users.entry(database).or_default().push(name.clone());
             }
         }
@@ -151,7 +152,7 @@ impl Handlers {
             .status(name, &version.file_hash, &version.artifact().hash)
     }
 
-    fn was_accepted(&self, name: &HandlerName, version: &Version) -> bool {
+    pub(super) fn was_accepted(&self, name: &HandlerName, version: &Version) -> bool {
         self.status(name, version) == ComponentStatus::Accepted
             || self.databases.was_accepted(name, &version.file_hash)
     }

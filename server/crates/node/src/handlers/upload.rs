@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use cleave_call::rejection::Rejection;
 use cleave_protocol::HandlerName;
 
-use super::{Handlers, Version};
+use super::{Handlers, Section, Version};
 
 /// What the load of an uploaded file needs to know about its upload.
 pub(super) struct Upload {
@@ -16,10 +16,11 @@ pub(super) struct Upload {
     /// Content hash of the artifact.
     hash: String,
     compile_ms: u64,
+    section: Arc<Section>,
 }
 
 /// A file that is deleted on drop, unless it was renamed.
-pub(super) struct TemporaryFile(PathBuf);
+pub(super) struct TemporaryFile(pub(super) PathBuf);
 
 impl Drop for TemporaryFile {
     fn drop(&mut self) {
@@ -37,7 +38,13 @@ impl Handlers {
         name: &HandlerName,
         bytes: &[u8],
     ) -> Result<String, Rejection> {
-        let (version, temporary) = self.load_bytes(folder, name, bytes).await?;
+        let section = match self.migrations_of_promotion(name, bytes) {
+            // A canary keeps the grants and limits with which it was tried.
+            Some(_) => Ok(self.section(name)),
+            None => Box::pin(self.read_section(name)).await,
+        };
+        let section = self.hold_if_refused(name, section).await?;
+        let (version, temporary) = self.load_bytes(folder, name, section, bytes).await?;
         self.hold_if_refused(name, self.check_replaces(name, &version))
             .await?;
         let migrated = match self.migrations_of_promotion(name, bytes) {
@@ -50,13 +57,44 @@ impl Handlers {
                 modified,
                 hash: version.artifact().hash.clone(),
                 compile_ms: version.accepted.compile_ms,
+                section: Arc::clone(&version.section),
             };
             self.table.write().uploaded.insert(name.clone(), upload);
         }
         // Without an await, so that a cancelled upload cannot end between these two steps.
         self.replace_file(name, &temporary)?;
         self.databases.accept(name, &version.file_hash, migrated);
+        self.renew_if_active(name, &version);
         Ok(version.short_hash().to_owned())
+    }
+
+    /// Applies the section of an unchanged component now, because its upload does not wait for the load of its file.
+    fn renew_if_active(&self, name: &HandlerName, version: &Version) {
+        let mut table = self.table.write();
+        let active = table
+            .entries
+            .get_mut(name)
+            .and_then(|entry| entry.version.as_mut());
+        let Some(active) = active.filter(|active| active.artifact().hash == version.artifact().hash) else {
+            return;
+        };
+
+        active.renew(version.clone());
+        self.resolve_table(&mut table);
+        drop(table);
+        self.notify_changed();
+        self.notify_switched();
+    }
+
+    /// Returns the section with which the last upload was checked, if its file has this modification time.
+    pub(super) fn uploaded_section(
+        &self,
+        name: &HandlerName,
+        modified: Option<SystemTime>,
+    ) -> Option<Arc<Section>> {
+        let table = self.table.read();
+        let upload = table.uploaded.get(name)?;
+        (Some(upload.modified) == modified).then(|| Arc::clone(&upload.section))
     }
 
     /// Replaces the handler's file, whatever its name is. Meanwhile, no other file can get the handler name.
@@ -84,6 +122,7 @@ impl Handlers {
         &self,
         folder: &Path,
         name: &HandlerName,
+        section: Arc<Section>,
         bytes: &[u8],
     ) -> Result<(Version, TemporaryFile), Rejection> {
         let failed = |error| write_rejection(&self.files.lock().path(name), &error);
@@ -91,7 +130,7 @@ impl Handlers {
         let temporary = TemporaryFile(folder.join(format!(".{name}.{number:08x}.upload")));
         tokio::fs::create_dir_all(folder).await.map_err(failed)?;
         tokio::fs::write(&temporary.0, bytes).await.map_err(failed)?;
-        let loaded = self.load(&temporary.0, name, None).await;
+        let loaded = self.load(&temporary.0, name, section, None).await;
         Ok((self.hold_if_refused(name, loaded).await?, temporary))
     }
 
@@ -107,7 +146,7 @@ impl Handlers {
     }
 }
 
-async fn modified_time(path: &Path) -> Option<SystemTime> {
+pub(super) async fn modified_time(path: &Path) -> Option<SystemTime> {
     tokio::fs::metadata(path).await.ok()?.modified().ok()
 }
 

@@ -71,24 +71,32 @@ impl Home {
             artifact: version.artifact(),
             imports: &handler.imports,
             missing: &handler.missing,
+            resolution: &self.handlers.resolution(),
+            grants: &version.section.terms.grants,
             config: &self.config,
+            path: &self.ingress_routes.path_to(&handler.name),
             ingress_url: public.filter(|_| self.addresses.is_ui_public).unwrap_or(&local),
         };
         handler.next_steps = steps.list();
         handler
     }
 
-    /// Prints the next steps of the handler in a file, once calls reach it. Returns false if it was rejected.
-    pub(super) async fn announce(&self, name: &HandlerName, file: &Path) -> bool {
+    /// Waits until calls reach a handler. Returns `None` if it was rejected, or if that takes too long.
+    pub(super) async fn wait_until_served(&self, name: &HandlerName) -> Option<Handler> {
         let mut changes = self.handlers.changes();
         while self.handlers.loading().contains(name) && changes.changed().await.is_ok() {}
         // Files that came with it may provide its imports.
         self.handlers.wait_for_loads(CompileProgress::is_large).await;
-        if self.handlers.version(name).is_none() {
-            return false;
-        }
+        self.handlers.version(name)?;
 
-        if let Ok(Some(handler)) = tokio::time::timeout(ROUTES_TIMEOUT, self.wait_until_routed(name)).await {
+        tokio::time::timeout(ROUTES_TIMEOUT, self.wait_until_routed(name))
+            .await
+            .ok()?
+    }
+
+    /// Prints the next steps of the handler in a file, once calls reach it. Returns false if it was rejected.
+    pub(super) async fn announce(&self, name: &HandlerName, file: &Path) -> bool {
+        if let Some(handler) = self.wait_until_served(name).await {
             let Handler {
                 version, next_steps, ..
             } = self.with_next_steps(handler);
@@ -99,7 +107,7 @@ impl Home {
             let file = escape(&file);
             print_line(format!("{name} serves version {version} from {file}\n{steps}").trim_end());
         }
-        true
+        self.handlers.version(name).is_some()
     }
 
     /// Returns `None` if the handler is removed before.

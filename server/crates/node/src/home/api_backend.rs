@@ -27,6 +27,7 @@ use cleave_protocol::api::nodes::{Node, NodeState, UsageHistory};
 use cleave_protocol::api::{Page, Status};
 use cleave_protocol::control::RejectionCounters;
 use cleave_protocol::{EdgePattern, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
+use cleave_runtime::HandlerPolicy;
 use cleave_runtime::load_component::check_size;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -138,7 +139,11 @@ impl Home {
         let outcome = tokio::time::timeout(DEPLOY_TIMEOUT, async {
             loop {
                 changes.borrow_and_update();
-                let is_routed = has_version(&routed.borrow_and_update(), &name, &version);
+                let section = self.handlers.section(&name);
+                let is_routed = {
+                    let inventory = routed.borrow_and_update();
+                    has_version(&inventory, &name, &version) && has_terms(&inventory, &name, &section.terms)
+                };
                 let mut listed = self.handlers().into_iter();
                 let found = listed.find(|handler| handler.name == name && handler.file.is_none());
                 // A rejection with another version belongs to an earlier file. This file was validated already, but it
@@ -192,6 +197,11 @@ impl Home {
 pub(super) fn has_version(inventory: &Inventory, name: &HandlerName, version: &str) -> bool {
     let mut handlers = inventory.handlers.iter();
     handlers.any(|handler| handler.name == *name && handler.artifact.starts_with(version))
+}
+
+fn has_terms(inventory: &Inventory, name: &HandlerName, terms: &HandlerPolicy) -> bool {
+    let found = inventory.handlers.iter().find(|handler| handler.name == *name);
+    found.is_some_and(|handler| handler.limits == terms.limits && handler.grants == terms.grants)
 }
 
 pub(super) fn is_serving(handler: &Handler) -> bool {
@@ -263,6 +273,7 @@ impl HomeState for Home {
             start_id: self.start_id.clone(),
             requests_per_s,
             failed_requests_per_s,
+            refused_requests_per_s: self.edges.refusal_rate(),
             requests: None,
             experiment: None,
             spans: self.stores.traces.counts(),

@@ -49,6 +49,10 @@ pub struct UpArgs {
     /// Open the UI in a browser
     #[arg(long)]
     pub open: bool,
+
+    /// Print only the addresses, and stop when the parent process ends. For `cleave compare`
+    #[arg(long, hide = true, requires = "files")]
+    pub stop_with_parent: bool,
 }
 
 /// Arguments that `cleave up`, `cleave demo` and `cleave dev` share.

@@ -19,8 +19,10 @@ impl Home {
             queues: api.queues.clone(),
             home: Arc::clone(&api.home) as _,
             websockets: Arc::clone(&api.websockets),
+            call_tokens: Arc::clone(&api.call_tokens),
+            served_pages: Arc::clone(&api.recent_requests) as _,
             websocket_guards: self.config.websocket_guards.clone(),
-            ingress_routes: self.config.ingress_routes(),
+            ingress_routes: self.ingress_routes.clone(),
             admission: cleave_ingress::Admission::new(Arc::clone(&self.policies.route_limits)),
             ingress_timeout: self.config.ingress.timeout,
             ingress_body_bytes_max: self.config.ingress.body_bytes_max,
@@ -32,13 +34,7 @@ impl Home {
 
     /// Returns the shared state of the API.
     pub(super) fn api_context(self: &Arc<Self>) -> Arc<cleave_api::Context> {
-        // A demo starts in any folder, whose scenario is that of another application.
-        let is_demo = !self.config.lab_handlers.is_empty();
-        let project = if is_demo {
-            self.data.clone()
-        } else {
-            self.config.resolve_path(Path::new(""))
-        };
+        let project = self.config.resolve_path(Path::new(""));
 
         Arc::new(cleave_api::Context {
             policies: Arc::clone(&self.policies) as _,
@@ -59,6 +55,8 @@ impl Home {
                 self.placement.routed(),
                 &self.listener_tasks,
             ),
+            call_tokens: Arc::default(),
+            recent_requests: Arc::default(),
             recording: self.data.join(crate::dev::RECORDING_LINK),
             logs: self.stores.logs.clone(),
             edges: Arc::clone(&self.edges),

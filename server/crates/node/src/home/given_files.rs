@@ -18,12 +18,13 @@ use futures_util::future::join_all;
 use super::args::UpArgs;
 use super::up::start;
 use super::{Home, initial_placement};
-use crate::config::Config;
+use crate::config::{Config, Database};
 use crate::data_lock::DataLock;
 use crate::demo::DataDirectory;
 use crate::folder::handler_name;
 use crate::handler_files::HandlerFiles;
 use crate::origin;
+use crate::temporary::Addresses;
 
 /// A file of the command line.
 struct GivenFile<'a> {
@@ -35,6 +36,12 @@ struct GivenFile<'a> {
 /// Runs home until Ctrl-C. Fails if none of the files serves.
 pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<DataDirectory>) -> Result<()> {
     let files = read_all(&args.files)?;
+    if args.stop_with_parent {
+        cleave_os::system()
+            .end_with_parent()
+            .context("watch the parent process")?;
+        isolate(&mut config, &files)?;
+    }
     check_stores(args, &config)?;
     if let Some(first) = files.iter().find(|file| file.serves_http) {
         config.set_default_root(&first.name);
@@ -55,6 +62,20 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
         home = Box::pin(start(args, data, config, placement, None)) => home?,
         () = interrupts.next() => return Ok(()),
     };
+    if args.stop_with_parent {
+        let serving = async {
+            join_all(files.iter().map(|file| home.wait_until_served(&file.name))).await;
+            Addresses::print(home.addresses.ui, home.addresses.ingress);
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = serving => {}
+            () = interrupts.next() => {}
+        }
+        home.stop().await;
+        return Ok(());
+    }
+
     home.print_addresses().await;
     if args.data.is_none() {
         print_line("Ctrl-C deletes state, messages and traces; `--data DIR` keeps them");
@@ -104,6 +125,24 @@ fn read_all(paths: &[PathBuf]) -> Result<Vec<GivenFile<'_>>> {
         });
     }
     Ok(files)
+}
+
+/// Keeps a node that runs for one measurement away from the servers and ports of the project's real node.
+fn isolate(config: &mut Config, files: &[GivenFile<'_>]) -> Result<()> {
+    let mut granted = files.iter().flat_map(|file| config.grants(&file.name).databases);
+    if let Some(name) = granted.find(|name| config.databases.get(name).is_some_and(Database::has_server)) {
+        bail!(
+            "a temporary node would migrate the server of [database.{name}]; start `cleave up` with the files, and run \
+             `cleave compare` without them"
+        );
+    }
+
+    origin::isolate_copy(config);
+    let defaults = Config::default();
+    config.cluster = defaults.cluster;
+    config.otlp = defaults.otlp;
+    config.ui = defaults.ui;
+    Ok(())
 }
 
 /// Refuses a configuration with which these files would work on the messages of another node.

@@ -53,7 +53,8 @@ impl Home {
             let home = Arc::clone(self);
             self.listener_tasks.spawn("load-handler", async move {
                 let token = home.listener_tasks.token();
-                let Some(is_new) = token.run_until_cancelled(home.handlers.finish_load(&load)).await else {
+                let loading = home.handlers.finish_load(&load, is_start);
+                let Some(is_new) = token.run_until_cancelled(loading).await else {
                     return;
                 };
                 home.handlers.notify_switched();

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_common::atomic_file;
 use cleave_placement::Inventory;
+use cleave_protocol::HandlerName;
 
 use super::Home;
 use super::canaries::add_canaries;
@@ -15,6 +17,8 @@ use crate::services::built_in_exports;
 
 /// Pause between requests for the methods of a gRPC service that does not answer.
 const REFLECTION_PAUSE: Duration = Duration::from_secs(5);
+/// The file in a data directory with the name of the handler that has `/` without a configuration.
+const ROOT_FILE: &str = "root-handler";
 
 impl Home {
     /// Asks the gRPC services for their methods when that is needed, and has the handlers bound to them.
@@ -52,6 +56,35 @@ impl Home {
         let following = Arc::clone(&self.policies).follow_decisions();
         let following = self.background_tasks.token().run_until_cancelled_owned(following);
         self.background_tasks.spawn("decisions", following);
+    }
+
+    /// Gives `/` to a lone web handler. It keeps that address when others follow, also after a restart.
+    fn update_root(&self) {
+        // At the start, the first web handler that is loaded may not be the only one.
+        if !self.handlers.is_initial_scan_done() && !self.handlers.loading().is_empty() {
+            return;
+        }
+
+        let mut web = self.handlers.artifacts();
+        web.retain(|_, artifact| artifact.http);
+        let web = Vec::from_iter(web.into_keys());
+
+        let file = self.data.join(ROOT_FILE);
+        let former = std::fs::read_to_string(&file)
+            .ok()
+            .and_then(|name| HandlerName::parse(name.trim()).ok());
+        let implicit = self
+            .config
+            .implicit_root(&self.handlers.names(), &web, former.as_ref());
+        if let Some(name) = implicit.as_ref().filter(|_| implicit != former)
+            && let Err(error) = atomic_file::write(&file, name.as_str().as_bytes())
+        {
+            tracing::warn!(%error, "cannot write `{}`, so `{name}` has `/` only while no other handler serves HTTP", file.display());
+        }
+
+        let root = implicit.unwrap_or_else(|| self.config.ingress.root.clone());
+        self.policies.route_limits.set_root(&root);
+        self.ingress_routes.set_root(root);
     }
 
     /// Sends the current handlers to the placement, the queues and the peers.
@@ -101,6 +134,7 @@ impl Home {
             let canaries = inventory.policies.canaries.iter();
             machines.set_components(components.chain(canaries.map(|canary| canary.artifact.clone())));
         }
+        self.update_root();
         self.placement.set_inventory(inventory);
         let problems = handler_problems(&self.config, &self.handlers);
         self.stores.queues.set_handler_problems(problems);

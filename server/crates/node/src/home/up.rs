@@ -21,6 +21,8 @@ use crate::demo::DataDirectory;
 use crate::listen::Sockets;
 use crate::origin;
 
+const DEFAULT_CONFIG: &str = "cleave.toml";
+
 /// Runs home until Ctrl-C. A second Ctrl-C exits immediately. The caller must drop `temporary` only after all tasks have
 /// ended.
 pub fn up(args: UpArgs, temporary: &mut Option<DataDirectory>) -> LocalBoxFuture<'_, ExitCode> {
@@ -35,6 +37,7 @@ pub fn up(args: UpArgs, temporary: &mut Option<DataDirectory>) -> LocalBoxFuture
 
 async fn run(args: UpArgs, temporary: &mut Option<DataDirectory>) -> anyhow::Result<()> {
     let mut config = load_config(&args)?;
+    config.reloaded_file = Some(args.config.clone().unwrap_or_else(|| DEFAULT_CONFIG.into()));
     if args.otlp {
         config.otlp.open();
     }
@@ -55,6 +58,8 @@ async fn run(args: UpArgs, temporary: &mut Option<DataDirectory>) -> anyhow::Res
             (home, ShutdownSignals::listen()?.with_hangup()?)
         }
         Standby::Ended(cluster, mut interrupts) => {
+            // Deployments on the former home node may have withdrawn grants meanwhile.
+            let config = config.read_again();
             let starting = Box::pin(start(&args, data, config, placement, Some(Arc::clone(&cluster))));
             match failover::finish_or_release(starting, &cluster, interrupts.next()).await? {
                 Some(home) => (home, interrupts),
@@ -92,7 +97,7 @@ pub(super) async fn start(
 }
 
 fn load_config(args: &UpArgs) -> anyhow::Result<Config> {
-    let default = Path::new("cleave.toml");
+    let default = Path::new(DEFAULT_CONFIG);
     match &args.config {
         Some(path) => Ok(Config::load(path)?),
         None if default.exists() => {

@@ -13,6 +13,7 @@ use cleave_api::ApiError;
 use cleave_broker::queue::{QueueStore, Queues};
 use cleave_handler_sql::{Identity, Inspector, System};
 use cleave_protocol::api::attention::Concern;
+use cleave_protocol::builtin::settings::DatabaseSettings;
 use cleave_queue_engines::StoreId;
 use futures_util::future::join_all;
 use tokio::sync::Mutex;
@@ -55,7 +56,7 @@ impl Occasion {
 pub(crate) struct StoreMonitor {
     data: PathBuf,
     queues: Queues,
-    databases: Vec<Inspector>,
+    databases: parking_lot::Mutex<Vec<Arc<Inspector>>>,
     state: Mutex<State>,
 }
 
@@ -83,9 +84,28 @@ impl StoreMonitor {
         Arc::new(Self {
             data: data.to_owned(),
             queues,
-            databases,
+            databases: parking_lot::Mutex::new(databases.into_iter().map(Arc::new).collect()),
             state: Mutex::new(state),
         })
+    }
+
+    fn inspectors(&self) -> Vec<Arc<Inspector>> {
+        self.databases.lock().clone()
+    }
+
+    /// Returns true if this database of handlers is checked.
+    pub(crate) fn watches(&self, database: &str) -> bool {
+        self.databases.lock().iter().any(|one| one.name() == database)
+    }
+
+    /// Checks a database from now on. The first check gives it its id, before a handler writes to it.
+    pub(crate) async fn watch(self: &Arc<Self>, settings: &DatabaseSettings) {
+        {
+            let mut databases = self.databases.lock();
+            databases.retain(|one| one.name() != settings.name);
+            databases.push(Arc::new(Inspector::new(settings)));
+        }
+        self.check(Occasion::Request).await;
     }
 
     /// Makes the first check. Returns true if `queue.db` is not the remembered file.
@@ -109,7 +129,7 @@ impl StoreMonitor {
     pub(super) async fn concerns(self: &Arc<Self>) -> Vec<Concern> {
         let (mut all, left) = tokio::join!(self.check(Occasion::Request), self.left_behind());
         all.extend(left);
-        for database in &self.databases {
+        for database in self.inspectors() {
             let problem = database.checkpoint_problem().await;
             all.extend(problem.map(|text| Concern::new("database", database.name(), text)));
         }
@@ -128,7 +148,8 @@ impl StoreMonitor {
 
     /// Asks a database of handlers now. Returns the description of its loss, unless an empty one is in its place.
     pub(crate) async fn database_loss(&self, database: &str) -> Option<String> {
-        let inspector = self.databases.iter().find(|one| one.name() == database)?;
+        let inspectors = self.inspectors();
+        let inspector = inspectors.iter().find(|one| one.name() == database)?;
         let known = self.state.lock().await.registry.clone();
         let seen = observe_database(inspector, &known, &HashMap::new(), Occasion::Request).await;
 
@@ -158,8 +179,9 @@ impl StoreMonitor {
                 .into_iter()
                 .map(|store| self.observe_engine(store, occasion)),
         );
+        let inspectors = self.inspectors();
         let databases = join_all(
-            self.databases
+            inspectors
                 .iter()
                 .map(|one| observe_database(one, &known, &known_at, occasion)),
         );

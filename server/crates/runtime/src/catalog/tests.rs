@@ -90,7 +90,7 @@ fn prefers_configured_then_first_provider() {
         resolution.shadowed_by[&(name("cart"), interface(CART))],
         name("basket")
     );
-    assert!(warnings(&resolution, "cart").contains("call this one as `cart@shop:cart/cart@0.1.0`"));
+    assert!(warnings(&resolution, "cart").is_empty());
     assert_eq!(resolution.interfaces.len(), 1);
     assert_eq!(resolution.interfaces[0].providers, [name("basket"), name("cart")]);
 
@@ -255,6 +255,11 @@ fn warns_of_functions_without_call_failed() {
         &PreferredProviders::new(),
     );
     assert!(!warnings(&careful, "front").contains("a failed call"));
+
+    let handlers = known([("app", needs(&[CART, "shop:ad/ad@0.1.0"], &[]))]);
+    let warned = warnings(&resolve(&handlers, &PreferredProviders::new()), "app");
+    assert_eq!(warned.lines().count(), 1, "{warned}");
+    assert!(warned.contains("one of 2 functions"), "{warned}");
 }
 
 /// Returns the rejected newer versions with their reasons.

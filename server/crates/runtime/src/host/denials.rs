@@ -44,5 +44,5 @@ impl Denials {
 
 /// Returns the remedy for a denial. `line` is the line of `cleave.toml` that allows it.
 pub(crate) fn remedy(handler: &HandlerName, line: &str) -> String {
-    format!("to allow it, write `{line}` under [handler.{handler}] in cleave.toml and restart Cleave")
+    format!("to allow it, write `{line}` under [handler.{handler}] in cleave.toml and deploy it again")
 }

@@ -120,7 +120,7 @@ impl MessagingError {
             // A destination without a grant looks as if it did not exist.
             QueueFault::NoSuchQueue(name) => Self::PermissionDenied(format!(
                 "`{handler}` may not send to `{name}`; add it to `queues` or `topics` under [handler.{handler}] in \
-                 cleave.toml and restart Cleave"
+                 cleave.toml and deploy it again"
             )),
             QueueFault::CallFailed(error) => error.into(),
             fault => Self::Other(fault.to_string()),
@@ -149,7 +149,7 @@ impl Capability for Messaging {
             warnings.push(format!(
                 "it imports `wasi:messaging/producer`, but has no grant for any queue or topic, so each message is \
                  denied; to allow some, write `queues = [\"NAME\"]` or `topics = [\"NAME\"]` under \
-                 [handler.{handler}] in cleave.toml and restart Cleave"
+                 [handler.{handler}] in cleave.toml and deploy it again"
             ));
         }
         if artifact.uses(REQUEST_REPLY) {

@@ -98,7 +98,7 @@ impl Capability for Http {
         vec![format!(
             "it imports outgoing HTTP, but may reach no host and no handler, so each request is denied; to allow some, \
              write `hosts = [\"example.org\"]` or add \"cleave:http/exchange\" to `interfaces` under \
-             [handler.{handler}] in cleave.toml and restart Cleave"
+             [handler.{handler}] in cleave.toml and deploy it again"
         )]
     }
 

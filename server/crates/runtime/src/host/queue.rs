@@ -20,7 +20,7 @@ impl Capability for Queue {
             format!("it imports `{INTERFACE}`, but has no grant for any queue or topic"),
             format!(
                 "write `queues = [\"NAME\"]` or `topics = [\"NAME\"]`, with the names that it uses, under \
-                 [handler.{handler}] in cleave.toml and restart Cleave"
+                 [handler.{handler}] in cleave.toml and deploy it again"
             ),
         ))
     }

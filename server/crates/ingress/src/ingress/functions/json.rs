@@ -30,7 +30,7 @@ use crate::{body, headers};
 
 pub(super) const PREFIX: &str = "/~ingress/";
 const DOCUMENT: &str = "openapi.json";
-const JSON: &str = "application/json";
+pub(super) const JSON: &str = "application/json";
 
 /// Returns true for a path below [`PREFIX`] that is not that of a trace.
 pub(super) fn is_own_path(path: &str) -> bool {
@@ -69,6 +69,10 @@ pub(super) async fn respond(exchange: &Exchange<'_>, body: ClientBody) -> Answer
 async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Answer, Refused> {
     let Exchange { context, request, .. } = exchange;
     context.origins.check(request)?;
+    if let Some(function) = context.call_tokens.find(request) {
+        return function.call(exchange, body).await;
+    }
+
     let path = percent_decode_str(&request.uri().path()[PREFIX.len()..]).decode_utf8_lossy();
     let (api, is_complete) = exchange.api();
     let function = match find(&api, &path) {
@@ -192,7 +196,11 @@ fn arguments(function: &PublicFunction, body: &[u8]) -> Result<Bytes, Failure> {
     json::encode_named_arguments(&function.ty, &parsed).map_err(|error| Failure::from_json_error(&error, ""))
 }
 
-fn response(status: StatusCode, media_type: &'static str, body: impl Into<Bytes>) -> Response<ResponseBody> {
+pub(super) fn response(
+    status: StatusCode,
+    media_type: &'static str,
+    body: impl Into<Bytes>,
+) -> Response<ResponseBody> {
     let mut response = Response::new(Full::new(body.into()).into());
     *response.status_mut() = status;
     response

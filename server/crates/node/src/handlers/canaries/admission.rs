@@ -38,7 +38,9 @@ impl Handlers {
         // Before the compilation, and again after it and after the migrations, because the handler can change meanwhile.
         let stable = self.stable_version(&self.table.read(), name)?;
         self.sticky_key(name, stable.artifact(), settings.sticky.as_deref())?;
-        let (version, _) = self.load_bytes(folder, name, &file).await?;
+        // Both versions run with the same grants.
+        let section = Arc::clone(&stable.section);
+        let (version, _) = self.load_bytes(folder, name, section, &file).await?;
         let checked = self.check_canary(&self.table.read(), name, &version);
         self.hold_if_refused(name, checked).await?;
         let migrated = self.migrate(name, &version).await?;
@@ -61,7 +63,7 @@ impl Handlers {
             started_unix_ms: self.clock.now_ms(),
             stable_version: stable.short_hash().to_owned(),
             canary_version: version.short_hash().to_owned(),
-            notes: self.canary_notes(name, version.artifact()),
+            notes: Self::canary_notes(name, &version),
             reports: BTreeMap::new(),
             earlier: Default::default(),
             candidate: Some(Candidate {
@@ -91,7 +93,8 @@ impl Handlers {
 
     /// Returns the active version of a handler that can get a canary.
     fn stable_version(&self, table: &HandlerTable, name: &HandlerName) -> Result<Version, Rejection> {
-        if self.config.grants(name).data_folder.is_some() {
+        let active = table.entries.get(name).and_then(|entry| entry.version.as_ref());
+        if active.is_some_and(|active| active.grants().data_folder.is_some()) {
             let reason = format!("`{name}` has a data folder, which only one version can use at a time");
             return Err(Rejection::new(reason, DEPLOY_INSTEAD));
         }
@@ -179,13 +182,14 @@ impl Handlers {
         Ok(())
     }
 
-    fn canary_notes(&self, name: &HandlerName, canary: &Artifact) -> Vec<String> {
-        let granted = self.config.grants(name);
-        let migrated = granted.databases.iter().filter(|database| self.config.migrations_folder(database).is_some()).map(|database| {
+    fn canary_notes(name: &HandlerName, canary: &Version) -> Vec<String> {
+        let granted = canary.grants();
+        let config = &canary.section.config;
+        let migrated = granted.databases.iter().filter(|database| config.migrations_folder(database).is_some()).map(|database| {
             format!("the start has applied all migrations of the database `{database}`; a rollback does not undo them")
         });
         migrated
-            .chain(grants::import_warnings(canary, name, &granted))
+            .chain(grants::import_warnings(canary.artifact(), name, granted))
             .collect()
     }
 }

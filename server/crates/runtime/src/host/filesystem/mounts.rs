@@ -196,7 +196,7 @@ impl Mounts {
             let key = if quota.changes.is_some() { "data_folder" } else { "temp_folder" };
             let message = format!(
                 "the folder `{folder}` is full: it holds at most {} in {NAMES_MAX} files; delete files, or raise `{key}` \
-                 in cleave.toml and restart Cleave",
+                 in cleave.toml and deploy it again",
                 format_size(quota.bytes_max)
             );
             self.report(Problem::Limit(message));

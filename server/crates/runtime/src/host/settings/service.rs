@@ -9,22 +9,36 @@ use cleave_call::dispatch::{Call, Dispatch, Reply, ReplyFuture};
 use cleave_call::telemetry::Secrets;
 use cleave_protocol::builtin::settings::{HandlerSettings, LOAD};
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
+use parking_lot::RwLock;
 
 /// The settings of all handlers. It has no `Debug` output, because it has their secrets.
 #[derive(Default)]
 pub struct SettingsDispatch {
-    handlers: BTreeMap<HandlerName, HandlerSettings>,
+    handlers: RwLock<BTreeMap<HandlerName, HandlerSettings>>,
 }
 
 impl SettingsDispatch {
     /// Serves the settings of these handlers. Others have none.
     pub fn new(handlers: BTreeMap<HandlerName, HandlerSettings>) -> Self {
-        Self { handlers }
+        Self {
+            handlers: RwLock::new(handlers),
+        }
+    }
+
+    /// Returns the settings of all handlers.
+    pub fn all(&self) -> BTreeMap<HandlerName, HandlerSettings> {
+        self.handlers.read().clone()
+    }
+
+    /// Replaces the settings of a handler. A version that has loaded the former ones keeps them.
+    pub fn set(&self, handler: &HandlerName, settings: HandlerSettings) {
+        self.handlers.write().insert(handler.clone(), settings);
     }
 
     /// Returns the secrets of all handlers.
     pub fn secrets(&self) -> Secrets {
-        let settings = self.handlers.values().flat_map(|handler| &handler.settings);
+        let handlers = self.handlers.read();
+        let settings = handlers.values().flat_map(|handler| &handler.settings);
         let secrets = settings.filter(|setting| setting.is_secret);
         // A server that refuses a token may repeat it without its scheme.
         Secrets::new(secrets.map(|setting| setting.value.trim_start_matches("Bearer ")))
@@ -35,7 +49,8 @@ impl SettingsDispatch {
             let message = format!("there is no function `{}`", call.function);
             return Err(CallError::new(ErrorCode::NotFound, message));
         }
-        let settings = self.handlers.get(&call.caller);
+        let handlers = self.handlers.read();
+        let settings = handlers.get(&call.caller);
         let value = settings.map_or_else(|| HandlerSettings::default().encode(), HandlerSettings::encode);
         Ok(Reply::new(value))
     }

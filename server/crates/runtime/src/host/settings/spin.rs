@@ -46,7 +46,7 @@ fn get(guest: &StoreState, name: &str) -> Result<String, VariableError> {
     guest.settings.get(name).map(str::to_owned).ok_or_else(|| {
         VariableError::Undefined(format!(
             "the variable `{name}` is not set; add it to `settings` or `secrets` under [handler.{}] in cleave.toml and \
-             restart Cleave",
+             deploy it again",
             guest.handler
         ))
     })

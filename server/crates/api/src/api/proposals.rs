@@ -1,0 +1,219 @@
+//! `load-tests/proposals`: the requests with which some handlers can be measured.
+//!
+//! Requests that the node has served come first, and their traces say which handlers they reach. For examples, imports and
+//! earlier calls say which they may reach.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::Extension;
+use cleave_call::json::example_arguments;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::Page;
+use cleave_protocol::api::handlers::{Export, Handler, HandlerState, NextStepKind};
+use cleave_protocol::api::load_requests::{
+    CalledFunction, Proposal, ProposalSource, ProposalsQuery, RequestLine,
+};
+use cleave_protocol::builtin::program::is_run;
+use http::Uri;
+
+use super::extract::QueryParams;
+use super::map::parse_names;
+use super::{AppState, JsonResult, single_page};
+use crate::access_guard::Visitor;
+use crate::recent_requests::RecentRequest;
+use crate::{ApiError, Context};
+
+/// Most proposals from each source.
+const PER_SOURCE_MAX: usize = 6;
+
+struct Candidate {
+    line: RequestLine,
+    source: ProposalSource,
+    handlers: BTreeSet<HandlerName>,
+}
+
+pub(super) async fn list(
+    app: AppState,
+    Extension(visitor): Extension<Visitor>,
+    QueryParams(query): QueryParams<ProposalsQuery>,
+) -> JsonResult<Page<Proposal>> {
+    let mut handlers = app.home.handlers();
+    handlers.retain(|handler| handler.state == HandlerState::Serving);
+    let serving = BTreeSet::from_iter(handlers.iter().map(|handler| handler.name.clone()));
+    let wanted = parse_names(query.handlers.as_deref().unwrap_or_default())?;
+    let wanted = if wanted.is_empty() { &serving } else { &wanted };
+
+    // The user may have sent a request a moment ago.
+    app.traces.wait_for_writer().await?;
+    let mut candidates = Vec::new();
+    for request in app.recent_requests.list(visitor.user_name()) {
+        candidates.push(of_recent(&app, request).await?);
+    }
+    candidates.extend(examples(&app, &handlers));
+    for candidate in &mut candidates {
+        candidate.handlers.retain(|name| serving.contains(name));
+        if let RequestLine::Call { called, .. } = &mut candidate.line {
+            shorten(called, &handlers);
+        }
+    }
+    Ok(single_page(select(candidates, wanted)))
+}
+
+/// Returns the best candidates of each source. The stable sort keeps newer requests before older ones.
+fn select(mut candidates: Vec<Candidate>, wanted: &BTreeSet<HandlerName>) -> Vec<Proposal> {
+    // A start page with a trace has shown what it reaches.
+    let traced = candidates
+        .iter()
+        .filter(|one| one.source == ProposalSource::Served && !one.handlers.is_empty());
+    let traced = Vec::from_iter(traced.map(|one| one.line.clone()));
+    candidates.retain(|one| one.source == ProposalSource::Served || !traced.contains(&one.line));
+
+    candidates.retain(|candidate| !candidate.handlers.is_disjoint(wanted));
+    candidates.sort_by_key(|candidate| (candidate.source, Reverse(candidate.handlers.len())));
+    let mut names = BTreeSet::new();
+    candidates.retain(|candidate| names.insert(candidate.line.to_string()));
+
+    let by_source = candidates.chunk_by(|a, b| a.source == b.source);
+    let best = by_source.flat_map(|alike| alike.iter().take(PER_SOURCE_MAX));
+    best.map(|candidate| Proposal {
+        request: candidate.line.to_string(),
+        source: candidate.source,
+        handlers: candidate.handlers.iter().cloned().collect(),
+    })
+    .collect()
+}
+
+async fn of_recent(context: &Context, request: RecentRequest) -> Result<Candidate, ApiError> {
+    let rows = context
+        .traces
+        .get(request.trace_id)
+        .await?
+        .into_iter()
+        .flat_map(|trace| trace.spans);
+    Ok(Candidate {
+        source: match request.line {
+            RequestLine::Get(_) => ProposalSource::Served,
+            RequestLine::Send { .. } | RequestLine::Call { .. } => ProposalSource::Called,
+        },
+        line: request.line,
+        // The callee of a queued call runs in another trace.
+        handlers: rows
+            .flat_map(|row| [Some(row.span.handler), row.span.peer])
+            .flatten()
+            .collect(),
+    })
+}
+
+/// Returns the start page and the functions of each handler.
+fn examples(context: &Context, handlers: &[Handler]) -> Vec<Candidate> {
+    let edges = context.edges.snapshot();
+    let mut callees: BTreeMap<&HandlerName, Vec<&HandlerName>> = BTreeMap::new();
+    for edge in &edges {
+        callees.entry(&edge.caller).or_default().push(&edge.callee);
+    }
+    for handler in handlers {
+        let own = callees.entry(&handler.name).or_default();
+        own.extend(handler.providers());
+        if handler.http && sends_http(handler) {
+            own.extend(
+                handlers
+                    .iter()
+                    .filter(|other| other.http)
+                    .map(|other| &other.name),
+            );
+        }
+    }
+
+    let mut candidates = Vec::new();
+    for handler in handlers {
+        let reached = reachable(&handler.name, &callees);
+        let functions = handler.exports.iter().flat_map(|export| {
+            let functions = export.functions.iter();
+            functions.filter_map(|function| example_call(context, handler, export, &function.name))
+        });
+        let calls = functions
+            .take(PER_SOURCE_MAX)
+            .map(|line| (line, ProposalSource::Example));
+        let page = start_page(context, handler).map(|line| (line, ProposalSource::StartPage));
+        candidates.extend(page.into_iter().chain(calls).map(|(line, source)| Candidate {
+            line,
+            source,
+            handlers: reached.clone(),
+        }));
+    }
+    candidates
+}
+
+fn sends_http(handler: &Handler) -> bool {
+    let mut imported = handler
+        .imports
+        .iter()
+        .map(|import| import.interface.unversioned());
+    imported.any(|name| matches!(name, "wasi:http/outgoing-handler" | "wasi:http/client"))
+}
+
+fn reachable(
+    start: &HandlerName,
+    callees: &BTreeMap<&HandlerName, Vec<&HandlerName>>,
+) -> BTreeSet<HandlerName> {
+    let mut reached = BTreeSet::new();
+    let mut waiting = vec![start];
+    while let Some(name) = waiting.pop() {
+        if reached.insert(name.clone()) {
+            waiting.extend(callees.get(name).into_iter().flatten());
+        }
+    }
+    reached
+}
+
+fn start_page(context: &Context, handler: &Handler) -> Option<RequestLine> {
+    let detail = handler.http.then(|| context.home.handler(&handler.name))??;
+    let step = detail
+        .handler
+        .next_steps
+        .into_iter()
+        .find(|step| step.kind == NextStepKind::Open)?;
+    Some(RequestLine::get(step.code?.parse::<Uri>().ok()?.path()))
+}
+
+/// Returns `None` for a function that JSON cannot call.
+fn example_call(
+    context: &Context,
+    handler: &Handler,
+    export: &Export,
+    function: &str,
+) -> Option<RequestLine> {
+    // A library can also be a program, which does nothing.
+    if is_run(&export.interface) && !handler.is_entry_point() {
+        return None;
+    }
+
+    let found = context
+        .home
+        .function(Some(&handler.name), &export.interface, function)?;
+    let arguments = match found.ty.params.as_slice() {
+        _ if found.ty.remote_call_obstacle().is_some() => return None,
+        [] => String::new(),
+        _ => example_arguments(&found.ty)?,
+    };
+    format!("{}@{} {function} {arguments}", handler.name, export.interface)
+        .parse()
+        .ok()
+}
+
+/// Leaves out the interface of `HANDLER@INTERFACE`, if the handler has only one function of this name.
+fn shorten(called: &mut CalledFunction, handlers: &[Handler]) {
+    let name = called.owner.split('@').next().unwrap_or_default();
+    let own = handlers.iter().filter(|handler| handler.name.as_str() == name);
+    let functions = own
+        .flat_map(|handler| &handler.exports)
+        .flat_map(|export| &export.functions);
+    if functions
+        .filter(|function| function.name == called.function)
+        .count()
+        == 1
+    {
+        called.owner = name.to_owned();
+    }
+}

@@ -1,0 +1,84 @@
+//! `LastGood`: a copy of each handler's active file, which serves if a start finds the file itself damaged.
+//!
+//! A copy is written while its version loads, and gets its name when that version becomes active. It is deleted with its
+//! handler. A node works without these copies, so a failure to write one fails no deployment.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use cleave_protocol::HandlerName;
+use cleave_runtime::load_component::read_file;
+
+use super::upload::TemporaryFile;
+use crate::folder::handler_name;
+use crate::handler_files::HandlerFiles;
+
+/// The folder of the copies.
+#[derive(Clone)]
+pub(super) struct LastGood(PathBuf);
+
+impl LastGood {
+    /// Deletes unfinished copies, and those of handlers that were removed while the node was stopped.
+    pub(super) fn open(data: &Path) -> Self {
+        let copies = Self(data.join("last-good"));
+        let files = HandlerFiles::read(data);
+        for entry in fs::read_dir(&copies.0).into_iter().flatten().flatten() {
+            let path = entry.path();
+            let name = handler_name(&path);
+            if path != copies.path(&name) || files.owner(&name).is_none() {
+                let _ = fs::remove_file(path);
+            }
+        }
+        copies
+    }
+
+    fn path(&self, name: &HandlerName) -> PathBuf {
+        self.0.join(name.default_file_name())
+    }
+
+    /// Returns the path of a handler's copy, unless it has the same content as the rejected file. Blocks.
+    pub(super) fn instead_of(&self, name: &HandlerName, rejected: &Path) -> Option<PathBuf> {
+        let path = self.path(name);
+        let kept = read_file(&path).ok()?;
+        (read_file(rejected).ok() != Some(kept)).then_some(path)
+    }
+
+    /// Copies a file that was loaded, unless it has changed since `modified` or is kept already. Blocks.
+    pub(super) fn prepare(
+        &self,
+        name: &HandlerName,
+        file: &Path,
+        modified: SystemTime,
+    ) -> Option<TemporaryFile> {
+        let bytes = read_file(file).ok()?;
+        let has_changed = fs::metadata(file).ok()?.modified().ok()? != modified;
+        if has_changed || read_file(&self.path(name)).is_ok_and(|kept| kept == bytes) {
+            return None;
+        }
+
+        let copy = TemporaryFile(self.0.join(format!(".{name}.{:08x}", rand::random::<u32>())));
+        if let Err(error) = fs::create_dir_all(&self.0).and_then(|()| fs::write(&copy.0, bytes)) {
+            self.give_up(name, &error);
+            return None;
+        }
+        Some(copy)
+    }
+
+    /// Makes a prepared copy the one of its handler.
+    pub(super) fn commit(&self, name: &HandlerName, copy: &TemporaryFile) {
+        if let Err(error) = fs::rename(&copy.0, self.path(name)) {
+            self.give_up(name, &error);
+        }
+    }
+
+    pub(super) fn remove(&self, name: &HandlerName) {
+        let _ = fs::remove_file(self.path(name));
+    }
+
+    /// Deletes the former copy, because a version that was replaced must not come back.
+    fn give_up(&self, name: &HandlerName, error: &std::io::Error) {
+        tracing::warn!(handler = %name, %error, "cannot keep a copy of `{name}` in `{}`", self.0.display());
+        self.remove(name);
+    }
+}
