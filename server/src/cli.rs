@@ -83,13 +83,12 @@ use output::Table;
     after_help = "\
 EXAMPLES:
   cleave demo                    start a shop of ten handlers
+  cleave deploy a.wasm b.wasm    drop in your own modules
+  cleave trace show last         see where the last request spent its time
+  cleave compare a.wasm b.wasm   measure monolith against split
+  cleave place --split checkout  give checkout a process of its own
   cleave new api --lang python   create a handler
   cleave dev                     build and serve it on each change
-  cleave status                  what runs, and what needs attention
-  cleave place --split checkout  give checkout a process of its own
-  cleave trace ls                the newest traces
-  cleave logs cart -f            what a handler prints, as it happens
-  cleave load --split checkout   measure what that process costs
 
 Commands use the node at the address in CLEAVE_SERVER, or else at http://127.0.0.1:7070; --server overrides both. A
 node on another machine needs `https` and an access token in CLEAVE_TOKEN. Durations have a unit: 500ms, 10s, 5m, 2h.
@@ -116,8 +115,16 @@ enum Command {
     Demo(cleave_node::demo::DemoArgs),
     /// Start a node that serves components
     Up(cleave_node::UpArgs),
-    /// Join a cluster, to run some of its handlers on this machine
-    Join(cleave_node::JoinArgs),
+    /// Deploy components to a running node, without downtime
+    Deploy(deploy::DeployArgs),
+    /// Call any function, with JSON in and out
+    Call(call::CallArgs),
+    /// List traces, show one, or follow them
+    Trace(Box<trace::TraceArgs>),
+    /// Change which handlers share a process, while calls run
+    Place(place::PlaceArgs),
+    /// Measure monolith against split, for files or a running node
+    Compare(Box<load::compare::CompareArgs>),
     /// Show what a node runs, and what needs attention
     #[command(after_help = status::NOTES)]
     Status(Remote),
@@ -127,30 +134,22 @@ enum Command {
     Dev(dev::DevArgs),
     /// Inspect components: exports, imports and problems
     Check(check::CheckArgs),
-    /// Deploy components to a running node, without downtime
-    Deploy(deploy::DeployArgs),
-    /// Call any function, with JSON in and out
-    Call(call::CallArgs),
     /// Run a program (`wasi:cli/run`) and print its output
     Run(run::RunArgs),
+    /// Print the log lines of handlers, or follow them
+    Logs(logs::LogsArgs),
     /// Write the `.proto` files of public interfaces, for gRPC clients
     Proto(proto::ProtoArgs),
     /// Write the WIT with which handlers call a gRPC service
     Wit(wit::WitArgs),
-    /// Change which handlers share a process, while calls run
-    Place(place::PlaceArgs),
-    /// Change how many processes serve a handler, while calls run
-    Scale(scale::ScaleArgs),
+    /// Send a scenario's requests, or compare placements
+    Load(Box<load::LoadArgs>),
     /// Run a Python or Node.js program, and rank its possible splits
     Record(record::RecordArgs),
     /// Estimate the latency after a split or a merge, from traces
     Predict(Box<predict::PredictArgs>),
-    /// Send a scenario's requests, or compare placements
-    Load(Box<load::LoadArgs>),
-    /// List traces, show one, or follow them
-    Trace(Box<trace::TraceArgs>),
-    /// Print the log lines of handlers, or follow them
-    Logs(logs::LogsArgs),
+    /// Change how many processes serve a handler, while calls run
+    Scale(scale::ScaleArgs),
     /// List, restart, stop and remove handlers
     #[command(subcommand)]
     Handler(handler::HandlerCommand),
@@ -183,6 +182,8 @@ enum Command {
     /// Create and revoke the access tokens of users on other machines
     #[command(subcommand)]
     Token(token::TokenCommand),
+    /// Join a cluster, to run some of its handlers on this machine
+    Join(cleave_node::JoinArgs),
     /// Find the problems of a cluster, such as blocked ports
     #[command(after_help = doctor::NOTES)]
     Doctor(Remote),
@@ -296,6 +297,7 @@ fn dispatch(name: &str, command: Command) -> ExitCode {
         }
         Command::Join(args) => return run_multi_threaded(cleave_node::join(args)),
         Command::Load(args) => return run_multi_threaded(load::run(*args)),
+        Command::Compare(args) => return run_multi_threaded(Box::pin(load::compare::run(*args))),
         // These are boxed, because they contain the futures of a whole run.
         Command::Predict(args) => {
             return run_multi_threaded(async { finish(name, Box::pin(predict::run(&args)).await) });

@@ -17,10 +17,11 @@ use crate::up::free_bytes;
 use crate::{command, needs, tracer_packages};
 
 /// Names of the benchmarks.
-const NAMES: [&str; 17] = [
+const NAMES: [&str; 18] = [
     CALIBRATION,
     CALLS,
     "cluster",
+    "compare",
     HTTP,
     "isolation",
     "ladder",
@@ -73,6 +74,7 @@ Names:
   http       HTTP through a handler, compared with `wasmtime serve` 48, if it is installed: bodies
              of 100 MiB, and the CPU time of small requests; a thousand connections compared with
              16; memory that the bodies need (about two minutes; needs `cargo xtask build` first)
+  compare    time until `cleave compare` has its answer, and the precision of that answer
   isolation  p99 of a handler next to hostile handlers, compared with its p99 alone; time until
              endless loops are stopped (about a minute)
   ladder     Round trip and CPU time of a call over each transport: in process, through the wire

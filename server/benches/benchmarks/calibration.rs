@@ -16,7 +16,6 @@ use cleave_load::reports::report::{Comparison, PlacementResult, Report};
 use cleave_load::statistics::rounds::ComparisonTiming;
 use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop;
-use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
 use cleave_protocol::format::{duration_f64, significant};
 use serde_json::{Value, json};
@@ -115,7 +114,7 @@ fn compare(executor: &Runtime, shop: &Process, block: Duration, seed: u64) -> Re
     let options = Options {
         target: shop.url("ingress").to_owned(),
         server: shop.url("Cleave").into(),
-        scenario: Scenario::shop(),
+        scenario: crate::shop::scenario(),
         arrivals: Arrivals::Poisson,
         users: USERS,
         adds_users: false,

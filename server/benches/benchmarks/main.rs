@@ -8,6 +8,7 @@
 mod calibration;
 mod calls;
 mod cluster;
+mod compare;
 mod http;
 mod isolation;
 mod placement;
@@ -60,6 +61,7 @@ fn main() -> ExitCode {
         }
         "calls" => calls::rows(&executor, words.get(1).map_or("", String::as_str)),
         "cluster" => cluster::rows(&executor),
+        "compare" => compare::rows(),
         "http" => http::rows(),
         "isolation" => isolation::rows(),
         "ladder" => transports::rows(&executor),
@@ -84,7 +86,7 @@ fn main() -> ExitCode {
         "wire" => wire::rows(&executor),
         other => {
             println!(
-                "benchmarks: unknown benchmark `{other}`; use one of calibration, calls, cluster, http, isolation, ladder, moves, predict, public, queue, record, resilience, shop, sql, traces, ui, wire"
+                "benchmarks: unknown benchmark `{other}`; use one of calibration, calls, cluster, compare, http, isolation, ladder, moves, predict, public, queue, record, resilience, shop, sql, traces, ui, wire"
             );
             return ExitCode::from(2);
         }

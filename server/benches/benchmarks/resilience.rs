@@ -9,7 +9,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use cleave_load::reports::report::PlacementResult;
-use cleave_load_model::scenario::Scenario;
 use tokio::runtime::Runtime;
 
 use self::shop::{Load, PATIENCE, Shop};
@@ -53,7 +52,7 @@ fn overloaded_mix(executor: &Runtime, name: &'static str) -> Row {
     let shop = Shop::together(executor, "");
     shop.run("fault set catalog --cpu 10ms --for 1h");
     let load = Load {
-        scenario: Scenario::shop(),
+        scenario: crate::shop::scenario(),
         ..Load::home_page(0.0, 0, 10)
     };
     overload(&shop, name, &load)
@@ -62,7 +61,7 @@ fn overloaded_mix(executor: &Runtime, name: &'static str) -> Row {
 /// Product pages without a fault. The load generator needs a part of the same cores.
 fn overloaded_process(executor: &Runtime, name: &'static str) -> Row {
     let load = Load {
-        scenario: Scenario::shop()
+        scenario: crate::shop::scenario()
             .with_operation("browse product")
             .expect("an operation"),
         // Just below the limit of connections.

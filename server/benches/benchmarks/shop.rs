@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use cleave_load::node::floor::Floor;
 use cleave_load::reports::report::{PlacementResult, Report};
+use cleave_load_model::scenario::Scenario;
 
 use self::quic_floor::QuicFloor;
 use crate::process::{Process, program};
@@ -249,4 +250,9 @@ fn idle_mb(server: &Process) -> f64 {
         }
     }
     server.resident_mb()
+}
+
+/// Returns the requests of the shop's visitors.
+pub fn scenario() -> Scenario {
+    Scenario::parse(include_str!("../../../load/scenarios/shop.toml")).expect("a test reads this file")
 }

@@ -1,20 +1,25 @@
-//! `cleave demo`: the output of the demo shop and of the labs. `node::demo` runs them.
+//! `cleave demo`: the output of the demo shop and of the labs, and the shop's requests. `node::demo` runs them.
 
 use std::path::Path;
 use std::process::ExitCode;
 
 use cleave_common::console;
 use cleave_common::error_chain;
+use cleave_load_generator::client::Target;
+use cleave_load_generator::variables::VariableValues;
+use cleave_load_model::scenario::Scenario;
 use cleave_node::demo::{self, Content, DemoArgs, Exported, StartupSummary};
 use cleave_node::quoted;
+use cleave_node::temporary::Addresses;
+use cleave_protocol::api::handlers::Handler;
 
 use super::output::{list, print};
 use super::{client, run_multi_threaded};
 
 /// Text before the address of the shop in the output.
-pub(super) const SHOP_LABEL: &str = "The shop   ";
+const SHOP_LABEL: &str = "The shop   ";
 /// Text before the address of the UI and the API in the output.
-pub(super) const CLEAVE_LABEL: &str = "Cleave     ";
+const CLEAVE_LABEL: &str = "Cleave     ";
 
 /// Runs the shop until Ctrl-C, or exports its files.
 pub(super) fn run(args: &DemoArgs) -> ExitCode {
@@ -30,6 +35,27 @@ pub(super) fn run(args: &DemoArgs) -> ExitCode {
     }
 }
 
+/// Returns the requests of the shop's visitors. A copy of the shop gets them even without its `scenario.toml`.
+pub(super) fn scenario() -> Scenario {
+    Scenario::parse(cleave_embedded::demo_scenario()).expect("a test reads this file")
+}
+
+/// Returns true if these handlers serve the pages of the shop.
+pub(super) fn is_shop(handlers: &[Handler]) -> bool {
+    let mut imports = handlers
+        .iter()
+        .filter(|handler| handler.http)
+        .flat_map(|handler| &handler.imports);
+    imports.any(|import| import.interface.unversioned() == "shop:checkout/checkout")
+}
+
+/// Fails unless the page at this URL lists the products of the shop.
+pub(super) async fn find_shop(url: &str) -> anyhow::Result<()> {
+    VariableValues::load(&scenario(), &Target::resolve(url).await?)
+        .await
+        .map(drop)
+}
+
 fn serve(args: &DemoArgs) -> ExitCode {
     if args.stop_with_parent
         && let Err(error) = cleave_os::system().end_with_parent()
@@ -40,7 +66,11 @@ fn serve(args: &DemoArgs) -> ExitCode {
     let mut outcome = Ok(());
     let code = run_multi_threaded(async {
         let run = demo::run(args, &mut data, |started| {
-            print_line(&started_text(args, started))
+            if args.stop_with_parent {
+                Addresses::print(started.ui_url, started.shop_url);
+            } else {
+                print_line(&started_text(args, started));
+            }
         });
         outcome = Box::pin(run).await;
         ExitCode::SUCCESS

@@ -80,15 +80,20 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
     deployed.sort();
     let mut handlers = Vec::new();
     for name in &deployed {
-        let handler = client.fetch(&endpoints::HANDLER.at(name)).await?.handler;
+        handlers.push(client.fetch(&endpoints::HANDLER.at(name)).await?.handler);
+    }
+
+    let (entry_points, others): (Vec<_>, Vec<_>) =
+        handlers.iter().partition(|handler| handler.is_entry_point());
+    for handler in entry_points.into_iter().chain(others) {
+        let name = &handler.name;
         if !args.remote.json {
             let heading = if deployed.len() > 1 { format!("{name}\n") } else { String::new() };
-            print(&(heading + &steps_text(&handler, &args.remote.server)))?;
+            print(&(heading + &steps_text(handler, &args.remote.server)))?;
         }
         for warning in &handler.warnings {
             eprint_line(&format!("warning: {name}: {warning}"));
         }
-        handlers.push(handler);
     }
     if args.remote.json { print_json(&handlers) } else { Ok(()) }
 }

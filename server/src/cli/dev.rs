@@ -99,10 +99,24 @@ pub(super) async fn run(mut args: DevArgs) -> Result<(), Error> {
             .try_for_each(|build| sources::forget(&project, build))?;
     }
     while let Some(changed) = Box::pin(serve(&args, &project, &mut signals)).await? {
+        if let Some(server) = &args.server {
+            print_former_handlers(&project, &changed, server);
+        }
         project = changed;
         args.open = false;
     }
     Ok(())
+}
+
+/// Names the handlers that have left the project. They stay on the node of `--server`, where others may use them.
+fn print_former_handlers(before: &Project, now: &Project, server: &str) {
+    for name in before.chosen().map(|build| &build.handler) {
+        if now.builds.iter().all(|build| build.handler != *name) {
+            eprint_line(&format!(
+                "{name} has left the project; remove it from the node with `cleave handler rm {name} --server {server}`"
+            ));
+        }
+    }
 }
 
 /// Cancels a step at a signal, which ends its tools. They would go on if the signal ended this process.

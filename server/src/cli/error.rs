@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 pub(super) use cleave_client::Error as ApiError;
+use cleave_load::experiments::focus::NotReached;
 use cleave_load_generator::workload::UnfitScenario;
 use cleave_protocol::InvalidInput;
 
@@ -28,6 +29,9 @@ pub(super) enum Error {
     /// The requests of a load test do not suit its target.
     #[error("{0}")]
     Scenario(String),
+    /// They do not reach the handlers whose split is measured.
+    #[error(transparent)]
+    NotReached(NotReached),
     /// Any other failure.
     #[error("{0}")]
     Failed(String),
@@ -67,6 +71,11 @@ impl Error {
         move |error| failed!("cannot write `{}`: {error}", file.display())
     }
 
+    /// Returns true if other requests would help a load test.
+    pub(super) fn needs_scenario(&self) -> bool {
+        matches!(self, Self::Scenario(_) | Self::NotReached(_))
+    }
+
     /// Returns the code of a program, 2 for invalid arguments, otherwise 1.
     pub(super) fn exit_code(&self) -> u8 {
         match self {
@@ -86,7 +95,9 @@ impl From<InvalidInput> for Error {
 impl From<anyhow::Error> for Error {
     fn from(error: anyhow::Error) -> Self {
         let text = format!("{error:#}");
-        if error.is::<UnfitScenario>() {
+        if let Some(missed) = error.downcast_ref::<NotReached>() {
+            Self::NotReached(missed.clone())
+        } else if error.is::<UnfitScenario>() {
             Self::Scenario(text)
         } else {
             Self::Failed(text)

@@ -21,15 +21,14 @@ const INDENT: &str = "      ";
 
 /// Headings with their commands. Each visible command is in one group.
 pub(super) const GROUPS: [(&str, &[&str]); 6] = [
-    ("Start", &["demo", "up", "join", "status"]),
     (
-        "Develop",
-        &["new", "dev", "check", "deploy", "call", "run", "proto", "wit"],
+        "Start (drop in modules, watch their traces, measure a split)",
+        &[
+            "demo", "up", "deploy", "call", "trace", "place", "compare", "status",
+        ],
     ),
-    (
-        "Split and measure",
-        &["place", "scale", "record", "predict", "load", "trace", "logs"],
-    ),
+    ("Develop", &["new", "dev", "check", "run", "logs", "proto", "wit"]),
+    ("Measure more", &["load", "record", "predict", "scale"]),
     (
         "Manage (each has `ls` and `show`; most have `rm`)",
         &[
@@ -39,7 +38,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 6] = [
     ),
     (
         "Operate",
-        &["doctor", "backup", "restore", "accept-loss", "audit"],
+        &["join", "doctor", "backup", "restore", "accept-loss", "audit"],
     ),
     ("Connect tools", &["mcp", "completions"]),
 ];

@@ -6,13 +6,15 @@
 
 mod arg_values;
 mod checks;
-mod demo_shop;
+mod choice;
+pub(super) mod compare;
 mod faults;
 mod interrupt;
 mod measure;
 mod once;
 mod peak;
 mod progress;
+mod proposals;
 mod repeat;
 mod requests;
 mod runs;
@@ -23,6 +25,7 @@ mod scenario_file;
 mod sides;
 mod split;
 mod target;
+mod temporary_node;
 mod verify;
 mod write_document;
 
@@ -53,7 +56,7 @@ use self::arg_values::side;
 
 pub(super) use self::arg_values::{measured_time, rate, time};
 use self::checks::CheckArgs;
-use self::demo_shop::{DemoShop, ShopArgs};
+use self::choice::CallArg;
 use self::faults::FaultArgs;
 pub(super) use self::interrupt::interruptible;
 use self::measure::measure;
@@ -67,6 +70,7 @@ use self::saving::SavingArgs;
 use self::sides::check_sides;
 use self::split::SplitArgs;
 pub(super) use self::target::{TargetArg, default_target};
+use self::temporary_node::{ShopArgs, TemporaryNode};
 pub(super) use self::write_document::document_text;
 use self::write_document::write_document;
 use super::client;
@@ -132,10 +136,25 @@ pub struct LoadArgs {
 
     /// File with the requests to send.
     ///
-    /// `cleave load scenario` creates one [default: the path in --target, the project's `scenario.toml`, or the
-    /// demo shop's mix]
+    /// `cleave load scenario` creates one [default: the path in --target, the project's `scenario.toml`, or GET
+    /// requests that the node has served]
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
+
+    #[command(flatten)]
+    call: CallArg,
+
+    /// The project's scenario, even if another user owns it; for the API of a node
+    #[arg(long, hide = true, value_name = "FILE")]
+    project_scenario: Option<PathBuf>,
+
+    /// True if the node has proposed the requests.
+    #[arg(skip)]
+    has_proposed_requests: bool,
+
+    /// True if the node runs only for this command, with the user's files.
+    #[arg(skip)]
+    has_own_node: bool,
 
     /// Send the setup and each operation one time, and show requests, responses and captures, without secrets. Nothing
     /// is measured or stored
@@ -276,7 +295,7 @@ struct ResultArgs {
 enum LoadCommand {
     /// Send the identical requests of an earlier run again
     Repeat(Box<RepeatArgs>),
-    /// Write a scenario from a HAR file, or from `curl` commands
+    /// Write a scenario from a HAR file, `curl` commands or a node
     Scenario(scenario::ScenarioArgs),
     #[command(flatten)]
     Runs(RunsCommand),
@@ -314,35 +333,72 @@ pub async fn run(args: LoadArgs) -> ExitCode {
 }
 
 async fn execute(mut args: LoadArgs) -> Result<ExitCode, Error> {
-    let mut choice = None;
-    let scenario = match args.command.take() {
-        None => {
-            let requests = args.choose_requests().await?;
-            choice = Some(requests.describe());
-            requests.scenario
-        }
-        Some(LoadCommand::Repeat(repeat)) => repeat.apply(&mut args)?,
-        Some(LoadCommand::Scenario(command)) => return command.run().map(|()| ExitCode::SUCCESS),
+    if args.traffic {
+        cleave_os::system().end_with_parent().map_err(Error::failed)?;
+    }
+    args.origin = args.target.as_ref().and_then(|target| target.origin.clone());
+    let named = match args.command.take() {
+        None => args.named_requests()?,
+        Some(LoadCommand::Repeat(repeat)) => Some(Requests::new(repeat.apply(&mut args)?, "the earlier run")),
+        Some(LoadCommand::Scenario(command)) => return command.run().await.map(|()| ExitCode::SUCCESS),
         Some(LoadCommand::Runs(command)) => return command.run().map(|()| ExitCode::SUCCESS),
     };
-    args.peak.check(&scenario)?;
-    let baseline = args.adopt_baseline(&scenario)?;
-    args.check(&scenario)?;
-    if let Some(choice) = choice {
-        args.sink()(&Event::Notice(choice));
-    }
+    args.results.check_files()?;
 
-    let shop = if args.shop.demo { Some(DemoShop::start().await?) } else { None };
-    if let Some(shop) = &shop {
-        args.origin = Some(shop.shop.clone());
-        args.server.clone_from(&shop.api);
-    }
-    // The error is printed first, because the shop may take long to stop.
-    let code = send(&mut args, scenario, baseline).await.unwrap_or_else(fail);
+    let is_named = named.is_some();
+    let mut shop = None;
+    let outcome = match Box::pin(choose_and_send(&mut args, named, &mut shop)).await {
+        Ok(code) => Ok(code),
+        Err(error) => Err(args.with_remedy(error, is_named).await),
+    };
     if let Some(shop) = shop {
         shop.stop().await;
     }
-    Ok(code)
+    outcome
+}
+
+/// Checks the arguments, and sends the named requests or else suitable ones. The caller must stop `shop`.
+async fn choose_and_send(
+    args: &mut LoadArgs,
+    named: Option<Requests>,
+    shop: &mut Option<TemporaryNode>,
+) -> Result<ExitCode, Error> {
+    let is_fixed = named.is_some() || args.results.checks.baseline.is_some();
+    let requests = match named {
+        Some(named) => named,
+        None => args.default_requests().await?,
+    };
+    args.peak.check(&requests.scenario)?;
+    let baseline = args.adopt_baseline(&requests.scenario)?;
+    args.check(&requests.scenario)?;
+    args.adopt(&requests);
+
+    if args.shop.demo {
+        let addresses = shop.insert(TemporaryNode::start(&[])?).addresses().await?;
+        args.origin = Some(addresses.ingress);
+        args.server = addresses.api;
+    }
+
+    let tried = requests.scenario.source.clone();
+    match send(args, requests.scenario, baseline).await {
+        Err(Error::NotReached(missed)) if !is_fixed => {
+            let requests = proposals::usable(
+                &client::for_server(&args.server),
+                &args.target(),
+                &missed.handlers,
+            )
+            .await?;
+            if requests.scenario.source == tried {
+                return Err(Error::NotReached(missed));
+            }
+            args.sink()(&Event::Notice(
+                "Those reach none of the moved handlers.".to_owned(),
+            ));
+            args.adopt(&requests);
+            send(args, requests.scenario, None).await
+        }
+        outcome => outcome,
+    }
 }
 
 /// Sends the requests to a running target, and stores and writes the report.
@@ -367,11 +423,11 @@ async fn send(
         .transpose()
         .map(|diff| report.baseline = diff);
     let saved = args.results.saving.save(&mut report);
-    args.results.checks.write_junit(&report)?;
-    write_document(args, &report.to_document(), &report.to_json())?;
+    let junit = args.results.checks.write_junit(&report);
+    write_document(args, &report.to_document(), &report.to_json()).and(junit)?;
     let is_saved = describe_saving(args, &report, saved);
-    // The traces of a demo shop end with it.
-    let has_traces = report.has_traces() && !args.shop.demo;
+    // The traces of a temporary node end with it.
+    let has_traces = report.has_traces() && !args.shop.demo && !args.has_own_node;
     if args.results.details && !args.is_json_shown() && !args.results.progress.is_json() && has_traces {
         let [from, to] = [began, Clock::system().unix_ms()].map(output::time);
         let server = client::option_for(&args.server);
@@ -393,6 +449,12 @@ fn describe_saving(args: &LoadArgs, report: &Report, saved: Result<Option<u32>, 
     let option = if needs_file { " --scenario FILE" } else { "" };
     match saved {
         Ok(Some(id)) if args.results.progress.report_stored(id) => {}
+        Ok(Some(id)) if args.has_own_node && !args.is_json_shown() => {
+            let name = args.results.saving.name.as_deref().unwrap_or_default();
+            eprint_line(&format!(
+                "stored as run {id}; after a change, compare with `--baseline {name}`"
+            ));
+        }
         Ok(Some(id)) if !args.is_json_shown() => eprint_line(&format!(
             "stored as run {id}; `cleave load repeat {id}{option}` repeats it"
         )),
@@ -434,16 +496,6 @@ impl LoadArgs {
 
     fn target(&self) -> String {
         self.origin.clone().expect("`resolve` has set the target")
-    }
-
-    async fn choose_requests(&mut self) -> Result<Requests, InvalidInput> {
-        let target = self.target.take().unwrap_or_default();
-        self.origin.clone_from(&target.origin);
-        if self.untrusted_scenario {
-            return Requests::from_standard_input();
-        }
-        let server = Some(self.server.as_str()).filter(|_| !self.shop.demo);
-        Requests::choose(self.scenario.as_deref(), &target, server).await
     }
 
     /// Sets what depends on the running node: the target, and the sides.

@@ -133,9 +133,13 @@ pub(super) fn prefixed(prefix: &str, value: Option<impl Display>) -> String {
 /// Formats a time in ms since the Unix epoch in the local time zone: `2026-11-22T17:30:00.000+08:00`, or with `Z` in
 /// UTC.
 pub(super) fn time(unix_ms: i64) -> String {
+    time_in(&local_zone(), unix_ms)
+}
+
+/// Returns the zone in which commands print and read times.
+pub(super) fn local_zone() -> TimeZone {
     // Unit tests must not depend on the machine.
-    let zone = if cfg!(test) { TimeZone::UTC } else { TimeZone::system() };
-    time_in(&zone, unix_ms)
+    if cfg!(test) { TimeZone::UTC } else { TimeZone::system() }
 }
 
 fn time_in(zone: &TimeZone, unix_ms: i64) -> String {

@@ -54,6 +54,14 @@ impl OutputFile {
         })
     }
 
+    /// Fails if the file could not be created. A pipe is not tried, because its reader would take that for the end.
+    pub(super) fn check(path: &Path) -> io::Result<()> {
+        if path.is_dir() || regular_target(path)?.is_some() {
+            Self::create(path)?;
+        }
+        Ok(())
+    }
+
     pub(super) fn with_content(path: &Path, content: &[u8]) -> io::Result<Self> {
         let mut file = Self::create(path)?;
         file.append(content)?;

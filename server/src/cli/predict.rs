@@ -11,17 +11,17 @@ use std::time::Duration;
 
 use clap::Args;
 use cleave_common::clock::Clock;
-use cleave_load::experiments::run::{Options, USERS};
+use cleave_load::experiments::run::Options;
 use cleave_load::node::placement::requested_placement;
 use cleave_load::reports::document::Document;
 use cleave_load_generator::progress::Event;
 use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop;
 use cleave_load_model::scenario::Scenario;
-use cleave_load_model::schedule::Arrivals;
 use cleave_load_predict::handlers::{Load, Places, Predict, Traffic};
 use cleave_node::config;
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::load_requests::RequestLine;
 use cleave_protocol::api::placement::Placement;
 
 use self::boundaries::from_files;
@@ -243,7 +243,10 @@ async fn predict_placement(args: &PredictArgs, mut predict: Predict) -> Result<(
     if args.run {
         let server = args.remote.server.as_str();
         let target = args.target.clone().unwrap_or_default();
-        let requests = Requests::choose(args.scenario.as_deref(), &target, Some(server)).await?;
+        let requests = match Requests::named(args.scenario.as_deref(), &target)? {
+            Some(named) => named,
+            None => Requests::of_application(&target, server, &[]).await?,
+        };
         sink(&Event::Notice(requests.describe()));
         predict.options.scenario = requests.scenario;
         predict.options.target = match target.origin {
@@ -314,15 +317,13 @@ fn prediction(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Er
     let (current, target) = places(args, deployment)?;
     Ok(Predict {
         options: Options {
-            // Only `--run` sends requests, and it sets the target and the scenario.
-            target: String::new(),
-            server: client::for_server(&args.remote.server),
-            scenario: Scenario::shop(),
-            arrivals: Arrivals::Poisson,
-            users: USERS,
-            adds_users: true,
             seed: super::seed::choose(args.seed)?,
-            thresholds: Vec::new(),
+            // Only `--run` sends requests, and it sets the target and the scenario.
+            ..Options::new(
+                "",
+                &client::for_server(&args.remote.server),
+                Scenario::of_lines(&[RequestLine::get("/")])?,
+            )
         },
         current,
         target,

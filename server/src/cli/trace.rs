@@ -5,6 +5,7 @@ mod import;
 mod log_lines;
 mod pagination;
 mod search;
+mod selector;
 mod tree;
 
 use std::path::{Path, PathBuf};
@@ -23,6 +24,7 @@ use cleave_traces::otlp::service_slug;
 use export::export;
 pub(super) use import::import_for_map;
 pub(super) use pagination::parse_time;
+use selector::Selector;
 
 use super::error::{ApiError, Error, failed};
 use super::output::{
@@ -60,8 +62,8 @@ pub(super) struct TraceArgs {
     command: Option<TraceCommand>,
 
     /// Trace to show; every HTTP response has its ID in the `x-trace-id` header
-    #[arg(conflicts_with_all = FILTERS, conflicts_with = "sort", value_parser = parse_id)]
-    id: Option<TraceId>,
+    #[arg(conflicts_with_all = FILTERS, conflicts_with = "sort", value_parser = Selector::parse)]
+    id: Option<Selector>,
 
     /// Import files and folders with JSON of OTLP, Jaeger or Zipkin, also as gzip. A damaged file is skipped; the exit code is then 1
     #[arg(long, value_name = "PATH", num_args = 1.., conflicts_with_all = FILTERS, conflicts_with_all = ["id", "export"])]
@@ -90,9 +92,9 @@ enum TraceCommand {
     Ls(Box<ListArgs>),
     /// Show a trace with its spans and log lines
     Show {
-        /// ID of the trace; every HTTP response has it in the `x-trace-id` header
-        #[arg(value_parser = parse_id)]
-        id: TraceId,
+        /// ID of the trace, its first digits, or `last`; every HTTP response has the ID in the `x-trace-id` header
+        #[arg(value_parser = Selector::parse)]
+        id: Selector,
 
         /// Write it to a file as OTLP JSON
         #[arg(long, value_name = "FILE")]
@@ -164,9 +166,9 @@ struct ListArgs {
 }
 
 pub(super) async fn run(args: &TraceArgs) -> Result<(), Error> {
-    let list = match (&args.command, args.id) {
+    let list = match (&args.command, &args.id) {
         (Some(TraceCommand::Show { id, export, remote }), _) => {
-            return show(remote, *id, export.as_deref()).await;
+            return show(remote, id, export.as_deref()).await;
         }
         (Some(TraceCommand::Ls(list)), _) => list.as_ref(),
         (None, Some(id)) => return show(&args.list.remote, id, args.list.export.as_deref()).await,
@@ -185,11 +187,13 @@ pub(super) async fn run(args: &TraceArgs) -> Result<(), Error> {
     }
 }
 
-async fn show(remote: &Remote, id: TraceId, file: Option<&Path>) -> Result<(), Error> {
+async fn show(remote: &Remote, selector: &Selector, file: Option<&Path>) -> Result<(), Error> {
+    let client = remote.client();
+    let id = selector.find(&client).await?;
     if let Some(file) = file {
         return export(remote, &[id], file).await;
     }
-    let client = remote.client();
+
     let detail = client.fetch(&endpoints::TRACE.at(id)).await?;
     if remote.json {
         return print_json(&detail);
@@ -371,23 +375,4 @@ fn line(trace: &TraceSummary) -> String {
         noun(nodes.into(), "node", "nodes"),
         escape(&trace.name)
     )
-}
-
-/// Also takes the 64-bit ids of Jaeger and Zipkin, which an import pads with zeros.
-fn parse_id(text: &str) -> Result<TraceId, cleave_protocol::trace::IdError> {
-    let padded = format!("{text:0>32}").parse().ok().filter(|_| text.len() == 16);
-    padded.map_or_else(|| text.parse(), Ok)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ids_have_64_or_128_bits() {
-        for text in ["00000000000000a1", "000000000000000000000000000000a1"] {
-            assert_eq!(parse_id(text).ok(), Some(TraceId(0xa1)));
-        }
-        assert!(parse_id("a1").is_err());
-    }
 }

@@ -104,7 +104,7 @@ fn commands_inspect_call_and_place() {
             .stdout
             .contains("POST /cart/checkout")
     );
-    run_against(&home, &["trace", &"0".repeat(31)]).failed(2);
+    run_against(&home, &["trace", &"0".repeat(33)]).failed(2);
     run_against(&home, &["trace", &"f".repeat(32)]).failed(1);
     check_queue_commands(&home);
     check_unknown_names(&home);

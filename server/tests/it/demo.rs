@@ -1,6 +1,7 @@
 //! `cleave demo` as a user runs it, starting in an empty directory: the shop, `--keep`, exporting, changing a handler
 //! and cleaning up.
 
+mod compare;
 mod help_examples;
 mod process;
 
@@ -23,7 +24,7 @@ use crate::support::{
 
 /// Working directory of a user, initially empty, and a directory for temporary files.
 #[derive(Debug)]
-struct Workspace {
+pub(crate) struct Workspace {
     directory: TempDir,
     _slot: Slot,
 }
@@ -33,11 +34,11 @@ struct Workspace {
 pub(crate) struct Shop {
     pub(crate) running: DemoProcess,
     shop: Client,
-    cleave: Client,
+    pub(crate) cleave: Client,
 }
 
 impl Workspace {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let slot = Slot::take();
         let directory = tempfile::tempdir().expect("a directory");
         for name in ["work", "tmp"] {
@@ -71,6 +72,7 @@ impl Workspace {
             .env_remove("DISPLAY")
             .env_remove("WAYLAND_DISPLAY")
             .env("TMPDIR", self.temporary())
+            .env("XDG_STATE_HOME", self.directory.path())
             .stdin(Stdio::null());
     }
 
@@ -88,7 +90,7 @@ impl Workspace {
     }
 
     #[track_caller]
-    fn open(&self, arguments: &[&str]) -> Shop {
+    pub(crate) fn open(&self, arguments: &[&str]) -> Shop {
         Shop::open(self.command(arguments))
     }
 }

@@ -2,6 +2,8 @@
 
 mod file_names;
 mod given_files;
+mod grants;
+mod last_good;
 mod next_steps;
 
 use cleave_protocol::api::handlers::{Handler, HandlerState};
@@ -507,6 +509,7 @@ fn first_handler_by_name_wins_an_interface() {
             .map(|name| name.to_string())
     };
     assert_eq!(shadowed_by(&second).as_deref(), Some("hello"));
+    assert_eq!(second.warnings, [""; 0]);
     assert_eq!(shadowed_by(&home.wait_serving("hello")), None);
     let by_name: Value = home
         .call(&format!("zweite@{HELLO}"), "greet", &json!(["Ada"]))

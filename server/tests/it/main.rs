@@ -69,6 +69,7 @@ mod portable;
 mod predict;
 mod predict_url;
 mod programs;
+mod proposed_requests;
 mod public_functions;
 mod query_reports;
 mod queue;

@@ -139,6 +139,10 @@ impl Checker<'_> {
         let call =
             json!({"protocol": "json", "interface": "shop:catalog/catalog", "function": "list-products"});
         self.send(&endpoints::MEASURE_CALL, &call);
+        self.send(
+            &endpoints::CALL_TOKEN,
+            &json!({"owner": interface, "function": "supported-currencies"}),
+        );
         let send = endpoints::SEND_MESSAGE.at("notes");
         let id = self.send(&send, &json!({"text": "a", "headers": [["b", "c"]]}))["id"].clone();
         self.send(&send, &json!([{"base64": "/w=="}, {"priority": 1}]));

@@ -160,7 +160,7 @@ fn grpc_steps_of_the_manual_use_reflection_and_have_traces() {
     // Only the traces of the calls show that the operation uses the catalog, and not the cart.
     let unused = run(scenario, "--split cart").failed(1).stderr;
     assert!(
-        unused.contains("no operation of the scenario `scenario` uses `cart`"),
+        unused.contains("no request of \"scenario\" reaches cart"),
         "{unused}"
     );
 }
@@ -236,10 +236,7 @@ fn scenario_from_the_api_reads_nothing_and_is_not_stored() {
     }
 
     let error = run_through_api(&home, None).error.unwrap();
-    assert!(
-        error.contains("--scenario FILE") && error.contains("cleave load scenario --from"),
-        "{error}"
-    );
+    assert!(error.starts_with("no handler serves a page"), "{error}");
 }
 
 #[test]

@@ -102,7 +102,8 @@ fn injected_faults_are_named() {
         screen.contains("Warning: Injected faults were active: ad: delay 10ms."),
         "{screen}"
     );
-    assert!(screen.lines().count() < 24, "{screen}");
+    let below_warnings = screen.lines().skip_while(|line| !line.is_empty());
+    assert!(below_warnings.count() <= 22, "{screen}");
     run("fault set catalog --errors 100%").ok();
     let error = run(load).failed(1).stderr;
     assert!(
@@ -155,22 +156,23 @@ fn load_tests_of_the_api_use_the_scenario_beside_the_configuration() {
         .api
         .send(Req::new(Method::POST, "/api/v1/load-tests").json(&json!(request)));
     assert_eq!(started.status, 202);
-    let error = wait_for("the end of the load test", || {
+    let test = wait_for("the end of the load test", || {
         let status: LoadTestStatus = home.api.get("/api/v1/load-tests");
         let test = status.test.expect("a test was started");
-        test.error.ok_or(test.phase)
+        if test.error.is_some() { Ok(test) } else { Err(test.phase) }
     });
+    assert!(test.needs_scenario && test.error.unwrap().contains("reaches payment"));
     assert!(
-        error.starts_with("no operation of the scenario `mine` uses `payment`"),
-        "{error}"
+        test.notices[0].starts_with("Requests: \"cart\" from the project's"),
+        "{:?}",
+        test.notices
     );
-    assert!(error.contains("scenario.toml"), "{error}");
 }
 
 /// A new option of the command must be added to the API and the Load page, or be listed here.
 #[test]
 fn the_api_has_every_option_of_load_that_names_no_file_or_host() {
-    let own_fields = "compare duration focus name scenario split threshold verify";
+    let own_fields = "call compare duration focus name scenario split threshold verify";
     let terminal_only = "demo details html json junit markdown once progress runs-dir server target";
     let help = crate::support::cleave(&["load", "--help"]).ok().stdout;
     let options = help.lines().filter_map(|line| line.strip_prefix("      --"));

@@ -18,6 +18,7 @@ mod output_lines;
 mod port_forwarder;
 mod process;
 mod slots;
+mod user_modules;
 mod visitor;
 
 pub(crate) use cleave_common::polling::{WATCHDOG, wait_for};
@@ -38,4 +39,5 @@ pub(crate) use message_history::{MessageHistory, messages, send_request};
 pub(crate) use output_lines::OutputLines;
 pub(crate) use process::{children_of, command_with_hangup, is_alive, limit_file_size, send_signal};
 pub(crate) use slots::Slot;
+pub(crate) use user_modules::UserModules;
 pub(crate) use visitor::{Visitor, between, card_form};

@@ -41,10 +41,12 @@ fn readme_drops_in_a_module_shows_a_trace_and_measures_a_split() {
         "list-products",
         "Slowest call by self time: ",
         "checkout in its own process",
+        "catalog and recommendation in processes of their own",
         Build::CURRENT.label(),
     ] {
         assert!(printed.contains(expected), "no `{expected}` in:\n{printed}");
     }
+    assert!(!printed.contains("warning: "), "{printed}");
 }
 
 #[test]
@@ -153,7 +155,10 @@ fn run(reader: &mut Reader, command: &str) {
     match Vec::from_iter(command.split_whitespace()).as_slice() {
         ["cleave", "record", .., "runserver"] => record_django(reader, command),
         ["cleave", "up", "app.wasm"] => serve_file(reader, command),
-        ["cleave", "load", "--split" | "--compare", ..] => measure(reader, command),
+        ["cleave", "load", "--split" | "--compare", ..] | ["cleave", "compare", "--split", ..] => {
+            measure(reader, command)
+        }
+        ["cleave", "compare", ..] => reader.run(&format!("{command} || [ $? = {GENERATOR_WAS_LATE} ]"), None),
         ["cleave", "predict", "--traces", "traces/", ..] => {
             write_traces(&reader.directory().join("traces"));
             reader.run(command, None);

@@ -187,7 +187,10 @@ impl<'a> Report<'a> {
             artifact: &good.accepted.artifact,
             imports: &good.imports(self.resolution),
             missing: &self.missing(good),
+            resolution: self.resolution,
+            grants: &good.terms.grants,
             config: self.config,
+            path: &self.config.ingress_routes().path_to(&good.name),
             ingress_url: &format!("http://{}", SocketAddr::new(ip, listen.port())),
         };
         steps.list()

@@ -34,7 +34,7 @@ pub(super) struct CheckArgs {
 
     /// Write the checks as JUnit XML, which CI systems show as test results
     #[arg(long, value_name = "FILE")]
-    junit: Option<PathBuf>,
+    pub(super) junit: Option<PathBuf>,
 
     /// Write the report as Markdown, for pull requests and job summaries
     #[arg(long, value_name = "FILE")]

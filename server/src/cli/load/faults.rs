@@ -31,7 +31,7 @@ pub(super) struct FaultArgs {
         value_parser = one_of(FaultKind::ALL, FaultKind::as_str),
         conflicts_with = "verify"
     )]
-    faults: Option<Vec<FaultKind>>,
+    pub(super) faults: Option<Vec<FaultKind>>,
 
     /// Handlers that --faults affects [default: those of --split, or all that the scenario calls]
     #[arg(long, value_name = "HANDLER,…", value_delimiter = ',', requires = "faults")]
@@ -75,14 +75,23 @@ impl LoadArgs {
             ([], Some(focus)) => &focus.handlers,
             (named, _) => named,
         };
+        let is_reached =
+            |name: &&HandlerName| costs.focus().is_none_or(|focus| !focus.unreached.contains(name));
+        let handlers = Vec::from_iter(
+            handlers
+                .iter()
+                .filter(|name| is_reached(name) || self.faults.fault_handlers.contains(name))
+                .cloned(),
+        );
+
         let rate_per_s = costs.rate_per_s.min(RATE_MAX);
         FaultPlan {
             sides: self.sides.clone(),
             rate_per_s,
-            handlers: handlers.to_vec(),
             kinds: self.faults.kinds(&[FaultKind::Killed, FaultKind::Slow]),
             fault_ns: FaultPlan::usual_fault_ns(scenario, rate_per_s, handlers.len() == 1),
             patience_ns: FaultPlan::usual_patience_ns(Some(costs)),
+            handlers,
         }
     }
 }

@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use anyhow::bail;
+use cleave_common::clock::Clock;
 use cleave_load::experiments::compare::{self, Compare};
+use cleave_load::experiments::focus::NotReached;
 use cleave_load::experiments::run::{self, Options, active_faults};
 use cleave_load::experiments::runs::calls;
 use cleave_load::experiments::{faults, peak, preflight, scale};
@@ -11,7 +14,7 @@ use cleave_load::format::list;
 use cleave_load::node::api::Api;
 use cleave_load::node::lease::Lease;
 use cleave_load::reports::plan::Measurement;
-use cleave_load::reports::report::Report;
+use cleave_load::reports::report::{ModuleVersion, Report};
 use cleave_load::statistics::rounds::ComparisonTiming;
 use cleave_load_generator::open_loop::USERS_MAX;
 use cleave_load_generator::progress::Event;
@@ -120,16 +123,22 @@ pub(super) async fn measure(args: &LoadArgs, scenario: Scenario, stop: &Stop) ->
 async fn measure_with(args: &LoadArgs, options: &Options, lease: &Lease) -> anyhow::Result<Report> {
     if args.faults.is_requested() {
         // A wrong name must not show only after the costs.
-        faults::serving_handlers(&Api::new(&options.server), &args.faults.fault_handlers).await?;
+        Api::new(&options.server)
+            .serving_handlers(&args.faults.fault_handlers)
+            .await?;
     }
     preflight::warn_of_busy_machine(options, &lease.sink).await;
 
+    let started_unix_ms = Clock::system().now_ms();
+    let modules = modules(options).await.unwrap_or_default();
     let mut faults = active_faults(options).await;
     let mut report = Box::pin(send_load(args, options.clone(), lease)).await?;
     // A later fault is not part of a comparison, because it ends that.
     if args.experiment(&options.scenario).kind == ExperimentKind::LoadTest {
         faults.extend(active_faults(options).await);
     }
+    report.started_unix_ms = Some(started_unix_ms);
+    report.modules = modules;
     report.faults = BTreeSet::from_iter(faults).into_iter().collect();
     if let Some(plan) = &mut report.plan {
         plan.demo = args.shop.demo;
@@ -143,6 +152,18 @@ async fn measure_with(args: &LoadArgs, options: &Options, lease: &Lease) -> anyh
         report.operation_calls.clear();
     }
     Ok(report)
+}
+
+/// Returns the versions that the target serves. Fails if it is another server than the node.
+async fn modules(options: &Options) -> anyhow::Result<Vec<ModuleVersion>> {
+    let api = Api::new(&options.server);
+    api.check_target(&options.target).await?;
+    Ok(api
+        .handlers()
+        .await?
+        .into_iter()
+        .map(ModuleVersion::from)
+        .collect())
 }
 
 /// Injects the faults that follow a comparison. Its costs are shown and stored first, so nobody waits for them.
@@ -256,6 +277,17 @@ async fn compare_costs(args: &LoadArgs, options: Options, lease: &Lease) -> anyh
         compare
             .focus_on_moved_handlers(named, &lease.stop, &lease.sink)
             .await?;
+    }
+    // A start page often calls nobody, and then shows only the way from the ingress.
+    if let Some(focus) = compare.focus.as_ref().filter(|focus| !focus.unreached.is_empty())
+        && args.has_proposed_requests
+        && focus.handlers.len() == focus.unreached.len() + 1
+        && !args.split.is_requested()
+    {
+        bail!(NotReached {
+            scenario: compare.options.scenario.name.clone(),
+            handlers: focus.unreached.clone()
+        });
     }
     compare::run(&compare, lease).await
 }

@@ -9,8 +9,8 @@ use super::{LoadArgs, options};
 use crate::cli::error::Error;
 
 /// The options that can be combined with `--once`. All others belong to a measurement.
-pub(super) const OPTIONS: [&str; 8] = [
-    "once", "scenario", "target", "server", "demo", "seed", "json", "no-save",
+pub(super) const OPTIONS: [&str; 9] = [
+    "once", "call", "scenario", "target", "server", "demo", "seed", "json", "no-save",
 ];
 
 /// Sends each step once. Fails after the output if a step did.

@@ -83,7 +83,7 @@ pub(crate) fn report_failure(error: &Error) {
     if is_json {
         print(&LoadProgress::Failed(LoadFailure {
             message: to_safe(&error.to_string()).to_string(),
-            needs_scenario: matches!(error, Error::Scenario(_)),
+            needs_scenario: error.needs_scenario(),
         }));
     }
 }

@@ -6,8 +6,8 @@ use clap::Args;
 use cleave_load_model::scenario::Scenario;
 
 use super::arg_values::url;
-use super::demo_shop::ShopArgs;
-use super::scenario_file::read_scenario;
+use super::scenario_file::{read_scenario, read_untrusted};
+use super::temporary_node::ShopArgs;
 use super::{LoadArgs, ResultArgs};
 use crate::cli::client;
 use crate::cli::error::{Error, failed};
@@ -46,6 +46,14 @@ pub(super) struct RepeatArgs {
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
 
+    /// Read the original scenario from standard input; for the API of a node
+    #[arg(long, hide = true)]
+    untrusted_scenario: bool,
+
+    /// The project's scenario, which may be the original one; for the API of a node
+    #[arg(long, hide = true, value_name = "FILE")]
+    project_scenario: Option<PathBuf>,
+
     #[command(flatten)]
     results: ResultArgs,
 }
@@ -56,7 +64,12 @@ impl RepeatArgs {
         let report = self.results.saving.folder.find(&self.run)?;
         let fail = |reason: &str| failed!("cannot repeat `{}`: {reason}", self.run);
         let plan = report.plan.ok_or_else(|| fail("its report has no `plan`"))?;
-        let file = self.scenario.as_deref().map(read_scenario);
+        let project = self
+            .project_scenario
+            .as_deref()
+            .filter(|_| !plan.secrets.is_empty());
+        let file = self.scenario.as_deref().or(project).map(read_scenario);
+        let file = file.or_else(|| self.untrusted_scenario.then(read_untrusted));
         let scenario = plan
             .scenario(file.transpose().map_err(Error::failed)?)
             .map_err(|error| fail(&format!("{error:#}")))?;

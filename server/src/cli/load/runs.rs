@@ -96,6 +96,10 @@ pub(super) struct DiffArgs {
     #[arg(long, conflicts_with = "json")]
     markdown: bool,
 
+    /// Write the comparison as one HTML file
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["json", "markdown"])]
+    html: Option<PathBuf>,
+
     #[command(flatten)]
     folder: FolderArgs,
 }
@@ -230,8 +234,10 @@ fn diff(args: &DiffArgs) -> Result<(), Error> {
         Some(info) => format!("run {}", info.id),
         None => format!("`{}`", args.run),
     };
-    let mut document = diff.to_document(&name);
-    document.build = run.build;
+    let document = diff.into_document(run, &name);
+    if let Some(path) = &args.html {
+        return write_file(path, document.to_html());
+    }
     print(&if args.markdown {
         document.to_markdown()
     } else {

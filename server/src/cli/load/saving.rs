@@ -18,11 +18,11 @@ use crate::cli::input::read_text;
 pub(super) struct SavingArgs {
     /// Name of the stored run, for `cleave load show NAME`; several runs can have the same
     #[arg(long, value_name = "NAME", value_parser = name, conflicts_with = "no_save")]
-    name: Option<String>,
+    pub(super) name: Option<String>,
 
     /// Do not store the run
     #[arg(long)]
-    no_save: bool,
+    pub(super) no_save: bool,
 
     #[command(flatten)]
     pub(super) folder: FolderArgs,
@@ -100,6 +100,6 @@ impl SavingArgs {
     }
 }
 
-fn name(text: &str) -> Result<String, InvalidInput> {
+pub(super) fn name(text: &str) -> Result<String, InvalidInput> {
     Store::check_name(text).map(|()| text.to_owned())
 }

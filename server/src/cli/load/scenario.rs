@@ -1,4 +1,4 @@
-//! `cleave load scenario`: converts a recording of requests into a scenario.
+//! `cleave load scenario`: converts a recording, or the requests that a node proposes, into a scenario.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write};
@@ -6,10 +6,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cleave_common::{file_head, text};
+use cleave_load::node::api::Api;
 use cleave_load_model::scenario::convert::{Converted, convert};
+use cleave_protocol::api::load_requests::{Proposal, ProposalSource, scenario_for};
 use cleave_protocol::file_kind::FileKind;
 use cleave_protocol::format::shell_word;
 
+use crate::cli::client;
 use crate::cli::error::{Error, usage};
 use crate::cli::input;
 use crate::cli::output;
@@ -29,12 +32,17 @@ To record a HAR file, open the network tab of the browser's developer tools, use
 requests, in Chrome with sensitive data. Static files and other hosts are left out. A value that an earlier response
 contained becomes a capture, a login becomes the setup, and secrets are read from environment variables.")]
 pub(super) struct ScenarioArgs {
-    /// HAR file of Chrome, Firefox or Safari, or a file of `curl` commands; `-` is standard input
+    /// HAR file of Chrome, Firefox or Safari, or a file of `curl` commands; `-` is standard input [default: the
+    /// requests that the node proposes]
     #[arg(long, value_name = "FILE")]
-    from: PathBuf,
+    from: Option<PathBuf>,
+
+    /// The node's address [default: CLEAVE_SERVER, or http://127.0.0.1:7070]
+    #[arg(long, value_name = "URL", default_value = client::default_server(), hide_default_value = true, value_parser = client::server, conflicts_with = "from")]
+    server: String,
 
     /// Host of the application, with or without its port [default: the one with the most requests]
-    #[arg(long, value_name = "HOST")]
+    #[arg(long, value_name = "HOST", requires = "from")]
     host: Option<String>,
 
     /// New file for the scenario [default: standard output]
@@ -43,10 +51,47 @@ pub(super) struct ScenarioArgs {
 }
 
 impl ScenarioArgs {
-    pub(super) fn run(&self) -> Result<(), Error> {
-        let file = self.from.display();
-        let is_piped = self.from == Path::new("-");
-        let (head, recording) = file_head::peek(input::open(&self.from)?)
+    pub(super) async fn run(&self) -> Result<(), Error> {
+        match &self.from {
+            Some(from) => self.convert_file(from),
+            None => self.write_proposals().await,
+        }
+    }
+
+    /// Writes what the node has served lately, or else examples.
+    async fn write_proposals(&self) -> Result<(), Error> {
+        let mut proposals = Api::new(&client::for_server(&self.server)).proposals(&[]).await?;
+        let is_recent =
+            |proposal: &Proposal| matches!(proposal.source, ProposalSource::Served | ProposalSource::Called);
+        if proposals.iter().any(is_recent) {
+            proposals.retain(is_recent);
+        }
+        if proposals.is_empty() {
+            return Err(usage!(
+                "the node has nothing to call; deploy a handler, or name a recording with --from"
+            ));
+        }
+
+        let lines: Result<Vec<_>, _> = proposals
+            .iter()
+            .map(|proposal| proposal.request.parse())
+            .collect();
+        self.write(&scenario_for(&lines?))?;
+        eprint_line("delete the operations that must not be repeated; then pass the file with --scenario");
+        Ok(())
+    }
+
+    fn write(&self, scenario: &str) -> Result<(), Error> {
+        match &self.output {
+            Some(path) => write_new(path, scenario),
+            None => output::print(scenario),
+        }
+    }
+
+    fn convert_file(&self, from: &Path) -> Result<(), Error> {
+        let file = from.display();
+        let is_piped = from == Path::new("-");
+        let (head, recording) = file_head::peek(input::open(from)?)
             .map_err(|error| usage!("cannot read the recording `{file}`: {error}"))?;
         let explain = |error| match FileKind::Recording.mismatch(&head) {
             Some(wrong) => usage!("`{file}`: {wrong}"),
@@ -55,17 +100,13 @@ impl ScenarioArgs {
 
         let text = text::read(recording, RECORDING_BYTES_MAX)
             .map_err(|error| explain(usage!("cannot read the recording `{file}`: {error}")))?;
-        let name = self
-            .from
+        let name = from
             .file_stem()
             .filter(|_| !is_piped)
             .map_or_else(|| "recorded".into(), |stem| stem.to_string_lossy());
         let converted = convert(&text, &name, self.host.as_deref())
             .map_err(|problem| explain(usage!("`{file}`: {problem}")))?;
-        match &self.output {
-            Some(path) => write_new(path, &converted.toml)?,
-            None => output::print(&converted.toml)?,
-        }
+        self.write(&converted.toml)?;
         self.describe(&converted);
         Ok(())
     }

@@ -1,6 +1,5 @@
 //! The sides of an experiment, from `--compare`, `--split`, `--delay`, `--scale` and `--compare-policies`.
 
-use cleave_load::experiments::faults::serving_handlers;
 use cleave_load::node::api::Api;
 use cleave_load::node::placement::requested_placement;
 use cleave_load::node::side::Side;
@@ -49,7 +48,9 @@ impl LoadArgs {
             }
         }
         if let Some((handler, replicas)) = &self.scale.scale {
-            let all = serving_handlers(&Api::new(&client), std::slice::from_ref(handler)).await?;
+            let all = Api::new(&client)
+                .serving_handlers(std::slice::from_ref(handler))
+                .await?;
             let found = Deployment::read(&client).await?.placement;
             for side in &mut sides {
                 // A side with replicas of its own takes none from the node.

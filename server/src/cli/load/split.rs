@@ -25,7 +25,7 @@ pub(super) struct SplitArgs {
 
     /// With --compare: spend the time on the operations that use a moved handler, as --split does
     #[arg(long, requires = "compare")]
-    focus: bool,
+    pub(super) focus: bool,
 }
 
 impl SplitArgs {

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use cleave_load_generator::client::Target;
 use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_requests::RequestLine;
 
 use super::arg_values::url;
 use crate::cli::client::{self, LOCAL_SERVER};
@@ -18,7 +19,7 @@ const WITHOUT_NODE: &str = "http://127.0.0.1:8080";
 pub(crate) struct TargetArg {
     /// Scheme, host and port.
     pub(crate) origin: Option<String>,
-    /// Path and query.
+    /// Path and query, or a whole request such as `POST /orders {}`.
     pub(crate) path: Option<String>,
 }
 
@@ -26,6 +27,17 @@ impl FromStr for TargetArg {
     type Err = String;
 
     fn from_str(given: &str) -> Result<Self, String> {
+        if given
+            .split_once(" /")
+            .is_some_and(|(method, _)| method.bytes().all(|byte| byte.is_ascii_alphabetic()))
+        {
+            given.parse::<RequestLine>()?;
+            return Ok(Self {
+                origin: None,
+                path: Some(given.to_owned()),
+            });
+        }
+
         // No client sends the fragment.
         let text = given.split('#').next().unwrap_or_default();
         if text.starts_with('/') {

@@ -2,19 +2,39 @@
 
 use cleave_load::reports::document::Document;
 
-use super::LoadArgs;
+use super::{LoadArgs, ResultArgs};
 use crate::cli::error::Error;
 use crate::cli::output::{print, print_json_text, write_file};
+use crate::cli::output_file::OutputFile;
 
-/// Writes the document as HTML, Markdown and text. `json` is the same report as JSON.
+impl ResultArgs {
+    /// Fails if one of the output files cannot be written, so that no measurement is lost.
+    pub(super) fn check_files(&self) -> Result<(), Error> {
+        let json = self.json.iter().filter(|path| path.as_os_str() != "-");
+        let mut files = [&self.html, &self.checks.markdown, &self.checks.junit]
+            .into_iter()
+            .flatten()
+            .chain(json);
+        files.try_for_each(|path| OutputFile::check(path).map_err(Error::writing(path)))
+    }
+}
+
+/// Writes the document as text, HTML and Markdown. `json` is the same report as JSON. One failure stops no other format.
 pub(super) fn write_document(args: &LoadArgs, document: &Document, json: &str) -> Result<(), Error> {
-    if let Some(path) = &args.results.html {
-        write_file(path, document.to_html())?;
-    }
-    if let Some(path) = &args.results.checks.markdown {
-        write_file(path, document.to_markdown())?;
-    }
+    let html = args
+        .results
+        .html
+        .iter()
+        .try_for_each(|path| write_file(path, document.to_html()));
+    let markdown = args
+        .results
+        .checks
+        .markdown
+        .iter()
+        .try_for_each(|path| write_file(path, document.to_markdown()));
     write_report(args, &document_text(document, args.results.details), json)
+        .and(html)
+        .and(markdown)
 }
 
 /// Prints a report as text, or as JSON if `--json` names no file.
@@ -22,10 +42,12 @@ pub(super) fn write_report(args: &LoadArgs, text: &str, json: &str) -> Result<()
     if args.is_json_shown() {
         return print_json_text(json);
     }
-    if let Some(path) = &args.results.json {
-        write_file(path, json)?;
-    }
-    print(text)
+    let written = args
+        .results
+        .json
+        .iter()
+        .try_for_each(|path| write_file(path, json));
+    print(text).and(written)
 }
 
 /// Returns the whole document, or one screen of it.

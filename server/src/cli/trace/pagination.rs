@@ -1,13 +1,17 @@
 //! Lists of traces that are longer than one response, and parsing of times.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use cleave_common::clock::Clock;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::traces::{TracePage, TraceQuery};
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
 
 use crate::cli::client::Client;
 use crate::cli::error::Error;
+use crate::cli::output::local_zone;
 
 /// Maximum number of traces in one response.
 pub(super) const PAGE_MAX: u32 = 500;
@@ -36,12 +40,7 @@ pub(crate) fn parse_time(text: &str) -> Result<u64, String> {
     let ms = |time: Duration| u64::try_from(time.as_millis()).ok();
     let moment = match humantime::parse_duration(text) {
         Ok(past) => ms(past).and_then(|past| Clock::system().now_ms().checked_sub(past)),
-        Err(_) => match text.parse::<jiff::Timestamp>() {
-            Ok(moment) => u64::try_from(moment.as_millisecond()).ok(),
-            Err(_) => humantime::parse_rfc3339_weak(text)
-                .ok()
-                .and_then(|moment| ms(moment.duration_since(UNIX_EPOCH).ok()?)),
-        },
+        Err(_) => parse_moment(text, &local_zone()),
     };
     moment.ok_or_else(|| {
         "write an age, e.g. `10m`, or a time, e.g. `2026-11-22T09:30:00Z` or `2026-11-22T17:30:00+08:00`"
@@ -49,9 +48,28 @@ pub(crate) fn parse_time(text: &str) -> Result<u64, String> {
     })
 }
 
+/// Reads a time without an offset in `zone`.
+fn parse_moment(text: &str, zone: &TimeZone) -> Option<u64> {
+    let local = || zone.to_timestamp(text.parse::<DateTime>().ok()?).ok();
+    let moment = text.parse::<Timestamp>().ok().or_else(local)?;
+    u64::try_from(moment.as_millisecond()).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn time_without_an_offset_is_local() {
+        let shanghai = TimeZone::fixed(jiff::tz::offset(8));
+        for text in [
+            "2026-11-22T17:30:00",
+            "2026-11-22 17:30:00.000",
+            "2026-11-22T09:30:00Z",
+        ] {
+            assert_eq!(parse_moment(text, &shanghai), Some(1_795_339_800_000), "{text}");
+        }
+    }
 
     #[test]
     fn parses_age_or_date() {

@@ -52,6 +52,11 @@ pub(super) fn render(detail: &TraceDetail) -> String {
     text.push_str(&stack_traces(&detail.spans));
     if let Some((span, stages)) = slowest_call(&detail.spans) {
         text.push_str(&steps(span, stages));
+        let has_no_steps =
+            |row: &SpanRow| row.span.stages.is_none() && matches!(row.span.status, SpanStatus::Failed { .. });
+        if detail.spans.iter().any(has_no_steps) {
+            text.push_str("Failed calls have no steps, and can have taken longer.\n");
+        }
     }
     text
 }

@@ -11,7 +11,7 @@ use crate::support::{
     rejecting_consumer, settings_reader,
 };
 
-fn upload(home: &Home, name: &str, component: Vec<u8>) -> Vec<NextStep> {
+pub(super) fn upload(home: &Home, name: &str, component: Vec<u8>) -> Vec<NextStep> {
     let request = Req::new(Method::PUT, &format!("/api/v1/handlers/{name}"));
     let response = home.api.send(request.body("application/wasm", component));
     response.expect::<Handler>().next_steps
@@ -104,6 +104,26 @@ fn suggested_lines_are_a_configuration_that_needs_no_further_ones() {
     let consumer: Handler = home.api.get("/api/v1/handlers/consumer");
     let publish = codes(&consumer.next_steps, NextStepKind::Command).concat();
     shell(&format!("{publish} --server {}", home.url())).ok();
+}
+
+#[test]
+fn lone_web_handler_gets_the_root_path_and_keeps_it() {
+    let mut home = Home::with(&[]).start();
+    for (name, path) in [("web", "/"), ("admin", "/~admin/")] {
+        let steps = upload(&home, name, crashing_service());
+        let url = format!("http://{}{path}", home.ingress.address());
+        assert_eq!(codes(&steps, NextStepKind::Open), [url]);
+    }
+
+    home.interrupt();
+    home.restart();
+    // The crash shows which handler the request has reached.
+    let page = home.ingress.send(Req::get("/"));
+    assert!(
+        page.status == 502 && !page.text().contains("admin"),
+        "{}",
+        page.text()
+    );
 }
 
 /// Builds a component that traps in each HTTP request.

@@ -78,7 +78,8 @@ fn split_pays_the_network_only_between_handlers_and_keeps_the_requests_without_i
         .ok()
         .stdout;
     assert!(
-        stored.contains("What two brings: more requests succeed") && stored.lines().count() <= 24,
+        stored.contains("What two brings: more requests succeed")
+            && stored.lines().skip_while(|line| !line.is_empty()).count() <= 21,
         "{stored}"
     );
 }

@@ -30,6 +30,7 @@ const MAY_DIFFER: &[(&str, &[&str])] = &[
         &[
             "/requests",
             "/failed_requests_per_s",
+            "/refused_requests_per_s",
             "/spans",
             "/start_id",
             "/started_unix_ms",
@@ -37,6 +38,8 @@ const MAY_DIFFER: &[(&str, &[&str])] = &[
             "/ui",
         ],
     ),
+    // Only in memory, because they have the data of users.
+    ("/load-tests/proposals", &["/items"]),
     // Of the calls since the placement became active.
     ("/edges/costs", &[""]),
     // Of the process, which also gets a new certificate.

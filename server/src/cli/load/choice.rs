@@ -1,0 +1,97 @@
+//! The options that name the requests of a run, and what is sent without them.
+
+use clap::Args;
+use cleave_load_generator::progress::Event;
+use cleave_protocol::api::load_requests::RequestLine;
+use cleave_protocol::{InvalidInput, invalid};
+
+use super::{LoadArgs, Requests, proposals};
+use crate::cli::client;
+use crate::cli::error::{Error, usage};
+
+/// The option `--call`.
+#[derive(Debug, Default, Args)]
+pub(super) struct CallArg {
+    /// Function to call, as for `cleave call`.
+    ///
+    /// It need not be public. The arguments can be left out if it has none
+    #[arg(long, value_names = ["HANDLER", "FUNCTION", "JSON"], num_args = 1..=3, action = clap::ArgAction::Set,
+        allow_negative_numbers = true, conflicts_with = "scenario")]
+    call: Vec<String>,
+}
+
+impl CallArg {
+    pub(super) fn line(&self) -> Result<Option<RequestLine>, InvalidInput> {
+        if self.call.is_empty() {
+            return Ok(None);
+        }
+        let parsed = self.call.join(" ").parse();
+        parsed
+            .map(Some)
+            .map_err(|error| invalid!("--call takes HANDLER FUNCTION 'JSON', after any files: {error}"))
+    }
+}
+
+impl LoadArgs {
+    /// Returns the requests that the user has named, if any.
+    pub(super) fn named_requests(&self) -> Result<Option<Requests>, InvalidInput> {
+        let target = self.target.clone().unwrap_or_default();
+        match self.call.line()? {
+            _ if self.untrusted_scenario => Requests::from_standard_input().map(Some),
+            Some(_) if target.path.is_some() => Err(invalid!(
+                "--call and a path in --target each name a request; leave out one, or write both in a --scenario"
+            )),
+            Some(line) => Requests::of_lines(&[line], "--call").map(Some),
+            None => Requests::named(self.scenario.as_deref(), &target),
+        }
+    }
+
+    /// Returns the requests of a run whose user has named none.
+    pub(super) async fn default_requests(&self) -> Result<Requests, Error> {
+        let usual = match &self.project_scenario {
+            _ if self.shop.demo => Ok(Requests::of_demo()),
+            Some(file) => Ok(Requests::of_project(file)?),
+            None => {
+                Requests::of_application(
+                    &self.target.clone().unwrap_or_default(),
+                    &self.server,
+                    &self.split.split,
+                )
+                .await
+            }
+        };
+
+        let Some(selector) = &self.results.checks.baseline else {
+            return usual;
+        };
+
+        // Only the same requests can be compared. A project's scenario of that name may have been edited since.
+        let earlier = self.results.saving.folder.find(selector).map_err(Error::usage)?;
+        let is_same = usual
+            .as_ref()
+            .is_ok_and(|usual| usual.scenario.name == earlier.scenario && !usual.is_proposed);
+        match earlier.plan.filter(|_| !is_same) {
+            None => usual,
+            Some(plan) if plan.secrets.is_empty() => Ok(Requests::new(plan.scenario(None)?, "the baseline")),
+            Some(plan) => Err(usage!(
+                "`{selector}` was stored without values that may be secret ({}); name its requests again",
+                plan.secrets.join(", ")
+            )),
+        }
+    }
+
+    /// Notes the choice, and tells the user.
+    pub(super) fn adopt(&mut self, requests: &Requests) {
+        self.has_proposed_requests = requests.is_proposed;
+        self.sink()(&Event::Notice(requests.describe()));
+    }
+
+    /// Adds commands with other requests to an error that these would help. The web UI has a form for them.
+    pub(super) async fn with_remedy(&self, error: Error, is_named: bool) -> Error {
+        if !error.needs_scenario() || self.results.progress.is_json() || self.scenario.is_some() {
+            return error;
+        }
+        let remedy = proposals::remedy(&client::for_server(&self.server), &self.split.split, is_named).await;
+        Error::Scenario(format!("{error}{remedy}"))
+    }
+}

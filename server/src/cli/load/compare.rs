@@ -1,0 +1,245 @@
+//! `cleave compare`: measures monolith against split. It finds or starts a node, and `cleave load` does the rest.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Args, FromArgMatches as _};
+use cleave_common::shutdown_signals::ShutdownSignals;
+use cleave_load::format::list;
+use cleave_load::node::side::Side;
+use cleave_load_generator::progress::Event;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::{HandlerState, NextStepKind};
+use cleave_protocol::api::placement::Mode;
+use cleave_protocol::transport::Delay;
+
+use super::choice::CallArg;
+use super::temporary_node::TemporaryNode;
+use super::{LoadArgs, TargetArg, execute, measured_time, rate, saving};
+use crate::cli::error::{ApiError, Error, INTERRUPTED, failed, usage};
+use crate::cli::help::short_help_has;
+use crate::cli::output::eprint_line;
+use crate::cli::{client, deploy, finish};
+
+/// Default time limit for files. They usually get one request, which needs less time than a mix.
+const FILES_DURATION: Duration = Duration::from_secs(20);
+
+/// Arguments of `cleave compare`.
+#[derive(Debug, Args)]
+#[command(
+    mut_args(short_help_has("target call split faults html")),
+    after_help = "\
+Files run in a temporary node, with the grants of ./cleave.toml if that exists. Without files, the running node is
+measured, or else the demo shop. Without a named request, those of the project's `scenario.toml` are sent, or GET requests
+that the node has served. `cleave load` has more options, and the same exit codes.
+
+EXAMPLES:
+  cleave compare web.wasm prices.wasm --target '/quote?items=3'
+  cleave compare billing.wasm tax.wasm --call billing total '[3]'
+  cleave compare --split checkout --faults       what one process costs and brings
+  cleave compare *.wasm --name before            keep the run; then change the code
+  cleave compare *.wasm --baseline before        see what the change has brought"
+)]
+pub(crate) struct CompareArgs {
+    /// Components that call each other
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
+
+    /// Path to GET, or a request such as 'POST /orders {"n": 1}'
+    #[arg(long, value_name = "PATH")]
+    target: Option<TargetArg>,
+
+    #[command(flatten)]
+    call: CallArg,
+
+    /// File with several requests, a login or a form
+    #[arg(long, value_name = "FILE")]
+    scenario: Option<PathBuf>,
+
+    /// Split off only these handlers [default: all]
+    #[arg(long, value_name = "HANDLER,…", value_delimiter = ',')]
+    split: Vec<HandlerName>,
+
+    /// Also measure what the split brings when a handler fails
+    #[arg(long)]
+    faults: bool,
+
+    /// Delay of each packet between handlers, such as 1ms
+    #[arg(long, value_name = "D")]
+    delay: Option<Delay>,
+
+    /// Requests per second [default: up to 50]
+    #[arg(long, value_name = "R", value_parser = rate)]
+    rate: Option<f64>,
+
+    /// Time limit for the costs, unless six rounds need longer [default: 20s with files, else 40s]
+    #[arg(long, value_name = "D", value_parser = measured_time)]
+    duration: Option<Duration>,
+
+    /// Store the run under this name. Without one, a run with files is not stored
+    #[arg(long, value_name = "NAME", value_parser = saving::name)]
+    name: Option<String>,
+
+    /// Say what has changed since this run, whose requests, rate and seed are used; exit with 5 if it became worse
+    #[arg(long, value_name = "RUN")]
+    baseline: Option<String>,
+
+    /// Write the report as one HTML file
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+
+    /// Print the report as JSON
+    #[arg(long)]
+    json: bool,
+
+    /// Print the whole report, instead of one screen
+    #[arg(long)]
+    details: bool,
+
+    /// The node's address [default: CLEAVE_SERVER, or http://127.0.0.1:7070]
+    #[arg(long, value_name = "URL", value_parser = client::server, conflicts_with = "files")]
+    server: Option<String>,
+}
+
+pub(crate) async fn run(args: CompareArgs) -> ExitCode {
+    compare(args)
+        .await
+        .unwrap_or_else(|error| finish("compare", Err(error)))
+}
+
+async fn compare(args: CompareArgs) -> Result<ExitCode, Error> {
+    let is_default_server = args.server.is_none() && client::default_server() == client::LOCAL_SERVER;
+    let files = args.files.clone();
+    let mut load = args.into_load()?;
+    if !files.is_empty() {
+        return compare_files(&files, load).await;
+    }
+
+    let notice = match client::for_server(&load.server).fetch(&endpoints::HANDLERS).await {
+        Ok(handlers) if handlers.items.is_empty() => {
+            return Err(failed!(
+                "the node at {} has no handlers; name their files: cleave compare A.wasm B.wasm",
+                load.server
+            ));
+        }
+        Ok(_) => format!("Comparing the handlers of the node at {}.", load.server),
+        Err(ApiError::NotRunning { .. }) if is_default_server => {
+            refuse_address(&load)?;
+            load.shop.demo = true;
+            "Comparing the demo shop, because no file is named and no node runs.".to_owned()
+        }
+        Err(error) => return Err(error.into()),
+    };
+    load.sink()(&Event::Notice(notice));
+    execute(load).await
+}
+
+async fn compare_files(files: &[PathBuf], load: LoadArgs) -> Result<ExitCode, Error> {
+    // Large files take long to compile, so mistakes are reported before.
+    refuse_address(&load)?;
+    load.call.line()?;
+    load.results.check_files()?;
+    files.iter().try_for_each(|file| deploy::read(file).map(drop))?;
+
+    let names = Vec::from_iter(files.iter().map(|file| cleave_node::folder::handler_name(file)));
+    load.sink()(&Event::Notice(format!(
+        "Compiling {} for a temporary node.",
+        list(&names)
+    )));
+    let mut signals = ShutdownSignals::listen()
+        .and_then(ShutdownSignals::with_hangup)
+        .map_err(Error::failed)?;
+    let mut node = TemporaryNode::start(files)?;
+    let outcome = tokio::select! {
+        biased;
+        () = signals.next() => {
+            eprint_line("stopped without a result");
+            Err(Error::Exited(INTERRUPTED as u8))
+        }
+        outcome = Box::pin(measure_on(&mut node, load)) => outcome,
+    };
+    node.stop().await;
+    outcome
+}
+
+async fn measure_on(node: &mut TemporaryNode, mut load: LoadArgs) -> Result<ExitCode, Error> {
+    load.server = node.addresses().await?.api;
+    let client = client::for_server(&load.server);
+    let handlers = client.fetch(&endpoints::HANDLERS).await?.items;
+    let mut grants = Vec::new();
+    for handler in &handlers {
+        let name = &handler.name;
+        if let HandlerState::Rejected { reason, remedy } = &handler.state {
+            return Err(failed!("`{name}` cannot run: {reason}; {remedy}"));
+        }
+
+        for step in client
+            .fetch(&endpoints::HANDLER.at(name))
+            .await?
+            .handler
+            .next_steps
+        {
+            match step.kind {
+                NextStepKind::Provide => eprint_line(&format!("warning: {name}: {}", step.text)),
+                NextStepKind::Configure => grants.extend(step.code),
+                NextStepKind::Open | NextStepKind::Command => {}
+            }
+        }
+    }
+
+    execute(load).await.map_err(|error| match error {
+        error if error.needs_scenario() && !grants.is_empty() => {
+            failed!(
+                "{error}\nIf a module lacks a grant, write those that it uses into ./cleave.toml:\n{}",
+                grants.join("\n")
+            )
+        }
+        other => other,
+    })
+}
+
+fn refuse_address(load: &LoadArgs) -> Result<(), Error> {
+    match load.target.as_ref().and_then(|target| target.origin.as_ref()) {
+        Some(origin) => Err(usage!(
+            "a temporary node gets the requests, not `{origin}`; give --target only a path"
+        )),
+        None => Ok(()),
+    }
+}
+
+impl CompareArgs {
+    fn into_load(self) -> Result<LoadArgs, Error> {
+        let defaults = LoadArgs::augment_args(clap::Command::new("load")).try_get_matches_from(["load"]);
+        let mut load = defaults
+            .and_then(|defaults| LoadArgs::from_arg_matches(&defaults))
+            .map_err(Error::usage)?;
+        load.has_own_node = !self.files.is_empty();
+        load.server = self.server.unwrap_or(load.server);
+        load.target = self.target;
+        load.call = self.call;
+        load.scenario = self.scenario;
+
+        if self.split.is_empty() {
+            load.compare = [Mode::Together, Mode::Apart].map(Side::of_mode).into();
+            load.split.focus = true;
+        }
+        load.split.split = self.split;
+        load.faults.faults = self.faults.then(Vec::new);
+        load.delay = self.delay;
+        load.rate.extend(self.rate);
+        load.duration = self
+            .duration
+            .or_else(|| load.has_own_node.then_some(FILES_DURATION));
+
+        let results = &mut load.results;
+        results.saving.no_save = load.has_own_node && self.name.is_none();
+        results.saving.name = self.name;
+        results.checks.baseline = self.baseline;
+        results.html = self.html;
+        results.json = self.json.then(|| "-".into());
+        results.details = self.details;
+        Ok(load)
+    }
+}

@@ -1,0 +1,116 @@
+//! The requests that a node proposes. Those that only read are sent without a question; a call becomes a command to copy.
+
+use cleave_load::experiments::once;
+use cleave_load::experiments::run::Options;
+use cleave_load::format::list;
+use cleave_load::node::api::Api;
+use cleave_load_model::scenario::Scenario;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::load_requests::{Proposal, ProposalSource, REDACTED, RequestLine};
+use cleave_protocol::format::shell_word;
+
+use super::Requests;
+use crate::cli::client::Client;
+use crate::cli::error::Error;
+
+/// Most calls that a remedy offers.
+const CALLS_MAX: usize = 3;
+
+/// Returns the proposed GET requests that succeed at `target`, and reach one of `handlers` if there are any.
+pub(super) async fn usable(
+    server: &Client,
+    target: &str,
+    handlers: &[HandlerName],
+) -> Result<Requests, Error> {
+    let api = Api::new(server);
+    api.serving_handlers(handlers).await?;
+    let proposals = api.proposals(handlers).await.map_err(|error| {
+        Error::failed(format!(
+            "the node proposes no requests ({error}); name them with --target /PATH or --scenario FILE"
+        ))
+    })?;
+
+    let mut failure = None;
+    for (source, origin) in [
+        (ProposalSource::Served, "the node's recent requests"),
+        (ProposalSource::StartPage, "the start pages of the web handlers"),
+    ] {
+        let mut lines = Vec::new();
+        for proposal in Proposal::defaults(&Vec::from_iter(
+            proposals
+                .iter()
+                .filter(|one| one.source == source && !one.request.contains(REDACTED))
+                .cloned(),
+        )) {
+            let line: RequestLine = proposal.request.parse()?;
+            let scenario = Scenario::of_lines(std::slice::from_ref(&line))?;
+            match once::run(Options::new(target, server, scenario))
+                .await?
+                .first_failure()
+            {
+                None => lines.push(line),
+                Some(reason) => {
+                    failure = failure.or_else(|| Some(format!("`{}` failed: {reason}", line.name())))
+                }
+            }
+        }
+        if !lines.is_empty() {
+            let mut requests = Requests::of_lines(&lines, origin)?;
+            requests.is_proposed = true;
+            return Ok(requests);
+        }
+    }
+
+    Err(Error::Scenario(failure.unwrap_or_else(|| match handlers {
+        [] => "no handler serves a page, so Cleave needs to know what to call".to_owned(),
+        _ => format!("no known GET request reaches {}", list(handlers)),
+    })))
+}
+
+/// Returns the lines that say how to name other requests. With `is_named`, the user's command has some already.
+pub(super) async fn remedy(server: &Client, handlers: &[HandlerName], is_named: bool) -> String {
+    let api = Api::new(server);
+    let mut calls = api.proposals(handlers).await.unwrap_or_default();
+    // Another path of any web handler may reach them.
+    let all = api.proposals(&[]).await.unwrap_or_default();
+    let page = calls
+        .iter()
+        .chain(&all)
+        .find(|proposal| proposal.source.is_safe())
+        .cloned();
+    calls.retain(|proposal| !proposal.source.is_safe());
+
+    let command = if is_named {
+        String::new()
+    } else {
+        let words = std::env::args_os()
+            .skip(1)
+            .map(|word| shell_word(&word.to_string_lossy()));
+        format!("cleave {} ", Vec::from_iter(words).join(" "))
+    };
+
+    let mut text = String::new();
+    if let Some(RequestLine::Get(path)) = page.and_then(|page| page.request.parse().ok()) {
+        let folder = path
+            .split('?')
+            .next()
+            .and_then(|path| path.rsplit_once('/'))
+            .unwrap_or_default()
+            .0;
+        let option = RequestLine::get(&format!("{folder}/PATH")).option();
+        text += &format!(
+            "\nName a path that the application serves, or a request as in --target 'POST /PATH JSON':\n  {command}{option}"
+        );
+    }
+    if !calls.is_empty() {
+        text += "\nName a function with its arguments. It is called many times, and may change data:";
+    }
+    for call in calls
+        .iter()
+        .filter_map(|call| call.request.parse::<RequestLine>().ok())
+        .take(CALLS_MAX)
+    {
+        text += &format!("\n  {command}{}", call.option());
+    }
+    text
+}

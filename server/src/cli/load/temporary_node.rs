@@ -1,0 +1,75 @@
+//! `TemporaryNode`: the demo shop or the user's files for one measurement, in a process of its own.
+//!
+//! It has free ports and temporary data, and ends with this process, however that ends.
+
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use clap::Args;
+use cleave_node::temporary::Addresses;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::{Child, Command};
+
+/// Time for the node to finish its requests and delete its data.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Arguments of `cleave load --demo`.
+#[derive(Debug, Args)]
+pub(super) struct ShopArgs {
+    /// Start the demo shop on free ports for this run, and send the requests to it
+    #[arg(long, conflicts_with_all = ["target", "server"])]
+    pub(super) demo: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct TemporaryNode(Child);
+
+impl TemporaryNode {
+    /// Starts a node with these files, or the demo shop if there are none. Its errors go to standard error.
+    pub(super) fn start(files: &[PathBuf]) -> anyhow::Result<Self> {
+        let mut command = Command::new(std::env::current_exe().context("find the program file of `cleave`")?);
+        command
+            .args(if files.is_empty() { &["demo", "--no-open"][..] } else { &["up"] })
+            .args([
+                "--stop-with-parent",
+                "--ui",
+                "127.0.0.1:0",
+                "--ingress",
+                "127.0.0.1:0",
+                "--",
+            ])
+            .args(files)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            // Ctrl-C must end the measurement first.
+            .process_group(0)
+            .kill_on_drop(true);
+        // Each round and each fault would add lines to the log.
+        if std::env::var_os(crate::LOG_VARIABLE).is_none() {
+            command.env(crate::LOG_VARIABLE, "off");
+        }
+        command.spawn().map(Self).context("start a temporary node")
+    }
+
+    /// Waits until its handlers serve or are rejected.
+    pub(super) async fn addresses(&mut self) -> anyhow::Result<Addresses> {
+        let output = self.0.stdout.as_mut().expect("`start` has made a pipe");
+        match BufReader::new(output).lines().next_line().await {
+            Ok(Some(line)) => serde_json::from_str(&line).context("read the addresses of the temporary node"),
+            _ => bail!("the temporary node did not start ({})", self.0.wait().await?),
+        }
+    }
+
+    /// Stops the node as Ctrl-C would, so that it deletes its data.
+    pub(super) async fn stop(mut self) {
+        if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            // An error means that the process has already ended.
+            let _ = kill_process(pid, Signal::TERM);
+        }
+        // After the timeout, dropping the process kills it.
+        let _ = tokio::time::timeout(STOP_TIMEOUT, self.0.wait()).await;
+    }
+}

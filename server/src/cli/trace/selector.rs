@@ -1,0 +1,107 @@
+//! `Selector`: names a trace by its id, by the first digits of its id, or as `last`.
+
+use std::time::Duration;
+
+use cleave_protocol::TraceId;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::traces::TraceQuery;
+
+use super::pagination;
+use crate::cli::client::Client;
+use crate::cli::error::{ApiError, Error, failed};
+
+/// Fewer digits would rarely select one trace.
+const DIGITS_MIN: usize = 4;
+/// Number of the newest traces among which a prefix is searched. The node finds only whole ids.
+const SEARCHED_MAX: u32 = 10_000;
+/// Time after a response until its trace is stored. The request may have been the user's previous command.
+const STORE_TIME: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Selector {
+    Id(TraceId),
+    /// In lower case.
+    Prefix(String),
+    Last,
+}
+
+impl Selector {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        if text == "last" {
+            return Ok(Self::Last);
+        }
+        if (DIGITS_MIN..32).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return Ok(Self::Prefix(text.to_ascii_lowercase()));
+        }
+
+        let id = text.parse::<TraceId>().map(Self::Id);
+        id.map_err(|error| {
+            format!("{error}; its first {DIGITS_MIN} or more digits, or `last`, also select a trace")
+        })
+    }
+
+    pub(super) async fn find(&self, client: &Client) -> Result<TraceId, Error> {
+        match self {
+            Self::Id(id) => Ok(*id),
+            Self::Last => {
+                tokio::time::sleep(STORE_TIME).await;
+                let last = newest(client, 1).await?.pop();
+                last.ok_or_else(|| failed!("no trace is stored: none yet, or sampling is off"))
+            }
+            Self::Prefix(prefix) => {
+                if let Some(id) = padded_id(prefix) {
+                    match client.fetch(&endpoints::TRACE.at(id)).await {
+                        Err(ApiError::Refused(problem)) if problem.status == 404 => {}
+                        found => return Ok(found.map(|_| id)?),
+                    }
+                }
+                only_match(prefix, newest(client, SEARCHED_MAX).await?)
+            }
+        }
+    }
+}
+
+/// Reads a 64-bit id of Jaeger or Zipkin, which an import pads with zeros.
+fn padded_id(text: &str) -> Option<TraceId> {
+    format!("{text:0>32}").parse().ok().filter(|_| text.len() == 16)
+}
+
+async fn newest(client: &Client, limit: u32) -> Result<Vec<TraceId>, Error> {
+    let page = pagination::list(client, TraceQuery::default(), limit).await?;
+    Ok(page.items.iter().map(|trace| trace.trace_id).collect())
+}
+
+fn only_match(prefix: &str, mut ids: Vec<TraceId>) -> Result<TraceId, Error> {
+    ids.retain(|id| id.to_string().starts_with(prefix));
+    match ids.as_slice() {
+        [id] => Ok(*id),
+        [] => Err(failed!(
+            "no id of the newest {SEARCHED_MAX} traces begins with `{prefix}`; write the whole id, or see `cleave trace ls`"
+        )),
+        [first, second, ..] => Err(failed!(
+            "several ids begin with `{prefix}`, such as {first} and {second}; write more digits"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_have_64_or_128_bits() {
+        let whole = Selector::parse("000000000000000000000000000000a1");
+        assert_eq!(whole, Ok(Selector::Id(TraceId(0xa1))));
+        assert_eq!(padded_id("00000000000000a1"), Some(TraceId(0xa1)));
+        assert!(Selector::parse("a1").is_err());
+    }
+
+    #[test]
+    fn prefix_must_select_one_trace() {
+        assert_eq!(Selector::parse("ABCD"), Ok(Selector::Prefix("abcd".to_owned())));
+        let ids = [0xa_bcd1, 0xa_bcd2].map(|start: u128| TraceId(start << 108));
+        for (prefix, expected) in [("abcd2", Some(ids[1])), ("abcd", None), ("bcd1", None)] {
+            assert_eq!(only_match(prefix, ids.to_vec()).ok(), expected, "{prefix}");
+        }
+    }
+}

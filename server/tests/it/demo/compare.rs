@@ -1,0 +1,172 @@
+//! `cleave compare` with the files of a user, in a folder that has nothing else.
+
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::{DemoProcess, Workspace};
+use crate::examples::split;
+use crate::support::{UserModules, children_of, finish, is_alive, wait_for};
+
+/// Returns a command whose home folder is that of the temporary files, so that these show all that it leaves.
+fn compare(workspace: &Workspace, arguments: &str) -> Command {
+    let mut command = workspace.command(&["compare"]);
+    command.args(split(arguments)).env("HOME", workspace.temporary());
+    command.env_remove("XDG_STATE_HOME").env_remove("XDG_CACHE_HOME");
+    command
+}
+
+#[track_caller]
+fn assert_nothing_is_left(workspace: &Workspace) {
+    assert!(
+        workspace.temporary_files().is_empty(),
+        "{:?}",
+        workspace.temporary_files()
+    );
+    assert_eq!(workspace.work().read_dir().expect("it is there").count(), 2);
+}
+
+#[test]
+fn two_files_get_an_answer_and_leave_nothing() {
+    let workspace = Workspace::new();
+    UserModules::Web.write(&workspace.work(), 3);
+
+    // The exit code depends on the speed of the machine.
+    let report = finish(&mut compare(
+        &workspace,
+        "kiosk.wasm pricing.wasm --rate 20 --duration 1s --json",
+    ))
+    .json();
+    assert_nothing_is_left(&workspace);
+
+    for (side, is_remote) in [("together", false), ("apart", true)] {
+        let placement = &report["placements"][side];
+        let nodes = &placement["calls"]["nodes"];
+        assert_eq!(nodes["kiosk"] != nodes["pricing"], is_remote, "{nodes}");
+
+        let request = &placement["operations"][0]["typical_request"];
+        let calls = request["calls"].as_array().expect("a waterfall");
+        let shapes = Vec::from_iter(
+            calls
+                .iter()
+                .map(|call| format!("{} {}", call["depth"], call["name"])),
+        );
+        assert_eq!(
+            shapes,
+            [
+                "0 \"kiosk\"",
+                "1 \"pricing times-ten\"",
+                "1 \"pricing times-ten\"",
+                "1 \"pricing times-ten\""
+            ]
+        );
+        assert!(calls.iter().all(|call| call["remote"] == is_remote), "{request}");
+
+        let ns = |of: &Value| of["duration_ns"].as_u64().expect("a time");
+        let inner: u64 = calls[1..].iter().map(ns).sum();
+        assert!(
+            0 < inner && inner < ns(&calls[0]) && ns(&calls[0]) <= ns(request),
+            "{request}"
+        );
+    }
+}
+
+#[test]
+fn printed_command_measures_a_function_and_a_baseline_shows_what_a_change_brings() {
+    let workspace = Workspace::new();
+    UserModules::Functions.write(&workspace.work(), 20);
+    let files = "tax.wasm billing.wasm --duration 1s";
+    let refused = finish(&mut compare(
+        &workspace,
+        &format!("{files} --rate 20 --name before"),
+    ))
+    .failed(1)
+    .stderr;
+    let ready = refused
+        .lines()
+        .find_map(|line| line.strip_prefix("  cleave compare "))
+        .expect(&refused);
+    assert!(
+        ready.ends_with(r#"--call billing total '{"amount":1}'"#),
+        "{refused}"
+    );
+    assert_nothing_is_left(&workspace);
+    finish(&mut compare(&workspace, ready));
+
+    UserModules::Functions.write(&workspace.work(), 2);
+    let again = finish(&mut compare(
+        &workspace,
+        &format!("{files} --baseline before --html r.html"),
+    ));
+    assert!(again.stdout.starts_with("The split "), "{again:?}");
+    let page = std::fs::read_to_string(workspace.work().join("r.html")).unwrap();
+    for text in [
+        ": 2 calls instead of 20",
+        "Changed: billing ",
+        "Measured on 20",
+        "Versions: billing <code>",
+        "2 × per request",
+        "Processes: ingress; billing; tax",
+    ] {
+        assert!(page.contains(text), "no `{text}`: {again:?}");
+    }
+    assert_eq!(
+        page.matches(">tax times-ten<").count(),
+        4,
+        "two calls on each side"
+    );
+}
+
+#[test]
+fn start_page_that_calls_nobody_is_not_measured() {
+    let workspace = Workspace::new();
+    UserModules::Web.write(&workspace.work(), 0);
+    let refused = finish(&mut compare(&workspace, "kiosk.wasm pricing.wasm"))
+        .failed(1)
+        .stderr;
+    assert!(
+        refused.contains("reaches pricing") && refused.contains("pricing.wasm --target /PATH"),
+        "{refused}"
+    );
+}
+
+#[test]
+fn ctrl_c_leaves_no_process_and_no_file() {
+    let workspace = Workspace::new();
+    UserModules::Web.write(&workspace.work(), 1);
+    // First while the node starts, and then while it has children.
+    for processes_min in [1, 2] {
+        let running = DemoProcess::start(compare(&workspace, "kiosk.wasm pricing.wasm --duration 10m"));
+        let processes = wait_for("the processes", || {
+            let mut processes = children_of(running.id());
+            processes.extend(processes.clone().into_iter().flat_map(children_of));
+            (processes.len() >= processes_min)
+                .then_some(processes)
+                .ok_or_else(|| running.output())
+        });
+
+        let (status, output) = running.stop_with_signal(libc::SIGINT);
+        assert_eq!(status.code(), Some(130), "{output}");
+        assert!(!processes.into_iter().any(is_alive));
+        assert_nothing_is_left(&workspace);
+    }
+}
+
+#[test]
+fn mistakes_are_named_before_a_node_starts() {
+    let workspace = Workspace::new();
+    UserModules::Web.write(&workspace.work(), 1);
+    for (arguments, reason) in [
+        ("--html no/r.html", "cannot write `no/r.html`"),
+        ("--html .", "cannot write `.`"),
+        ("missing.wasm", "`missing.wasm`"),
+        ("--call tax times-ten pricing.wasm", "after any files"),
+        ("--target http://127.0.0.1:1/", "only a path"),
+    ] {
+        let ran = finish(&mut compare(&workspace, &format!("kiosk.wasm {arguments}")));
+        assert!(
+            ran.stderr.starts_with("cleave compare: ") && ran.stderr.contains(reason),
+            "{ran:?}"
+        );
+    }
+}
