@@ -27,7 +27,9 @@ use wasm_bindgen::prelude::wasm_bindgen;
 use self::files::Files;
 use self::live::Live;
 use self::navigation::Navigation;
+use self::pages::load::repetition::MeasureAgain;
 use self::pages::map::LastChange;
+use crate::load_form::LoadForm;
 use crate::route::Route;
 
 /// Starts the UI. Runs when the module is loaded.
@@ -50,6 +52,8 @@ fn app() -> impl IntoView {
     let files = Files::start(navigation, live);
     provide_context(files);
     provide_context(LastChange::new());
+    provide_context(MeasureAgain::default());
+    provide_context(RwSignal::new(LoadForm::default()));
     let help = RwSignal::new(false);
     let search = RwSignal::new(false);
     keyboard::start(navigation, help, search);

@@ -57,6 +57,13 @@ pub struct Offer {
 }
 
 impl Offer {
+    pub fn deployed(&self) -> Option<&Handler> {
+        match &self.stage {
+            Stage::Deployed(handler) => Some(handler),
+            _ => None,
+        }
+    }
+
     /// Returns true if the next confirmation deploys it.
     pub fn is_pending(&self) -> bool {
         matches!(self.stage, Stage::Offered | Stage::Failed(_))

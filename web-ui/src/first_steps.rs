@@ -1,11 +1,12 @@
 //! Requests of the first steps on the map: traffic for any application, and the placements whose difference is a split.
 
-use cleave_protocol::api::handlers::Handler;
-use cleave_protocol::api::load_tests::{LoadTest, LoadTestState};
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::handlers::{Handler, Remotability};
+use cleave_protocol::api::load_tests::{ComparedPlacement, LoadTest, LoadTestRequest, LoadTestState};
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::api::traces::TraceSummary;
 
-use crate::headlines::is_static_file;
+use crate::format;
 
 /// Age from which a trace gives way to one with fewer nodes, so that the offered one has not expired.
 const TRACE_AGE_MAX_NS: u64 = 30_000_000_000;
@@ -15,18 +16,85 @@ pub fn is_traffic(test: &LoadTest) -> bool {
     test.state == LoadTestState::Running && test.is_traffic
 }
 
-/// Returns true for the demo shop, whose scenario `cleave load` knows.
-pub fn is_shop(handlers: &[Handler]) -> bool {
-    let serving = handlers.iter().filter(|handler| handler.http);
-    let mut imports = serving.flat_map(|handler| &handler.imports);
-    imports.any(|import| import.interface.unversioned() == "shop:checkout/checkout")
+/// A split that the user wants to measure.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Question {
+    /// Its load test, without requests.
+    pub test: LoadTestRequest,
+    /// The handlers that the requests should reach. Empty if any will do.
+    pub handlers: Vec<HandlerName>,
+    /// What is compared.
+    pub subject: String,
 }
 
-/// Returns the path of a page that the ingress has served.
-pub fn served_path(trace: &TraceSummary) -> Option<&str> {
-    let is_page = trace.http_status == Some(200) && !is_static_file(&trace.name);
-    let is_own = trace.handler == cleave_protocol::HandlerName::ingress();
-    trace.name.strip_prefix("GET ").filter(|_| is_page && is_own)
+impl Question {
+    pub fn of_change(before: &Placement, after: &Placement) -> Self {
+        let [base, other] = ComparedPlacement::pair(before, after);
+        let new_groups = after.groups.iter().filter(|group| !before.groups.contains(group));
+        Self {
+            test: LoadTestRequest::for_change(before, after).with_faults(),
+            handlers: new_groups
+                .flatten()
+                .filter(|_| after.mode == Mode::Groups)
+                .cloned()
+                .collect(),
+            subject: format!("“{}” and “{}”", base.name, other.name),
+        }
+    }
+
+    /// Asks what it costs to split these handlers from each other, or a single one from those that it imports. The others
+    /// stay where they are, and so does an entry point with callees.
+    pub fn of_handlers(names: &[HandlerName], all: &[Handler]) -> Self {
+        let named = || all.iter().filter(|handler| names.contains(&handler.name));
+        let mut imported = Vec::new();
+        let mut callers = Vec::from_iter(named());
+        while let Some(caller) = callers.pop() {
+            for callee in all
+                .iter()
+                .filter(|callee| caller.providers().any(|name| *name == callee.name))
+            {
+                if !imported.contains(&callee) {
+                    imported.push(callee);
+                    callers.push(callee);
+                }
+            }
+        }
+
+        let choices = [
+            Vec::from_iter(named().filter(|handler| !handler.callers.is_empty())),
+            imported,
+            Vec::from_iter(named()),
+        ];
+        let chosen = choices
+            .into_iter()
+            .find(|choice| !choice.is_empty())
+            .unwrap_or_default();
+
+        // Only `apart` keeps together the handlers that must share a process.
+        let mut functions = chosen
+            .iter()
+            .flat_map(|handler| &handler.exports)
+            .flat_map(|export| &export.functions);
+        if chosen.is_empty() || functions.any(|function| function.reach == Remotability::LocalOnly) {
+            let (together, apart) = compared(&Placement::default(), None);
+            return Self {
+                handlers: names.to_vec(),
+                ..Self::of_change(&together, &apart)
+            };
+        }
+
+        let handlers = Vec::from_iter(chosen.iter().map(|handler| handler.name.clone()));
+        let listed = format::list(&Vec::from_iter(handlers.iter().map(HandlerName::as_str)));
+        Self {
+            test: LoadTestRequest {
+                split: handlers.clone(),
+                ..LoadTestRequest::default()
+            }
+            .with_faults(),
+            handlers,
+            subject: format!("the monolith and the split of {listed}"),
+        }
+    }
 }
 
 /// Returns true if `trace` shows a call between processes of Cleave at least as well as `known`.

@@ -31,14 +31,24 @@ pub fn trace_title(summary: &TraceSummary) -> String {
     }
 }
 
-/// Returns true for the name of a request for a static file, such as `GET /shop.css`.
-pub fn is_static_file(name: &str) -> bool {
-    const EXTENSIONS: [&str; 14] = [
-        "css", "js", "mjs", "map", "svg", "png", "jpg", "jpeg", "webp", "avif", "gif", "ico", "woff2", "txt",
+/// Describes the requests from outside that have not succeeded, if there are any.
+pub fn failing_requests(all_per_s: f64, failed_per_s: f64, refused_per_s: f64) -> Option<String> {
+    // A healthy site also refuses some requests, such as those before a login.
+    const REFUSED_SHARE_MIN: f64 = 0.1;
+    let refused_per_s = if refused_per_s < REFUSED_SHARE_MIN * all_per_s { 0.0 } else { refused_per_s };
+
+    let kinds = [
+        (failed_per_s, "failed"),
+        (
+            refused_per_s,
+            "got a status from 400 to 499, such as for an unknown path",
+        ),
     ];
-    let file = name.strip_prefix("GET ").and_then(|path| path.rsplit('/').next());
-    let extension = file.and_then(|file| file.rsplit_once('.'));
-    extension.is_some_and(|(_, extension)| EXTENSIONS.contains(&extension))
+    let present = kinds.into_iter().filter(|(per_s, _)| *per_s > 0.0);
+    let parts = Vec::from_iter(
+        present.map(|(per_s, text)| format!("{} {text}", format::percent(per_s, all_per_s.max(per_s)))),
+    );
+    (!parts.is_empty()).then(|| format!("In the last 10 s, {}.", parts.join(", and ")))
 }
 
 /// Problem of a handler.
@@ -471,16 +481,17 @@ mod tests {
     }
 
     #[test]
-    fn recognises_static_files() {
-        assert!(is_static_file("GET /static/shop.css"));
-        for name in [
-            "GET /",
-            "GET /product/v2.5",
-            "POST /shop.css",
-            "shop:cart/cart get-cart",
-        ] {
-            assert!(!is_static_file(name), "{name}");
-        }
+    fn failing_requests_are_named_with_their_share() {
+        assert_eq!(failing_requests(20.0, 0.0, 1.0), None);
+        assert_eq!(
+            failing_requests(20.0, 0.0, 20.0).unwrap(),
+            "In the last 10 s, 100 % got a status from 400 to 499, such as for an unknown path."
+        );
+        assert!(
+            failing_requests(20.0, 5.0, 10.0)
+                .unwrap()
+                .starts_with("In the last 10 s, 25 % failed, and 50 % got")
+        );
     }
 
     #[test]

@@ -1,6 +1,17 @@
 //! Texts of the tour's steps. The actions are in `app/pages/learn`.
 
+use cleave_protocol::api::handlers::Handler;
+
 pub const STEPS_MAX: u8 = 10;
+
+/// Returns true if these handlers are the shop, without which the tour does not work.
+pub fn has_tour(handlers: &[Handler]) -> bool {
+    let mut imports = handlers
+        .iter()
+        .filter(|handler| handler.http)
+        .flat_map(|handler| &handler.imports);
+    imports.any(|import| import.interface.unversioned() == "shop:checkout/checkout")
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TutorialStep {

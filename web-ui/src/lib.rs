@@ -38,6 +38,7 @@ pub mod palette;
 pub mod period;
 pub mod policy_form;
 pub mod queues;
+pub mod request_rows;
 pub mod route;
 pub mod saved_searches;
 pub mod series;

@@ -23,6 +23,16 @@ pub struct LoadForm {
 }
 
 impl LoadForm {
+    /// Returns the form that measures the split of these handlers, or of all if there are none.
+    pub fn for_split(handlers: &[HandlerName], scenario: String) -> Self {
+        let names = Vec::from_iter(handlers.iter().map(HandlerName::as_str)).join(", ");
+        Self {
+            subject: if handlers.is_empty() { "together-apart" } else { "split" }.to_owned(),
+            texts: [("handlers", names)].into(),
+            scenario,
+        }
+    }
+
     /// Returns the request, or the first invalid field with its error. `current` is the current placement.
     pub fn request(&self, current: &Placement) -> Result<LoadTestRequest, (&'static str, String)> {
         let subject = Subject::find(&self.subject);

@@ -29,6 +29,7 @@ mod load_runs;
 mod malformed_trace;
 mod map;
 mod own_application;
+mod own_modules;
 mod policies;
 mod queues;
 mod resilience;
@@ -175,9 +176,7 @@ fn everyday_jobs_need_no_detour() {
         let mut chromium = Chromium::start(screenshots_dir()).await;
         let mut page = chromium.open().await;
         page.goto(&home.url()).await;
-        // The shop needs no path for its traffic.
         page.wait_for("[data-action='start-traffic']:enabled").await;
-        assert!(page.texts("[name='path']").await.is_empty());
         jobs::find_slowest_checkout(&mut page).await;
         jobs::explain_failure(&mut page).await;
         jobs::search_everything(&mut page).await;

@@ -44,7 +44,8 @@ impl Files {
             is_over: RwSignal::new(false),
         };
 
-        window_event_listener(ev::dragover, move |event| files.is_over.set(claim(&event)));
+        window_event_listener(ev::dragover, move |event| files.drag_over(&event));
+        window_event_listener(ev::dragenter, move |event| files.drag_over(&event));
         window_event_listener(ev::dragleave, move |event| {
             // Otherwise the pointer only enters another element of the page.
             if event.related_target().is_none() {
@@ -59,6 +60,11 @@ impl Files {
             }
         });
         files
+    }
+
+    /// Shows the hint if a drag has files.
+    pub fn drag_over(self, event: &DragEvent) {
+        self.is_over.set(claim(event));
     }
 
     /// Returns a counter that is incremented after each import of traces.

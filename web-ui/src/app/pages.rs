@@ -37,7 +37,7 @@ pub fn show(route: Route) -> AnyView {
         Route::Logs(_) => logs::page(),
         Route::Nodes => nodes::page(),
         Route::Load(run) => load::page(run),
-        Route::LoadDiff { run, baseline } => load::diff::page(run, baseline),
+        Route::LoadDiff { run, baseline } => load::report::page(run, Some(baseline)),
         Route::Learn(step) => learn::page(step),
         Route::Labs => labs::overview(),
         Route::Lab(id, step) => labs::page(&id, step),

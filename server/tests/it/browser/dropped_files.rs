@@ -257,10 +257,10 @@ fn handler_names(home: &Home) -> Vec<String> {
     handlers.iter().map(|handler| handler.name.to_string()).collect()
 }
 
-/// Sends the events of a drag from outside of the browser, at the centre of an element.
+/// Sends the events of a drag from outside of the browser, at the centre of the visible part of an element.
 async fn drag(page: &mut Page, selector: &str, files: &[PathBuf], events: &[&str]) {
     let centre = format!(
-        "(box => [box.left + box.width / 2, box.top + box.height / 2])(document.querySelector('{selector}').getBoundingClientRect())"
+        "(box => [box.left + box.width / 2, (box.top + Math.min(box.bottom, innerHeight)) / 2])(document.querySelector('{selector}').getBoundingClientRect())"
     );
     let at = page.wait_until(selector, &centre).await;
     let data = json!({ "items": [], "files": files, "dragOperationsMask": 1 });
@@ -270,7 +270,7 @@ async fn drag(page: &mut Page, selector: &str, files: &[PathBuf], events: &[&str
     }
 }
 
-async fn drop_files(page: &mut Page, selector: &str, files: &[PathBuf]) {
+pub(super) async fn drop_files(page: &mut Page, selector: &str, files: &[PathBuf]) {
     drag(page, selector, files, &["dragEnter", "dragOver", "drop"]).await;
 }
 

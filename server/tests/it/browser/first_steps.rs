@@ -60,13 +60,12 @@ async fn follow_a_request(page: &mut Page) {
         page.set_viewport(width, height, 1.0).await;
         wait_in_window(page, "[data-about], .first-steps li > .btn", 4).await;
     }
-    page.wait_for(&format!("[name='path'][placeholder='{PATH}']"))
-        .await;
-    page.click("[data-action='start-traffic']").await;
+    page.click("[data-action='start-traffic']:enabled").await;
     page.click("[data-action='split']").await;
     let has_sent =
         "/^[1-9]\\d* requests sent, 0 failed/.test(document.querySelector('[data-sent]').innerText)";
     page.wait_until("answered requests", has_sent).await;
+    page.wait_for("[data-handler='api'] .entry-mark").await;
     page.click("[data-action='crossing-trace']").await;
     page.wait_for("[data-span]").await;
     assert_eq!(page.evaluate("window.clicks").await, 3);
@@ -88,8 +87,6 @@ async fn follow_a_request(page: &mut Page) {
 async fn see_the_cost(page: &mut Page) {
     page.evaluate(KEEP_REQUEST).await;
     page.wait_for(".first-steps [data-action='stop-load']").await;
-    page.wait_for(&format!("[name='path'][placeholder='{PATH}']"))
-        .await;
     page.click("[data-action='see-cost']").await;
     let measures = "document.querySelector('[data-traffic=running]').innerText.includes('round')";
     page.wait_until("the first round of the comparison", measures)

@@ -15,10 +15,10 @@ const AXIS_HAS_HALF: &str =
     "document.querySelector('.wf-marks').getBoundingClientRect().width >= innerWidth / 2";
 /// The box of each handler of the shop.
 const BOXES: &str = "Array.from(document.querySelectorAll('.map-handler:not([data-handler=added])'), box => box.style.transform)";
-/// True if one horizontal line runs through all controls above the map.
+/// True if one horizontal line runs through all controls above the map. Links belong to the hint below them.
 const IS_ONE_ROW: &str = "(() => {
     const top = document.querySelector('.map').getBoundingClientRect().top;
-    const boxes = Array.from(document.querySelectorAll('main :is(button, .btn, input)'), control => control.getBoundingClientRect())
+    const boxes = Array.from(document.querySelectorAll('main :is(button:not(.link), .btn, input)'), control => control.getBoundingClientRect())
         .filter(box => box.height > 1 && box.top < top);
     return boxes.length > 5 && Math.max(...boxes.map(box => box.top)) < Math.min(...boxes.map(box => box.bottom));
 })()";

@@ -40,18 +40,31 @@ pub(super) async fn compare(page: &mut Page, url: &str) {
         page.click(&format!("tr[data-run='{run}'] [data-choose]")).await;
     }
     page.click("[data-action='compare-runs']").await;
-    page.wait_for("[data-result]").await;
+    page.wait_for("iframe").await;
     let address = page.evaluate("location.pathname + location.search").await;
     assert_eq!(address, "/load/2?baseline=1");
 
     page.goto(&format!("{url}/load/2?baseline=1")).await;
-    let result = page.text("[data-result]").await;
+    let report = "document.querySelector('iframe').contentDocument";
+    let result = page
+        .wait_until(
+            "the result",
+            &format!("{report}.querySelector('.summary').innerText"),
+        )
+        .await;
     assert!(
         result
+            .as_str()
+            .unwrap()
             .starts_with("Worse than run 1 (tolerance 10 %): p50 of together is 2.00 ms instead of 1.00 ms"),
         "{result}"
     );
-    let cells = page.texts(".load-diff tbody tr:first-child td").await;
+    let cells = page
+        .evaluate(&format!(
+            "Array.from({report}.querySelector('tbody tr').cells, cell => cell.innerText)"
+        ))
+        .await;
+    let cells = cells.as_array().unwrap();
     assert_eq!(cells[..4], ["p50", "1.00 ms", "2.00 ms", "+1.00 ms"]);
     assert_eq!(cells.last().unwrap(), "regression");
     Gallery::new().take(page, "load-diff").await;

@@ -4,7 +4,9 @@ use leptos::html;
 use leptos::prelude::*;
 use wasm_bindgen::JsCast;
 use wasm_bindgen::closure::Closure;
+use web_sys::DragEvent;
 
+use crate::app::files::files;
 use crate::app::while_shown;
 
 /// Returns the frame. It gets the height of its content, so that only the page scrolls.
@@ -35,6 +37,10 @@ pub fn report_frame(title: String, source: String) -> AnyView {
     };
     while_shown::listen_by_name("resize", move |_| fit());
     let toggled = StoredValue::new_local(Closure::<dyn Fn()>::new(fit));
+    let files = files();
+    let dragged = StoredValue::new_local(Closure::<dyn Fn(DragEvent)>::new(move |event| {
+        files.drag_over(&event)
+    }));
     let start = move |_| {
         follow_theme();
         if let Some(content) = frame.get_untracked().and_then(|frame| frame.content_document()) {
@@ -43,6 +49,10 @@ pub fn report_frame(title: String, source: String) -> AnyView {
                 let _ = root.set_attribute("data-embedded", "");
             }
             fit();
+            // The window does not get the events of a frame. Once it knows of a drag, the frame lets the pointer through.
+            let _ = dragged.with_value(|listener| {
+                content.add_event_listener_with_callback("dragenter", listener.as_ref().unchecked_ref())
+            });
             // A folded part has opened or closed. This event does not bubble, so it is captured.
             let _ = toggled.with_value(|listener| {
                 content.add_event_listener_with_callback_and_bool(

@@ -18,8 +18,12 @@ use crate::app::api;
 use crate::app::components::{next_steps, prose};
 use crate::app::focus::focus;
 use crate::app::live::Live;
+use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
+use crate::app::pages::load::repetition::MeasureAgain;
+use crate::app::pages::map::LastChange;
 use crate::deployment::{self, Offer, Stage};
+use crate::route::{MapUrl, Route};
 use crate::{format, headlines};
 
 /// State of the dialog.
@@ -33,6 +37,8 @@ pub(super) struct Deploy {
     next_id: StoredValue<u32>,
     /// True from the confirmation until its last file is done.
     is_busy: RwSignal<bool>,
+    /// True if the last confirmation has replaced a handler.
+    has_replaced: RwSignal<bool>,
     /// Share of the current file that was sent.
     sent: RwSignal<f64>,
 }
@@ -46,6 +52,7 @@ impl Deploy {
             files: StoredValue::new_local(BTreeMap::new()),
             next_id: StoredValue::new(0),
             is_busy: RwSignal::new(false),
+            has_replaced: RwSignal::new(false),
             sent: RwSignal::new(0.0),
         }
     }
@@ -108,6 +115,10 @@ impl Deploy {
     fn confirm(self) {
         let plan = self.offers.with_untracked(|offers| deployment::plan(offers));
         if !plan.is_empty() && !self.is_busy.get_untracked() {
+            self.has_replaced.set(
+                plan.iter()
+                    .any(|(_, name)| self.live.handler(name, |_| ()).is_some()),
+            );
             self.is_busy.set(true);
             spawn_local(self.run(plan));
         }
@@ -157,11 +168,10 @@ impl Deploy {
         is_deployed
     }
 
-    /// Fetches the handlers that lacked an import again, because a later file may provide it.
+    /// Fetches the handlers again, because a later file may provide an import or call them. Entry points then come first.
     async fn refresh_deployed(self) {
         for offer in self.offers.get_untracked() {
-            if let Stage::Deployed(handler) = &offer.stage
-                && !handler.missing.is_empty()
+            if let Some(handler) = offer.deployed()
                 && let Ok(detail) = api::fetch(&endpoints::HANDLER.at(&handler.name)).await
             {
                 self.change(offer.id, |offer| {
@@ -169,6 +179,47 @@ impl Deploy {
                 });
             }
         }
+        self.offers.update(|offers| {
+            offers.sort_by_key(|offer| !offer.deployed().is_some_and(Handler::is_entry_point))
+        });
+    }
+
+    /// Returns the button that measures what was deployed: again for a new version on a report, and else for the first time.
+    fn measure_button(self, pending: Memo<usize>) -> AnyView {
+        let navigation = navigation();
+        let is_repetition = move || {
+            self.has_replaced.get()
+                && matches!(
+                    navigation.route.get(),
+                    Route::Load(Some(_)) | Route::LoadDiff { .. }
+                )
+        };
+        let again: MeasureAgain = expect_context();
+        let change: LastChange = expect_context();
+        let measure = move |_| {
+            self.is_open.set(false);
+            if is_repetition() {
+                return again.request();
+            }
+
+            let offers = self.offers.get();
+            change.ask_about(
+                offers
+                    .iter()
+                    .filter_map(|offer| Some(offer.deployed()?.name.clone()))
+                    .collect(),
+                None,
+            );
+            navigation.go(&Route::Map(MapUrl::default()));
+        };
+
+        let is_hidden = move || pending.get() > 0 || self.is_busy.get();
+        view! {
+            <button class="btn go" type="button" data-action="measure-deployed" hidden=is_hidden on:click=measure>
+                {move || if is_repetition() { "Measure again" } else { "Measure the split" }}
+            </button>
+        }
+        .into_any()
     }
 
     /// Returns the dialog. The browser closes it on Escape.
@@ -233,6 +284,7 @@ impl Deploy {
                 <button class="btn go" type="submit" data-action="deploy" hidden=move || !asks() disabled=move || plan.with(Vec::is_empty)>
                     {label}
                 </button>
+                {self.measure_button(pending)}
                 <button class="btn" type="button" data-action="close-deploy" on:click=move |_| self.is_open.set(false)>
                     {move || if asks() { "Cancel" } else { "Close" }}
                 </button>
@@ -329,8 +381,7 @@ impl Deploy {
         let label = format!("Open the page of {name}");
         view! {
             <p class="ok" data-deployed="">{prose::with_code(&deployment::outcome(handler))}</p>
-            {warnings}
-            {next_steps::list(&handler.next_steps)}
+            <div class="offer-stage" hidden=move || self.is_busy.get()>{next_steps::list(&handler.next_steps)} {warnings}</div>
             <p><a href=page data-action="open-handler" on:click=move |_| self.is_open.set(false)>{label}</a></p>
         }
         .into_any()

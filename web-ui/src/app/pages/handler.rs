@@ -49,6 +49,8 @@ pub fn page(name: HandlerName) -> AnyView {
                 found.state.clone(),
                 found.nodes.clone(),
                 found.missing.len(),
+                found.grants.clone(),
+                found.limits,
             )
         })
     });
@@ -73,7 +75,7 @@ pub fn page(name: HandlerName) -> AnyView {
     let shown = name.clone();
     let about = move || live.handler(&name, subtitle);
     view! {
-        {badges::page_header(title, about, view! { <div class="buttons"><a class="btn" href=traces>"Traces"</a>{control}{remove}</div> })}
+        {badges::page_header(title, about, view! { <div class="buttons"><a class="btn small" href=traces>"Traces"</a>{control}{remove}</div> })}
         {files().card(Some(newer))}
         {async_state::single(detail, read, move || body(detail, &shown))}
     }
@@ -124,12 +126,12 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
     let canary = Canaries::poll().of(name);
     view! {
         {part(warnings_card)}
+        {move || call::card(&called, &interfaces.get())}
         {move || steps.with(|steps| next_steps_card(steps))}
         {canary::card(canary, name)}
         {part(facts)}
         <section class="card" aria-label="Activity"><h2>"Last hour"</h2>{activity(Subject::Handler(name.clone()))}</section>
         {part(limits_and_grants)}
-        {move || call::card(&called, &interfaces.get())}
         {dependencies::tables(name)}
         <div class="columns">
             {move || exported.get().map(|(exports, wit)| contract::card(&exports, interfaces.get(), wit))}

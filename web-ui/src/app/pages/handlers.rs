@@ -83,7 +83,13 @@ fn headline(list: &[Handler]) -> String {
 
 fn list(live: Live) -> AnyView {
     let canaries = Canaries::poll();
-    let names = move || live.handlers.map_items(|handler| handler.name.clone());
+    let names = move || {
+        let mut rows = live
+            .handlers
+            .map_items(|handler| (!handler.is_entry_point(), handler.name.clone()));
+        rows.sort();
+        Vec::from_iter(rows.into_iter().map(|(_, name)| name))
+    };
     let rows = view! { <For each=names key=Clone::clone children=move |name| row(live, canaries, name) /> };
     table("rows", &COLUMNS, rows)
 }
@@ -124,7 +130,7 @@ fn row(live: Live, canaries: Canaries, name: HandlerName) -> impl IntoView {
         {move || {
             messages()
                 .into_iter()
-                .map(|text| view! { <tr class="trouble-row"><td colspan="8"><p class="small trouble">{prose::with_code(&text)}</p></td></tr> })
+                .map(|text| view! { <tr class="trouble-row"><td colspan="8"><p class="small trouble" class:remark=move || handler.is_some_and(Handler::serves_fully)>{prose::with_code(&text)}</p></td></tr> })
                 .collect_view()
         }}
     }

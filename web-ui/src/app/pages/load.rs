@@ -1,9 +1,9 @@
 //! Load page: starts load tests, shows their progress, and lists, shows and compares stored runs.
 
-pub mod diff;
 mod form;
 pub mod progress;
-mod report;
+pub mod repetition;
+pub mod report;
 mod runs;
 
 use leptos::prelude::*;
@@ -14,7 +14,7 @@ use crate::app::shell;
 /// Returns the page, or the report of a stored run.
 pub fn page(run: Option<u32>) -> AnyView {
     if let Some(run) = run {
-        return report::page(run);
+        return report::page(run, None);
     }
     shell::set_title("Load");
     let test = progress::poll();

@@ -18,6 +18,7 @@ mod menu;
 mod placement_change;
 mod placement_toggle;
 mod policies;
+mod request_form;
 mod side_panel;
 mod traffic;
 
@@ -104,7 +105,7 @@ pub fn page() -> AnyView {
 fn handlers_page(services: ForeignState) -> AnyView {
     let view = MapState::start();
     let live = view.live;
-    let traffic = Traffic::start(live);
+    let traffic = Traffic::start();
     let toggle = PlacementToggle::new(live);
     let steps = FirstSteps::start(view, traffic, toggle);
     let is_loading = services.loading();
@@ -391,6 +392,15 @@ fn stats(view: MapState) -> AnyView {
         };
         counts.unwrap_or_default()
     };
+    // The history has only the failed ones.
+    let refused = move || {
+        let shown = live.status.and_then(|status| {
+            let per_s = status.refused_requests_per_s;
+            (per_s > 0.0).then(|| format::percent(per_s, status.requests_per_s.max(per_s)))
+        });
+        let share = shown.filter(|_| view.shown_unix_ms.get().is_none())?;
+        Some(badges::stat("refused (4xx)", move || share.clone(), || true))
+    };
     let ingress_p99 = move || {
         view.edges.with(|list| {
             let ingress = list.iter().filter(|edge| is_ingress(edge) && edge.calls > 0);
@@ -410,6 +420,7 @@ fn stats(view: MapState) -> AnyView {
             {badges::stat("calls", calls, || false)}
             {badges::stat("p99 request latency", move || ingress_p99().map_or_else(|| "–".to_owned(), format::duration), || false)}
             {badges::stat("requests failed", move || format::percent(requests().0, requests().1), move || requests().0 > 0.0)}
+            {refused}
             {badges::stat("spans recorded", recorded, dropped)}
         </div>
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::calls::{CallReply, CallRequest, RecordedCall};
 use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_requests::RequestLine;
 use cleave_protocol::api::problem::Problem;
 use cleave_protocol::api::queues::{Message, MessageState};
 use cleave_protocol::api::wit::{Interface, Side};
@@ -18,6 +19,7 @@ use serde_json::Value;
 use crate::app::components::form::{self, Form};
 use crate::app::components::{badges, prose, value};
 use crate::app::live::live;
+use crate::app::pages::map::LastChange;
 use crate::app::{api, shell};
 use crate::form as model;
 use crate::form::FieldError;
@@ -259,10 +261,14 @@ impl CallForm {
                 };
                 let json = serde_json::to_string_pretty(&reply.result).unwrap_or_default();
                 let took = format!("responded in {}", format::duration(reply.duration_ns));
+                let change: LastChange = expect_context();
+                let handler = self.handler.get_value();
+                let measure = move |_| change.ask_about(vec![handler.clone()], self.request_line());
                 view! {
                     <div class="answer-head" data-answer="">
                         <b>{took}</b>
                         <a class="btn small" data-action="answer-trace" href=Route::Trace(reply.trace_id, None).path()>"View trace"</a>
+                        <a class="btn small" data-action="measure-call" href="/" on:click=measure>"Measure this"</a>
                         {badges::copy_button(json, "Copy the result as JSON")}
                     </div>
                     {shown}
@@ -270,6 +276,24 @@ impl CallForm {
                 .into_any()
             }
         }
+    }
+
+    /// Returns the call in the form, as a load test takes it.
+    fn request_line(self) -> Option<RequestLine> {
+        let Callable {
+            interface, function, ..
+        } = self.selected_callable()?;
+        let namesakes = self
+            .callables
+            .with_value(|all| all.iter().filter(|other| other.function == function).count());
+        let interface = if namesakes > 1 { format!("@{interface}") } else { String::new() };
+        format!(
+            "{}{interface} {function} {}",
+            self.handler.get_value(),
+            self.json.get_untracked()
+        )
+        .parse()
+        .ok()
     }
 
     /// Fetches the latest calls of the selected function with their arguments. The list is empty if `[traces]

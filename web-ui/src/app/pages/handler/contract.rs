@@ -53,7 +53,7 @@ fn interface_section(all: &Arc<Vec<Interface>>, interface: &Interface, export: O
         .collect();
     let shadowed = export
         .and_then(|export| export.shadowed_by.as_ref())
-        .map(|other| view! { <span class="state warn">{format!("shadowed by {other}")}</span> });
+        .map(|other| view! { <span class="small soft">{format!("imports go to {other}")}</span> });
     let types = (!types.is_empty()).then(|| {
         view! { <details class="types" open=!is_export || interface.types.iter().any(|ty| ty.kind != TypeKind::Alias)>
             <summary class="small soft">{format::plural(interface.types.len() as u64, "type", "types")}</summary>{types}</details> }

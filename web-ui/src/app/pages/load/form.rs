@@ -21,7 +21,8 @@ struct FormState {
 
 pub fn card(test: CurrentTest) -> AnyView {
     let state = FormState {
-        form: RwSignal::new(LoadForm::default()),
+        // It outlives the page, because a report opens in its place.
+        form: expect_context(),
         error: RwSignal::new(None),
     };
     let live = live();
@@ -43,7 +44,10 @@ pub fn card(test: CurrentTest) -> AnyView {
         }
     };
     let subject = Memo::new(move |_| state.form.with(|form| Subject::find(&form.subject)));
-    let option = |subject: &Subject| view! { <option value=subject.value>{subject.label}</option> };
+    let option = |one: &Subject| {
+        let is_selected = one.value == subject.get_untracked().value;
+        view! { <option value=one.value selected=is_selected>{one.label}</option> }
+    };
     let subjects = GROUPS.map(|(heading, subjects)| {
         view! { <optgroup label=heading>{subjects.iter().map(option).collect_view()}</optgroup> }
     });
@@ -114,16 +118,19 @@ fn field(FormState { form, error }: FormState, field: &'static Field) -> AnyView
 }
 
 fn scenario(form: RwSignal<LoadForm>, subject: Memo<&'static Subject>) -> AnyView {
+    let text = form.with_untracked(|form| form.scenario.clone());
+    let is_open = !text.is_empty();
     view! {
-        <details class="load-wide" hidden=move || !subject.get().has_scenario()>
+        <details class="load-wide" open=is_open hidden=move || !subject.get().has_scenario()>
             <summary>"Scenario"</summary>
             <p class="small soft">
                 "Requests in TOML. The default is "<code>"scenario.toml"</code>" beside "<code>"cleave.toml"</code>
-                ", or else the built-in scenario for the demo shop. "<code>"cleave load scenario"</code>" writes one from a recording of a browser."
+                ", or else GET requests that this node has served. "<code>"cleave load scenario"</code>" writes one from a recording of a browser."
             </p>
             <textarea
                 name="scenario"
                 rows="8"
+                prop:value=text
                 spellcheck="false"
                 aria-label="Scenario in TOML"
                 placeholder="[[operations]]\nname = \"home page\"\nsteps = [{ method = \"GET\", path = \"/\", status = 200 }]"

@@ -13,11 +13,13 @@ use crate::app::components::prose;
 use crate::app::live::fetch_on_connect;
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
+use crate::app::waiting::sleep;
 use crate::app::while_shown;
 use crate::format;
 use crate::route::Route;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const END_POLL_MS: u64 = 200;
 
 /// The running or last test of this node.
 pub type CurrentTest = RwSignal<Option<LoadTest>>;
@@ -85,6 +87,22 @@ pub async fn start(test: CurrentTest, request: &LoadTestRequest) -> Result<u64, 
                 let _ = test.try_set(status.test);
             }
             Err(api::problem_text(problem))
+        }
+    }
+}
+
+/// Ends the running test if it is dispensable, and waits for that. The node kills a test that does not end.
+pub async fn end_if(is_dispensable: impl Fn(&LoadTest) -> bool) {
+    let is_in_the_way = async || {
+        let test = api::fetch(&endpoints::LOAD_TEST)
+            .await
+            .ok()
+            .and_then(|status| status.test);
+        is_running(&test) && test.as_ref().is_some_and(&is_dispensable)
+    };
+    if is_in_the_way().await && api::fetch(&endpoints::STOP_LOAD_TEST).await.is_ok() {
+        while is_in_the_way().await {
+            sleep(END_POLL_MS).await;
         }
     }
 }

@@ -1,26 +1,49 @@
 //! Report of a stored run or of the last test.
 
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::load_tests::LoadSummary;
+use cleave_protocol::api::load_runs::LoadReportQuery;
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 
 use super::progress::{self, CurrentTest};
+use super::repetition::MeasureAgain;
 use crate::app::components::report_frame::report_frame;
 use crate::app::components::{async_state, badges, confirm};
-use crate::app::live::{FetchState, fetch_into, fetch_on_connect};
+use crate::app::live::{FetchState, fetch_on_connect, store_result};
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, shell};
 use crate::route::Route;
 
-pub fn page(run: u32) -> AnyView {
-    shell::set_title(&format!("Load test {run}"));
+/// Returns the page of a run. With a `baseline`, it begins with what has changed since that run.
+pub fn page(run: u32, baseline: Option<u32>) -> AnyView {
+    let title = match baseline {
+        Some(baseline) => format!("Run {run} compared with run {baseline}"),
+        None => format!("Load test {run}"),
+    };
+    shell::set_title(&title);
     let go = navigation();
-    let source = endpoints::LOAD_RUN_REPORT.at(run).url().to_owned();
-    // The frame would show an error as JSON. The summary fails for the same reasons as the report, so it is read first.
-    let summary: RwSignal<FetchState<LoadSummary>> = RwSignal::new(FetchState::Loading);
-    let read = move || fetch_into(summary, endpoints::LOAD_RUN_SUMMARY.at(run));
+    let source = endpoints::LOAD_RUN_REPORT
+        .at(run)
+        .query(&LoadReportQuery { baseline })
+        .url()
+        .to_owned();
+
+    // The frame would show an error as JSON. These requests fail for the same reasons as the report, so they come first.
+    let checked: RwSignal<FetchState<()>> = RwSignal::new(FetchState::Loading);
+    let read = move || {
+        spawn_local(async move {
+            let outcome = match baseline {
+                Some(baseline) => api::fetch(&endpoints::LOAD_RUN_DIFF.at(run).with("baseline", baseline))
+                    .await
+                    .map(drop),
+                None => api::fetch(&endpoints::LOAD_RUN_SUMMARY.at(run)).await.map(drop),
+            };
+            store_result(checked, outcome);
+        });
+    };
     fetch_on_connect(read);
+
     let remove = confirm::button(
         "Delete",
         "delete-run",
@@ -42,9 +65,15 @@ pub fn page(run: u32) -> AnyView {
         report_frame(format!("Report of load test {run}"), page.clone())
     };
 
-    let repeat = format!("cleave load repeat {run}");
+    let again: MeasureAgain = expect_context();
+    let hint = view! { "Drop a new version here to measure it. In a terminal: " <code>{format!("cleave load repeat {run} --baseline {run}")}</code> };
+    let earlier = baseline.map(
+        |run| view! { <a class="btn small" href=Route::Load(Some(run)).path()>{format!("Run {run}")}</a> },
+    );
     let actions = view! {
         <div class="buttons">
+            {again.button(run, test)}
+            {earlier}
             <a class="btn small" href="/load">"All runs"</a>
             <a class="btn small" href=source download=format!("load-test-{run}.html")>"Download"</a>
             <a class="btn small" href=endpoints::LOAD_RUN.at(run).url().to_owned() download=format!("load-test-{run}.json")>"JSON"</a>
@@ -52,10 +81,11 @@ pub fn page(run: u32) -> AnyView {
         </div>
     };
     view! {
-        {badges::page_header(format!("Load test {run}"), view! { "Repeat it with " <code>{repeat}</code> }, actions)}
+        {badges::page_header(title, hint, actions)}
+        {again.follow(run, test)}
         {move || is_incomplete.get().then(|| benefits_follow(test))}
         {move || error().map(|error| view! { <p class="bad small" role="alert">{error}</p> })}
-        {async_state::single(summary, read, move || frame.clone().into_any())}
+        {async_state::single(checked, read, move || frame.clone().into_any())}
     }
     .into_any()
 }
@@ -64,7 +94,7 @@ fn benefits_follow(test: CurrentTest) -> AnyView {
     view! {
         <section class="card" aria-label="Current load test" data-benefits="">
             <div class="card-head"><h2>"What the split brings follows"</h2>{progress::stop_button()}</div>
-            <p class="small">"The costs below are complete. Handlers are now killed and slowed down, so requests fail meanwhile."</p>
+            <p class="small">"The costs below are complete. Handlers are now killed and slowed down, so requests fail meanwhile. A deployment ends this part."</p>
             <p class="soft small" role="status">{move || test.map(progress::phase)}</p>
         </section>
     }

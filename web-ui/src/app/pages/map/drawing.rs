@@ -26,10 +26,11 @@ use self::drag::{DragArea, HandlerDrag};
 use self::edges::EdgeLayer;
 pub(super) use self::edges::tip;
 use super::links::{drawn_links, handler_caption, links};
-use super::{MapState, faults, menu, placement_change, policies};
+use super::{MapState, faults, is_ingress, menu, placement_change, policies};
 use crate::activity::Subject;
 use crate::app::optional::OptionalSignal;
 use crate::app::pages::handler::canary;
+use crate::format;
 use crate::headlines::HealthIssue;
 
 pub fn drawing(view: MapState) -> AnyView {
@@ -236,9 +237,29 @@ fn handler_box(view: MapState, name: HandlerName) -> AnyView {
             <b>{shown}</b>
             <span>{caption}</span>
             {canary::mark(view.canaries.of(&name))}
+            {entry_mark(view, name.clone())}
         </a>
         {menu::button(view.change.menu, name.clone(), name.as_str(), at)}
     }
+    .into_any()
+}
+
+/// Returns the arrow of the requests and manual calls that enter at a handler, while there are any.
+fn entry_mark(view: MapState, name: HandlerName) -> AnyView {
+    let rate = Memo::new(move |_| {
+        view.edges.with(|edges| {
+            let own = edges
+                .iter()
+                .filter(|edge| is_ingress(edge) && edge.callee == name);
+            Some(own.map(|edge| edge.rate_per_s).sum::<f64>())
+                .filter(|rate| *rate > 0.0)
+                .map(format::rate)
+        })
+    });
+    (move || {
+        rate.get()
+            .map(|rate| view! { <i class="entry-mark">{format!("{rate} from outside")}</i> })
+    })
     .into_any()
 }
 

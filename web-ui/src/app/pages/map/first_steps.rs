@@ -3,22 +3,21 @@
 //! The steps follow the state of the node, so they work in any order. Only the next one is a primary button, and
 //! the line below the buttons explains it.
 
-use cleave_protocol::api::load_tests::{LoadTestRequest, TRAFFIC_MINUTES, TRAFFIC_RATE_PER_S};
+use cleave_protocol::api::load_tests::{TRAFFIC_MINUTES, TRAFFIC_RATE_PER_S};
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::api::traces::TraceSummary;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use super::MapState;
 use super::placement_toggle::PlacementToggle;
-use super::traffic::{self, Traffic};
+use super::traffic::Traffic;
 use crate::app::components::prose;
 use crate::app::live::Live;
 use crate::app::optional::OptionalSignal;
 use crate::app::pages::load::progress::{self, is_running};
-use crate::first_steps::{self, is_better_crossing, is_traffic, served_path};
-use crate::format;
+use crate::first_steps::{Question, is_better_crossing, is_traffic};
 use crate::route::Route;
+use crate::{format, learn};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
@@ -33,16 +32,14 @@ pub struct FirstSteps {
     live: Live,
     traffic: Traffic,
     toggle: PlacementToggle,
-    /// Start of the traffic that this page has asked for, in ms since the Unix epoch, or why it was refused.
-    started: RwSignal<Option<Result<u64, String>>>,
     /// A recent trace across processes.
     crossing: RwSignal<Option<TraceSummary>>,
-    /// True if a load test has a target: a handler that serves HTTP, or a scenario, which may call public functions.
+    /// True if the node can choose requests by itself: a handler serves HTTP, or there is a scenario.
     has_target: Memo<bool>,
     is_split: Memo<bool>,
     /// True while an experiment runs, wherever it was started.
     has_experiment: Memo<bool>,
-    /// `None` while a proposed change waits for its own button.
+    /// `None` while a proposed change or the form for requests waits for its own button.
     next: Memo<Option<Step>>,
 }
 
@@ -60,14 +57,13 @@ impl FirstSteps {
                 (true, true) => Step::Measure,
             };
             view.address
-                .with(|address| address.change.is_none())
+                .with(|address| address.change.is_none() && !traffic.is_choosing())
                 .then_some(step)
         });
         let steps = Self {
             live,
             traffic,
             toggle,
-            started: RwSignal::new(None),
             crossing: RwSignal::new(None),
             has_target: Memo::new(move |_| {
                 traffic.has_scenario.get() == Some(true)
@@ -81,10 +77,37 @@ impl FirstSteps {
             next,
         };
         Effect::new(move |_| live.new_traces.with(|traces| steps.note(traces.iter())));
+
+        // An earlier trace does not show the new split.
+        let placement = Memo::new(move |_| live.placement.map(|status| status.of_operator().clone()));
+        Effect::new(move |was_known: Option<bool>| {
+            if was_known == Some(true) {
+                steps.crossing.set(None);
+            }
+            placement.is_some()
+        });
+
+        Effect::new(move |_| {
+            let needs_requests = traffic
+                .test
+                .is_some_and(|test| test.is_traffic && test.needs_scenario);
+            if let Some(error) = steps.traffic_error().filter(|_| needs_requests) {
+                traffic.started.set(None);
+                untrack(|| steps.choose(Some(&error)));
+            }
+        });
         steps
     }
 
-    /// Looks for a trace across processes, and for a path that the application serves. The oldest trace comes first.
+    /// Opens the form for the requests with which the current split is measured.
+    fn choose(self, problem: Option<&str>) {
+        if let Some(placements) = self.compared() {
+            self.traffic.ask_about_change(placements);
+            self.traffic.choose(problem);
+        }
+    }
+
+    /// Looks for a trace across processes. The oldest trace comes first.
     pub fn note<'t>(self, traces: impl Iterator<Item = &'t TraceSummary>) {
         for trace in traces {
             if self
@@ -93,18 +116,15 @@ impl FirstSteps {
             {
                 self.crossing.set(Some(trace.clone()));
             }
-            if let Some(path) = served_path(trace) {
-                self.traffic.served_path.set(path.to_owned());
-            }
         }
     }
 
     pub fn buttons(self) -> AnyView {
         view! {
             <ol class="first-steps" aria-label="First steps">
-                <li>{move || self.send_button()}</li>
+                <li>{self.send_button()}</li>
                 <li>{self.split_button()}</li>
-                <li>{move || self.cost_button()}</li>
+                <li>{self.cost_button()}</li>
             </ol>
         }
         .into_any()
@@ -112,10 +132,9 @@ impl FirstSteps {
 
     /// Returns the explanation of the next step, and the state of the traffic.
     pub fn hint(self) -> AnyView {
-        // The tour works only with the shop.
         let has_tour = move || {
             self.next.get() == Some(Step::Send)
-                && self.live.handlers.is_some_and(|list| first_steps::is_shop(list))
+                && self.live.handlers.is_some_and(|list| learn::has_tour(list))
         };
         let error = move || {
             self.traffic_error().map(|error| view! { <p class="small bad traffic-error" role="alert">{prose::with_code(&error)}</p> })
@@ -123,6 +142,7 @@ impl FirstSteps {
         view! {
             <p class="small soft" data-about="">
                 {move || self.explanation()} " " <a href="/learn" hidden=move || !has_tour()>"Take the tour"</a>
+                " " <button class="link" data-action="choose-requests" hidden=move || self.is_busy() || !self.live.handlers.is_some_and(|list| !list.is_empty()) on:click=move |_| self.choose(None)>"Choose the requests"</button>
                 " " <span data-sent="">{move || self.sent_requests()}</span>
             </p>
             {error}
@@ -134,10 +154,10 @@ impl FirstSteps {
         Some(match self.next.get()? {
             Step::Send => "Cleave runs WebAssembly handlers in one process or in many, with the same code, and measures what the split costs.".to_owned(),
             Step::Split => "“Split” gives each handler its own process, like microservices. Or drag one out of its box.".to_owned(),
-            Step::Measure if self.has_target.get() => {
-                format!("“See the cost” compares {} in a load test, and then with failing handlers.", traffic::names(&self.compared()?))
+            Step::Measure => {
+                let (before, after) = self.compared()?;
+                format!("“See the cost” compares {} in a load test, and then with failing handlers.", Question::of_change(&before, &after).subject)
             }
-            Step::Measure => "“See the cost” shows the overhead of each call between handlers.".to_owned(),
         })
     }
 
@@ -160,7 +180,7 @@ impl FirstSteps {
     }
 
     fn traffic_error(self) -> Option<String> {
-        match self.started.get()? {
+        match self.traffic.started.get()? {
             Ok(at) => self
                 .traffic
                 .test
@@ -187,25 +207,15 @@ impl FirstSteps {
     }
 
     fn cannot_send(self) -> bool {
-        self.is_busy() || self.traffic.needs_path.get().is_none()
+        self.is_busy() || self.traffic.has_scenario.get().is_none()
     }
 
     fn send_button(self) -> AnyView {
         let class = self.class(Step::Send);
-        if !self.has_target.get() {
-            let title = "No handler serves HTTP. The page of each has a form for calls.";
-            return view! { <a class=class data-action="call-function" href="/handlers" title=title>"Call a function"</a> }.into_any();
-        }
-
         let traffic = self.traffic;
         let is_sending = Memo::new(move |_| traffic.test.is_some_and(is_traffic));
         let send = move |_| {
-            let request = LoadTestRequest::traffic(traffic.scenario());
-            spawn_local(async move {
-                let _ = self
-                    .started
-                    .try_set(Some(progress::start(traffic.test, &request).await));
-            });
+            if self.has_target.get() { traffic.send(Vec::new()) } else { self.choose(None) }
         };
         let action = move || {
             if is_sending.get() {
@@ -217,14 +227,7 @@ impl FirstSteps {
             }
             .into_any()
         };
-        let path = move || {
-            let typed = traffic.typed_path();
-            let served = traffic.served_path;
-            traffic.needs_path.get()?.then(|| view! {
-                <label class="small">"GET "<input name="path" aria-label="Path to GET" autocomplete="off" placeholder=served bind:value=typed /></label>
-            })
-        };
-        view! { {action} {path} }.into_any()
+        action.into_any()
     }
 
     fn split_button(self) -> AnyView {
@@ -256,15 +259,13 @@ impl FirstSteps {
 
     fn cost_button(self) -> AnyView {
         let class = self.class(Step::Measure);
-        if !self.has_target.get() {
-            return view! { <a class=class data-action="see-cost" href="/edges">"See the cost"</a> }
-                .into_any();
-        }
-
-        let measure = move |_| {
-            if let Some(placements) = self.compared() {
-                self.traffic.measure_change(placements);
+        let measure = move |_| match self.compared() {
+            // Whoever has chosen requests expects to see them again.
+            Some(placements) if self.has_target.get() && self.traffic.last_choice().is_empty() => {
+                self.traffic.ask_about_change(placements);
+                self.traffic.measure(Vec::new());
             }
+            _ => self.choose(None),
         };
         view! { <button class=class data-action="see-cost" disabled=move || self.cannot_send() on:click=measure>"See the cost"</button> }
             .into_any()

@@ -5,6 +5,7 @@ use std::time::Duration;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_requests::is_static_file;
 use cleave_protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -71,7 +72,17 @@ pub fn events(view: MapState) -> AnyView {
 /// Returns the list of problems, or the message that there are none.
 pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
     let concerns = poll_concerns(issues);
-    let is_healthy = Memo::new(move |_| issues.with(Vec::is_empty) && concerns.with(Vec::is_empty));
+    let failing = Memo::new(move |_| {
+        live.status.and_then(|status| {
+            headlines::failing_requests(
+                status.requests_per_s,
+                status.failed_requests_per_s,
+                status.refused_requests_per_s,
+            )
+        })
+    });
+    let is_healthy =
+        Memo::new(move |_| failing.is_none() && issues.with(Vec::is_empty) && concerns.with(Vec::is_empty));
     let list = move || {
         let items: Vec<_> = concerns
             .get()
@@ -96,6 +107,9 @@ pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
         <section class="card" aria-live="polite">
             {move || is_healthy.get().then(|| no_issues(live))}
             <For each=keys key=Clone::clone children=move |(handler, is_failing)| health_issue(issues, handler, is_failing) />
+            {move || failing.get().map(|text| view! {
+                <div class="ailment" data-failing-requests=""><h2 class="bad">"Requests are failing"</h2><p class="small soft">{text}</p></div>
+            })}
             {list}
         </section>
     }
@@ -162,7 +176,7 @@ fn no_issues(live: Live) -> AnyView {
 
 /// Hides requests for static files. The traces page has them.
 fn is_shown(trace: &TraceSummary) -> bool {
-    !headlines::is_static_file(&trace.name)
+    !is_static_file(&trace.name)
 }
 
 /// Returns the latest traces. They stay in place while the user works with them.

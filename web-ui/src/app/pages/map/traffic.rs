@@ -4,27 +4,31 @@
 
 use std::cmp::Ordering;
 
-use cleave_protocol::api::load_tests::{
-    ComparedPlacement, LoadTestRequest, LoadTestState, scenario_for_path,
-};
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_requests::{RequestLine, scenario_for};
+use cleave_protocol::api::load_tests::{LoadTestRequest, LoadTestState};
 use cleave_protocol::api::placement::Placement;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use super::request_form;
+use crate::app::api;
 use crate::app::components::prose;
 use crate::app::live::Live;
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
 use crate::app::pages::load::progress::{self, CurrentTest, is_running};
-use crate::first_steps::{self, is_shop, is_traffic};
+use crate::first_steps::{self, Question, is_traffic};
+use crate::headlines::sentence_case;
 use crate::route::Route;
 
 /// Measurement of a placement change.
 #[derive(Debug, Clone, PartialEq)]
 enum Measurement {
     Idle,
-    /// The traffic of the first steps has to end first.
-    Waiting,
+    /// The user chooses requests. The text says why the last ones were of no use.
+    Choosing(Option<String>),
     /// The server has not accepted the request yet.
     Requested,
     /// Start of the load test, in ms since the Unix epoch. It identifies the test.
@@ -42,8 +46,9 @@ pub struct LastChange {
     /// Placements before and after the change. `None` if there was none.
     placements: RwSignal<Option<(Placement, Placement)>>,
     measurement: RwSignal<Measurement>,
-    /// Path that the user wants to request.
-    typed_path: RwSignal<String>,
+    question: RwSignal<Option<Question>>,
+    /// The requests that the user has last chosen for it.
+    last_choice: StoredValue<Vec<RequestLine>>,
 }
 
 /// The load tests of the open page.
@@ -51,12 +56,10 @@ pub struct LastChange {
 pub struct Traffic {
     change: LastChange,
     pub test: CurrentTest,
-    /// True if the application has no scenario, so that tests request one path. `None` until that is known.
-    pub needs_path: Memo<Option<bool>>,
     /// True if the project has a scenario file. `None` until that is known.
     pub has_scenario: RwSignal<Option<bool>>,
-    /// Path to request unless the user types one: the last one that was served.
-    pub served_path: RwSignal<String>,
+    /// Start of the traffic that this page has asked for, in ms since the Unix epoch, or why it was refused.
+    pub started: RwSignal<Option<Result<u64, String>>>,
 }
 
 impl LastChange {
@@ -65,8 +68,35 @@ impl LastChange {
             shown: StoredValue::new(None),
             placements: RwSignal::new(None),
             measurement: RwSignal::new(Measurement::Idle),
-            typed_path: RwSignal::new(String::new()),
+            question: RwSignal::new(None),
+            last_choice: StoredValue::new(Vec::new()),
         }
+    }
+
+    /// Lets the map ask for the requests that measure the split of these handlers. It begins with `chosen`.
+    pub fn ask_about(self, names: Vec<HandlerName>, chosen: Option<RequestLine>) {
+        // A placement that has changed while the map was closed must not end the question.
+        self.shown.set_value(None);
+        spawn_local(async move {
+            // The list of this window can lag behind a deployment. If this fails, so does the request of the form.
+            let all = api::fetch(&endpoints::HANDLERS).await.map(|page| page.items);
+            self.ask(Question::of_handlers(&names, &all.unwrap_or_default()));
+            self.last_choice.set_value(Vec::from_iter(chosen));
+            self.measurement.set(Measurement::Choosing(None));
+        });
+    }
+
+    fn ask(self, question: Question) {
+        // The last choice says nothing about a split of only other handlers.
+        let is_unrelated = |last: Question| {
+            !last.handlers.is_empty()
+                && !question.handlers.is_empty()
+                && !last.handlers.iter().any(|name| question.handlers.contains(name))
+        };
+        if self.question.get_untracked().is_some_and(is_unrelated) {
+            self.last_choice.set_value(Vec::new());
+        }
+        self.question.set(Some(question));
     }
 
     /// Compares the placement with the last one.
@@ -83,7 +113,7 @@ impl LastChange {
         // The user has asked for the cost of this change before it was complete.
         let is_asked = matches!(
             self.measurement.get_untracked(),
-            Measurement::Waiting | Measurement::Requested | Measurement::Running(_)
+            Measurement::Choosing(_) | Measurement::Requested | Measurement::Running(_)
         );
         if is_asked
             && self
@@ -122,7 +152,8 @@ pub fn card(live: Live, traffic: Traffic) -> AnyView {
     on_cleanup(move || live.pause(false));
     let state = move || match traffic.change.measurement.get() {
         Measurement::Idle | Measurement::Failed(_) => "idle",
-        Measurement::Waiting | Measurement::Requested | Measurement::Running(_) => "running",
+        Measurement::Choosing(_) => "choosing",
+        Measurement::Requested | Measurement::Running(_) => "running",
         Measurement::Finished(_) => "finished",
     };
     (move || {
@@ -136,29 +167,41 @@ pub fn card(live: Live, traffic: Traffic) -> AnyView {
 }
 
 impl Traffic {
-    pub fn start(live: Live) -> Self {
+    pub fn start() -> Self {
         let has_scenario = RwSignal::new(None);
         Self {
             change: expect_context(),
             test: progress::poll_with_scenario(has_scenario),
-            needs_path: Memo::new(move |_| {
-                let is_shop = live.handlers.map(|list| is_shop(list))?;
-                Some(!is_shop && !has_scenario.get()?)
-            }),
             has_scenario,
-            served_path: RwSignal::new("/".to_owned()),
+            started: RwSignal::new(None),
         }
     }
 
-    pub fn typed_path(self) -> RwSignal<String> {
-        self.change.typed_path
+    pub fn is_choosing(self) -> bool {
+        matches!(self.change.measurement.get(), Measurement::Choosing(_))
     }
 
-    /// Returns the scenario of the map's tests, or `None` for that of the node.
-    pub fn scenario(self) -> Option<String> {
-        let typed = Some(self.typed_path().get_untracked()).filter(|path| !path.trim().is_empty());
-        let path = typed.unwrap_or_else(|| self.served_path.get_untracked());
-        self.needs_path.get_untracked()?.then(|| scenario_for_path(&path))
+    pub fn last_choice(self) -> Vec<RequestLine> {
+        self.change.last_choice.get_value()
+    }
+
+    /// Returns the scenario of chosen requests, and keeps them for the next form.
+    fn adopt(self, lines: Vec<RequestLine>) -> Option<String> {
+        let scenario = (!lines.is_empty()).then(|| scenario_for(&lines))?;
+        self.change.last_choice.set_value(lines);
+        Some(scenario)
+    }
+
+    /// Keeps the application busy with these requests, or else with those that the node chooses.
+    pub fn send(self, lines: Vec<RequestLine>) {
+        let request = LoadTestRequest::traffic(self.adopt(lines));
+        self.change.measurement.set(Measurement::Idle);
+        spawn_local(async move {
+            progress::end_if(is_traffic).await;
+            let _ = self
+                .started
+                .try_set(Some(progress::start(self.test, &request).await));
+        });
     }
 
     /// Returns the placements whose difference is the cost of the current one.
@@ -166,30 +209,33 @@ impl Traffic {
         first_steps::compared(current, self.change.placements.get())
     }
 
-    /// Measures the difference between two placements, in place of the last change.
-    pub fn measure_change(self, placements: (Placement, Placement)) {
-        self.change.placements.set(Some(placements));
-        self.measure();
+    /// Makes the difference between two placements the question, in place of the last change.
+    pub fn ask_about_change(self, (before, after): (Placement, Placement)) {
+        self.change.ask(Question::of_change(&before, &after));
+        self.change.placements.set(Some((before, after)));
     }
 
-    fn measure(self) {
-        let Some((before, after)) = self.change.placements.get_untracked() else {
+    /// Opens the form for requests.
+    pub fn choose(self, problem: Option<&str>) {
+        self.change
+            .measurement
+            .set(Measurement::Choosing(problem.map(sentence_case)));
+    }
+
+    /// Answers the question with these requests, or else with those that the node chooses.
+    pub fn measure(self, lines: Vec<RequestLine>) {
+        let Some(question) = self.change.question.get_untracked() else {
             return;
         };
-        let measurement = self.change.measurement;
-        if self
-            .test
-            .with_untracked(|test| test.as_ref().is_some_and(is_traffic))
-        {
-            measurement.set(Measurement::Waiting);
-            return progress::stop();
-        }
-        measurement.set(Measurement::Requested);
         let request = LoadTestRequest {
-            scenario: self.scenario(),
-            ..LoadTestRequest::for_change(&before, &after).with_faults()
+            scenario: self.adopt(lines),
+            ..question.test
         };
+
+        let measurement = self.change.measurement;
+        measurement.set(Measurement::Requested);
         spawn_local(async move {
+            progress::end_if(is_traffic).await;
             let started = progress::start(self.test, &request).await;
             // Another change may have replaced this one.
             if measurement.get_untracked() == Measurement::Requested {
@@ -198,15 +244,9 @@ impl Traffic {
         });
     }
 
-    /// Notices the end of the traffic and of the measurement.
+    /// Notices the end of the measurement.
     fn follow_test(self) {
         let navigation = navigation();
-        Effect::new(move |_| {
-            let has_ended = self.test.with(|test| test.is_some() && !is_running(test));
-            if has_ended && self.change.measurement.get() == Measurement::Waiting {
-                self.measure();
-            }
-        });
         Effect::new(move |_| {
             let Measurement::Running(started_unix_ms) = self.change.measurement.get() else {
                 return;
@@ -218,6 +258,9 @@ impl Traffic {
                     (Ordering::Less, _) => None,
                     (_, LoadTestState::Running | LoadTestState::Finished) => {
                         test.run.map(Measurement::Finished)
+                    }
+                    (_, LoadTestState::Failed) if test.needs_scenario => {
+                        Some(Measurement::Choosing(test.error.as_deref().map(sentence_case)))
                     }
                     (_, LoadTestState::Failed) => {
                         Some(Measurement::Failed(test.error.clone().unwrap_or_default()))
@@ -234,13 +277,17 @@ impl Traffic {
     }
 
     fn body(self) -> AnyView {
-        let names = self.change.placements.map(names).unwrap_or_default();
+        let Some(question) = self.change.question.get() else {
+            return ().into_any();
+        };
+        let names = &question.subject;
         let (text, action) = match self.change.measurement.get() {
             Measurement::Idle => return ().into_any(),
-            Measurement::Waiting | Measurement::Requested | Measurement::Running(_) => {
+            Measurement::Choosing(problem) => return request_form::form(self, &question, problem),
+            Measurement::Requested | Measurement::Running(_) => {
                 let phase = move || {
-                    if self.change.measurement.get() == Measurement::Waiting {
-                        return Some("The traffic ends first …".to_owned());
+                    if self.change.measurement.get() == Measurement::Requested {
+                        return Some("Starting …".to_owned());
                     }
                     self.test
                         .with(|test| test.as_ref().filter(|_| is_running(test)).map(progress::phase))
@@ -254,7 +301,7 @@ impl Traffic {
             Measurement::Finished(run) => {
                 let link =
                     view! { <a class="btn small" href=Route::Load(Some(run)).path()>"Open the report"</a> };
-                let text = view! { <p class="small">{format!("{names} were compared.")}</p> };
+                let text = view! { <p class="small">{format!("Compared {names}.")}</p> };
                 (text.into_any(), link.into_any())
             }
             Measurement::Failed(error) => {
@@ -271,15 +318,9 @@ impl Traffic {
     }
 
     /// Returns the button that removes the card. A measurement continues; the load page shows it.
-    fn close_button(self) -> AnyView {
+    pub fn close_button(self) -> AnyView {
         let close = move |_| self.change.measurement.set(Measurement::Idle);
-        view! { <button class="btn small" data-action="close-traffic" on:click=close>"Close"</button> }
+        view! { <button class="btn small" type="button" data-action="close-traffic" on:click=close>"Close"</button> }
             .into_any()
     }
-}
-
-/// Names two placements as their report does.
-pub fn names((before, after): &(Placement, Placement)) -> String {
-    let [before, after] = ComparedPlacement::pair(before, after);
-    format!("“{}” and “{}”", before.name, after.name)
 }

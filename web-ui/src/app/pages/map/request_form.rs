@@ -1,0 +1,116 @@
+//! The form in which the user chooses the requests of a measurement, from those that the node proposes.
+//!
+//! Its buttons are the confirmation that calls of functions need.
+
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_requests::{ProposalsQuery, RequestLine, scenario_for};
+use cleave_protocol::api::load_tests::SCENARIO_FILE;
+use cleave_protocol::url::encode;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+
+use super::traffic::Traffic;
+use crate::app::api;
+use crate::app::components::prose;
+use crate::app::focus::focus;
+use crate::first_steps::Question;
+use crate::load_form::LoadForm;
+use crate::request_rows::{self, RequestRow};
+
+/// Returns the form. `problem` is the reason why the last requests were of no use.
+pub fn form(traffic: Traffic, question: &Question, problem: Option<String>) -> AnyView {
+    let problem = RwSignal::new(problem);
+    let rows = RwSignal::new(Vec::new());
+    fetch_rows(&question.handlers, traffic.last_choice(), rows, problem);
+
+    let chosen = Memo::new(move |_| rows.with(|rows| request_rows::chosen(rows)));
+    let start = move |action: fn(Traffic, Vec<RequestLine>)| match chosen.get_untracked() {
+        Ok(lines) => action(traffic, lines),
+        Err(error) => problem.set(Some(error)),
+    };
+    let submit = move |event: leptos::ev::SubmitEvent| {
+        event.prevent_default();
+        start(Traffic::measure);
+    };
+    let has_calls = move || {
+        chosen.with(|chosen| {
+            chosen
+                .iter()
+                .flatten()
+                .any(|line| !matches!(line, RequestLine::Get(_)))
+        })
+    };
+
+    let scenario = move || chosen.with(|chosen| chosen.as_deref().ok().map(scenario_for));
+    let file = move || scenario().map(|text| format!("data:application/toml,{}", encode(&text)));
+    let load_form: RwSignal<LoadForm> = expect_context();
+    let handlers = question.handlers.clone();
+    let edit = move |_| load_form.set(LoadForm::for_split(&handlers, scenario().unwrap_or_default()));
+
+    let count = Memo::new(move |_| rows.with(Vec::len));
+    let is_loading = move || count.get() == 0;
+    view! {
+        <form class="request-form" on:submit=submit>
+            <h2>{format!("Compare {} with these requests", question.subject)}</h2>
+            {move || problem.get().map(|text| view! { <p class="small bad traffic-error" role="alert">{prose::with_code(&text)}</p> })}
+            <p class="small soft">"Each line is GET /path, POST /path JSON, or a handler with its function and JSON."</p>
+            <ul>{move || (0..count.get()).map(|index| row(rows, index)).collect_view()}</ul>
+            <p class="small warn" data-changes-data="" hidden=move || !has_calls()>"These are sent many times, which may change data."</p>
+            <p class="small soft">"After the costs, Cleave kills and slows down handlers, to show what the split brings."</p>
+            <p class="buttons">
+                <button class="btn small go" type="submit" data-action="measure" disabled=is_loading>
+                    {move || if has_calls() { "Call and measure" } else { "Measure" }}
+                </button>
+                <button class="btn small" type="button" data-action="send-chosen" disabled=is_loading on:click=move |_| start(Traffic::send)>"Only send traffic"</button>
+                <a class="btn small" data-action="edit-scenario" href="/load" hidden=move || chosen.with(Result::is_err) on:click=edit>"Edit as a scenario"</a>
+                <a class="btn small" data-action="save-scenario" href=file download=SCENARIO_FILE hidden=move || chosen.with(Result::is_err)>"Save as a scenario"</a>
+                {traffic.close_button()}
+            </p>
+        </form>
+    }
+    .into_any()
+}
+
+fn fetch_rows(
+    handlers: &[HandlerName],
+    last: Vec<RequestLine>,
+    rows: RwSignal<Vec<RequestRow>>,
+    problem: RwSignal<Option<String>>,
+) {
+    let endpoint = endpoints::PROPOSALS.query(&ProposalsQuery::of(handlers));
+    spawn_local(async move {
+        let proposals = api::fetch(&endpoint)
+            .await
+            .map(|page| page.items)
+            .unwrap_or_else(|refusal| {
+                let _ = problem.try_set(Some(api::problem_text(refusal)));
+                Vec::new()
+            });
+        // The form may have been closed.
+        let _ = rows.try_set(request_rows::rows(&last, &proposals));
+        request_animation_frame(|| _ = focus(".request-form [name=request]"));
+    });
+}
+
+fn row(rows: RwSignal<Vec<RequestRow>>, index: usize) -> AnyView {
+    let RequestRow { text, note, .. } = rows.with_untracked(|rows| rows[index].clone());
+    let toggle = move |event| rows.update(|rows| rows[index].is_chosen = event_target_checked(&event));
+    let edit = move |event| {
+        rows.update(|rows| {
+            rows[index].text = event_target_value(&event);
+            rows[index].is_chosen = true;
+        });
+    };
+
+    let number = index + 1;
+    view! {
+        <li>
+            <input type="checkbox" aria-label=format!("Send request {number}") prop:checked=move || rows.with(|rows| rows[index].is_chosen) on:change=toggle />
+            <input name="request" aria-label=format!("Request {number}") autocomplete="off" autocapitalize="none" spellcheck="false"
+                placeholder="another request" prop:value=text on:input=edit />
+            <span class="small soft">{note}</span>
+        </li>
+    }
+    .into_any()
+}

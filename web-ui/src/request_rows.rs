@@ -1,0 +1,97 @@
+//! `RequestRow`: a request that the user can choose and edit before a measurement.
+
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::load_requests::{Proposal, ProposalSource, RequestLine};
+
+use crate::format;
+use crate::headlines::sentence_case;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RequestRow {
+    pub text: String,
+    pub is_chosen: bool,
+    /// Where it is from.
+    pub note: String,
+}
+
+/// Returns the user's last choice, the proposals and an empty row.
+pub fn rows(last: &[RequestLine], proposals: &[Proposal]) -> Vec<RequestRow> {
+    let mut rows = Vec::from_iter(last.iter().map(|line| RequestRow {
+        text: line.to_string(),
+        is_chosen: true,
+        note: "your last choice".to_owned(),
+    }));
+
+    let defaults = if last.is_empty() { Proposal::defaults(proposals) } else { &[] };
+    let is_new = |proposal: &&Proposal| last.iter().all(|line| line.to_string() != proposal.request);
+    rows.extend(proposals.iter().filter(is_new).map(|proposal| RequestRow {
+        text: proposal.request.clone(),
+        is_chosen: defaults.contains(proposal),
+        note: note(proposal),
+    }));
+    rows.push(RequestRow::default());
+    rows
+}
+
+fn note(proposal: &Proposal) -> String {
+    let handlers = match proposal.handlers.as_slice() {
+        few @ ([_] | [_, _] | [_, _, _]) => {
+            format::list(&Vec::from_iter(few.iter().map(HandlerName::as_str)))
+        }
+        many => format!("{} handlers", many.len()),
+    };
+    match proposal.source {
+        ProposalSource::Served => format!("recent request; reached {handlers}"),
+        ProposalSource::Called => format!("your call; reached {handlers}"),
+        ProposalSource::StartPage => format!("start page; may reach {handlers}"),
+        ProposalSource::Example => format!("example; may reach {handlers}"),
+    }
+}
+
+/// Returns the chosen requests, or what the user must correct.
+pub fn chosen(rows: &[RequestRow]) -> Result<Vec<RequestLine>, String> {
+    let texts = rows
+        .iter()
+        .filter(|row| row.is_chosen && !row.text.trim().is_empty());
+    let lines: Result<Vec<RequestLine>, _> = texts
+        .map(|row| row.text.parse().and_then(RequestLine::complete))
+        .collect();
+    match lines {
+        Ok(lines) if lines.is_empty() => Err("Choose a request, or type one.".to_owned()),
+        Ok(lines) => Ok(lines),
+        Err(error) => Err(format!("{}.", sentence_case(&error.reason))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_recent_pages_are_chosen_but_only_one_call() {
+        let proposals = [
+            ("GET /a", ProposalSource::Served),
+            ("GET /b", ProposalSource::Served),
+            ("tax add 1", ProposalSource::Called),
+            ("tax reset", ProposalSource::Called),
+        ]
+        .map(|(request, source)| Proposal {
+            request: request.to_owned(),
+            source,
+            handlers: Vec::new(),
+        });
+        let names = |last: &[RequestLine], proposals| {
+            Vec::from_iter(
+                chosen(&rows(last, proposals))
+                    .unwrap()
+                    .iter()
+                    .map(RequestLine::name),
+            )
+        };
+
+        assert_eq!(names(&[], &proposals[..]), ["GET /a", "GET /b"]);
+        assert_eq!(names(&[], &proposals[2..]), ["tax add"]);
+        assert_eq!(names(&[RequestLine::get("/b")], &proposals[..]), ["GET /b"]);
+        assert!(chosen(&rows(&[], &[])).is_err());
+    }
+}
