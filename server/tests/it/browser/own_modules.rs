@@ -79,7 +79,9 @@ fn measure_twice(url: &str, modules: UserModules, typed: &str) {
         )
         .await;
         Gallery::new().take(&mut page, "own-measured-again").await;
-        let complaints = page.take_console_errors().await;
+        let mut complaints = page.take_console_errors().await;
+        // A test can end by itself while the request to stop it is on its way.
+        complaints.retain(|text| !(text.contains("404 (Not Found)") && text.contains("/load-tests\"")));
         assert!(complaints.is_empty(), "{}", complaints.join("\n"));
     });
 }
