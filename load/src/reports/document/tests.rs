@@ -121,8 +121,13 @@ fn any_document_fits_one_screen() {
         assert!(screen.lines().all(|line| line.width() <= 80), "{screen}");
         assert!(screen.lines().last().unwrap().contains("--details"), "{screen}");
 
-        let warnings = Vec::new();
-        let result = Document { warnings, ..many }.to_screen();
+        let (warnings, options) = Default::default();
+        let result = Document {
+            warnings,
+            options,
+            ..many
+        }
+        .to_screen();
         assert!(result.lines().count() <= 23, "{result}");
         assert!(result.lines().all(|line| screen.contains(line)), "{screen}");
     }
