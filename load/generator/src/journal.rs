@@ -17,6 +17,8 @@ pub struct Attempt {
     pub operation: usize,
     /// Intended start.
     pub began: Instant,
+    /// End of its last request.
+    pub ended: Instant,
     /// Time for which it waited for a free user.
     pub waited: Duration,
     /// Number of its requests that succeeded.
@@ -31,12 +33,13 @@ pub struct Journal(Arc<Mutex<Vec<Option<Attempt>>>>);
 
 impl Journal {
     pub(crate) fn record(&self, arrival: usize, samples: &[Sample]) {
-        let Some(first) = samples.first() else {
+        let Some((first, last)) = samples.first().zip(samples.last()) else {
             return;
         };
         let attempt = Attempt {
             operation: first.operation,
             began: first.intended,
+            ended: last.end,
             waited: first.sent.saturating_duration_since(first.intended),
             succeeded: samples.iter().filter(|sample| sample.outcome.is_ok()).count(),
             failure: samples.iter().find_map(|sample| sample.outcome.clone().err()),

@@ -45,6 +45,8 @@ impl Tally {
 struct Course<'a> {
     without_fault: Tally,
     during: Tally,
+    /// Number of attempts that began before the end of the fault.
+    begun: usize,
     attempts: Vec<&'a Attempt>,
 }
 
@@ -77,7 +79,7 @@ impl Course<'_> {
         }
 
         let threshold = f64::midpoint(self.during.failures().value, self.without_fault.failures().value);
-        let mut end = self.during.performed as usize;
+        let mut end = self.begun;
         let mut excess = 0.0;
         for (index, attempt) in self.attempts.iter().enumerate().skip(end) {
             excess += f64::from(attempt.failure.is_some()) - threshold;
@@ -122,14 +124,11 @@ pub(super) fn evaluate(
     let course = |operation: usize| {
         let is_own = |attempt: &&Attempt| attempt.operation == operation;
         let attempts = Vec::from_iter(attempts.iter().filter(is_own));
+        let begun = attempts.partition_point(|attempt| attempt.began < fault.end);
         Course {
             without_fault: Tally::new(without_fault.iter().filter(is_own)),
-            during: Tally::new(
-                attempts
-                    .iter()
-                    .copied()
-                    .take_while(|attempt| attempt.began < fault.end),
-            ),
+            during: tally_until(&attempts[..begun], fault.end),
+            begun,
             attempts,
         }
     };
@@ -169,6 +168,15 @@ pub(super) fn evaluate(
         operations,
         ..Impact::default()
     }
+}
+
+/// Counts the attempts that began during a fault. A success after its end may have waited it out behind slow calls, so
+/// it is left out, unless the operation takes longer than the whole fault.
+fn tally_until(begun: &[&Attempt], fault_end: Instant) -> Tally {
+    let all = begun.iter().copied();
+    let is_decided = |attempt: &&Attempt| attempt.failure.is_some() || attempt.ended <= fault_end;
+    let decided = Tally::new(all.clone().filter(is_decided));
+    if decided.performed > 0 { decided } else { Tally::new(all) }
 }
 
 /// A value, with the variance that operations cause which fail only sometimes.
@@ -247,6 +255,7 @@ mod tests {
                 Attempt {
                     operation,
                     began: at(ms),
+                    ended: at(ms + 1),
                     waited: Duration::ZERO,
                     succeeded: operation + usize::from(!has_failed),
                     failure: has_failed.then_some(Failure::Timeout),
@@ -308,6 +317,29 @@ mod tests {
             |operation, ms| operation == PAY && ((1_000..5_000).contains(&ms) || ms == 8_990),
         );
         assert_eq!(found.outage_seconds, Some(4.0));
+    }
+
+    #[test]
+    fn requests_that_wait_for_the_end_of_the_fault_have_not_succeeded_during_it() {
+        let scenario = Scenario::parse("[[operations]]\nname = 'a'\nsteps = [{ path = '/' }]").unwrap();
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+
+        // The first 64 calls occupy all instances for 2 s.
+        let attempts = Vec::from_iter((0..150).map(|index| {
+            let has_failed = index < 64;
+            Attempt {
+                operation: 0,
+                began: at(index * 20),
+                ended: at(if has_failed { index * 20 + 1_000 } else { index.max(100) * 20 + 1 }),
+                waited: Duration::ZERO,
+                succeeded: usize::from(!has_failed),
+                failure: has_failed.then_some(Failure::Timeout),
+            }
+        }));
+
+        let found = evaluate(&scenario, &attempts[100..], &attempts, &(start..at(2_000)));
+        assert_eq!(found.success_share, Some(0.0));
     }
 
     #[test]
