@@ -209,7 +209,7 @@ fn notes(stored: &Stored, estimate: &Estimate<'_>, costs: &Costs, target: &Place
     }
     match estimate.usage {
         Some(usage) if usage.is_overloaded() => notes.push(
-            "the CPU cores cannot carry this load in the predicted placement; latencies will grow without end"
+            "the CPU cores cannot carry this load beside the other processes of the machine; latencies would grow"
                 .to_owned(),
         ),
         Some(usage) if target.processes() > usage.cores => notes.push(format!(

@@ -89,7 +89,11 @@ const CALLS: Column = (
 const ADDED: Column = (
     "#adds",
     "The estimated latency that the split adds to an average request.",
-    |split| Some(split.row.change_ns?.size().into()),
+    |split| {
+        let change = split.row.change_ns?;
+        let text = if change.low < 0 { change.to_string() } else { change.size() };
+        Some(text.into())
+    },
 );
 const FUNCTIONS: Column = (
     "#functions in/out",

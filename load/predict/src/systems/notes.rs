@@ -186,10 +186,10 @@ fn no_number(prediction: &Prediction, workload: &Workload, no_cost: &str) -> Str
     let found = prediction.total.count;
     if found < requests_min as u64 {
         let found = plural(found, "usable request", "usable requests");
-        let others = workload.probes + workload.unselected;
+        let others = workload.probes + workload.unselected + workload.faulted;
         let others = (others > 0).then(|| {
             format!(
-                " besides {} that are health checks, or that the filter or the times reject",
+                " besides {} that are health checks, have an injected fault, or that the filter or the times reject",
                 count(others)
             )
         });
@@ -253,6 +253,7 @@ fn left_out(prediction: &Prediction, workload: &Workload) -> Vec<String> {
     let mut notes = Vec::new();
     for (traces, what) in [
         (workload.probes, "of health checks and monitors"),
+        (workload.faulted, "with an injected fault"),
         (workload.unselected, "that the filter or the times do not select"),
     ] {
         notes

@@ -122,6 +122,7 @@ pub(super) struct Record {
     /// True if OpenTelemetry's instrumentation of a library has recorded it, and not the application.
     pub is_library: bool,
     pub is_probe: bool,
+    pub has_injected_fault: bool,
     pub is_proxy: bool,
     pub is_browser: bool,
     /// True if its service only sends or forwards requests to the applications.
@@ -239,6 +240,7 @@ impl SpanSet {
             is_route: labels::is_route(span),
             is_library: scope.is_some_and(modules::is_library),
             is_probe: span.kind != SpanKind::Internal && is_probe(span, self.names.text(label)),
+            has_injected_fault: span.text_attribute(fields::FAULT).is_some(),
             is_proxy: first_text(span, &["component"]) == Some("proxy")
                 || self
                     .request

@@ -150,6 +150,8 @@ pub(super) struct Workload {
     /// Number of traces that are health checks, and of those that the filter rejects.
     pub probes: u64,
     pub unselected: u64,
+    /// Number of traces whose times are those of an injected fault.
+    pub faulted: u64,
     /// Number of requests, also of those that are left out.
     pub all_requests: u64,
     /// Number of unusable spans by reason.
@@ -236,6 +238,11 @@ impl Workload {
             spans: &spans,
             calls: &TraceCalls::find(&spans),
         };
+
+        if original.iter().any(|record| record.has_injected_fault) {
+            self.faulted += 1;
+            return;
+        }
 
         let self_times = self.self_times(&trace);
         let Some(main) = trace.main() else { return };

@@ -196,6 +196,23 @@ fn range_holds_the_encoding_and_decoding_of_a_large_answer() {
 }
 
 #[test]
+fn injected_delay_is_not_work() {
+    let mut spans = varied(|_| {
+        root(9_001)
+            .into_iter()
+            .chain(call(2, "b", 1_001, 3_001))
+            .collect()
+    });
+    let healthy = predict(&spans, MERGE).unwrap();
+
+    spans.extend(traces(100..110, &["1 0 server b 1 2000001 cleave.fault=delay"]));
+    let found = predict(&spans, MERGE).unwrap();
+    assert_eq!(found.total, healthy.total);
+    let note = "Left out: 10 traces with an injected fault.".to_owned();
+    assert!(found.notes.contains(&note), "{:?}", found.notes);
+}
+
+#[test]
 fn health_checks_show_a_part_of_the_frameworks() {
     // A health check of `b` takes 300 µs, and `a` needs 200 µs between two calls.
     let looped = |id: u64, start| {
