@@ -7,6 +7,7 @@ use cleave_common::clock::Clock;
 use cleave_load::reports::diff::RunDiff;
 use cleave_protocol::api::Build;
 use cleave_protocol::api::load_runs::{LoadRun, LoadRunPlacement};
+use cleave_protocol::api::load_tests::LoadWarningKind;
 use cleave_protocol::format::{age, count, duration, significant};
 
 use super::checks::{ToleranceArgs, find_baseline};
@@ -171,9 +172,14 @@ fn table(runs: &[LoadRun], now_unix_ms: u64) -> String {
 
 /// Describes the exit code of a run and its warnings.
 fn result(run: &LoadRun) -> String {
+    let has_changed = run
+        .warnings
+        .iter()
+        .any(|warning| warning.kind == LoadWarningKind::Changed);
     let failure = match run.exit_code {
         // Each of these has a warning.
         0 | 3 | 4 => None,
+        1 if has_changed => Some("incomplete"),
         5 => Some("worse than baseline"),
         _ => Some("failed"),
     };
