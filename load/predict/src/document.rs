@@ -226,7 +226,8 @@ fn basis(prediction: &Prediction) -> Vec<String> {
     let limits = [
         (
             Assumed::Benchmark,
-            "The cost of a remote call is assumed, until one was measured on this machine.",
+            "The cost of a remote call is assumed, because too few were traced since the node's last start. \
+          `cleave predict --split HANDLER --run` measures it.",
         ),
         (
             Assumed::Encoding,
@@ -536,5 +537,15 @@ mod tests {
         assert!(basis(&prediction).is_empty());
         prediction.total.change_ns = Some(ChangeRange { low: -2, high: -1 });
         assert!(basis(&prediction)[0].contains("smaller end"));
+    }
+
+    #[test]
+    fn assumed_cost_has_its_reason_and_remedy() {
+        let prediction = Prediction {
+            assumptions: vec![Assumed::Benchmark.into()],
+            ..Prediction::default()
+        };
+        let text = basis(&prediction).concat();
+        assert!(text.contains("last start") && text.contains("--run"), "{text}");
     }
 }

@@ -39,6 +39,8 @@ use cleave_protocol::api::predictions::Assumption;
 
 /// Share of requests with calls of unknown cost from which on the 99th percentile is uncertain.
 const UNCERTAIN_MIN: f64 = 0.005;
+const OVERLOADED: &str =
+    "The CPU cores would not carry this load together with the other processes of the machine.";
 
 /// A prediction to make.
 #[derive(Debug, Clone)]
@@ -122,8 +124,7 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
         warnings.push(LoadWarning {
             kind: LoadWarningKind::Overloaded,
             spoils: true,
-            text: "The CPU cores would not carry this load together with the other processes of the machine."
-                .to_owned(),
+            text: OVERLOADED.to_owned(),
         });
     }
     let mut report = Report::new(predict, estimate, &costs);
@@ -180,18 +181,22 @@ fn assumptions(estimate: &Estimate<'_>, costs: &Costs) -> Vec<Assumption> {
         .collect()
 }
 
+/// Counts the requests that an experiment has made unusable.
+fn left_out(stored: &Stored) -> Vec<String> {
+    let note = |reason: Unusable| {
+        let requests = format::plural(*stored.unusable.get(&reason)? as u64, "request", "requests");
+        Some(format!("left out: {requests} ({reason})"))
+    };
+    [Unusable::Fault, Unusable::SpoiledRun]
+        .into_iter()
+        .filter_map(note)
+        .collect()
+}
+
 /// Returns the reasons to distrust a prediction.
 fn notes(stored: &Stored, estimate: &Estimate<'_>, costs: &Costs, target: &Places) -> Vec<String> {
-    let mut notes = Vec::new();
+    let mut notes = left_out(stored);
     let requests = stored.requests.len();
-    for reason in [Unusable::Fault, Unusable::SpoiledRun] {
-        notes.extend(
-            stored
-                .unusable
-                .get(&reason)
-                .map(|count| format!("left out: {count} requests ({reason})")),
-        );
-    }
     if requests < P99_REQUESTS_MIN {
         notes.push(format!("{requests} requests are few for a 99th percentile"));
     }
@@ -202,7 +207,7 @@ fn notes(stored: &Stored, estimate: &Estimate<'_>, costs: &Costs, target: &Place
         {
             notes.push(format!(
                 "too few calls over {} were traced since the node's last start, so their cost is assumed; earlier calls \
-                 may be of another build or network; `--run` measures the cost, also for later predictions",
+                 may be of another build or network; `--run` measures the cost, which is kept until a restart",
                 transport.as_str()
             ));
         }

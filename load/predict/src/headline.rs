@@ -268,10 +268,11 @@ pub(crate) fn sum(sum: &CallSum) -> String {
     } else {
         ""
     };
+    let has_both_signs = sum.each_ns.low < 0 && sum.each_ns.high > 0;
+    let each = if has_both_signs { sum.each_ns.to_string() } else { sum.each_ns.size() };
     format!(
-        "{} × {about}{}{hidden}",
-        format::list(&Vec::from_iter(counts)),
-        sum.each_ns.size()
+        "{} × {about}{each}{hidden}",
+        format::list(&Vec::from_iter(counts))
     )
 }
 
@@ -287,5 +288,18 @@ mod tests {
         };
         assert_eq!(gain(change, 40_900_000), "at least 27 ms");
         assert_eq!(gain(change, 50_000_000), "27 to 41 ms");
+    }
+
+    #[test]
+    fn sum_between_a_gain_and_a_loss_has_signs() {
+        let calls = CallSum {
+            in_sequence: 3.0,
+            each_ns: ChangeRange {
+                low: -1_000_000,
+                high: 2_000_000,
+            },
+            ..CallSum::default()
+        };
+        assert_eq!(sum(&calls), "3 calls in sequence × -1.0 to +2.0 ms");
     }
 }

@@ -330,3 +330,26 @@ pub(super) fn map(prediction: &Prediction) -> Option<ModuleMap> {
         tables: prediction.tables.clone(),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use cleave_protocol::api::predictions::ChangeRange;
+
+    use super::*;
+
+    #[test]
+    fn added_latency_keeps_the_sign_of_a_saving() {
+        for (low, high, expected) in [
+            (1_000_000, 2_000_000, "1.0 to 2.0 ms"),
+            (-1_000_000, 2_000_000, "-1.0 to +2.0 ms"),
+            (-2_000_000, -1_000_000, "-1.0 to -2.0 ms"),
+        ] {
+            let row = &RankedBoundary {
+                change_ns: Some(ChangeRange { low, high }),
+                ..RankedBoundary::default()
+            };
+            let advice = &SplitAdvice::default();
+            assert_eq!((ADDED.2)(Split { row, advice }).unwrap().text, expected);
+        }
+    }
+}

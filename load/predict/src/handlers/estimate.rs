@@ -267,11 +267,16 @@ impl Change<'_> {
                 .saturating_sub(self.from.emulated_ns() as u64),
         };
 
+        let drawn = costs.draw(self.idle, draw, index);
+        let cheap = costs.cheap(self.idle).min(drawn);
+        // A local call that took longer than a remote one has waited, as for a core. A split does not save that time.
+        let is_split = !self.from.is_remote() && self.to.is_remote();
+        let old = if is_split { old.min(cheap) } else { old };
+
         // The replay slows down the old cost too.
         let difference = |ns: u64| (ns as f64 - old as f64) * slowdown;
-        let drawn = costs.draw(self.idle, draw, index);
         let bounds = Bounds {
-            lower: difference(costs.cheap(self.idle).min(drawn)),
+            lower: difference(cheap),
             upper: difference(drawn) * UNSEEN_FACTOR as f64,
         };
         Expectation {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::bail;
-use cleave_load::format::plural;
+use cleave_load::format::{plural, sentences};
 use cleave_load::node::api::Api;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
@@ -18,10 +18,11 @@ use cleave_protocol::api::predictions::{Prediction, PredictionRequest, RankedBou
 use cleave_protocol::{HandlerName, NodeName, Transport};
 
 use super::estimate::{self, Estimate, Input};
+use super::queueing::Usage;
 use super::report::common_table;
 use super::source::Source;
 use super::traces::Stored;
-use super::{Places, Predict, assumptions, check_complete, notes};
+use super::{OVERLOADED, Places, Predict, assumptions, check_complete, left_out, notes};
 use crate::advice::{self, Profile, Side};
 use crate::engine::outcome;
 use crate::headline;
@@ -100,6 +101,7 @@ pub async fn advise(advice: &Advice, stop: &Stop, sink: &Sink) -> anyhow::Result
         ..target.placement.clone()
     });
     prediction.headline = conclusion(&prediction, target);
+    warn(&mut prediction, &stored, estimate.usage);
     let apart = advisor.with_groups(advisor.units.clone());
     let sides = proposal.as_ref().unwrap_or(&apart);
     stored.statements.move_handlers(&sides.nodes);
@@ -107,6 +109,15 @@ pub async fn advise(advice: &Advice, stop: &Stop, sink: &Sink) -> anyhow::Result
     prediction.shared_tables = tables.iter().map(common_table).collect();
     prediction.findings = ties(&prediction, false);
     Ok(prediction)
+}
+
+/// Puts the main reasons for distrust on the first screen, which has no notes.
+fn warn(prediction: &mut Prediction, stored: &Stored, usage: Option<Usage>) {
+    if usage.is_some_and(|usage| usage.is_overloaded()) {
+        prediction.headline.push_str(" This prediction is not reliable.");
+        prediction.warnings.push(OVERLOADED.to_owned());
+    }
+    prediction.warnings.extend(sentences(&left_out(stored)));
 }
 
 /// Returns edges, loops, cycles and gaps, as for any traces. Latencies need the stages of the calls.
@@ -323,4 +334,32 @@ fn conclusion(prediction: &Prediction, target: &Places) -> String {
         None => headline::of_ranking(prediction),
     };
     headline.unwrap_or_else(|| "The stored requests call no handler.".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::request::Unusable;
+    use super::*;
+    use crate::document::describe;
+
+    #[test]
+    fn first_screen_names_overload_and_left_out_requests() {
+        let screen = |stored: &Stored, busy_cores: f64| {
+            let usage = Usage {
+                cores: 2,
+                busy_cores,
+                requests_per_s: 100.0,
+            };
+            let mut prediction = Prediction::default();
+            warn(&mut prediction, stored, Some(usage));
+            describe(&prediction).to_screen()
+        };
+        let mut stored = Stored::default();
+        let quiet = screen(&stored, 0.5);
+        stored.unusable.insert(Unusable::Fault, 30);
+        let busy = screen(&stored, 2.0);
+        for part in ["not reliable", "CPU cores", "30 requests (had an injected fault)"] {
+            assert!(busy.contains(part) && !quiet.contains(part), "{busy}\n{quiet}");
+        }
+    }
 }

@@ -71,7 +71,7 @@ pub enum Unusable {
     Incomplete,
     /// It waited for a new instance or connection, as only the first calls after a start do.
     ColdStart,
-    /// An injected fault delayed one of its calls.
+    /// An injected fault affected one of its calls.
     Fault,
     /// It is from a load test whose times are not reliable.
     SpoiledRun,
@@ -115,14 +115,15 @@ impl Request {
             || outside.iter().any(|span| span.stages.is_some());
         let read = |rows: &[SpanRow]| {
             let has = |is: fn(&Span) -> bool| rows.iter().any(|row| is(&row.span));
-            if has(|span| matches!(span.status, SpanStatus::Failed { .. })) {
+            // A fault comes first, because it also causes failures, missing spans and new instances.
+            if has(|span| span.text_attribute(fields::FAULT).is_some()) {
+                Err(Unusable::Fault)
+            } else if has(|span| matches!(span.status, SpanStatus::Failed { .. })) {
                 Err(Unusable::Failed)
             } else if is_incomplete || lacks_callee(rows) {
                 Err(Unusable::Incomplete)
             } else if has(|span| span.cold == Some(true) || span.connect_ns() > 0) {
                 Err(Unusable::ColdStart)
-            } else if has(|span| span.text_attribute(fields::FAULT).is_some()) {
-                Err(Unusable::Fault)
             } else {
                 Self::from_tree(rows).ok_or(Unusable::NotARequest)
             }

@@ -137,6 +137,27 @@ fn only_calls_between_processes_get_the_cost_of_their_transport() {
 }
 
 #[test]
+fn split_does_not_save_the_waiting_of_local_calls() {
+    let mut local = requests(Transport::Direct, 3 * QUIC_NS, 1);
+    local.extend(requests(Transport::Direct, 10_000, 1));
+    let remote = requests(Transport::Quic, QUIC_NS, 1);
+    let input = Input {
+        requests: &local,
+        operations: &operations(&local),
+        current: &places("home", ""),
+        target: &places("cart", ""),
+        costs: &costs(&[&remote]),
+        usage: None,
+        seed: 1,
+    };
+    let row = input.estimate().outcome.ranked(Vec::new(), 1.0, true);
+    // Half of the calls get 40 µs longer, and the others keep their time.
+    assert_eq!(row.mean_change_ns, Some(20_000));
+    assert!(row.change_ns.unwrap().low >= 0, "{row:?}");
+    assert_eq!(row.operation.unwrap().sum.unwrap().each_ns.low, 20_000);
+}
+
+#[test]
 fn same_placement_predicts_the_recorded_latency() {
     let estimate = estimate(&places("home", ""), None);
     assert_eq!(estimate.total.predicted, estimate.total.current);

@@ -155,6 +155,19 @@ fn unusable_traces_have_a_reason() {
     }
 }
 
+#[test]
+fn injected_fault_is_the_reason_instead_of_its_effects() {
+    let mut trace = trace(1_000, Transport::Direct, &[("cart", 100, 200)]);
+    let fault = (fields::FAULT.into(), Value::Text("delay 200ms".into()));
+    trace.spans[1].span.attributes.push(fault);
+    trace.spans[2].span.cold = Some(true);
+    assert_eq!(Request::all_of(&trace), [Err(Unusable::Fault)]);
+
+    trace.spans[1].span.status = failure();
+    trace.spans.pop();
+    assert_eq!(Request::all_of(&trace), [Err(Unusable::Fault)]);
+}
+
 fn failure() -> SpanStatus {
     SpanStatus::Failed {
         code: cleave_protocol::ErrorCode::Unreachable,
