@@ -220,6 +220,7 @@ mod tests {
             duration_ns,
             spans: 1,
             errors,
+            has_returned_error: false,
             nodes: 1,
             handlers: Vec::new(),
             placement: String::new(),

@@ -181,13 +181,14 @@ pub struct StackSegment {
 
 /// Groups the nine steps by colour, in the order of the legend. Empty groups are omitted.
 pub fn stack(stages: &CallerStages) -> Vec<StackSegment> {
-    const LABELS: [(StepKind, &str); 6] = [
+    const LABELS: [(StepKind, &str); 7] = [
         (StepKind::Lower, "copying to and from guest memory"),
         (StepKind::Codec, "encoding and decoding"),
         (StepKind::Travel, "in transit"),
         (StepKind::Wait, "waiting for an instance"),
         (StepKind::Run, "running"),
         (StepKind::Outgoing, "waiting for calls it made"),
+        (StepKind::Unexplained, "unexplained"),
     ];
     let steps = steps(stages, 0, "");
     LABELS
@@ -448,9 +449,10 @@ pub(crate) mod tests {
             segments,
             [
                 (StepKind::Lower, 4),
-                (StepKind::Codec, 12),
+                (StepKind::Codec, 11),
                 (StepKind::Travel, 9),
-                (StepKind::Run, 20)
+                (StepKind::Run, 20),
+                (StepKind::Unexplained, 1)
             ]
         );
         assert_eq!(parts.iter().map(|part| part.ns).sum::<u64>(), 1 + 2 + 9 + 3 + 30);

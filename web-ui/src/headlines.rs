@@ -353,6 +353,7 @@ mod tests {
             duration_ns: 9_420_000,
             spans: 10,
             errors,
+            has_returned_error: false,
             nodes: 8,
             handlers: Vec::new(),
             placement: "apart".to_owned(),

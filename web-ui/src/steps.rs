@@ -1,23 +1,20 @@
 //! The nine steps of a call as a sentence and as a diagram.
 
-pub use cleave_protocol::steps::{CallStep, StepKind, steps, total};
-use cleave_protocol::{CallerStages, Transport};
+use cleave_protocol::Transport;
+pub use cleave_protocol::steps::{CallStep, FaultDelays, StepKind, steps, steps_with_faults, total};
 
 use crate::format;
 
 /// Describes in a sentence how the time of the call was spent.
-pub fn sentence(
-    stages: &CallerStages,
-    connect_ns: u64,
-    caller: &str,
-    callee: &str,
-    transport: Transport,
-) -> String {
-    let steps = steps(stages, connect_ns, callee);
-    let total = total(&steps) as f64;
-    let work = stages.callee.run + stages.callee.outgoing;
+pub fn sentence(steps: &[CallStep], caller: &str, callee: &str, transport: Transport) -> String {
+    let time = |kind: StepKind| -> u64 {
+        let of_kind = steps.iter().filter(|step| step.kind == kind);
+        of_kind.map(|step| step.ns).sum()
+    };
+    let total = total(steps) as f64;
+    let work = time(StepKind::Run) + time(StepKind::Outgoing);
     let share = format::percent(work as f64, total);
-    let stubs = stages.overhead() - stages.travel;
+    let stubs = time(StepKind::Lower) + time(StepKind::Codec);
     let carrier = match transport {
         Transport::Quic => Some("QUIC"),
         Transport::Tcp => Some("TCP with TLS"),
@@ -38,31 +35,35 @@ pub fn sentence(
         // Both stubs are in the same process, so there is no network between them.
         None => format!(
             "{caller} and {callee} run in the same process: no network involved, {} spent {handing_over}.",
-            format::duration(stubs + stages.travel)
+            format::duration(stubs + time(StepKind::Travel))
         ),
         Some(carrier) => format!(
             "{carrier} took {} to deliver the arguments to {callee} and return the result; encoding and decoding \
              took {}.",
-            format::duration(stages.travel),
+            format::duration(time(StepKind::Travel)),
             format::duration(stubs)
         ),
     };
-    if connect_ns > 0 {
-        let waited = format::duration(connect_ns);
+    if time(StepKind::Connect) > 0 {
+        let waited = format::duration(time(StepKind::Connect));
         text.insert_str(
             0,
             &format!("This call waited {waited} for a new connection, which later calls reuse. "),
         );
     }
     text.push_str(&format!(" {callee} itself accounts for {share} of the call"));
-    if stages.callee.outgoing > stages.callee.run {
+    if time(StepKind::Outgoing) > time(StepKind::Run) {
         text.push_str(", most of it waiting for calls it made");
     }
-    if stages.callee.wait as f64 > total * 0.1 {
+    if time(StepKind::Wait) as f64 > total * 0.1 {
         text.push_str(&format!(
             "; {} was spent waiting for a free instance",
-            format::duration(stages.callee.wait)
+            format::duration(time(StepKind::Wait))
         ));
+    }
+    if time(StepKind::Fault) > 0 {
+        let delay = format::duration(time(StepKind::Fault));
+        text.push_str(&format!("; an injected fault delayed the call by {delay}"));
     }
     text.push('.');
     text
@@ -97,7 +98,7 @@ pub fn lanes(steps: &[CallStep]) -> Vec<(f64, f64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cleave_protocol::CalleeStages;
+    use cleave_protocol::{CalleeStages, CallerStages};
 
     const APART: CallerStages = CallerStages {
         lift: 2_100,
@@ -134,7 +135,8 @@ mod tests {
         stages.callee.outgoing = 500_000;
         stages.callee.total += 500_000 + 300;
         let steps = steps(&stages, 0, "checkout");
-        assert_eq!(steps.len(), 10);
+        assert_eq!(steps.len(), 11);
+        assert_eq!((steps[8].kind, steps[8].ns), (StepKind::Unexplained, 300));
         assert_eq!(steps[6].title, "checkout waits for calls it made");
         assert_eq!(
             total(&steps),
@@ -148,7 +150,12 @@ mod tests {
         let later = steps(&APART, 0, "payment");
         assert_eq!((first[1].kind, first[1].ns), (StepKind::Connect, 60_000_000));
         assert_eq!(first[2..], later[1..]);
-        let text = sentence(&APART, 60_000_000, "checkout", "payment", Transport::Quic);
+        let text = sentence(
+            &steps(&APART, 60_000_000, "payment"),
+            "checkout",
+            "payment",
+            Transport::Quic,
+        );
         assert!(text.starts_with("This call waited 60"), "{text}");
         assert!(text.contains("decoding took 11.8 µs"), "{text}");
     }
@@ -161,20 +168,30 @@ mod tests {
                 .iter()
                 .all(|step| !step.is_half_of_measured)
         );
-        let text = sentence(&stages, 0, "frontend", "cart", Transport::Direct);
+        let text = sentence(&steps(&stages, 0, "cart"), "frontend", "cart", Transport::Direct);
         assert!(
             text.starts_with("frontend and cart run in the same process"),
             "{text}"
         );
-        let text = sentence(&stages, 0, "frontend", "cart", Transport::Codec);
+        let text = sentence(&steps(&stages, 0, "cart"), "frontend", "cart", Transport::Codec);
         assert!(text.contains("encoding and decoding the values"), "{text}");
     }
 
     #[test]
     fn sentence_names_network_time_and_long_waits() {
-        let text = sentence(&APART, 0, "checkout", "payment", Transport::Uds);
+        let text = sentence(
+            &steps(&APART, 0, "payment"),
+            "checkout",
+            "payment",
+            Transport::Uds,
+        );
         assert!(text.starts_with("A Unix socket took"), "{text}");
-        let text = sentence(&APART, 0, "checkout", "payment", Transport::Quic);
+        let text = sentence(
+            &steps(&APART, 0, "payment"),
+            "checkout",
+            "payment",
+            Transport::Quic,
+        );
         assert!(
             text.contains("took 119 µs") && text.contains("1.24 ms was spent waiting"),
             "{text}"
@@ -183,8 +200,20 @@ mod tests {
     }
 
     #[test]
+    fn injected_delay_is_no_wait_for_an_instance() {
+        let faults = FaultDelays {
+            on_way_ns: 0,
+            at_callee_ns: 1_230_000,
+        };
+        let steps = steps_with_faults(&APART, 0, faults, "payment");
+        let text = sentence(&steps, "checkout", "payment", Transport::Quic);
+        assert!(text.ends_with("fault delayed the call by 1.23 ms."), "{text}");
+        assert!(!text.contains("instance"), "{text}");
+    }
+
+    #[test]
     fn sentence_of_queued_call_is_about_storing_its_message() {
-        let text = sentence(&APART, 0, "checkout", "queue", Transport::Queue);
+        let text = sentence(&steps(&APART, 0, "queue"), "checkout", "queue", Transport::Queue);
         assert!(
             text.ends_with("Storing it accounts for 58 % of the call."),
             "{text}"

@@ -110,7 +110,12 @@ fn slow_calls_end_by_their_deadline() {
         response["trace_id"].as_str().expect("a trace's id").to_owned()
     };
     fault(&home, &["set", "catalog", "--delay", "1ms", "--cpu", "1ms"]).ok();
-    assert_eq!(marks(&home, &trace_of_success()), ["delay 1ms, cpu 1ms"]);
+    let delayed = trace_of_success();
+    assert_eq!(marks(&home, &delayed), ["delay 1ms, cpu 1ms"]);
+    let shown = cleave(&["trace", "show", &delayed, "--server", &home.url()])
+        .ok()
+        .stdout;
+    assert!(shown.contains("injected delay in catalog"), "{shown}");
     fault(&home, &["set", "catalog", "--errors", "0.000001%"]).ok();
     assert!(marks(&home, &trace_of_success()).is_empty());
 }

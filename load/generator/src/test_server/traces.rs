@@ -58,6 +58,7 @@ pub fn trace(calls: Vec<SpanRow>) -> TraceDetail {
             duration_ns: calls.iter().map(|row| row.self_ns).sum(),
             spans: calls.len() as u32 + 1,
             errors: 0,
+            has_returned_error: false,
             nodes: 1,
             handlers: Vec::new(),
             placement: "apart".to_owned(),

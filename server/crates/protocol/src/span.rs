@@ -20,6 +20,9 @@ pub const LOG_BYTES_MAX: usize = 1024;
 
 /// Attribute of a call that waited for its connection to open, with that time in ns. It is part of no other stage.
 pub const CONNECT_NS: &str = "cleave.stage.connect_ns";
+/// Attribute of a span that an injected fault held up, with that time in ns. It is a part of `travel` in the caller's
+/// span, and of `wait` in the callee's.
+pub const FAULT_NS: &str = "cleave.stage.fault_ns";
 
 /// Span kind of OpenTelemetry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -207,6 +210,11 @@ impl Span {
     /// calls, and is an attribute because [`CallerStages`] has a fixed encoding between nodes and in the store.
     pub fn connect_ns(&self) -> u64 {
         self.int_attribute(CONNECT_NS).map_or(0, |ns| ns.max(0) as u64)
+    }
+
+    /// Returns the time for which an injected fault held up this side of a call.
+    pub fn fault_ns(&self) -> u64 {
+        self.int_attribute(FAULT_NS).map_or(0, |ns| ns.max(0) as u64)
     }
 
     /// Returns the text of an attribute.

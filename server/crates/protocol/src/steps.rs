@@ -3,7 +3,7 @@
 //! The durations add up to the duration of the call. Only the sum of both network steps is measured, so each of them is
 //! marked as half. The web UI and the command line show the same steps.
 
-use crate::CallerStages;
+use crate::{CallerStages, Span, SpanKind};
 
 /// Kind of a step. It determines the colour in tables, diagrams and legends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,12 +22,19 @@ pub enum StepKind {
     Run,
     /// Waiting for nested calls.
     Outgoing,
+    /// Delay of an injected fault.
+    Fault,
+    /// Time at the callee that is in none of its stages.
+    Unexplained,
 }
 
 impl StepKind {
-    /// Returns false for the waits that only some calls have. They are not among the nine steps.
+    /// Returns false for the times that only some calls have. They are not among the nine steps.
     pub fn is_numbered(self) -> bool {
-        !matches!(self, Self::Connect | Self::Outgoing)
+        !matches!(
+            self,
+            Self::Connect | Self::Outgoing | Self::Fault | Self::Unexplained
+        )
     }
 
     /// Returns the CSS class that sets `--stage`.
@@ -40,6 +47,8 @@ impl StepKind {
             Self::Wait => "stage-wait",
             Self::Run => "stage-run",
             Self::Outgoing => "stage-outgoing",
+            Self::Fault => "stage-fault",
+            Self::Unexplained => "stage-unexplained",
         }
     }
 }
@@ -60,9 +69,40 @@ pub struct CallStep {
     pub at_callee: bool,
 }
 
-/// Returns the nine steps in order, and the waits for a new connection and for nested calls if there are any.
+/// Times for which injected faults held up a call.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct FaultDelays {
+    /// Part of the stage `travel`.
+    pub on_way_ns: u64,
+    /// Part of the stage `wait`.
+    pub at_callee_ns: u64,
+}
+
+impl FaultDelays {
+    /// Reads the delays from the first span of a call, and from the callee's span below it.
+    pub fn from_spans(own: &Span, server: Option<&Span>) -> Self {
+        let is_caller = matches!(own.kind, SpanKind::Client | SpanKind::Producer);
+        let callee = if is_caller { server } else { server.or(Some(own)) };
+        Self {
+            on_way_ns: if is_caller { own.fault_ns() } else { 0 },
+            at_callee_ns: callee.map_or(0, Span::fault_ns),
+        }
+    }
+}
+
+/// Returns the nine steps in order. Between them are the steps without a number, if they took any time.
 pub fn steps(stages: &CallerStages, connect_ns: u64, callee: &str) -> Vec<CallStep> {
-    let mut steps = Vec::with_capacity(11);
+    steps_with_faults(stages, connect_ns, FaultDelays::default(), callee)
+}
+
+/// Like [`steps`], but takes the delays of injected faults out of the stages that contain them.
+pub fn steps_with_faults(
+    stages: &CallerStages,
+    connect_ns: u64,
+    faults: FaultDelays,
+    callee: &str,
+) -> Vec<CallStep> {
+    let mut steps = Vec::with_capacity(14);
     let mut add = |number, text: &str, colour, ns, at_callee| {
         steps.push(CallStep {
             number,
@@ -74,10 +114,12 @@ pub fn steps(stages: &CallerStages, connect_ns: u64, callee: &str) -> Vec<CallSt
         });
     };
     let inside = &stages.callee;
-    // The rest of the callee's total is the time between its stages. It is added to the server stub.
     let parts = inside.decode + inside.wait + inside.run + inside.outgoing + inside.encode;
     let between = inside.total.saturating_sub(parts);
-    let there = stages.travel / 2;
+    let on_way = faults.on_way_ns.min(stages.travel);
+    let in_callee = faults.at_callee_ns.min(inside.wait);
+    let travel = stages.travel - on_way;
+    let there = travel / 2;
     let read = "read arguments from caller's memory";
     add(1, read, StepKind::Lower, stages.lift, false);
     if connect_ns > 0 {
@@ -91,10 +133,23 @@ pub fn steps(stages: &CallerStages, connect_ns: u64, callee: &str) -> Vec<CallSt
     }
     let send = "client: encode, route and send";
     add(2, send, StepKind::Codec, stages.send, false);
+    if on_way > 0 {
+        add(2, "injected delay on the way", StepKind::Fault, on_way, false);
+    }
     add(3, "request in transit", StepKind::Travel, there, false);
     let decode = "server: decode into callee's memory";
-    add(4, decode, StepKind::Codec, inside.decode + between, true);
-    add(5, "wait for a free instance", StepKind::Wait, inside.wait, true);
+    add(4, decode, StepKind::Codec, inside.decode, true);
+    add(
+        5,
+        "wait for a free instance",
+        StepKind::Wait,
+        inside.wait - in_callee,
+        true,
+    );
+    if in_callee > 0 {
+        let injected = format!("injected delay in {callee}");
+        add(5, &injected, StepKind::Fault, in_callee, true);
+    }
     add(6, &format!("{callee} runs"), StepKind::Run, inside.run, true);
     if inside.outgoing > 0 {
         let nested = format!("{callee} waits for calls it made");
@@ -107,13 +162,16 @@ pub fn steps(stages: &CallerStages, connect_ns: u64, callee: &str) -> Vec<CallSt
         inside.encode,
         true,
     );
-    add(
-        8,
-        "response in transit",
-        StepKind::Travel,
-        stages.travel - there,
-        false,
-    );
+    if between > 0 {
+        add(
+            7,
+            "server: unexplained time",
+            StepKind::Unexplained,
+            between,
+            true,
+        );
+    }
+    add(8, "response in transit", StepKind::Travel, travel - there, false);
     let write = "write result to caller's memory";
     add(9, write, StepKind::Lower, stages.lower, false);
     steps

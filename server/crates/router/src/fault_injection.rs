@@ -65,7 +65,14 @@ impl Router {
         let deadline = prepared.deadline;
         // The time on the way counts as travel time, so it begins here.
         let send = attempt.elapsed_if_traced(entered);
-        if let Err(error) = effects.hold(&prepared).await {
+        let began = Instant::now();
+        let held = effects.hold(&prepared).await;
+        if let Some(span) = &mut attempt.span
+            && (effects.frozen_caller.is_some() || !effects.delay.is_zero())
+        {
+            span.record_fault_delay(began);
+        }
+        if let Err(error) = held {
             let result = AttemptResult::new(Err(error), &call, send, entered);
             return self.record_outcome(attempt, &call, entered, result);
         }

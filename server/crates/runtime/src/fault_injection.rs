@@ -24,7 +24,7 @@ impl Deployed {
     pub(super) async fn inject_fault(
         &self,
         call: &Call,
-        span: Option<&mut OpenSpan>,
+        mut span: Option<&mut OpenSpan>,
     ) -> Result<(), CallError> {
         let Some(active) = self.faults.in_handler(&self.name) else {
             return Ok(());
@@ -36,7 +36,7 @@ impl Deployed {
         if !fails && !fault.freeze && fault.delay_ms == 0 && fault.cpu_ms == 0 {
             return Ok(());
         }
-        if let Some(span) = span {
+        if let Some(span) = &mut span {
             let text = Value::Text(fault.to_string().into());
             span.span_mut().attributes.push((fields::FAULT.into(), text));
         }
@@ -50,11 +50,16 @@ impl Deployed {
         }
         // Boxed, because this future is a part of every call's future.
         let is_in_time = Box::pin(async {
-            tokio::select! {
+            let began = Instant::now();
+            let is_in_time = tokio::select! {
                 is_in_time = self.slow_down(&active, call) => is_in_time,
                 // A call of a killed handler fails afterwards.
                 () = self.kill_switch.stopped() => Ok(true),
+            };
+            if let Some(span) = span {
+                span.record_fault_delay(began);
             }
+            is_in_time
         });
         if is_in_time.await? {
             return Ok(());

@@ -420,6 +420,11 @@ fn update_traces(
                 .into_iter()
                 .map(|string_id| (string_id, id)),
         );
+        if let Some(summary) = &trace.summary
+            && summary.has_returned_error
+        {
+            parts.extend(strings.returned_error_id().map(|string_id| (string_id, id)));
+        }
         if let Some(summary) = &mut trace.summary
             && summary.may_have_skew()
         {

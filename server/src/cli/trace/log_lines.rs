@@ -65,6 +65,7 @@ mod tests {
             duration_ns: 2_000,
             spans: 1,
             errors: 0,
+            has_returned_error: false,
             nodes: 1,
             handlers: Vec::new(),
             placement: "together".into(),

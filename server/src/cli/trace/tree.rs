@@ -8,7 +8,8 @@ use cleave_protocol::api::traces::{SpanRow, TraceDetail};
 use cleave_protocol::external::DB_QUERY_TEXT;
 use cleave_protocol::format::{duration_f64, plural};
 use cleave_protocol::span::{CallerStages, Span, Stages, Value};
-use cleave_protocol::{SpanStatus, Transport};
+use cleave_protocol::steps::{FaultDelays, steps_with_faults};
+use cleave_protocol::{SpanKind, SpanStatus, Transport};
 
 use crate::cli::output::{Table, duration, enum_name, log_text};
 
@@ -51,7 +52,7 @@ pub(super) fn render(detail: &TraceDetail) -> String {
     }
     text.push_str(&stack_traces(&detail.spans));
     if let Some((span, stages)) = slowest_call(&detail.spans) {
-        text.push_str(&steps(span, stages));
+        text.push_str(&steps(span, stages, &detail.spans));
         let has_no_steps =
             |row: &SpanRow| row.span.stages.is_none() && matches!(row.span.status, SpanStatus::Failed { .. });
         if detail.spans.iter().any(has_no_steps) {
@@ -152,10 +153,13 @@ fn slowest_call(rows: &[SpanRow]) -> Option<(&Span, &CallerStages)> {
 }
 
 /// Renders the nine steps. Steps 3 and 8 are the halves of one measured value.
-fn steps(span: &Span, stages: &CallerStages) -> String {
+fn steps(span: &Span, stages: &CallerStages, trace: &[SpanRow]) -> String {
     let peer = span.peer.as_ref().map_or("its callee", |peer| peer.as_str());
     let callee = if span.transport == Some(Transport::Queue) { "queue" } else { peer };
-    let rows = cleave_protocol::steps::steps(stages, span.connect_ns(), callee);
+    let mut spans = trace.iter().map(|row| &row.span);
+    let server = spans.find(|other| other.kind == SpanKind::Server && other.parent_id == Some(span.span_id));
+    let faults = FaultDelays::from_spans(span, server);
+    let rows = steps_with_faults(stages, span.connect_ns(), faults, callee);
     let table = Table::new(&rows)
         .left("STEP", |step| {
             match (step.kind.is_numbered(), step.is_half_of_measured) {
@@ -180,7 +184,7 @@ mod tests {
     use std::sync::Arc;
 
     use cleave_protocol::api::traces::TraceSummary;
-    use cleave_protocol::{CalleeStages, HandlerName, NodeName, SpanId, SpanKind, TraceId};
+    use cleave_protocol::{CalleeStages, HandlerName, NodeName, SpanId, TraceId};
 
     use super::*;
 
@@ -278,6 +282,40 @@ mod tests {
     }
 
     #[test]
+    fn injected_delays_and_unexplained_time_have_their_own_rows() {
+        let stages = CallerStages {
+            travel: 120,
+            callee: CalleeStages {
+                total: 241,
+                decode: 5,
+                wait: 206,
+                ..CalleeStages::default()
+            },
+            ..CallerStages::default()
+        };
+        let mut trace = [row(1, 0, 361, None), row(2, 1, 241, None)];
+        trace[1].span.kind = SpanKind::Server;
+        trace[1].span.parent_id = Some(SpanId(1));
+        for (row, ns) in trace.iter_mut().zip([100, 200]) {
+            let delay = (cleave_protocol::span::FAULT_NS.into(), Value::Int(ns));
+            row.span.attributes.push(delay);
+        }
+        let text = steps(&trace[0].span, &stages, &trace);
+        for (title, time) in [
+            ("injected delay on the way", " 100 ns"),
+            ("request in transit", " 10 ns"),
+            ("server: decode", " 5 ns"),
+            ("wait for a free instance", " 6 ns"),
+            ("injected delay in cart", " 200 ns"),
+            ("server: unexplained time", " 30 ns"),
+            ("response in transit", " 10 ns"),
+        ] {
+            let is_row = |line: &str| line.contains(title) && line.ends_with(time);
+            assert!(text.lines().any(is_row), "{title}: {text}");
+        }
+    }
+
+    #[test]
     fn renders_stages_of_slowest_call() {
         let callee = CalleeStages {
             total: 50,
@@ -303,6 +341,7 @@ mod tests {
                 duration_ns: 2_000,
                 spans: 2,
                 errors: 0,
+                has_returned_error: false,
                 nodes: 1,
                 handlers: Vec::new(),
                 placement: "apart".into(),
@@ -319,10 +358,10 @@ mod tests {
             linked: Vec::new(),
         };
         let mut queued = detail.spans[0].span.clone();
-        assert!(steps(&queued, &stages).contains("cart runs"));
+        assert!(steps(&queued, &stages, &[]).contains("cart runs"));
         queued.transport = Some(Transport::Queue);
-        assert!(steps(&queued, &stages).contains("queue runs"));
-        assert!(!steps(&queued, &stages).contains("network"));
+        assert!(steps(&queued, &stages, &[]).contains("queue runs"));
+        assert!(!steps(&queued, &stages, &[]).contains("network"));
         let text = render(&detail);
         assert!(text.contains("  checkout shop:cart/cart.get"), "{text}");
         assert!(
@@ -332,7 +371,7 @@ mod tests {
         let mut first_call = detail.spans[0].span.clone();
         let connect = (cleave_protocol::span::CONNECT_NS.into(), Value::Int(70));
         first_call.attributes.push(connect);
-        let with_handshake = steps(&first_call, &stages);
+        let with_handshake = steps(&first_call, &stages, &[]);
         let line = with_handshake
             .lines()
             .find(|line| line.contains("wait for a new connection"));

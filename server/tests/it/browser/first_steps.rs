@@ -75,7 +75,7 @@ async fn follow_a_request(page: &mut Page) {
         "Array.from(document.querySelectorAll('.lane-name'), lane => lane.textContent.split(' on node ')[1])";
     let differ = format!("(([caller, callee]) => callee && caller !== callee)({nodes})");
     page.wait_until("a call between two nodes", &differ).await;
-    let numbered = "tr[data-step]:not(.stage-connect, .stage-outgoing)";
+    let numbered = "tr[data-step]:not(.stage-connect, .stage-outgoing, .stage-unexplained)";
     wait_in_window(page, numbered, 9).await;
     page.set_viewport(PHONE.0, PHONE.1, 1.0).await;
     page.click("[data-action='details']").await;

@@ -231,13 +231,14 @@ pub fn page() -> AnyView {
 
 /// Returns the legend of the step colours.
 fn legend() -> AnyView {
-    const HUES: [(&str, &str); 6] = [
+    const HUES: [(&str, &str); 7] = [
         ("stage-lower", "memory"),
         ("stage-codec", "encoding"),
         ("stage-travel", "transit"),
         ("stage-wait", "wait"),
         ("stage-run", "run"),
         ("stage-outgoing", "nested calls"),
+        ("stage-unexplained", "unexplained"),
     ];
     let entries = HUES
         .into_iter()

@@ -54,6 +54,7 @@ fn trace(duration: u64, transport: Transport, calls: &[FrontendCall<'_>]) -> Tra
             duration_ns: duration,
             spans: spans.len() as u32,
             errors: 0,
+            has_returned_error: false,
             nodes: 1,
             handlers: Vec::new(),
             placement: "together".to_owned(),

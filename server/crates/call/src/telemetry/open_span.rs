@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cleave_protocol::span::Stages;
+use cleave_protocol::span::{FAULT_NS, Stages, Value};
 use cleave_protocol::{HandlerName, Span, SpanKind, SpanStatus, TraceContext};
 
 use super::{Recorder, new_span_id};
@@ -122,6 +122,12 @@ impl OpenSpan {
             let arrived_ns = (stages.lift + stages.send + stages.travel).saturating_add(stages.callee.total);
             stages.lower = elapsed_ns.saturating_sub(arrived_ns);
         }
+    }
+
+    /// Records that an injected fault has held up the call from `began` until now.
+    pub fn record_fault_delay(&mut self, began: Instant) {
+        let delay = Value::Int(began.elapsed().as_nanos() as i64);
+        self.span_mut().attributes.push((FAULT_NS.into(), delay));
     }
 
     /// Drops the span without recording it.

@@ -26,6 +26,9 @@ pub struct TraceSummary {
     pub spans: u32,
     /// Number of failed spans.
     pub errors: u32,
+    /// True if a function returned an error. That is a reply, so `errors` does not count it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_returned_error: bool,
     /// Number of participating nodes.
     pub nodes: u32,
     /// Participating handlers and external services, sorted by name.

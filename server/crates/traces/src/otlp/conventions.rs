@@ -32,7 +32,7 @@ mod tests {
             .lines()
             .chain(external)
             .filter_map(|line| line.strip_prefix("pub const ")?.split('"').nth(1))
-            .chain([cleave_protocol::span::CONNECT_NS]);
+            .chain([cleave_protocol::span::CONNECT_NS, cleave_protocol::span::FAULT_NS]);
         let rows = DOCS
             .lines()
             .filter_map(|line| line.strip_prefix("| `")?.split('|').next())

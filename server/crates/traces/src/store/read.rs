@@ -109,7 +109,7 @@ pub(crate) async fn list(
             None => return Ok(Vec::new()),
         },
     };
-    let mut sql = QueryBuilder::<Sqlite>::new(format!("SELECT {} FROM ", trace_columns()));
+    let mut sql = QueryBuilder::<Sqlite>::new(format!("SELECT {} FROM ", trace_columns(strings)));
     match (parts.first(), filter.has_failed) {
         (None, Some(true)) => sql.push("traces t INDEXED BY traces_failed WHERE t.errors > 0"),
         (None, _) => sql.push("traces t WHERE true"),
@@ -172,7 +172,10 @@ pub(crate) async fn trace(
     strings: &StringTable,
     id: TraceId,
 ) -> Result<Option<StoredTrace>, sqlx::Error> {
-    let statement = format!("SELECT {} FROM traces t WHERE t.trace_id = ?", trace_columns());
+    let statement = format!(
+        "SELECT {} FROM traces t WHERE t.trace_id = ?",
+        trace_columns(strings)
+    );
     let row = sqlx::query(AssertSqlSafe(statement))
         .bind(trace_bytes(id))
         .fetch_optional(connection)
@@ -180,8 +183,15 @@ pub(crate) async fn trace(
     row.map(|row| trace_from_row(&row, strings)).transpose()
 }
 
-fn trace_columns() -> String {
-    TRACE_COLUMNS.map(|column| format!("t.{column}")).join(", ")
+/// Returns the stored columns, followed by whether the trace has a returned error.
+fn trace_columns(strings: &StringTable) -> String {
+    let stored = TRACE_COLUMNS.map(|column| format!("t.{column}")).join(", ");
+    match strings.returned_error_id() {
+        Some(id) => {
+            format!("{stored}, EXISTS (SELECT 1 FROM parts e WHERE e.word = {id} AND e.trace = t.id)")
+        }
+        None => format!("{stored}, 0"),
+    }
 }
 
 fn trace_from_row(row: &SqliteRow, strings: &StringTable) -> Result<StoredTrace, sqlx::Error> {
@@ -212,6 +222,7 @@ fn trace_from_row(row: &SqliteRow, strings: &StringTable) -> Result<StoredTrace,
             duration_ns: end_at.saturating_sub(start_at).unsigned_abs(),
             spans: row.try_get(4)?,
             errors: row.try_get(5)?,
+            has_returned_error: row.try_get(TRACE_COLUMNS.len())?,
             nodes: row.try_get(6)?,
             handlers,
             placement: placement.as_deref().unwrap_or_default().to_owned(),

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cleave_protocol::{EdgeName, HandlerName, Span};
+use cleave_protocol::{EdgeName, HandlerName, Span, SpanStatus};
 use cleave_sqlite::{Connection, SqlError};
 use parking_lot::RwLock;
 use rustc_hash::FxHashMap;
@@ -16,6 +16,9 @@ use crate::store::block::StringIds;
 
 /// Maximum number of strings: thousands of handlers with dozens of edges each.
 pub(super) const STRINGS_MAX: usize = 65_536;
+
+/// The string under which the table `parts` lists the traces with a returned error. No name has a control character.
+const RETURNED_ERROR: &str = "\treturned error";
 
 /// The strings of one store.
 #[derive(Debug, Default)]
@@ -83,6 +86,9 @@ impl StringTable {
                 0
             })
         };
+        if spans.iter().any(|span| span.status == SpanStatus::Err) {
+            id_of(RETURNED_ERROR);
+        }
         let ids = spans.iter().map(|span| StringIds::new(span, &mut id_of));
         (ids.collect(), missing)
     }
@@ -91,6 +97,11 @@ impl StringTable {
     pub(crate) fn id(&self, text: &str) -> Option<u32> {
         let known = self.0.read();
         known.ids.get(text).copied()
+    }
+
+    /// Returns the id of [`RETURNED_ERROR`], which exists from the first such span on.
+    pub(super) fn returned_error_id(&self) -> Option<u32> {
+        self.id(RETURNED_ERROR)
     }
 
     /// Returns the names of the foreign services that have this slug, but are not called so.
@@ -123,7 +134,7 @@ impl StringTable {
         let mut known = self.0.write();
         if let Ok(edge) = text.parse::<EdgeName>() {
             known.edges.entry(edge.caller.clone()).or_default().push(edge);
-        } else if HandlerName::parse(&text).is_err() {
+        } else if HandlerName::parse(&text).is_err() && &*text != RETURNED_ERROR {
             known
                 .by_slug
                 .entry(service_slug(&text))

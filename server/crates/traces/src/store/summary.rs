@@ -35,6 +35,7 @@ pub(crate) struct SpanFacts<'a> {
     pub(crate) start_unix_ns: u64,
     pub(crate) duration_ns: u64,
     pub(crate) has_failed: bool,
+    pub(crate) has_returned_error: bool,
     /// Code and message of the failure, if available.
     pub(crate) failure: Option<(ErrorCode, &'a str)>,
     /// Status of the HTTP response, if available.
@@ -54,6 +55,7 @@ pub(crate) struct Summary {
     pub(crate) end_unix_ns: u64,
     pub(crate) spans: u32,
     pub(crate) errors: u32,
+    pub(crate) has_returned_error: bool,
     /// Sorted, like the two lists below.
     pub(crate) nodes: Vec<u32>,
     pub(crate) handlers: Vec<u32>,
@@ -107,6 +109,7 @@ impl<'a> SpanFacts<'a> {
             start_unix_ns: span.start_unix_ns,
             duration_ns: span.duration_ns,
             has_failed: failure.is_some(),
+            has_returned_error: span.status == SpanStatus::Err,
             failure,
             http_status: span
                 .int_attribute(fields::HTTP_RESPONSE_STATUS_CODE)
@@ -131,6 +134,7 @@ impl<'a> SpanFacts<'a> {
             start_unix_ns: head.start_ns[at],
             duration_ns: head.duration_ns[at],
             has_failed: head.has_failed(at),
+            has_returned_error: head.has_returned_error(at),
             failure: None,
             http_status: None,
             is_sampled: head.flags[at] & (flag::CALLER | flag::CALLEE) != 0
@@ -181,6 +185,7 @@ impl Summary {
             end_unix_ns: 0,
             spans: 0,
             errors: 0,
+            has_returned_error: false,
             nodes: Vec::new(),
             handlers: Vec::new(),
             edges: Vec::new(),
@@ -200,6 +205,7 @@ impl Summary {
         if facts.has_failed {
             self.errors = self.errors.saturating_add(1);
         }
+        self.has_returned_error |= facts.has_returned_error;
         insert_sorted(&mut self.nodes, facts.string_ids.node);
         insert_sorted(&mut self.handlers, facts.string_ids.handler);
         if facts.string_ids.edge != 0 {
@@ -264,6 +270,7 @@ impl Summary {
             duration_ns: self.duration_ns(),
             spans: self.spans,
             errors: self.errors,
+            has_returned_error: self.has_returned_error,
             nodes: u32::try_from(self.nodes.len()).unwrap_or(u32::MAX),
             handlers,
             placement,

@@ -338,3 +338,26 @@ async fn list_and_tree_agree_on_duration_of_trace_with_clock_skew() {
     let moves: Vec<_> = detail.spans.iter().map(|row| row.moved_ns).collect();
     assert_eq!(moves, [None, Some(-400)]);
 }
+
+#[tokio::test]
+async fn list_shows_returned_error_apart_from_failures() {
+    let harness = Harness::new().await;
+    let rejected = Span {
+        status: cleave_protocol::SpanStatus::Err,
+        ..span(2, 2, Some(1))
+    };
+    harness.store(trace(1, 2)).await;
+    harness.store(vec![span(2, 1, None), rejected]).await;
+    let harness = harness.reopen(Retention::default().bytes).await;
+    harness
+        .store(vec![span(2, 3, Some(1)), failed(span(3, 1, None))])
+        .await;
+
+    let listed = harness.traces.list(&TraceQuery::default()).await.unwrap().items;
+    let outcomes = Vec::from_iter(
+        listed
+            .iter()
+            .map(|trace| (trace.errors, trace.has_returned_error)),
+    );
+    assert_eq!(outcomes, [(1, false), (0, true), (0, false)]);
+}

@@ -211,7 +211,7 @@ impl Traces {
             .iter()
             .zip(&shares.longest)
             .filter_map(|(span, (_, part))| match span.stages {
-                Some(Stages::Callee(stages)) => Some(stages.wait.min(*part)),
+                Some(Stages::Callee(stages)) => Some(stages.wait.saturating_sub(span.fault_ns()).min(*part)),
                 _ => None,
             });
         let wait_ns = waits.sum();

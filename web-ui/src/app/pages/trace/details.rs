@@ -21,7 +21,7 @@ use crate::app::live::{FetchState, live};
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, shell};
 use crate::comparison::signed;
-use crate::steps::{CallStep, sentence, steps, total};
+use crate::steps::{CallStep, FaultDelays, sentence, steps_with_faults, total};
 use crate::waterfall::short_name;
 use crate::{format, headlines};
 
@@ -154,20 +154,21 @@ fn stages(own: &SpanRow, server: Option<&SpanRow>, typical: TypicalByTransport) 
         || span.peer.clone().unwrap_or_else(|| span.handler.clone()),
         |server| server.span.handler.clone(),
     );
+    let faults = FaultDelays::from_spans(span, server.map(|server| &server.span));
     match recorded_stages(span, server) {
         _ if span.is_external() => (external_card(span, &callee), ().into_any()),
         Some(Ok(stages)) => {
-            let steps = steps(&stages, span.connect_ns(), callee.as_str());
+            let steps = steps_with_faults(&stages, span.connect_ns(), faults, callee.as_str());
             let other = TypicalTimes::for_span(span, &callee, total(&steps), typical);
             let table = table_card(&steps, other.as_ref());
-            (nine_steps_card(span, server, &stages, &callee), table)
+            (nine_steps_card(span, server, &steps, &callee), table)
         }
         Some(Err(inside)) => {
             let stages = CallerStages {
                 callee: inside,
                 ..CallerStages::default()
             };
-            let mut steps: Vec<CallStep> = steps(&stages, 0, callee.as_str());
+            let mut steps: Vec<CallStep> = steps_with_faults(&stages, 0, faults, callee.as_str());
             steps.retain(|step| step.at_callee);
             let title = format!("{callee}: {}, callee side only", short_name(&span.name));
             let text =
@@ -185,10 +186,9 @@ fn stages(own: &SpanRow, server: Option<&SpanRow>, typical: TypicalByTransport) 
 fn nine_steps_card(
     span: &Span,
     server: Option<&SpanRow>,
-    stages: &CallerStages,
+    steps: &[CallStep],
     callee: &HandlerName,
 ) -> AnyView {
-    let steps = steps(stages, span.connect_ns(), callee.as_str());
     let title = format!(
         "{} → {}.{}, in nine steps",
         span.handler,
@@ -203,9 +203,9 @@ fn nine_steps_card(
     let transport = span.transport.unwrap_or(Transport::Direct);
     view! {
         <section class="card" data-stages="nine">
-            {card_head(title, total(&steps))}
-            {nine_steps::diagram(&steps, &caller_node, &callee_node)}
-            <p class="small soft">{sentence(stages, span.connect_ns(), span.handler.as_str(), callee.as_str(), transport)}</p>
+            {card_head(title, total(steps))}
+            {nine_steps::diagram(steps, &caller_node, &callee_node)}
+            <p class="small soft">{sentence(steps, span.handler.as_str(), callee.as_str(), transport)}</p>
             <p class="small faint">"Diagram not to scale; see the table for exact times."</p>
         </section>
     }

@@ -112,11 +112,13 @@ pub fn cells(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
     .into_any()
 }
 
-/// Returns the error of a trace, or the number of its failed spans.
+/// Returns the error of a trace, the number of its failed spans, or a note about a returned error.
 fn error_text(trace: &TraceSummary) -> Option<String> {
     match (&trace.error, trace.errors) {
         (Some(error), _) => Some(cleave_protocol::readable::readable(error)),
-        (None, 0) => None,
+        (None, 0) => trace
+            .has_returned_error
+            .then(|| "a function returned an error".to_owned()),
         (None, errors) => Some(format!(
             "{} failed",
             format::plural(errors.into(), "step", "steps")

@@ -57,6 +57,8 @@ pub(crate) mod flag {
 
 /// Number of a failed call in [`Columns::status`].
 const FAILED: u8 = 2;
+/// Status of a span whose callee returned an `err`.
+const ERR: u8 = 1;
 // Each value of the three bits of a transport is in use. Another transport needs a new version of the table.
 const _: () = assert!(Transport::ALL.len() == 7);
 
@@ -93,6 +95,11 @@ impl Columns {
         self.status(at) == FAILED
     }
 
+    /// Returns true if the callee returned an `err`.
+    pub(crate) fn has_returned_error(&self, at: usize) -> bool {
+        self.status(at) == ERR
+    }
+
     /// Returns the fault of the first invalid kind or status.
     pub(super) fn find_fault(&self) -> Option<&'static str> {
         self.kind_byte.iter().find_map(|byte| {
@@ -110,7 +117,7 @@ impl Columns {
 fn kind_byte(span: &Span) -> u8 {
     let status = match span.status {
         SpanStatus::Ok => 0,
-        SpanStatus::Err => 1,
+        SpanStatus::Err => ERR,
         SpanStatus::Failed { .. } => FAILED,
     };
     let transport = span.transport.map_or(0, |transport| transport as u8 + 1);
