@@ -33,7 +33,7 @@ use cleave_protocol::http_call::{self, FORWARDED_PREFIX, HEADERS_MAX, KEPT_PREFI
 use cleave_protocol::span::Value;
 use cleave_protocol::{CallError, ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext, TraceId};
 use functions::{Exchange, Protocol};
-use http::header::{AUTHORIZATION, LOCATION};
+use http::header::{AUTHORIZATION, COOKIE, LOCATION};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use request::{
@@ -166,7 +166,7 @@ fn note_outcome(context: &Context, request: &Request<()>, status: StatusCode, tr
     if trace.sampled
         && status.is_success()
         && request.method() == Method::GET
-        && !request.headers().contains_key(AUTHORIZATION)
+        && !has_credentials(request)
         && let Some(path) = request.uri().path_and_query()
     {
         context.served_pages.note(
@@ -176,6 +176,12 @@ fn note_outcome(context: &Context, request: &Request<()>, status: StatusCode, tr
             context.recorder.secrets(),
         );
     }
+}
+
+/// Local cookies do not count, because a browser sends those of every port of `localhost`.
+fn has_credentials(request: &Request<()>) -> bool {
+    let headers = request.headers();
+    headers.contains_key(AUTHORIZATION) || (headers.contains_key(COOKIE) && !is_local(request))
 }
 
 fn open_span(

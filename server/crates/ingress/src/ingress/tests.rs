@@ -113,3 +113,23 @@ fn responses_without_body_keep_their_length() {
     assert_eq!(length(204, "", false), None);
     assert_eq!(length(204, "", true), None);
 }
+
+#[test]
+fn cookie_from_another_machine_is_a_credential() {
+    for (is_local, name, expected) in [
+        (false, "cookie", true),
+        (false, "accept", false),
+        (true, "cookie", false),
+        (true, "authorization", true),
+    ] {
+        let peer = Peer {
+            ip: std::net::Ipv4Addr::LOCALHOST.into(),
+            is_local,
+            is_tls: false,
+            is_proxy: false,
+        };
+        let request = Request::get("/reset/abc").version(http::Version::HTTP_10);
+        let request = request.header(name, "a=b").extension(peer).body(()).unwrap();
+        assert_eq!(has_credentials(&request), expected, "{name}, {is_local}");
+    }
+}
