@@ -264,7 +264,7 @@ impl Found {
         let parameters: Vec<String> = query
             .split('&')
             .map(|parameter| match parameter.split_once('=') {
-                Some((name, value)) if is_secret || is_secret_name(name) || has_secret(value) => {
+                Some((name, value)) if is_secret || is_secret_parameter(name, value) => {
                     let mut value = value.to_owned();
                     self.secret_text(name, &mut value);
                     format!("{name}={value}")
@@ -344,12 +344,10 @@ impl Secrets {
 /// Returns a path without the secret values of its query, or `None` if the path itself seems to have one. With `hides_all`,
 /// every value counts as secret.
 pub fn without_secret_parameters(path: &str, hides_all: bool) -> Option<String> {
-    // These names mean other things in bodies.
-    const CREDENTIALS: [&str; 3] = ["session", "sid", "sig"];
     let hide = |parameter: &str| {
         let (key, value) = parameter.split_at(parameter.find('=').map_or(0, |at| at + 1));
         let name = key.trim_end_matches('=');
-        let is_secret = hides_all || is_secret_name(name) || CREDENTIALS.contains(&name) || has_secret(value);
+        let is_secret = hides_all || is_secret_parameter(name, value);
         format!("{key}{}", if is_secret { REDACTED } else { value })
     };
 
@@ -416,6 +414,24 @@ pub(crate) fn has_secret(text: &str) -> bool {
 
 /// Returns true if one of the words of a name says that its value is secret: `X-API-Key`, `accessToken`, `csrf_token`.
 pub fn is_secret_name(name: &str) -> bool {
+    // Django's `csrfmiddlewaretoken` is one word.
+    lowercase_words(name)
+        .iter()
+        .any(|word| SECRET_WORDS.contains(&word.as_str()) || word.ends_with("token"))
+}
+
+/// Returns true if the value of a query's parameter is secret.
+fn is_secret_parameter(name: &str, value: &str) -> bool {
+    // These words mean other things in bodies. `PHPSESSID` and `JSESSIONID` are one word each.
+    let is_credential = |word: &String| {
+        matches!(word.as_str(), "session" | "sid" | "sig")
+            || word.ends_with("sessid")
+            || word.ends_with("sessionid")
+    };
+    is_secret_name(name) || has_secret(value) || lowercase_words(name).iter().any(is_credential)
+}
+
+fn lowercase_words(name: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut was_lowercase = false;
     for char in name.chars() {
@@ -426,10 +442,7 @@ pub fn is_secret_name(name: &str) -> bool {
         let current = words.last_mut().expect("there is always a word");
         current.extend(char.to_lowercase().filter(|char| char.is_alphanumeric()));
     }
-    // Django's `csrfmiddlewaretoken` is one word.
     words
-        .iter()
-        .any(|word| SECRET_WORDS.contains(&word.as_str()) || word.ends_with("token"))
 }
 
 #[cfg(test)]

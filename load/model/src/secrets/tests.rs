@@ -132,3 +132,17 @@ fn page_after_a_login_stays_readable() {
     let (_, found) = Found::search("[[setup]]\nform = { next = '/admin/', csrfmiddlewaretoken = '/abcdef' }");
     assert_eq!(Vec::from_iter(found.literals), ["/abcdef"]);
 }
+
+#[test]
+fn proposals_and_plans_hide_the_same_parameters() {
+    for name in "session sid sig session_id sessionId SID PHPSESSID jsessionid".split(' ') {
+        let path = format!("/a?side=1&design=2&{name}=SECRET");
+        let hidden = path.replace("SECRET", REDACTED);
+        assert_eq!(without_secret_parameters(&path, false).unwrap(), hidden);
+
+        let file = format!("[[operations]]\nsteps = [{{ path = '{path}' }}]");
+        let stored = redact(&file).toml;
+        assert!(stored.contains(&hidden), "{stored}");
+        assert!(is_original(&file, &stored), "{stored}");
+    }
+}
