@@ -87,7 +87,15 @@ pub struct LoadTests {
     tasks: Tasks,
     current: Arc<Mutex<Option<Current>>>,
     /// The entered scenarios of the last runs, by their numbers. A stored run lacks the secret values that a repetition needs.
-    entered: Mutex<BTreeMap<u32, String>>,
+    entered: Mutex<BTreeMap<u32, EnteredScenario>>,
+}
+
+/// A scenario with its secret values, which only its user may send again.
+#[derive(Clone)]
+struct EnteredScenario {
+    toml: String,
+    /// Who entered it, unless that was a program on this machine.
+    user: Option<String>,
 }
 
 /// The running or last test.
@@ -95,7 +103,7 @@ struct Current {
     test: LoadTest,
     stop: CancellationToken,
     /// Its scenario, if that was entered.
-    entered: Option<String>,
+    entered: Option<EnteredScenario>,
 }
 
 impl LoadTests {
@@ -129,6 +137,7 @@ impl LoadTests {
     pub fn start(
         &self,
         request: &LoadTestRequest,
+        user: Option<&str>,
         experiments: watch::Receiver<usize>,
     ) -> Result<LoadTest, Error> {
         let mut current = self.current.lock();
@@ -140,7 +149,7 @@ impl LoadTests {
         let mut stored = request.clone();
         stored.scenario = None;
         input::prepare(&stored, &self.input)?;
-        let piped = self.entered_scenario(request, current.as_ref());
+        let piped = self.entered_scenario(request, user, current.as_ref());
         let project = self
             .scenario_file()
             .filter(|_| piped.is_none() && !request.predict);
@@ -156,7 +165,10 @@ impl LoadTests {
         let started = Current {
             test: test.clone(),
             stop: stop.clone(),
-            entered: piped.clone(),
+            entered: piped.clone().map(|toml| EnteredScenario {
+                toml,
+                user: user.map(str::to_owned),
+            }),
         };
         *current = Some(started);
         drop(current);
@@ -182,17 +194,22 @@ impl LoadTests {
         Ok(test)
     }
 
-    /// Returns the scenario of a request, or the entered one of the run that it repeats.
-    fn entered_scenario(&self, request: &LoadTestRequest, last: Option<&Current>) -> Option<String> {
+    /// Returns the scenario of a request, or the one that this user entered for the run that it repeats.
+    fn entered_scenario(
+        &self,
+        request: &LoadTestRequest,
+        user: Option<&str>,
+        last: Option<&Current>,
+    ) -> Option<String> {
         let mut entered = self.entered.lock();
         entered.extend(last.and_then(|last| last.test.run.zip(last.entered.clone())));
         if entered.len() > ENTERED_MAX {
             entered.pop_first();
         }
-        request
-            .scenario
-            .clone()
-            .or_else(|| entered.get(&request.repeat?).cloned())
+        request.scenario.clone().or_else(|| {
+            let scenario = entered.get(&request.repeat?)?;
+            (scenario.user.as_deref() == user).then(|| scenario.toml.clone())
+        })
     }
 
     /// Returns the options that no request can choose: the addresses, and the place of the result.
@@ -267,8 +284,14 @@ impl LoadTests {
         Ok(document.to_html())
     }
 
-    /// Deletes a stored run. Blocks on files.
+    /// Deletes a stored run and its entered scenario. Blocks on files.
     pub fn remove(&self, id: u32) -> Result<(), Error> {
+        if let Some(last) = self.current.lock().as_mut()
+            && last.test.run == Some(id)
+        {
+            last.entered = None;
+        }
+        self.entered.lock().remove(&id);
         Ok(self.store.remove(id)?)
     }
 }

@@ -34,9 +34,12 @@ pub(super) async fn current(app: AppState) -> Json<LoadTestStatus> {
 
 pub(super) async fn start(
     app: AppState,
+    Extension(visitor): Extension<Visitor>,
     JsonBody(request): JsonBody<LoadTestRequest>,
 ) -> Result<(StatusCode, Json<LoadTest>), ApiError> {
-    let started = app.load_tests.start(&request, app.experiments.count())?;
+    let started = app
+        .load_tests
+        .start(&request, visitor.user_name(), app.experiments.count())?;
     Ok((StatusCode::ACCEPTED, Json(started)))
 }
 

@@ -139,3 +139,36 @@ async fn stopped_test_is_killed_although_it_reports_progress() {
     let error = outcome.expect("it does not run forever").unwrap_err();
     assert!(error.contains("killed"), "{error}");
 }
+
+#[tokio::test]
+async fn entered_scenario_belongs_to_its_user_and_ends_with_its_run() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, unused) = (folder.path(), SocketAddr::from(([127, 0, 0, 1], 0)));
+    let mut tests = LoadTests::new(data, data, unused, unused, Clock::system(), Tasks::new());
+    // The default store is in the home directory.
+    tests.store = Store::new(data);
+    std::fs::write(data.join("7.json"), "").unwrap();
+    *tests.current.lock() = Some(Current {
+        test: LoadTest {
+            run: Some(7),
+            ..LoadTest::default()
+        },
+        stop: CancellationToken::new(),
+        entered: Some(EnteredScenario {
+            toml: "secret".to_owned(),
+            user: Some("ann".to_owned()),
+        }),
+    });
+    let request = LoadTestRequest {
+        repeat: Some(7),
+        ..LoadTestRequest::default()
+    };
+    let repeated = |user: Option<&str>| tests.entered_scenario(&request, user, tests.current.lock().as_ref());
+
+    assert_eq!(repeated(Some("ann")).as_deref(), Some("secret"));
+    assert_eq!(repeated(Some("bob")), None);
+    assert_eq!(repeated(None), None);
+
+    tests.remove(7).unwrap();
+    assert_eq!(repeated(Some("ann")), None);
+}
