@@ -1,9 +1,11 @@
 //! `cleave load repeat`: sends the identical schedule of an earlier run again.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cleave_load_model::scenario::Scenario;
+use cleave_load_model::secrets;
+use cleave_node::config::CONFIG_BYTES_MAX;
 
 use super::arg_values::url;
 use super::scenario_file::{read_scenario, read_untrusted};
@@ -12,6 +14,7 @@ use super::{LoadArgs, ResultArgs};
 use crate::cli::client;
 use crate::cli::error::{Error, failed};
 use crate::cli::help::short_help_has;
+use crate::cli::input::read_text;
 
 /// Arguments of `cleave load repeat`.
 #[derive(Debug, Args)]
@@ -67,9 +70,17 @@ impl RepeatArgs {
         let project = self
             .project_scenario
             .as_deref()
-            .filter(|_| !plan.secrets.is_empty());
+            .filter(|file| !plan.secrets.is_empty() && is_original_file(file, &plan.scenario));
         let file = self.scenario.as_deref().or(project).map(read_scenario);
         let file = file.or_else(|| self.untrusted_scenario.then(read_untrusted));
+        // The web UI shows this error too, and has no --scenario.
+        if file.is_none() && !plan.secrets.is_empty() {
+            return Err(fail(&format!(
+                "its scenario has secret values or files, which are not stored: {}; enter them in a new load test, \
+                 or in a terminal pass the original file with --scenario",
+                plan.secrets.join(", ")
+            )));
+        }
         let scenario = plan
             .scenario(file.transpose().map_err(Error::failed)?)
             .map_err(|error| fail(&format!("{error:#}")))?;
@@ -88,5 +99,29 @@ impl RepeatArgs {
         args.repeated = Some(plan);
         args.results = self.results;
         Ok(scenario)
+    }
+}
+
+/// Compares only the text, so that the missing inputs of an unrelated scenario cause no error.
+fn is_original_file(file: &Path, stored: &str) -> bool {
+    read_text(file, CONFIG_BYTES_MAX).is_ok_and(|text| secrets::is_original(&text, stored))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_scenario_of_the_project_is_not_the_original() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("scenario.toml");
+        let original = "[[operations]]\nsteps = [{ path = '/a?token=abc' }]";
+        let other = original.replace("/a", "/b");
+        let stored = secrets::redact(original).toml;
+
+        for (text, expected) in [(original, true), (other.as_str(), false), ("no TOML", false)] {
+            std::fs::write(&file, text).unwrap();
+            assert_eq!(is_original_file(&file, &stored), expected, "{text}");
+        }
     }
 }
