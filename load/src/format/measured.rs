@@ -4,8 +4,8 @@ use super::range;
 
 /// Units with their length in ns, the largest first.
 const UNITS: [(&str, f64); 4] = [("s", 1e9), ("ms", 1e6), ("µs", 1e3), ("ns", 1.0)];
-/// Largest ratio of the two halves of an interval that is written with `±`.
-const SKEW_MAX: f64 = 1.5;
+/// Largest ratio of the two halves of an interval that is written with `±`, which shows the larger half.
+const SKEW_MAX: f64 = 1.15;
 /// Most significant digits of a time.
 const DIGITS_MAX: i32 = 4;
 
@@ -178,6 +178,8 @@ mod tests {
     fn ends_are_written_where_plus_or_minus_would_mislead() {
         for (change, expected) in [
             (in_ms(5.0, 305.0, 47.3, 1_780.0), "+47 ms to +1.8 s"),
+            // `+5 ± 3 ms` would begin at 2 ms.
+            (in_ms(9.0, 14.0, 2.9, 8.0), "+2.9 to +8.0 ms"),
             // `+3 ± 3 ms` would include 0.
             (in_ms(9.0, 12.2, 0.31, 6.1), "+310 µs to +6.1 ms"),
             (in_ms(9.0, 13.0, 0.0, 6.0), "0 to +6.0 ms"),

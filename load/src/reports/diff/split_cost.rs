@@ -131,7 +131,7 @@ impl CostChange {
             parts: Vec::new(),
         };
         BarGroup {
-            label: "before".to_owned(),
+            label: format!("before: {}", self.operation),
             bars: vec![base, other],
         }
     }

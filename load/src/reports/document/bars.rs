@@ -161,10 +161,14 @@ pub(super) fn html(groups: &[BarGroup], out: &mut String) {
                     "<li><i class=\"{class}\"></i>{label} <strong>{time}</strong></li>"
                 );
             }
-            if let Some((low, high)) = bar.interval_ns.map(|(low, high)| (percent(low), percent(high))) {
+            if let Some((low, high)) = bar.interval_ns {
+                // A cap at the edge of the track would claim that the interval ends there.
+                let left = if low < 0.0 { ";border-left:0" } else { "" };
+                let right = if high > longest { ";border-right:0" } else { "" };
+                let [low, high] = [low, high].map(percent);
                 let _ = write!(
                     pieces,
-                    "<u style=\"left:{low:.2}%;width:{:.2}%\"></u>",
+                    "<u style=\"left:{low:.2}%;width:{:.2}%{left}{right}\"></u>",
                     high - low
                 );
             }

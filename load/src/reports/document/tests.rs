@@ -252,3 +252,28 @@ fn every_format_names_the_kind_of_build_once() {
         }
     }
 }
+
+#[test]
+fn clipped_end_of_an_error_bar_has_no_cap() {
+    for (interval, end) in [
+        ((2e6, 4e6), "%"),
+        ((2e6, 9e6), "%;border-right:0"),
+        ((-1e6, 4e6), "%;border-left:0"),
+    ] {
+        let mut document = document("checkout");
+        document.bars[0].bars[0].interval_ns = Some(interval);
+        assert!(
+            document.to_html().contains(&format!("{end}\"></u>")),
+            "{interval:?}"
+        );
+    }
+}
+
+#[test]
+fn terminal_cuts_names_of_columns_only_without_room() {
+    for (count, expected) in [(2, "database-engine-apart"), (5, "database-engi…")] {
+        let table = Table::new(&vec![("#database-engine-apart", "A side."); count]);
+        let rows = text::table_rows(&table, 80);
+        assert_eq!(rows[0][0].matches(expected).count(), count, "{rows:?}");
+    }
+}

@@ -112,6 +112,7 @@ pub(super) fn joined(lines: impl Iterator<Item = String>) -> String {
 
 /// Returns the lines of the head of a table and of each row.
 pub(super) fn table_rows(table: &Table, width: usize) -> Vec<Vec<String>> {
+    let table = &with_fitting_names(table, width);
     let widths = widths(table, width);
     let names = table.columns.iter().map(|column| column.name.as_str());
     let head = table.has_head().then(|| names.collect::<Vec<_>>());
@@ -123,6 +124,23 @@ pub(super) fn table_rows(table: &Table, width: usize) -> Vec<Vec<String>> {
         .chain(rows)
         .map(|cells| row(&cells, &table.columns, &widths))
         .collect()
+}
+
+/// Cuts long words in the names of the columns if the table is too wide with them.
+fn with_fitting_names(table: &Table, width: usize) -> Table {
+    const WORD_WIDTH_MAX: usize = 14;
+    let mut table = table.clone();
+    let gaps = GAP * table.columns.len().saturating_sub(1);
+    if widths(&table, width).iter().sum::<usize>() + gaps > width {
+        for column in &mut table.columns {
+            let words = column
+                .name
+                .split(' ')
+                .map(|word| crate::format::truncated(word, WORD_WIDTH_MAX));
+            column.name = Vec::from_iter(words).join(" ");
+        }
+    }
+    table
 }
 
 /// Returns the width of each column. The name of a column wraps. If the table is too wide, its widest columns of text

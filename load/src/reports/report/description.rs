@@ -95,7 +95,7 @@ impl Report {
         }
         let sides = pictures::of_sides(self, bars.first().map(|group| group.label.as_str()));
         if let Some((change, now)) = change.zip(bars.first_mut()) {
-            "now".clone_into(&mut now.label);
+            now.label.insert_str(0, "now: ");
             bars.insert(1, change.earlier_bars());
         }
 

@@ -4,6 +4,9 @@ use super::{Latency, PlacementResult, Report};
 use crate::format;
 use crate::reports::document::{Section, Table};
 
+const POOLED: &str = "These percentiles are of all rounds together. The comparison uses a trimmed mean of the rounds' \
+                      percentiles, which can differ.";
+
 /// Describes all operations of one placement.
 pub(super) fn section(report: &Report, placement: &PlacementResult) -> Section {
     let mut table = Table::new(&[
@@ -42,4 +45,5 @@ pub(super) fn section(report: &Report, placement: &PlacementResult) -> Section {
         table,
     )
     .introduced_by(placement.statuses_text())
+    .introduced_by((!report.comparisons.is_empty()).then_some(POOLED))
 }

@@ -4,11 +4,11 @@ use super::{PlacementResult, Report};
 use crate::format;
 use crate::reports::document::{Section, Table};
 
-/// Longest name of a placement at the head of a column.
-const NAME_WIDTH_MAX: usize = 14;
+const MEMORY: &str = "Memory is the proportional set size (PSS). Other Cleave processes on the machine share the \
+                      program's code, and so lower it.";
 
 pub(super) fn section(report: &Report) -> Section {
-    let name = |of: &PlacementResult| format!("#{}", format::truncated(&of.name, NAME_WIDTH_MAX));
+    let name = |of: &PlacementResult| format!("#{}", of.name);
     let mut columns = vec![("metric".to_owned(), "What was measured.")];
     columns.extend(
         report
@@ -45,5 +45,7 @@ pub(super) fn section(report: &Report) -> Section {
     row("CPU used by other processes", |of| {
         of.cores.other_processes_share.map(format::percent)
     });
+    let has_memory = report.placements.iter().any(|of| of.memory_bytes.is_some());
     Section::with_table(&format!("Resources{}", report.at_rate()), table)
+        .introduced_by(has_memory.then_some(MEMORY))
 }

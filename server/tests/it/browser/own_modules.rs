@@ -69,7 +69,12 @@ fn measure_twice(url: &str, modules: UserModules, typed: &str) {
         page.wait_for("[data-load='running']").await;
         wait_for_headline(&mut page, ": 2 calls instead of 20").await;
         let groups = format!("Array.from({REPORT}.querySelectorAll('.bars h2'), label => label.innerText)");
-        assert_eq!(page.evaluate(&groups).await, json!(["now", "before"]));
+        let labels = page.evaluate(&groups).await;
+        let operation = labels[0].as_str().unwrap().trim_start_matches("now: ");
+        assert_eq!(
+            labels,
+            json!([format!("now: {operation}"), format!("before: {operation}")])
+        );
 
         page.evaluate("document.querySelector('[data-benefits] button')?.click()")
             .await;

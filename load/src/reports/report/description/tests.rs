@@ -1,6 +1,7 @@
 //! The first screen of a report with known numbers.
 
 use super::*;
+use crate::reports::diff::CostChange;
 use crate::reports::report::ComparedMetric;
 use crate::reports::report::tests::{compared_metric, comparison, critical_path};
 
@@ -136,4 +137,61 @@ fn columns_of_the_edges_multiply() {
     let section = edges::section(&report, &report.placements[1], 1).unwrap();
     let row = &section.table.unwrap().rows[0];
     assert_eq!([1, 2, 3].map(|at| &row[at].text), ["1.30", "1.60 ms", "2.08 ms"]);
+}
+
+#[test]
+fn own_hops_are_what_ingress_state_and_queues_add() {
+    let mut report = comparison();
+    let sides = [([2e3, 10e3, 20e3, 30e3], 0.0), ([902e3, 110e3, 220e3, 80e3], 1.0)];
+    for (placement, (ns, remote_calls)) in report.placements.iter_mut().zip(sides) {
+        let edges = [
+            ("catalog", ns[0]),
+            ("frontend", ns[1]),
+            ("state", ns[2]),
+            ("email", ns[3]),
+        ];
+        let mut path = critical_path(&edges, remote_calls).unwrap();
+        "ingress".clone_into(&mut path[1].caller);
+        path[3].queued = true;
+        placement.operations[0].critical_path = Some(path);
+    }
+    let parts = crate::reports::report::edges::added(&report, &report.comparisons[0], "index");
+    assert_eq!(
+        Vec::from_iter(
+            parts
+                .iter()
+                .map(|part| (part.label.as_str(), part.ns, part.remote_calls))
+        ),
+        [
+            ("frontend → catalog", 900e3, Some(1.0)),
+            ("Cleave's own hops", 350e3, Some(3.0)),
+            ("in handlers and waiting", 250e3, None),
+        ]
+    );
+}
+
+#[test]
+fn bars_of_two_runs_name_their_operation() {
+    let mut report = comparison();
+    report.baseline = Some(RunDiff {
+        split_costs: CostChange::of_runs(&report, &report),
+        ..RunDiff::default()
+    });
+    let bars = report.to_document().bars;
+    assert_eq!([&bars[0].label, &bars[1].label], ["now: index", "before: index"]);
+}
+
+#[test]
+fn markdown_has_whole_names_and_explains_memory_and_percentiles() {
+    let mut report = comparison();
+    "database-engine-apart".clone_into(&mut report.placements[1].name);
+    "database-engine-apart".clone_into(&mut report.comparisons[0].other);
+    let markdown = report.to_document().to_markdown();
+    for part in [
+        "| metric | together | database-engine-apart |",
+        "Other Cleave processes",
+        "of all rounds together",
+    ] {
+        assert!(markdown.contains(part), "{part}: {markdown}");
+    }
 }
