@@ -29,8 +29,19 @@ pub fn rows(last: &[RequestLine], proposals: &[Proposal]) -> Vec<RequestRow> {
         is_chosen: defaults.contains(proposal),
         note: note(proposal),
     }));
-    rows.push(RequestRow::default());
+    let mut empty = RequestRow::default();
+    if rows.is_empty() {
+        empty
+            .note
+            .push_str("type a path of your application that uses the moved handlers");
+    }
+    rows.push(empty);
     rows
+}
+
+/// Returns true if a button of the map opens the form. Whoever has chosen requests expects to see them again.
+pub fn needs_form(node_can_choose: bool, last: &[RequestLine]) -> bool {
+    !node_can_choose || !last.is_empty()
 }
 
 fn note(proposal: &Proposal) -> String {
@@ -44,7 +55,7 @@ fn note(proposal: &Proposal) -> String {
         ProposalSource::Served => format!("recent request; reached {handlers}"),
         ProposalSource::Called => format!("your call; reached {handlers}"),
         ProposalSource::StartPage => format!("start page; may reach {handlers}"),
-        ProposalSource::Example => format!("example; may reach {handlers}"),
+        ProposalSource::Example => format!("made-up example, edit its values; may reach {handlers}"),
     }
 }
 
@@ -93,5 +104,17 @@ mod tests {
         assert_eq!(names(&[], &proposals[2..]), ["tax add"]);
         assert_eq!(names(&[RequestLine::get("/b")], &proposals[..]), ["GET /b"]);
         assert!(chosen(&rows(&[], &[])).is_err());
+    }
+
+    #[test]
+    fn form_without_proposals_asks_for_a_path() {
+        assert!(rows(&[], &[])[0].note.starts_with("type a path"));
+    }
+
+    #[test]
+    fn node_chooses_only_until_the_user_has_chosen() {
+        assert!(!needs_form(true, &[]));
+        assert!(needs_form(true, &[RequestLine::get("/a")]));
+        assert!(needs_form(false, &[]));
     }
 }

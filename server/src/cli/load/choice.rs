@@ -91,7 +91,9 @@ impl LoadArgs {
         if !error.needs_scenario() || self.results.progress.is_json() || self.scenario.is_some() {
             return error;
         }
-        let remedy = proposals::remedy(&client::for_server(&self.server), &self.split.split, is_named).await;
+        let failed = self.call.line().ok().flatten();
+        let server = client::for_server(&self.server);
+        let remedy = proposals::remedy(&server, &self.split.split, is_named, failed.as_ref()).await;
         Error::Scenario(format!("{error}{remedy}"))
     }
 }

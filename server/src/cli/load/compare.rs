@@ -58,7 +58,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
 
-    /// Split off only these handlers [default: all]
+    /// Split off only these handlers [default: all, also entry points]
     #[arg(long, value_name = "HANDLER,…", value_delimiter = ',')]
     split: Vec<HandlerName>,
 
@@ -74,7 +74,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "R", value_parser = rate)]
     rate: Option<f64>,
 
-    /// Time limit for the costs, unless six rounds need longer [default: 20s with files, else 40s]
+    /// Time limit for the costs, unless six rounds need longer [default: 20s with files, else 45s]
     #[arg(long, value_name = "D", value_parser = measured_time)]
     duration: Option<Duration>,
 
@@ -148,6 +148,9 @@ async fn compare_files(files: &[PathBuf], load: LoadArgs) -> Result<ExitCode, Er
         "Compiling {} for a temporary node.",
         list(&names)
     )));
+    if let Some(notice) = split_notice(&load.split.split) {
+        load.sink()(&Event::Notice(notice.to_owned()));
+    }
     let mut signals = ShutdownSignals::listen()
         .and_then(ShutdownSignals::with_hangup)
         .map_err(Error::failed)?;
@@ -162,6 +165,13 @@ async fn compare_files(files: &[PathBuf], load: LoadArgs) -> Result<ExitCode, Er
     };
     node.stop().await;
     outcome
+}
+
+/// Says which handlers move if the user has named none. After a drop, the web UI moves only the called ones.
+fn split_notice(named: &[HandlerName]) -> Option<&'static str> {
+    named
+        .is_empty()
+        .then_some("All handlers are split off, also entry points; --split names fewer.")
 }
 
 async fn measure_on(node: &mut TemporaryNode, mut load: LoadArgs) -> Result<ExitCode, Error> {
@@ -241,5 +251,16 @@ impl CompareArgs {
         results.json = self.json.then(|| "-".into());
         results.details = self.details;
         Ok(load)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_split_says_that_entry_points_move_too() {
+        assert!(split_notice(&[]).unwrap().contains("entry points"));
+        assert_eq!(split_notice(&["tax".parse().unwrap()]), None);
     }
 }

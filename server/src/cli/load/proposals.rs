@@ -68,17 +68,22 @@ pub(super) async fn usable(
 }
 
 /// Returns the lines that say how to name other requests. With `is_named`, the user's command has some already.
-pub(super) async fn remedy(server: &Client, handlers: &[HandlerName], is_named: bool) -> String {
+/// They never offer the call that has `failed`.
+pub(super) async fn remedy(
+    server: &Client,
+    handlers: &[HandlerName],
+    is_named: bool,
+    failed: Option<&RequestLine>,
+) -> String {
     let api = Api::new(server);
-    let mut calls = api.proposals(handlers).await.unwrap_or_default();
+    let reaching = api.proposals(handlers).await.unwrap_or_default();
     // Another path of any web handler may reach them.
     let all = api.proposals(&[]).await.unwrap_or_default();
-    let page = calls
+    let page = reaching
         .iter()
         .chain(&all)
         .find(|proposal| proposal.source.is_safe())
         .cloned();
-    calls.retain(|proposal| !proposal.source.is_safe());
 
     let command = if is_named {
         String::new()
@@ -102,15 +107,52 @@ pub(super) async fn remedy(server: &Client, handlers: &[HandlerName], is_named: 
             "\nName a path that the application serves, or a request as in --target 'POST /PATH JSON':\n  {command}{option}"
         );
     }
+    text.push_str(&offer_calls(&reaching, &command, failed));
+    text
+}
+
+fn offer_calls(proposals: &[Proposal], command: &str, failed: Option<&RequestLine>) -> String {
+    let calls = proposals
+        .iter()
+        .filter(|one| !one.source.is_safe())
+        .filter_map(|one| Some((one.source, one.request.parse::<RequestLine>().ok()?)))
+        .filter(|(_, line)| Some(line) != failed);
+    let calls = Vec::from_iter(calls.take(CALLS_MAX));
+
+    let mut text = String::new();
+    if failed.is_some() {
+        text += "\nCheck the function and the arguments in --call.";
+    }
+    if calls.iter().any(|(source, _)| *source == ProposalSource::Example) {
+        text += "\nExample values such as 1 and \"text\" are made up; replace them with valid ones.";
+    }
     if !calls.is_empty() {
         text += "\nName a function with its arguments. It is called many times, and may change data:";
     }
-    for call in calls
-        .iter()
-        .filter_map(|call| call.request.parse::<RequestLine>().ok())
-        .take(CALLS_MAX)
-    {
-        text += &format!("\n  {command}{}", call.option());
+    for (_, line) in calls {
+        text += &format!("\n  {command}{}", line.option());
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_call_is_not_offered_again_and_examples_are_marked() {
+        let proposals = ["tax add 1", "tax rate 1"].map(|request| Proposal {
+            request: request.to_owned(),
+            source: ProposalSource::Example,
+            handlers: Vec::new(),
+        });
+        let failed: RequestLine = "tax add 1".parse().unwrap();
+
+        let text = offer_calls(&proposals, "", Some(&failed));
+        assert!(!text.contains("tax add"), "{text}");
+        assert!(
+            text.contains("--call tax rate") && text.contains("made up"),
+            "{text}"
+        );
+    }
 }

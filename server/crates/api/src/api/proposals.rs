@@ -62,6 +62,18 @@ pub(super) async fn list(
 
 /// Returns the best candidates of each source. The stable sort keeps newer requests before older ones.
 fn select(mut candidates: Vec<Candidate>, wanted: &BTreeSet<HandlerName>) -> Vec<Proposal> {
+    // A call of a function behind a web handler would bypass the calls whose cost is the question.
+    let pages = candidates
+        .iter()
+        .filter(|one| one.source == ProposalSource::StartPage);
+    let of_pages = Vec::from_iter(pages.map(|page| page.handlers.clone()));
+    let is_inner = |one: &Candidate| {
+        of_pages
+            .iter()
+            .any(|all| one.handlers.len() < all.len() && one.handlers.is_subset(all))
+    };
+    candidates.retain(|one| one.source != ProposalSource::Example || !is_inner(one));
+
     // A start page with a trace has shown what it reaches.
     let traced = candidates
         .iter()
@@ -215,5 +227,34 @@ fn shorten(called: &mut CalledFunction, handlers: &[Handler]) {
         == 1
     {
         called.owner = name.to_owned();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(text: &str) -> BTreeSet<HandlerName> {
+        text.split(' ').map(|name| name.parse().unwrap()).collect()
+    }
+
+    #[test]
+    fn function_behind_a_web_handler_gets_no_example() {
+        let candidates = [
+            ("GET /", ProposalSource::Served, "router"),
+            ("GET /", ProposalSource::StartPage, "router pricer"),
+            ("pricer price 7", ProposalSource::Called, "pricer"),
+            ("pricer price 1", ProposalSource::Example, "pricer"),
+            ("batch run", ProposalSource::Example, "batch pricer"),
+        ]
+        .map(|(line, source, handlers)| Candidate {
+            line: line.parse().unwrap(),
+            source,
+            handlers: names(handlers),
+        });
+
+        let selected = select(candidates.into(), &names("pricer"));
+        let requests = Vec::from_iter(selected.iter().map(|one| one.request.as_str()));
+        assert_eq!(requests, ["pricer price 7", "batch run"]);
     }
 }

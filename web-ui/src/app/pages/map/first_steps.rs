@@ -17,7 +17,7 @@ use crate::app::optional::OptionalSignal;
 use crate::app::pages::load::progress::{self, is_running};
 use crate::first_steps::{Question, is_better_crossing, is_traffic};
 use crate::route::Route;
-use crate::{format, learn};
+use crate::{format, learn, request_rows};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
@@ -210,12 +210,16 @@ impl FirstSteps {
         self.is_busy() || self.traffic.has_scenario.get().is_none()
     }
 
+    fn needs_form(self) -> bool {
+        request_rows::needs_form(self.has_target.get(), &self.traffic.last_choice())
+    }
+
     fn send_button(self) -> AnyView {
         let class = self.class(Step::Send);
         let traffic = self.traffic;
         let is_sending = Memo::new(move |_| traffic.test.is_some_and(is_traffic));
         let send = move |_| {
-            if self.has_target.get() { traffic.send(Vec::new()) } else { self.choose(None) }
+            if self.needs_form() { self.choose(None) } else { traffic.send(Vec::new()) }
         };
         let action = move || {
             if is_sending.get() {
@@ -260,8 +264,7 @@ impl FirstSteps {
     fn cost_button(self) -> AnyView {
         let class = self.class(Step::Measure);
         let measure = move |_| match self.compared() {
-            // Whoever has chosen requests expects to see them again.
-            Some(placements) if self.has_target.get() && self.traffic.last_choice().is_empty() => {
+            Some(placements) if !self.needs_form() => {
                 self.traffic.ask_about_change(placements);
                 self.traffic.measure(Vec::new());
             }
