@@ -60,8 +60,8 @@ async fn policies_are_restored_also_after_an_interruption() {
             ..plan(&[])
         };
         let (handle, stop) = stop::channel();
-        let sink: Sink = Arc::new(move |_| {
-            if is_stopped {
+        let sink: Sink = Arc::new(move |event| {
+            if is_stopped && matches!(event, Event::Phase(phase) if phase.contains("at the peak")) {
                 handle.stop();
             }
         });
