@@ -13,6 +13,7 @@ mod rust_target;
 mod session;
 mod sources;
 mod start;
+mod support_files;
 mod tools;
 mod watcher;
 
@@ -150,6 +151,7 @@ async fn load(args: &DevArgs) -> Result<Project, Error> {
 
     rust_target::add_missing(&project).await;
     for build in project.chosen() {
+        support_files::update(build)?;
         install::update(&project, build).await?;
         check_installed(build)
             .await
