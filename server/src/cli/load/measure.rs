@@ -34,7 +34,7 @@ const WARMUP: Duration = Duration::from_secs(3);
 /// Default time limit of a comparison.
 const COMPARE_DURATION: Duration = Duration::from_secs(90);
 /// Default time limit of a comparison that answers one question, at one load.
-const FOCUS_DURATION: Duration = Duration::from_secs(40);
+const FOCUS_DURATION: Duration = Duration::from_secs(45);
 /// Default time limit of a search for knees, which measures more loads.
 const KNEE_DURATION: Duration = Duration::from_secs(300);
 
