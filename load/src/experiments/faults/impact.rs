@@ -1,7 +1,7 @@
 //! Evaluates the operations during and after a fault, against the same operations without it. Pure.
 
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cleave_common::statistics::{Estimate, Test};
 use cleave_load_generator::journal::Attempt;
@@ -125,9 +125,12 @@ pub(super) fn evaluate(
         let is_own = |attempt: &&Attempt| attempt.operation == operation;
         let attempts = Vec::from_iter(attempts.iter().filter(is_own));
         let begun = attempts.partition_point(|attempt| attempt.began < fault.end);
+        let usual = without_fault.iter().filter(is_own);
+        let successes = usual.clone().filter(|attempt| attempt.failure.is_none());
+        let longest = successes.map(|attempt| attempt.ended - attempt.began).max();
         Course {
-            without_fault: Tally::new(without_fault.iter().filter(is_own)),
-            during: tally_until(&attempts[..begun], fault.end),
+            without_fault: Tally::new(usual),
+            during: tally_until(&attempts[..begun], fault.end, longest.unwrap_or_default()),
             begun,
             attempts,
         }
@@ -170,11 +173,13 @@ pub(super) fn evaluate(
     }
 }
 
-/// Counts the attempts that began during a fault. A success after its end may have waited it out behind slow calls, so
-/// it is left out, unless the operation takes longer than the whole fault.
-fn tally_until(begun: &[&Attempt], fault_end: Instant) -> Tally {
+/// Counts the attempts that began during a fault. A success after its end is left out if it took longer than any without
+/// the fault, because it may have waited the fault out behind slow calls.
+fn tally_until(begun: &[&Attempt], fault_end: Instant, usual_max: Duration) -> Tally {
     let all = begun.iter().copied();
-    let is_decided = |attempt: &&Attempt| attempt.failure.is_some() || attempt.ended <= fault_end;
+    let is_decided = |attempt: &&Attempt| {
+        attempt.failure.is_some() || attempt.ended <= fault_end.max(attempt.began + usual_max)
+    };
     let decided = Tally::new(all.clone().filter(is_decided));
     if decided.performed > 0 { decided } else { Tally::new(all) }
 }
@@ -232,8 +237,6 @@ fn recovery(courses: &[Course<'_>], fault_end: Instant) -> Option<Recovery> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use cleave_load_generator::client::Failure;
 
     use super::*;
@@ -340,6 +343,30 @@ mod tests {
 
         let found = evaluate(&scenario, &attempts[100..], &attempts, &(start..at(2_000)));
         assert_eq!(found.success_share, Some(0.0));
+    }
+
+    #[test]
+    fn long_operation_keeps_its_successes_after_the_end_of_the_fault() {
+        let scenario = Scenario::parse("[[operations]]\nname = 'a'\nsteps = [{ path = '/' }]").unwrap();
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+
+        for length_ms in [500, 3_000] {
+            let attempts = Vec::from_iter((0..150).map(|index| {
+                let has_failed = index < 100 && index % 2 == 0;
+                Attempt {
+                    operation: 0,
+                    began: at(index * 20),
+                    ended: at(index * 20 + length_ms),
+                    waited: Duration::ZERO,
+                    succeeded: usize::from(!has_failed),
+                    failure: has_failed.then_some(Failure::Timeout),
+                }
+            }));
+
+            let found = evaluate(&scenario, &attempts[100..], &attempts, &(start..at(2_000)));
+            assert_eq!(found.success_share, Some(0.5));
+        }
     }
 
     #[test]

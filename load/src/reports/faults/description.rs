@@ -87,7 +87,7 @@ impl FaultReport {
         });
         let text = verdicts.reduce(|first, next| format!("{first} {next}"));
         text.unwrap_or_else(|| {
-            "What a split brings is not known: the run ended before its faults.".to_owned()
+            "What a split brings is not known: the run ended before the split had a fault.".to_owned()
         })
     }
 
@@ -235,7 +235,9 @@ impl Impact {
     pub(crate) fn effect(&self) -> String {
         let broken = self.broken_operations();
         let names = match broken.len() {
-            count if count == 0 || count == self.operations.len() => String::new(),
+            0 => String::new(),
+            // The share says it all.
+            _ if self.operations.len() == 1 || self.success_share == Some(0.0) => String::new(),
             count if count > NAMES_MAX => format!("; {count} operations fail"),
             _ => format!("; fails: {}", broken.join(", ")),
         };
@@ -264,7 +266,7 @@ fn recovery(recovery: Option<Recovery>) -> String {
         Some(Recovery {
             min_seconds,
             max_seconds,
-        }) => format!(", back in {min_seconds:.2}–{max_seconds:.2} s"),
+        }) => format!(", back in {min_seconds:.2}–{:.2} s", max_seconds.max(0.01)),
     }
 }
 
@@ -275,6 +277,7 @@ fn seconds(seconds: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::reports::faults::OperationImpact;
 
     fn report(results: &[(&str, FaultKind, &str, f64)]) -> FaultReport {
         let impact = |&(side, fault, handlers, share): &(&str, FaultKind, &str, f64)| Impact {
@@ -329,6 +332,24 @@ mod tests {
         for expected in ["a on brings: more", "b brings: not known", "b on brings: nothing"] {
             assert!(verdict.contains(expected), "{verdict}");
         }
+    }
+
+    #[test]
+    fn effect_names_operations_that_all_fail_in_part() {
+        let operations = ["home", "search"].map(|name| OperationImpact {
+            name: name.to_owned(),
+            ..OperationImpact::default()
+        });
+        let impact = Impact {
+            success_share: Some(0.42),
+            recovery: Some(Recovery {
+                min_seconds: 0.0,
+                max_seconds: 0.002,
+            }),
+            operations: operations.into(),
+            ..Impact::default()
+        };
+        assert_eq!(impact.effect(), "42 %, back in 0.00–0.01 s; fails: home, search");
     }
 
     #[test]
