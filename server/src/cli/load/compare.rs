@@ -8,6 +8,8 @@ use clap::{Args, FromArgMatches as _};
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_load::format::list;
 use cleave_load::node::side::Side;
+use cleave_load::reports::plan::Measurement;
+use cleave_load::reports::report::Report;
 use cleave_load_generator::progress::Event;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
@@ -82,7 +84,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "NAME", value_parser = saving::name)]
     name: Option<String>,
 
-    /// Say what has changed since this run, whose requests, rate and seed are used; exit with 5 if it became worse
+    /// Say what has changed since this run, whose requests, split, rate and seed are used; exit with 5 if it became worse
     #[arg(long, value_name = "RUN")]
     baseline: Option<String>,
 
@@ -148,7 +150,8 @@ async fn compare_files(files: &[PathBuf], load: LoadArgs) -> Result<ExitCode, Er
         "Compiling {} for a temporary node.",
         list(&names)
     )));
-    if let Some(notice) = split_notice(&load.split.split) {
+    if !load.split.is_requested() {
+        let notice = "All handlers are split off, also entry points; --split names fewer.";
         load.sink()(&Event::Notice(notice.to_owned()));
     }
     let mut signals = ShutdownSignals::listen()
@@ -165,13 +168,6 @@ async fn compare_files(files: &[PathBuf], load: LoadArgs) -> Result<ExitCode, Er
     };
     node.stop().await;
     outcome
-}
-
-/// Says which handlers move if the user has named none. After a drop, the web UI moves only the called ones.
-fn split_notice(named: &[HandlerName]) -> Option<&'static str> {
-    named
-        .is_empty()
-        .then_some("All handlers are split off, also entry points; --split names fewer.")
 }
 
 async fn measure_on(node: &mut TemporaryNode, mut load: LoadArgs) -> Result<ExitCode, Error> {
@@ -231,11 +227,18 @@ impl CompareArgs {
         load.call = self.call;
         load.scenario = self.scenario;
 
-        if self.split.is_empty() {
+        let earlier = self
+            .baseline
+            .as_ref()
+            .map(|run| load.results.saving.folder.find(run));
+        load.split.split = match earlier.transpose().map_err(Error::usage)? {
+            Some(earlier) if self.split.is_empty() => split_of(&earlier),
+            _ => self.split,
+        };
+        if !load.split.is_requested() {
             load.compare = [Mode::Together, Mode::Apart].map(Side::of_mode).into();
             load.split.focus = true;
         }
-        load.split.split = self.split;
         load.faults.faults = self.faults.then(Vec::new);
         load.delay = self.delay;
         load.rate.extend(self.rate);
@@ -254,13 +257,13 @@ impl CompareArgs {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn default_split_says_that_entry_points_move_too() {
-        assert!(split_notice(&[]).unwrap().contains("entry points"));
-        assert_eq!(split_notice(&["tax".parse().unwrap()]), None);
+/// Returns the handlers that an earlier run has split off, or none if it has moved all.
+fn split_of(earlier: &Report) -> Vec<HandlerName> {
+    let Some(Measurement::Comparison(plan)) = earlier.plan.as_ref().map(|plan| &plan.measurement) else {
+        return Vec::new();
+    };
+    match (plan.sides.as_slice(), &plan.focus) {
+        ([_, split], Some(focus)) if split.placement.mode == Mode::Groups => focus.handlers.clone(),
+        _ => Vec::new(),
     }
 }

@@ -78,7 +78,7 @@ fn printed_command_measures_a_function_and_a_baseline_shows_what_a_change_brings
     let files = "tax.wasm billing.wasm --duration 1s";
     let refused = finish(&mut compare(
         &workspace,
-        &format!("{files} --rate 20 --name before"),
+        &format!("{files} --rate 20 --split tax --name before"),
     ))
     .failed(1)
     .stderr;
@@ -106,7 +106,7 @@ fn printed_command_measures_a_function_and_a_baseline_shows_what_a_change_brings
         "Measured on 20",
         "Versions: billing <code>",
         "2 × per request",
-        "Processes: ingress; billing; tax",
+        "Processes: ingress with billing; tax",
     ] {
         assert!(page.contains(text), "no `{text}`: {again:?}");
     }
