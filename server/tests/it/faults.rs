@@ -1,5 +1,9 @@
 //! Injected faults: their effects in every placement, their end, and the comparison of placements under faults.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
 use cleave_protocol::api::Build;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::event_log::{EventKind, LifecycleEvent};
@@ -94,6 +98,25 @@ fn fault_follows_its_handler_until_it_is_cleared() {
     );
     let again = fault(&home, &["clear", "catalog"]).failed(1);
     assert!(again.stderr.contains("no injected fault"), "{}", again.stderr);
+}
+
+#[test]
+fn request_whose_client_gives_up_has_a_failed_trace() {
+    let home = Home::with(&["frontend"]).start();
+    fault(&home, &["set", "frontend", "--delay", "30s"]).ok();
+
+    wait_for("a failed trace", || {
+        let mut client = TcpStream::connect(home.ingress.address()).unwrap();
+        client
+            .write_all(b"GET /~frontend/ HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            .unwrap();
+        client.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+        assert!(client.read(&mut [0]).is_err(), "no response is due yet");
+        drop(client);
+
+        let failed = home.api.send(Req::get("/api/v1/traces?status=error")).text();
+        if failed.contains("the client gave up") { Ok(()) } else { Err(failed) }
+    });
 }
 
 #[test]

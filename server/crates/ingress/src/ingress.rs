@@ -208,6 +208,12 @@ fn open_span(
     } else {
         OpenSpan::begin_root(recorder, head, SpanKind::Server, &ingress, &name)?
     };
+    // A closed connection drops the request with its span. Every response replaces this status.
+    span.span_mut().status = SpanStatus::Failed {
+        code: ErrorCode::Cancelled,
+        message: "the client gave up before the response".to_owned(),
+    };
+
     let attributes = &mut span.span_mut().attributes;
     attributes.push((fields::HTTP_REQUEST_METHOD.into(), Value::Text(method.into())));
     attributes.push((
