@@ -17,8 +17,10 @@ use cleave_protocol::api::placement::Placement;
 use super::*;
 use crate::experiments::run::USERS;
 use crate::experiments::runs::Store;
+use crate::experiments::runs::diff::Baseline;
 use crate::experiments::trial::Speed;
 use crate::node::server_stats::{ServerStats, Traffic};
+use crate::reports::diff::RunDiff;
 use crate::reports::plan::{Measurement, schedule_hash};
 
 const SWITCH: Duration = Duration::from_millis(300);
@@ -395,4 +397,32 @@ async fn only_operation_has_the_verdict_of_all_requests() {
     let (report, _) = simulate(world(&[20.0, 20.0], 0.3), |compare| compare.options.seed = 1).await;
     let comparison = &report.comparisons[0];
     assert_eq!(comparison.metric("p50"), Some(&comparison.operations[0].metric));
+}
+
+#[tokio::test]
+async fn diff_names_causes_other_than_the_modules() {
+    let (earlier, _) = simulate(world(&[10.0, 20.0], 0.01), |_| {}).await;
+    let (slower, _) = simulate(world(&[13.0, 26.0], 0.01), |compare| {
+        compare.sides[1].placement.delay = Some("2ms".parse().unwrap());
+    })
+    .await;
+    let baseline = Baseline {
+        name: "run 1".to_owned(),
+        runs: vec![earlier],
+        tolerance: 0.1,
+    };
+
+    let diff = RunDiff::new(&baseline, &slower).unwrap();
+    assert_eq!(
+        diff.other_load.as_deref(),
+        Some("run 1 had no network delay, and this run a network delay of 2ms")
+    );
+    assert!(
+        diff.summary().contains("varies between runs"),
+        "{}",
+        diff.summary()
+    );
+
+    let same = RunDiff::new(&baseline, baseline.newest()).unwrap();
+    assert!(same.other_load.is_none() && !same.summary().contains("varies"));
 }

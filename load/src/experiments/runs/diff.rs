@@ -16,7 +16,6 @@ use cleave_protocol::{HandlerName, InvalidInput, invalid};
 use crate::format;
 use crate::reports::calls::OperationCalls;
 use crate::reports::diff::{CallsDiff, Change, CostChange, Metric, MetricDiff, PlacementDiff, RunDiff};
-use crate::reports::plan::Measurement;
 use crate::reports::report::{PlacementResult, Report};
 use crate::statistics::distribution::has_quantile;
 use crate::statistics::timeline::TimeSlice;
@@ -42,7 +41,7 @@ pub struct Baseline {
 }
 
 impl Metric {
-    const LATENCIES_AND_CPU: [Self; 3] = [Self::P50, Self::P99, Self::CpuPerRequest];
+    pub(crate) const LATENCIES_AND_CPU: [Self; 3] = [Self::P50, Self::P99, Self::CpuPerRequest];
 
     /// Reads the metric of a whole run, and of its parts: those of a plain run, or the blocks of a comparison.
     fn read(self, of: &PlacementResult) -> Option<Series> {
@@ -164,7 +163,8 @@ impl RunDiff {
             other_load: baseline
                 .check(&run.scenario, run.rate_per_s)
                 .err()
-                .map(String::from),
+                .map(String::from)
+                .or_else(|| other_delay(baseline, run)),
             placements: placements.collect(),
             calls,
             compared_operations,
@@ -179,6 +179,22 @@ impl RunDiff {
     }
 }
 
+/// Names the emulated delays if they differ, so that no module gets the credit for the network.
+fn other_delay(baseline: &Baseline, run: &Report) -> Option<String> {
+    run.sides().iter().find_map(|now| {
+        let before = baseline
+            .newest()
+            .sides()
+            .iter()
+            .find(|before| before.name == now.name)?;
+        let [before, now] = [before, now].map(|side| match side.placement.delay {
+            Some(delay) => format!("a network delay of {delay}"),
+            None => "no network delay".to_owned(),
+        });
+        (before != now).then(|| format!("{} had {before}, and this run {now}", baseline.name))
+    })
+}
+
 fn changed_modules(earlier: &Report, run: &Report) -> Vec<String> {
     let changed = run.used_modules().filter_map(|now| {
         let before = earlier.modules.iter().find(|before| before.name == now.name)?;
@@ -190,10 +206,7 @@ fn changed_modules(earlier: &Report, run: &Report) -> Vec<String> {
 
 /// Returns the reason if the times of a run are not reliable.
 fn flaw(run: &Report) -> Option<&'static str> {
-    // Faults begin only after the last round.
-    let measurement = run.plan.as_ref().map(|plan| &plan.measurement);
-    let has_all_rounds = matches!(measurement, Some(Measurement::Comparison(plan)) if plan.faults.is_some());
-    if run.interrupted && !has_all_rounds {
+    if run.interrupted {
         return Some("ended early");
     }
     // Such a run has no verdict of its own, which matters more than a busy machine.

@@ -33,7 +33,8 @@ impl RunPlan {
         let Some(file) = file else {
             ensure!(
                 self.secrets.is_empty(),
-                "its scenario has secret values or files, which are not stored: {}; pass the original file with --scenario",
+                "its scenario has secret values or files, which are not stored: {}; enter them in a new load test, or in a \
+                 terminal pass the original file with --scenario",
                 self.secrets.join(", ")
             );
             return Scenario::parse(&self.scenario).context("this version cannot read its scenario");

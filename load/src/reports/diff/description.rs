@@ -175,7 +175,7 @@ impl RunDiff {
             open.push(format!("{more} more are open"));
         }
 
-        let result = match worse.as_slice() {
+        let mut result = match worse.as_slice() {
             // Short rounds leave most tails open. The headline has the answer, and the tables have these.
             [] if !self.split_costs.is_empty() && !open.is_empty() => {
                 format!("No regression was found against {baseline}, but not every metric is decided.")
@@ -188,11 +188,25 @@ impl RunDiff {
             [first] => format!("Worse than {baseline}: {first}."),
             [first, rest @ ..] => format!("Worse than {baseline}: {first}, and {} more.", rest.len()),
         };
+        if self.may_be_drift() {
+            result.push_str(" The machine's speed also varies between runs: measure again to confirm.");
+        }
         if self.unreliable.is_empty() {
             result
         } else {
             format!("{result} Not reliable: {}.", self.unreliable.join(" and "))
         }
+    }
+
+    /// Returns true if a split with the same calls is only slower, and too few runs show how much times usually vary.
+    fn may_be_drift(&self) -> bool {
+        let metrics = self.placements.iter().flat_map(|placement| &placement.metrics);
+        let mut worse = metrics.filter(|metric| metric.change == Change::Regression);
+        !self.split_costs.is_empty()
+            && self.calls.is_empty()
+            && self.has_regression()
+            && worse
+                .all(|diff| Metric::LATENCIES_AND_CPU.contains(&diff.metric) && diff.between_runs.is_none())
     }
 
     /// Says how the cost of a split has changed, if both runs have measured it.

@@ -8,7 +8,6 @@ use clap::{Args, FromArgMatches as _};
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_load::format::list;
 use cleave_load::node::side::Side;
-use cleave_load::reports::plan::Measurement;
 use cleave_load::reports::report::Report;
 use cleave_load_generator::progress::Event;
 use cleave_protocol::HandlerName;
@@ -84,7 +83,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "NAME", value_parser = saving::name)]
     name: Option<String>,
 
-    /// Say what has changed since this run, whose requests, split, rate and seed are used; exit with 5 if it became worse
+    /// Say what has changed since this run, with its requests, split, delay, rate and seed; exit with 5 if it is worse
     #[arg(long, value_name = "RUN")]
     baseline: Option<String>,
 
@@ -231,8 +230,9 @@ impl CompareArgs {
             .baseline
             .as_ref()
             .map(|run| load.results.saving.folder.find(run));
-        load.split.split = match earlier.transpose().map_err(Error::usage)? {
-            Some(earlier) if self.split.is_empty() => split_of(&earlier),
+        let earlier = earlier.transpose().map_err(Error::usage)?;
+        load.split.split = match &earlier {
+            Some(earlier) if self.split.is_empty() => split_of(earlier),
             _ => self.split,
         };
         if !load.split.is_requested() {
@@ -240,7 +240,7 @@ impl CompareArgs {
             load.split.focus = true;
         }
         load.faults.faults = self.faults.then(Vec::new);
-        load.delay = self.delay;
+        load.delay = self.delay.or_else(|| earlier?.sides().last()?.placement.delay);
         load.rate.extend(self.rate);
         load.duration = self
             .duration
@@ -259,10 +259,7 @@ impl CompareArgs {
 
 /// Returns the handlers that an earlier run has split off, or none if it has moved all.
 fn split_of(earlier: &Report) -> Vec<HandlerName> {
-    let Some(Measurement::Comparison(plan)) = earlier.plan.as_ref().map(|plan| &plan.measurement) else {
-        return Vec::new();
-    };
-    match (plan.sides.as_slice(), &plan.focus) {
+    match (earlier.sides(), earlier.focus()) {
         ([_, split], Some(focus)) if split.placement.mode == Mode::Groups => focus.handlers.clone(),
         _ => Vec::new(),
     }

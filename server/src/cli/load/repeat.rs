@@ -73,14 +73,6 @@ impl RepeatArgs {
             .filter(|file| !plan.secrets.is_empty() && is_original_file(file, &plan.scenario));
         let file = self.scenario.as_deref().or(project).map(read_scenario);
         let file = file.or_else(|| self.untrusted_scenario.then(read_untrusted));
-        // The web UI shows this error too, and has no --scenario.
-        if file.is_none() && !plan.secrets.is_empty() {
-            return Err(fail(&format!(
-                "its scenario has secret values or files, which are not stored: {}; enter them in a new load test, \
-                 or in a terminal pass the original file with --scenario",
-                plan.secrets.join(", ")
-            )));
-        }
         let scenario = plan
             .scenario(file.transpose().map_err(Error::failed)?)
             .map_err(|error| fail(&format!("{error:#}")))?;

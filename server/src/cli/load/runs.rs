@@ -176,10 +176,14 @@ fn result(run: &LoadRun) -> String {
         .warnings
         .iter()
         .any(|warning| warning.kind == LoadWarningKind::Changed);
+    let is_dead = run
+        .placements
+        .iter()
+        .any(|side| side.errors > 0 && side.errors == side.requests);
     let failure = match run.exit_code {
         // Each of these has a warning.
         0 | 3 | 4 => None,
-        1 if has_changed => Some("incomplete"),
+        1 if has_changed && !is_dead => Some("incomplete"),
         5 => Some("worse than baseline"),
         _ => Some("failed"),
     };

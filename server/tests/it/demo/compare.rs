@@ -78,7 +78,7 @@ fn printed_command_measures_a_function_and_a_baseline_shows_what_a_change_brings
     let files = "tax.wasm billing.wasm --duration 1s";
     let refused = finish(&mut compare(
         &workspace,
-        &format!("{files} --rate 20 --split tax --name before"),
+        &format!("{files} --rate 20 --split tax --delay 1ms --name before"),
     ))
     .failed(1)
     .stderr;
@@ -103,6 +103,7 @@ fn printed_command_measures_a_function_and_a_baseline_shows_what_a_change_brings
     for text in [
         ": 2 calls instead of 20",
         "Changed: billing ",
+        "at a network delay of 1ms",
         "Measured on 20",
         "Versions: billing <code>",
         "2 × per request",

@@ -79,7 +79,7 @@ fn split_pays_the_network_only_between_handlers_and_keeps_the_requests_without_i
         .stdout;
     assert!(
         stored.contains("What two brings: more requests succeed")
-            && stored.lines().skip_while(|line| !line.is_empty()).count() <= 21,
+            && stored.lines().skip_while(|line| !line.is_empty()).count() <= 22,
         "{stored}"
     );
 }

@@ -155,7 +155,7 @@ fn own_hops_are_what_ingress_state_and_queues_add() {
         path[3].queued = true;
         placement.operations[0].critical_path = Some(path);
     }
-    let parts = crate::reports::report::edges::added(&report, &report.comparisons[0], "index");
+    let parts = edges::added(&report, &report.comparisons[0], "index");
     assert_eq!(
         Vec::from_iter(
             parts
