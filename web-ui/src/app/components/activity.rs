@@ -162,7 +162,7 @@ pub fn chart(
     let size = format!("0 0 {} 1", values.len().max(1));
     view! {
         <figure class=format!("activity-chart {class}") role="img" aria-label=label>
-            <figcaption><span class="faint">{name}</span> " " <b class="num">{now}</b> <span class="faint num">{peak}</span></figcaption>
+            <figcaption><span class="faint">{name}</span> " " <b class="num" class:faint={last <= 0.0}>{now}</b> <span class="faint num">{peak}</span></figcaption>
             <svg viewBox=size preserveAspectRatio="none" aria-hidden="true"><path d=line></path></svg>
         </figure>
     }
