@@ -1,0 +1,6 @@
+//! Takes the input apart as a composed component. Run it with `cargo fuzz run composition` in `server` and a nightly
+//! compiler. Every test run also executes its body with damaged files.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| cleave_composition::check_input(bytes));
