@@ -39,6 +39,8 @@ struct BodyState {
     /// What was written, but not read.
     unread: VecDeque<Frame<Bytes>>,
     end: Option<Result<(), BodyError>>,
+    /// What `content-length` announces, less what was written.
+    missing_bytes: Option<i128>,
     is_abandoned: bool,
     /// Wakes the task of the reader, and that of the guard.
     reader: Option<Waker>,
@@ -46,12 +48,17 @@ struct BodyState {
 }
 
 impl GuestBody {
-    /// Creates the two sides of a body that a guest writes.
-    pub(super) fn new(body: WasiBody, progress: Arc<Progress>) -> (Self, BodyGuard) {
+    /// Creates the two sides of a body that a guest writes. `length_bytes` is that of its `content-length`.
+    pub(super) fn new(
+        body: WasiBody,
+        length_bytes: Option<u64>,
+        progress: Arc<Progress>,
+    ) -> (Self, BodyGuard) {
         let state = Arc::new(Mutex::new(BodyState {
             source: Some(body.map_err(|error| body_error(&error)).boxed_unsync()),
             unread: VecDeque::new(),
             end: None,
+            missing_bytes: length_bytes.map(i128::from),
             is_abandoned: false,
             reader: None,
             guard: None,
@@ -70,6 +77,17 @@ impl GuestBody {
 }
 
 impl BodyGuard {
+    /// Ends the body after what was written, because its guest has returned normally. Some guests never finish a body, and
+    /// `wasmtime serve` accepts that. It stays incomplete if it lacks its announced length.
+    pub(super) fn end_at_return(&self) {
+        let mut state = self.state.lock();
+        state.read_written(STEPS_AHEAD_MAX);
+        if state.end.is_none() && state.source.is_some() && state.missing_bytes.is_none_or(|bytes| bytes == 0)
+        {
+            state.set_end(Ok(()));
+        }
+    }
+
     /// Closes the body, because its guest has ended. Returns true if the guest owes nothing: the body is complete, or its
     /// reader has given up.
     pub(super) fn close(self) -> bool {
@@ -129,7 +147,12 @@ impl BodyState {
             return Poll::Ready(());
         };
         match ready!(Pin::new(source).poll_frame(context)) {
-            Some(Ok(frame)) => self.unread.push_back(frame),
+            Some(Ok(frame)) => {
+                if let (Some(missing), Some(data)) = (&mut self.missing_bytes, frame.data_ref()) {
+                    *missing -= data.len() as i128;
+                }
+                self.unread.push_back(frame);
+            }
             Some(Err(error)) => self.set_end(Err(error)),
             None => self.set_end(Ok(())),
         }
@@ -233,13 +256,17 @@ mod tests {
 
     /// Returns the two sides of a body, and what its guest writes to. The body ends when that is dropped.
     fn streamed() -> (Frames, GuestBody, BodyGuard) {
+        with_length(None)
+    }
+
+    fn with_length(length_bytes: Option<u64>) -> (Frames, GuestBody, BodyGuard) {
         let (frames, written) = mpsc::channel(3);
         let written = stream::unfold(written, async |mut written| {
             Some((written.recv().await?, written))
         });
         let body: WasiBody = StreamBody::new(written.map(Ok).boxed()).boxed_unsync();
         let progress = Progress::new(Instant::now() + Duration::from_secs(60));
-        let (body, guard) = GuestBody::new(body, progress);
+        let (body, guard) = GuestBody::new(body, length_bytes, progress);
         (frames, body, guard)
     }
 
@@ -271,6 +298,20 @@ mod tests {
         // The source ends without an error, but only after the guard has closed the body.
         tokio::join!(reading, closing);
         drop(frames);
+    }
+
+    #[tokio::test]
+    async fn normal_return_ends_a_body_unless_its_length_disagrees() {
+        for (length_bytes, is_complete) in [(None, true), (Some(5), true), (Some(6), false), (Some(4), false)]
+        {
+            let (frames, mut body, guard) = with_length(length_bytes);
+            frames.send(data(5)).await.unwrap();
+            guard.end_at_return();
+
+            assert_eq!(guard.close(), is_complete, "{length_bytes:?}");
+            assert_eq!(read(&mut body).await, Some(Ok(5)));
+            assert_eq!(read(&mut body).await.is_none(), is_complete);
+        }
     }
 
     #[tokio::test]

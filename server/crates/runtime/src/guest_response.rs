@@ -11,7 +11,7 @@ use cleave_call::dispatch::{BodyError, BodyStream, Progress};
 use cleave_protocol::http_call::{self, HEADERS_MAX};
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
 use http::HeaderMap;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http_body::Frame;
 use http_body_util::BodyExt as _;
 use wasmtime_wasi_http::WasiBody;
@@ -147,6 +147,8 @@ pub(super) fn guard_body(
     progress: Arc<Progress>,
 ) -> (http::Response<GuestBody>, BodyGuard) {
     let (parts, body) = response.into_parts();
-    let (body, guard) = GuestBody::new(body, progress);
+    let length = parts.headers.get(CONTENT_LENGTH);
+    let length_bytes = length.and_then(|length| length.to_str().ok()?.parse().ok());
+    let (body, guard) = GuestBody::new(body, length_bytes, progress);
     (http::Response::from_parts(parts, body), guard)
 }

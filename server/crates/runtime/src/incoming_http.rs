@@ -4,6 +4,7 @@
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use cleave_call::dispatch::{BodyStream, Progress};
@@ -39,7 +40,7 @@ pub(super) struct Abandoned;
 
 /// The guest has returned without a complete response.
 #[derive(Debug, thiserror::Error)]
-#[error("it returned without a response, or before the response's body was finished")]
+#[error("it returned without a response, or with an incomplete body")]
 pub(super) struct Unanswered;
 
 /// What the guest answers through `response-outparam.set`.
@@ -87,19 +88,20 @@ pub(super) async fn handle(
     })?;
     let proxy = proxy.load(&mut *store, instance)?;
     let _guard = request.guard;
+    let has_returned = AtomicBool::new(false);
     // Pinned here, because each function that gets such a large future would copy it.
-    let handled = pin!(receive(answer, progress, Instant::now()));
+    let handled = pin!(receive(answer, progress, Instant::now(), &has_returned));
     let handler = proxy.wasi_http_incoming_handler();
     let guest = pin!(handler.call_handle(&mut *store, request.request, request.out));
-    finish(guest, handled, early).await
+    finish(guest, handled, &has_returned, early).await
 }
 
-/// Runs the guest and reads its response at the same time. A response that is incomplete when the guest returns stays
-/// incomplete. The store still contains the sender after a trap or a forgotten response, so waiting longer would never
-/// end.
+/// Runs the guest and reads its response at the same time. The response ends when the guest does. The store still
+/// contains the sender after a trap or a forgotten response, so waiting longer would never end.
 async fn finish(
     mut guest: Pin<&mut impl Future<Output = wasmtime::Result<()>>>,
     handled: Pin<&mut impl Future<Output = wasmtime::Result<HandledRequest>>>,
+    has_returned: &AtomicBool,
     early: impl FnOnce(&mut HandledRequest),
 ) -> wasmtime::Result<HandledRequest> {
     // Unconstrained: `Pending` must mean that there is nothing to read, not that the task's budget is exhausted.
@@ -124,6 +126,7 @@ async fn finish(
                 },
                 () = guard.abandoned() => return Err(Abandoned.into()),
             }
+            guard.end_at_return();
             return if guard.close() {
                 Ok(answered)
             } else {
@@ -131,6 +134,7 @@ async fn finish(
             };
         }
     };
+    has_returned.store(returned.is_ok(), Ordering::Relaxed);
     match (handled.now_or_never(), returned) {
         (Some(Ok(mut answered)), returned) => {
             let is_complete = answered.guard.take().is_none_or(BodyGuard::close);
@@ -151,16 +155,25 @@ async fn finish(
     }
 }
 
-/// Waits for the answer of a guest that got its request at `request_lowered_at`.
+/// Waits for the answer of a guest that got its request at `request_lowered_at`. If `has_returned` is set, one more poll
+/// reads all that the guest has answered.
 async fn receive(
     answer: oneshot::Receiver<GuestAnswer>,
     progress: Arc<Progress>,
     request_lowered_at: Instant,
+    has_returned: &AtomicBool,
 ) -> wasmtime::Result<HandledRequest> {
     let (answer, guard) = match answer.await {
         Ok(Ok(response)) => {
             let (response, guard) = guard_body(response, progress);
-            (Ok(GuestResponse::read(response).await?), Some(guard))
+            let mut reading = pin!(GuestResponse::read(response));
+            let read = std::future::poll_fn(|context| {
+                if has_returned.load(Ordering::Relaxed) {
+                    guard.end_at_return();
+                }
+                reading.as_mut().poll(context)
+            });
+            (Ok(read.await?), Some(guard))
         }
         Ok(Err(code)) => (Err(format!("{code:?}")), None),
         // A guest that fails can drop the parameter first, and print the reason afterwards. So it runs to its end.

@@ -215,6 +215,9 @@ fn start_incoming_handler<'a>(
         let _guard = guard;
         handle.finish_call_concurrent(accessor, call).await?;
         let answer = answered.try_recv();
+        if let Ok(Some(body)) = &answer {
+            body.end_at_return();
+        }
         if answer.is_ok_and(|body| body.is_none_or(BodyGuard::close)) {
             Ok(())
         } else {
