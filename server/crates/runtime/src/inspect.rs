@@ -1,6 +1,6 @@
 //! Inspects a file's bytes and returns a component that can be compiled, or a rejection with reason and remedy.
 //!
-//! Nothing is compiled here. A core module is converted to a component, see `componentize.rs`. Unsupported components
+//! Nothing is compiled here. A core module is converted to a component by `cleave-componentize`. Unsupported components
 //! (with UTF-16 strings, or precompiled) are rejected here, and the required engine is determined here, so that later
 //! steps can rely on both.
 
@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use cleave_call::rejection::Rejection;
 use cleave_call::wit_interface;
+use cleave_componentize::componentize;
 use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::api::wit::Interface;
 use cleave_protocol::file_kind::FileKind;
@@ -25,7 +26,6 @@ use wit_parser::{Function, Resolve, WorldId};
 
 use super::artifact::{Artifact, COMPOSE_EXPORT_REMEDY, COMPOSE_IMPORT_REMEDY, PLAIN_FUNCTIONS};
 use super::comments;
-use super::componentize::componentize;
 use super::describe::Docs;
 
 mod engine;

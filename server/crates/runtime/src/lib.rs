@@ -20,7 +20,6 @@ mod codec;
 pub mod comments;
 pub mod compile_queue;
 mod component_store;
-pub mod componentize;
 mod deadlines;
 mod deployed;
 pub mod describe;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use cleave_componentize::componentize;
 use cleave_runtime::comments::add_comments;
-use cleave_runtime::componentize::componentize;
 use cleave_runtime::files::add_folders;
 use tokio::process::Command;
 

@@ -1,8 +1,9 @@
 //! Tests of programs (`wasi:cli/run`) for each version of WASI, and of core modules without WIT.
 
+use cleave_componentize::componentize;
 use cleave_protocol::builtin::program::{ProgramInput, async_run, decode_exit_code, run};
 use cleave_protocol::{ErrorCode, FolderGrant, Grants};
-use cleave_runtime::{artifact, componentize};
+use cleave_runtime::artifact;
 
 use super::*;
 
@@ -33,7 +34,7 @@ fn sampled(mut call: Call) -> Call {
 }
 
 fn component(module: &str) -> Vec<u8> {
-    componentize::componentize(&wat::parse_str(module).unwrap(), None).unwrap()
+    componentize(&wat::parse_str(module).unwrap(), None).unwrap()
 }
 
 impl Harness {

@@ -2,6 +2,7 @@
 //! else is rejected for it. Pure.
 
 use cleave_call::rejection::Rejection;
+use cleave_componentize::old_spin_http;
 use cleave_protocol::InterfaceName;
 
 use super::{PLAIN_FUNCTIONS, served_name};
@@ -42,12 +43,4 @@ pub(crate) fn reason(name: &str) -> Option<Rejection> {
 
 pub(crate) fn is_old_spin_http(name: &str) -> bool {
     SPIN_HTTP.contains(&name)
-}
-
-/// Returns the rejection of a module that answers requests with this export.
-pub(crate) fn old_spin_http(export: &str) -> Rejection {
-    Rejection::new(
-        format!("it exports `{export}`, Spin's old HTTP interface, which Cleave does not have"),
-        "use a newer release of it, or build it with a current SDK of Spin, which exports `wasi:http`",
-    )
 }

@@ -6,7 +6,6 @@ use rand::{Rng as _, SeedableRng as _};
 use tempfile::TempDir;
 
 use super::*;
-use crate::componentize::componentize;
 use crate::inspect::{inspect, inspect_with_comments};
 
 const WIT: &str = "package test:bank@1.0.0;
@@ -42,7 +41,7 @@ fn component() -> Vec<u8> {
     let module = r#"(module
         (func (export "test:bank/till@1.0.0#toss") (param i32 i32 i32 i32)) (func (export "close")))"#;
     let module = wat::parse_str(module).unwrap();
-    componentize(&module, Some((folder(WIT).path(), "bank"))).unwrap()
+    cleave_componentize::componentize(&module, Some((folder(WIT).path(), "bank"))).unwrap()
 }
 
 fn commented() -> Vec<u8> {

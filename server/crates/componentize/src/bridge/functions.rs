@@ -5,7 +5,7 @@ use wasm_encoder::ValType;
 use self::Param::{I32, I64, Input, Output, Structure};
 
 /// The module name of WASI 0.1.
-pub(in crate::componentize) const WASI_MODULE: &str = "wasi_snapshot_preview1";
+pub(crate) const WASI_MODULE: &str = "wasi_snapshot_preview1";
 /// That of its predecessor, which differs in the [`OldLayout`]s.
 const OLD_WASI_MODULE: &str = "wasi_unstable";
 

@@ -5,6 +5,10 @@
 //! - A module without WIT also exports its functions that take and return numbers.
 //!
 //! A module for WASI 0.1 gets the adapter that implements it with WASI 0.2.
+//!
+//! Invariant: files are foreign input, and any bytes give a component or a rejection with a remedy.
+//!
+//! Not here: whether a node can serve the component (`cleave-runtime`).
 
 mod bridge;
 mod core_module;
@@ -24,7 +28,6 @@ use wit_parser::Resolve;
 use self::bridge::{EXIT_INTERFACE, WASI_MODULE};
 use self::core_module::{CoreModule, INITIALIZE_FUNCTION, START_FUNCTION};
 use self::library::NumericFunction;
-use crate::artifact::unserved;
 
 /// The modules that JavaScript provides to Rust (`wasm-bindgen`) and Go (`GOOS=js`).
 const JAVASCRIPT_MODULES: [&str; 4] = ["__wbindgen_placeholder__", "wbg", "gojs", "go"];
@@ -71,9 +74,17 @@ fn check_platform(module: &CoreModule<'_>) -> Result<(), Rejection> {
         ));
     }
     if !module.has_wit && module.export(SPIN_HTTP_FUNCTION).is_some() {
-        return Err(unserved::old_spin_http(SPIN_HTTP_FUNCTION));
+        return Err(old_spin_http(SPIN_HTTP_FUNCTION));
     }
     Ok(())
+}
+
+/// Returns the rejection of a module that answers requests with this export.
+pub fn old_spin_http(export: &str) -> Rejection {
+    Rejection::new(
+        format!("it exports `{export}`, Spin's old HTTP interface, which Cleave does not have"),
+        "use a newer release of it, or build it with a current SDK of Spin, which exports `wasi:http`",
+    )
 }
 
 fn componentize_without_wit(bytes: &[u8], module: &CoreModule<'_>) -> Result<Vec<u8>, Rejection> {
@@ -180,8 +191,16 @@ fn encode(module: &[u8], adapter: Option<&[u8]>) -> anyhow::Result<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use wit_component::WitPrinter;
+
     use super::*;
-    use crate::inspect::inspect;
+
+    fn wit_of(component: &[u8]) -> String {
+        let decoded = wit_component::decode(component).unwrap();
+        let mut printer = WitPrinter::default();
+        printer.print(decoded.resolve(), decoded.package(), &[]).unwrap();
+        printer.output.to_string()
+    }
 
     /// A module for WASI 0.1 that exports one function.
     fn wasi_module(export: &str) -> Vec<u8> {
@@ -197,12 +216,8 @@ mod tests {
     #[test]
     fn program_for_wasi_0_1_exports_run() {
         let module = wasi_module("_start");
-        let inspected = inspect(&module).unwrap();
-        assert!(
-            inspected.wit.contains("export wasi:cli/run@0.2"),
-            "{}",
-            inspected.wit
-        );
+        let wit = wit_of(&componentize(&module, None).unwrap());
+        assert!(wit.contains("export wasi:cli/run@0.2"), "{wit}");
     }
 
     #[test]
@@ -214,12 +229,8 @@ mod tests {
         let missing = componentize(&module, None).unwrap_err();
         assert!(missing.reason.contains("without component metadata"), "{missing}");
         let component = componentize(&module, Some((folder.path(), "house"))).unwrap();
-        let inspected = inspect(&component).unwrap();
-        assert!(
-            inspected.wit.contains("export test:door/door"),
-            "{}",
-            inspected.wit
-        );
+        let wit = wit_of(&component);
+        assert!(wit.contains("export test:door/door"), "{wit}");
         let other = componentize(&module, Some((folder.path(), "barn"))).unwrap_err();
         assert!(other.reason.contains("no world `barn`"), "{other}");
     }
@@ -290,11 +301,8 @@ mod tests {
             (func (export "vector") (param v128))
             (func (export "pair") (result i32 i32) i32.const 0 i32.const 0))"#;
         let module = wat::parse_str(text).unwrap();
-        let inspected = inspect(&module).unwrap();
-        let exports = inspected
-            .wit
-            .lines()
-            .filter_map(|line| line.trim().strip_prefix("export "));
+        let wit = wit_of(&componentize(&module, None).unwrap());
+        let exports = wit.lines().filter_map(|line| line.trim().strip_prefix("export "));
         assert_eq!(
             Vec::from_iter(exports),
             [
