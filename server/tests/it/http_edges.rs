@@ -132,12 +132,38 @@ fn assert_failures_are_errors(home: &Home) {
         ("http://nobody.cleave.internal/", "DestinationNotFound"),
         ("http://hello.cleave.internal/", "DestinationNotFound"),
         ("http://queue.cleave.internal/", "HttpRequestDenied"),
-        ("https://users.cleave.internal/", "HttpRequestDenied"),
         ("http://users.cleave.internal/trap()", "InternalError"),
     ] {
         assert_fails(&forward(home, "notes", url), error);
     }
     home.wait_logged("handler `nobody` is not running");
+}
+
+#[test]
+#[ignore = "needs components"]
+fn requests_of_spin_reach_a_private_handler_as_edges() {
+    let home = start("[ingress]\nroutes = { '/echo' = 'http-echo' }\n[handler.http-echo]\nprivate = true\n");
+    assert_eq!(home.ingress.send(Req::get("/~http-echo/status/204")).status, 404);
+    assert_eq!(home.ingress.send(Req::get("/echo/status/204")).status, 204);
+
+    for mode in ["together", "apart"] {
+        home.place(&json!({ "mode": mode }));
+        for url in [
+            "http://http-echo.spin.internal/status/204",
+            "https://http-echo.spin.internal/status/204",
+            "http://self.alt/echo/status/204",
+            "http:///echo/status/204",
+        ] {
+            let response = forward(&home, "notes", url);
+            assert_eq!(response.status, 204, "{mode}, {url}: {}", response.text());
+            let spans = spans(&home, &response, 5);
+            let served = span_of(&spans, "http-echo", SpanKind::Server);
+            assert_eq!(
+                served.parent_id,
+                Some(span_of(&spans, "notes", SpanKind::Client).span_id)
+            );
+        }
+    }
 }
 
 /// The guest ends while the host still passes the body on, so the next request can get the id of its task.

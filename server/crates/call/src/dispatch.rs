@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_protocol::frame::BODY_BYTES_MAX;
+use cleave_protocol::http_call::IngressRoute;
 use cleave_protocol::{
     CallError, CalleeStages, ErrorCode, FunctionPath, HandlerName, InterfaceName, Span, SpanStatus,
     TraceContext, TypeHash,
@@ -187,6 +188,11 @@ pub trait Dispatch: Send + Sync + 'static {
 
     /// Counts a call on its edge that the caller's node made itself, and adds the edge to its span.
     fn record_external(&self, _call: ExternalCall<'_>) {}
+
+    /// Returns the route by which the ingress would serve a path.
+    fn ingress_route(&self, _path: &str) -> Option<IngressRoute> {
+        None
+    }
 }
 
 /// A completed call to a database or another server.

@@ -138,19 +138,14 @@ pub fn build_routes(
         interface.providers.retain(|provider| served.contains(provider));
     }
     interfaces.retain(|interface| !interface.providers.is_empty());
-    let edge_providers = inventory
-        .edge_providers
-        .iter()
-        .filter(|edge| served.contains(&edge.provider))
-        .cloned()
-        .collect();
     Routes {
         generation,
         placement: placement.mode.as_str().to_owned(),
         nodes,
         handlers,
         interfaces,
-        edge_providers,
+        // While such a provider does not run, no other one may get its calls.
+        edge_providers: inventory.edge_providers.clone(),
         queued_edges: inventory.queued.clone(),
         edge_timeouts: inventory.edge_timeouts.clone(),
         affinities: inventory.affinities.clone(),

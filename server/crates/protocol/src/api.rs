@@ -8,6 +8,7 @@ pub mod advice;
 pub mod attention;
 pub mod calls;
 pub mod canaries;
+pub mod composition;
 pub mod diff;
 pub mod doctor;
 pub mod edge_costs;

@@ -8,8 +8,9 @@
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
-use crate::name::{FunctionPath, InterfaceName};
+use crate::name::{FunctionPath, HandlerName, InterfaceName};
 use crate::value::{Reader, ValueError, put_bytes, put_leb};
 
 /// Maximum number of headers.
@@ -25,6 +26,25 @@ pub const FUNCTION: &str = "handle";
 
 /// End of the host names by which handlers reach each other: `http://NAME.cleave.internal/`.
 pub const HOST_SUFFIX: &str = ".cleave.internal";
+
+/// A path of the ingress with its handler.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IngressRoute {
+    /// Without a slash at its end, so it is empty for the root.
+    pub prefix: String,
+    /// `None` for static files.
+    pub handler: Option<HandlerName>,
+    /// True if the handler sees the prefix in its path.
+    pub keeps_prefix: bool,
+}
+
+impl IngressRoute {
+    /// Returns the rest of a path with its query, if it begins with the prefix.
+    pub fn strip<'p>(&self, path: &'p str) -> Option<&'p str> {
+        let rest = path.strip_prefix(&self.prefix)?;
+        (rest.is_empty() || rest.starts_with(['/', '?'])).then_some(rest)
+    }
+}
 
 /// Request header with the address of a client on another machine.
 pub const FORWARDED_FOR: &str = "x-forwarded-for";

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::canary::{CanaryMetrics, CanaryRoute};
+use crate::http_call::IngressRoute;
 use crate::name::{HandlerName, InterfaceName, NodeName, TypeHash};
 
 /// The entry of [`EdgePolicy::idempotent`] that means all functions.
@@ -22,6 +23,9 @@ pub struct Policies {
     pub canaries: Vec<CanaryRoute>,
     /// Time that the ingress gives a request, by which nodes tell if a caller has shortened a deadline.
     pub ingress_timeout_ms: u64,
+    /// The routes of the ingress that match every host, in their order, for requests of handlers to their own application.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ingress_routes: Vec<IngressRoute>,
 }
 
 /// The built-in resilience policies, which need no settings.

@@ -38,6 +38,7 @@ use cleave_call::policy::{Shedding, did_not_run};
 use cleave_call::telemetry::{Recorder, http_status};
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::placement::REPLICAS_MAX;
+use cleave_protocol::http_call::IngressRoute;
 use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, SpanStatus, http_call};
 use http_body_util::BodyExt as _;
 use parking_lot::Mutex;
@@ -436,6 +437,10 @@ impl Dispatch for Router {
 
     fn record_external(&self, call: ExternalCall<'_>) {
         self.count_external(call);
+    }
+
+    fn ingress_route(&self, path: &str) -> Option<IngressRoute> {
+        self.table.load().ingress_route(path).cloned()
     }
 }
 

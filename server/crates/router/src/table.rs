@@ -11,6 +11,7 @@ use std::time::Duration;
 use cleave_call::dispatch::{Call, Dispatcher};
 use cleave_call::faults::ActiveFault;
 use cleave_protocol::control::Routes;
+use cleave_protocol::http_call::IngressRoute;
 use cleave_protocol::policy::{DefaultPolicies, EdgePolicyRoute};
 use cleave_protocol::transport::TransportConfig;
 use cleave_protocol::{
@@ -101,6 +102,7 @@ pub struct RouteTable {
     timeouts: ByEdge<Duration>,
     default_policies: DefaultPolicies,
     ingress_timeout: Duration,
+    ingress_routes: Vec<IngressRoute>,
     edge_policies: ByEdge<Arc<EdgePolicyRoute>>,
     /// Replicas of edges with their own transport settings.
     transport_overrides: Vec<TransportOverride>,
@@ -121,6 +123,7 @@ impl RouteTable {
             placement: Arc::from(routes.placement.as_str()),
             default_policies: routes.policies.0.defaults,
             ingress_timeout: Duration::from_millis(routes.policies.0.ingress_timeout_ms),
+            ingress_routes: routes.policies.0.ingress_routes.clone(),
             ..Self::default()
         };
         table.add_handlers(routes, node);
@@ -322,6 +325,12 @@ impl RouteTable {
         self.default_policies
     }
 
+    pub(super) fn ingress_route(&self, path: &str) -> Option<&IngressRoute> {
+        self.ingress_routes
+            .iter()
+            .find(|route| route.strip(path).is_some())
+    }
+
     pub(super) fn edge_policy(
         &self,
         caller: &HandlerName,
@@ -355,10 +364,10 @@ impl RouteTable {
     }
 
     /// Returns the handler that serves an interface to a caller: the edge's own provider, or the first one other than
-    /// the caller.
+    /// the caller. A handler never serves itself, so an edge that names its caller has none.
     pub fn provider(&self, caller: &HandlerName, interface: &InterfaceName) -> Option<&HandlerName> {
         if let Some(provider) = find_edge(&self.edge_providers, caller, interface) {
-            return Some(provider);
+            return (provider != caller).then_some(provider);
         }
         self.providers(interface).iter().find(|name| *name != caller)
     }
@@ -390,12 +399,17 @@ impl RouteTable {
             });
         }
         let callee = self.provider(&call.caller, interface).ok_or_else(|| {
-            let message = format!(
-                "no handler provides `{interface}`; add a component that exports it to the handlers folder"
-            );
+            let message = format!("no handler provides `{interface}`; add a component that exports it");
             CallError::new(ErrorCode::NotFound, message)
         })?;
-        let served = self.handlers.get(callee).ok_or_else(|| node_down_error(callee))?;
+        let served = self.handlers.get(callee).ok_or_else(|| {
+            if self.providers(interface).contains(callee) {
+                return node_down_error(callee);
+            }
+            // The provider of an edge stays its only one while it is stopped.
+            let message = format!("`{callee}` is down; see `cleave handler ls`");
+            CallError::new(ErrorCode::Unreachable, message)
+        })?;
         Ok(self.resolve_callee(call, callee, served))
     }
 

@@ -14,8 +14,8 @@ use cleave_protocol::builtin;
 use cleave_protocol::builtin::program::{is_async_run, is_run};
 use cleave_protocol::{FunctionPath, InterfaceName, TypeHash};
 use wasmtime::Engine;
-use wasmtime::component::types::{ComponentFunc, ComponentItem};
-use wasmtime::component::{Component, ComponentExportIndex};
+use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem};
+use wasmtime::component::{Component, ComponentExportIndex, Linker, LinkerInstance};
 
 use super::cache::InMemory;
 use super::engine::EngineKind;
@@ -86,8 +86,10 @@ pub struct ExportedFunction {
 /// An imported interface.
 #[derive(Debug)]
 pub struct ImportedInterface {
-    /// The name with version.
+    /// The name with version, as its exporter serves it.
     pub name: InterfaceName,
+    /// The name in the component. `None` for its plain functions.
+    pub(crate) import: Option<String>,
     /// The kind of provider.
     pub kind: ImportKind,
     /// The imported functions, also for host capabilities.
@@ -135,7 +137,7 @@ impl Artifact {
         let mut exports = Vec::new();
         let mut left_out = Vec::new();
         let mut plain = ExportedInterface {
-            name: InterfaceName::parse(PLAIN_FUNCTIONS).expect("the constant is an interface name"),
+            name: plain_functions(),
             functions: Vec::new(),
         };
         let mut http = false;
@@ -291,6 +293,19 @@ pub(crate) fn served_name(export: &str) -> String {
     }
 }
 
+fn plain_functions() -> InterfaceName {
+    InterfaceName::parse(PLAIN_FUNCTIONS).expect("the constant is an interface name")
+}
+
+/// Returns the interface by which an import of a component is routed, if there can be one.
+pub fn routed_interface(import: &str, is_function: bool) -> Option<InterfaceName> {
+    if is_function {
+        Some(plain_functions())
+    } else {
+        InterfaceName::parse(&served_name(import)).ok()
+    }
+}
+
 /// Returns true for the interface through which componentize-py starts Python during the build. It stays in the
 /// component, but is no part of the application.
 pub(crate) fn is_build_hook(served_name: &str, mut functions: impl Iterator<Item = impl AsRef<str>>) -> bool {
@@ -300,52 +315,94 @@ pub(crate) fn is_build_hook(served_name: &str, mut functions: impl Iterator<Item
 fn imports(engine: &Engine, component: &Component) -> Vec<ImportedInterface> {
     let ty = component.component_type();
     let mut imports = Vec::new();
+    let mut plain = Vec::new();
     for (name, item) in ty.imports(engine) {
-        let ComponentItem::ComponentInstance(instance) = item.ty else {
-            continue;
-        };
-        let Ok(interface) = InterfaceName::parse(name) else {
-            continue;
-        };
-        let mut functions = Vec::new();
-        let mut resources = false;
-        for (function, item) in instance.exports(engine) {
-            match item.ty {
-                ComponentItem::ComponentFunc(ty) => {
-                    let ty = crate::reflect::function_type(&ty);
-                    let path = Arc::new(FunctionPath::new(interface.clone(), function));
-                    functions.push(ImportedFunction {
-                        path,
-                        hash: ty.hash(),
-                        ty,
-                    });
-                }
-                ComponentItem::Resource(_) => resources = true,
-                _ => {}
+        match item.ty {
+            ComponentItem::ComponentInstance(instance) => {
+                imports.extend(imported_interface(engine, name, &instance))
             }
+            ComponentItem::ComponentFunc(ty) => {
+                plain.push(ImportedFunction::new(plain_functions(), name, &ty))
+            }
+            _ => {}
         }
-        let mut types = functions.iter().map(|function| &function.ty);
-        let is_plain = !resources && types.all(|ty| ty.remote_call_obstacle().is_none());
-        let kind = if host::is_capability(name) {
-            ImportKind::Capability
-        } else if builtin::provider(name).is_some() {
-            if functions.is_empty() { ImportKind::Types } else { ImportKind::BuiltIn }
-        } else if functions.is_empty() && !resources {
-            ImportKind::Types
-        } else if !is_plain && host::unsupported::is_of_platform(name) {
-            ImportKind::Unsupported
-        } else {
-            ImportKind::Handler
-        };
+    }
+    if !plain.is_empty() {
         imports.push(ImportedInterface {
-            name: interface,
-            kind,
-            functions,
-            resources,
-            alternative: host::unsupported::alternative(name),
+            name: plain_functions(),
+            import: None,
+            kind: ImportKind::Handler,
+            functions: plain,
+            resources: false,
+            alternative: None,
         });
     }
     imports
+}
+
+fn imported_interface(
+    engine: &Engine,
+    name: &str,
+    instance: &ComponentInstance,
+) -> Option<ImportedInterface> {
+    let interface = routed_interface(name, false)?;
+    let mut functions = Vec::new();
+    let mut resources = false;
+    for (function, item) in instance.exports(engine) {
+        match item.ty {
+            ComponentItem::ComponentFunc(ty) => {
+                functions.push(ImportedFunction::new(interface.clone(), function, &ty))
+            }
+            ComponentItem::Resource(_) => resources = true,
+            _ => {}
+        }
+    }
+
+    let mut types = functions.iter().map(|function| &function.ty);
+    let is_plain = !resources && types.all(|ty| ty.remote_call_obstacle().is_none());
+    let kind = if host::is_capability(name) {
+        ImportKind::Capability
+    } else if builtin::provider(name).is_some() {
+        if functions.is_empty() { ImportKind::Types } else { ImportKind::BuiltIn }
+    } else if functions.is_empty() && !resources {
+        ImportKind::Types
+    } else if !is_plain && host::unsupported::is_of_platform(name) {
+        ImportKind::Unsupported
+    } else {
+        ImportKind::Handler
+    };
+    Some(ImportedInterface {
+        name: interface,
+        import: Some(name.to_owned()),
+        kind,
+        functions,
+        resources,
+        alternative: host::unsupported::alternative(name),
+    })
+}
+
+impl ImportedInterface {
+    /// Returns the place in a linker at which the component looks for these functions.
+    pub(crate) fn place_in<'l, T>(
+        &self,
+        linker: &'l mut Linker<T>,
+    ) -> wasmtime::Result<LinkerInstance<'l, T>> {
+        match &self.import {
+            Some(name) => linker.instance(name),
+            None => Ok(linker.root()),
+        }
+    }
+}
+
+impl ImportedFunction {
+    fn new(interface: InterfaceName, name: &str, ty: &ComponentFunc) -> Self {
+        let ty = crate::reflect::function_type(ty);
+        Self {
+            path: Arc::new(FunctionPath::new(interface, name)),
+            hash: ty.hash(),
+            ty,
+        }
+    }
 }
 
 impl std::fmt::Debug for Artifact {

@@ -2,8 +2,9 @@
 //!
 //! A provider exports the same interface in the same semver range. Among several providers, the best is the one that
 //! lacks the fewest of the imported functions. A function also counts as lacking if its type differs. With equal
-//! counts, the configured provider comes first, then the alphabetically first. A handler never serves itself.
-//! A configured gRPC service comes before all handlers, and is assumed to have every function.
+//! counts, the configured provider comes first, then the alphabetically first. A handler never serves itself or its parts.
+//! A configured gRPC service comes before all handlers, and is assumed to have every function. An edge with a provider
+//! of its own has no other.
 //!
 //! An interface of a platform without a provider is unsupported instead of missing, because it is rarely called.
 //! A missing function does not prevent its importer from being served, nor the callers of that importer. The rules for
@@ -11,6 +12,7 @@
 
 pub mod changes;
 pub mod compat;
+mod wiring;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,17 +20,20 @@ use std::sync::Arc;
 use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::builtin::program::is_run;
 use cleave_protocol::control::{EdgeProvider, InterfaceRoute};
-use cleave_protocol::{HandlerName, InterfaceName};
+use cleave_protocol::{EdgeName, HandlerName, InterfaceName};
 
 use super::artifact::{Artifact, ImportedFunction, ImportedInterface, OWN_PACKAGE};
+use super::host::names::NAMES;
 use super::host::unsupported::composition_warnings;
 use super::host::websocket::is_events;
 use super::message_consumer::is_consumer;
+pub use wiring::Wiring;
+
+const UNREPORTABLE_FAILURE: &str =
+    "a failed call of another handler traps this handler if the function's error has no case `call-failed`";
 
 /// The artifacts of all handlers that could be read.
 pub type Artifacts = BTreeMap<HandlerName, Arc<Artifact>>;
-/// The setting `[interface."…"] handler = …` and the gRPC services, by interface with or without version.
-pub type PreferredProviders = BTreeMap<InterfaceName, HandlerName>;
 
 /// The result of [`resolve`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -45,6 +50,8 @@ pub struct Resolution {
     pub served_by: BTreeMap<(HandlerName, InterfaceName), HandlerName>,
     /// The handler that serves an export instead of its exporter, by exporter and interface.
     pub shadowed_by: BTreeMap<(HandlerName, InterfaceName), HandlerName>,
+    /// The importers whose provider the operator has to choose, each with the reason. They are warnings too.
+    pub unsettled: Vec<(HandlerName, String)>,
     /// The warnings for the user, by handler.
     pub warnings: BTreeMap<HandlerName, Vec<String>>,
 }
@@ -61,10 +68,10 @@ pub struct Missing {
 }
 
 /// Resolves every import.
-pub fn resolve(artifacts: &Artifacts, preferred: &PreferredProviders) -> Resolution {
+pub fn resolve(artifacts: &Artifacts, wiring: &Wiring) -> Resolution {
     let mut resolution = Resolution::default();
-    let providers = providers(artifacts, preferred);
-    for (range, names) in &providers {
+    let providers = Providers::new(artifacts, wiring);
+    for (range, names) in &providers.by_range {
         let exporter = names.iter().find_map(|name| artifacts.get(name));
         let exported = exporter.and_then(|artifact| exported_name(artifact, range));
         let imported = || {
@@ -80,26 +87,46 @@ pub fn resolve(artifacts: &Artifacts, preferred: &PreferredProviders) -> Resolut
             providers: names.clone(),
         });
     }
+
+    let mut warnings: BTreeMap<HandlerName, Vec<String>> = BTreeMap::new();
+    let mut unreportable = Vec::new();
     for (name, artifact) in artifacts {
-        let left_out = artifact.left_out.iter();
-        let mut warnings = Vec::from_iter(left_out.map(|reason| format!("an export is left out: {reason}")));
-        warnings.extend(composition_warnings(artifact));
+        let left_out = artifact
+            .left_out
+            .iter()
+            .map(|reason| format!("an export is left out: {reason}"));
+        warnings.insert(
+            name.clone(),
+            left_out.chain(composition_warnings(artifact)).collect(),
+        );
         let mut called = Vec::new();
         for import in handler_imports(artifact) {
-            if is_unsupported(&providers, name, import) {
+            if import.alternative.is_some() && providers.candidates(name, import).is_empty() {
                 resolution.unsupported.insert((name.clone(), import.name.clone()));
                 continue;
             }
             resolution.add_import(artifacts, &providers, name, import);
             called.push(import);
         }
-        warnings.extend(unreportable_failure_warning(&called));
+        unreportable.extend(unreportable_failure_warning(&called).map(|warning| (name.clone(), warning)));
         resolution.add_shadowed_exports(&providers, name, artifact);
-        if !warnings.is_empty() {
-            resolution.warnings.insert(name.clone(), warnings);
+    }
+    resolution.add_cycles(artifacts);
+
+    // Lists show equal warnings once.
+    if unreportable.len() > 1 {
+        for (_, warning) in &mut unreportable {
+            UNREPORTABLE_FAILURE.clone_into(warning);
         }
     }
-    resolution
+    for (name, warning) in unreportable.into_iter().chain(resolution.unsettled.clone()) {
+        warnings.entry(name).or_default().push(warning);
+    }
+    warnings.retain(|_, texts| !texts.is_empty());
+    Resolution {
+        warnings,
+        ..resolution
+    }
 }
 
 impl Resolution {
@@ -107,41 +134,49 @@ impl Resolution {
     fn add_import(
         &mut self,
         artifacts: &Artifacts,
-        providers: &Providers,
+        providers: &Providers<'_>,
         importer: &HandlerName,
         import: &ImportedInterface,
     ) {
-        if let Some(service) = service(providers, import) {
+        if let Some(service) = providers.service(importer, import) {
             self.served_by
                 .insert((importer.clone(), import.name.clone()), service.clone());
             return;
         }
-        let candidates = candidates(providers, importer, import);
-        let scored = candidates.filter_map(|name| {
-            Some((
-                name,
-                import_mismatches(name, artifacts.get(name)?, importer, import),
-            ))
-        });
+
+        let candidates = providers.candidates(importer, import);
+        let scored = Vec::from_iter(candidates.iter().filter_map(|name| {
+            let artifact = artifacts.get(*name)?;
+            Some((*name, import_mismatches(name, artifact, importer, import)))
+        }));
         // `min_by_key` returns the first of equal candidates, so the order of preference decides.
-        let best = scored.min_by_key(|(_, mismatches)| mismatches.len());
-        let mismatch_count = best
-            .as_ref()
-            .map_or(import.functions.len(), |(_, mismatches)| mismatches.len());
-        if let Some((callee, _)) = &best
-            && mismatch_count < import.functions.len().max(1)
-        {
-            let callee = (*callee).clone();
-            if self::candidates(providers, importer, import).next() != Some(&callee) {
-                self.edge_providers.push(EdgeProvider {
-                    caller: importer.clone(),
-                    interface: import.name.clone(),
-                    provider: callee.clone(),
-                });
-            }
+        let best = scored.iter().min_by_key(|(_, mismatches)| mismatches.len());
+        let serving = best.filter(|(_, mismatches)| mismatches.len() < import.functions.len().max(1));
+        let chosen = providers.wiring.provider(importer, &import.name);
+        let named = providers.named_in_routes(importer, import, serving.map(|(callee, _)| *callee));
+        self.edge_providers.extend(named.map(|provider| EdgeProvider {
+            caller: importer.clone(),
+            interface: import.name.clone(),
+            provider: provider.clone(),
+        }));
+
+        if let Some((callee, lacking)) = serving {
             self.served_by
-                .insert((importer.clone(), import.name.clone()), callee);
+                .insert((importer.clone(), import.name.clone()), (*callee).clone());
+            // A copy of the same component would give the same answers.
+            let rivals = scored.iter().filter(|(other, mismatches)| {
+                mismatches.len() == lacking.len() && artifacts[*other].hash != artifacts[*callee].hash
+            });
+            let rivals = Vec::from_iter(rivals.map(|(other, _)| *other));
+            if !rivals.is_empty()
+                && !providers.wiring.prefers(callee, &import.name)
+                && !artifacts[importer].uses(NAMES)
+            {
+                let reason = wiring::chosen_by_name(&edge(importer, &import.name), callee, &rivals);
+                self.unsettled.push((importer.clone(), reason));
+            }
         }
+
         let missing = match best {
             None => Missing {
                 interface: import.name.clone(),
@@ -150,7 +185,13 @@ impl Resolution {
                     .iter()
                     .map(|f| f.path.function.to_string())
                     .collect(),
-                reason: format!("no handler serves `{}`", import.name),
+                reason: match chosen {
+                    Some(chosen) => format!(
+                        "no handler serves `{}`, because its provider `{chosen}` is not in service",
+                        import.name
+                    ),
+                    None => format!("no handler serves `{}`", import.name),
+                },
             },
             Some((_, mismatches)) if mismatches.is_empty() => return,
             Some((_, mismatches)) => Missing {
@@ -160,8 +201,8 @@ impl Resolution {
                     .map(|mismatch| mismatch.function.clone())
                     .collect(),
                 reason: mismatches
-                    .into_iter()
-                    .map(|mismatch| mismatch.reason)
+                    .iter()
+                    .map(|mismatch| mismatch.reason.as_str())
                     .collect::<Vec<_>>()
                     .join("; "),
             },
@@ -169,9 +210,25 @@ impl Resolution {
         self.missing.entry(importer.clone()).or_default().push(missing);
     }
 
+    /// Records the wrappers that call each other. Handlers that select their callees by name may do that on purpose.
+    fn add_cycles(&mut self, artifacts: &Artifacts) {
+        let imports = self
+            .served_by
+            .keys()
+            .filter(|(importer, _)| !artifacts[importer].uses(NAMES));
+        let cycles = Vec::from_iter(imports.filter_map(|(importer, import)| {
+            Some((importer.clone(), wiring::cycle(&edge(importer, import), self)?))
+        }));
+        self.unsettled.extend(cycles);
+    }
+
     /// Records the exports of a handler that another handler serves instead. That is no fault, because callers can still
     /// name the handler.
-    fn add_shadowed_exports(&mut self, providers: &Providers, name: &HandlerName, artifact: &Artifact) {
+    fn add_shadowed_exports(&mut self, providers: &Providers<'_>, name: &HandlerName, artifact: &Artifact) {
+        if providers.wiring.parts.contains_key(name) {
+            return;
+        }
+
         // Callers of these interfaces name the handler, so it does not matter which one of them comes first.
         let names_handler = |interface: &InterfaceName| {
             is_consumer(interface)
@@ -184,9 +241,7 @@ impl Resolution {
             .iter()
             .filter(|export| !names_handler(&export.name));
         for export in exports {
-            let first = providers
-                .get(&export.name.semver_range())
-                .and_then(|names| names.first());
+            let first = providers.of(&export.name).first();
             if let Some(first) = first.filter(|first| *first != name) {
                 self.shadowed_by
                     .insert((name.clone(), export.name.clone()), first.clone());
@@ -201,61 +256,102 @@ fn handler_imports(artifact: &Artifact) -> impl Iterator<Item = &ImportedInterfa
     imports.filter(|import| import.kind == ImportKind::Handler)
 }
 
-type Providers = BTreeMap<String, Vec<HandlerName>>;
+fn edge(importer: &HandlerName, import: &InterfaceName) -> EdgeName {
+    EdgeName {
+        caller: importer.clone(),
+        interface: import.clone(),
+    }
+}
 
-fn providers(artifacts: &Artifacts, preferred: &PreferredProviders) -> Providers {
-    let mut providers = Providers::new();
-    for (name, artifact) in artifacts {
-        for interface in &artifact.exports {
-            let names = providers.entry(interface.name.semver_range()).or_default();
-            let first = preferred
-                .iter()
-                .any(|(wanted, handler)| handler == name && wanted.covers(&interface.name));
-            if first {
-                names.retain(|other| other != name);
-                names.insert(0, name.clone());
-            } else if !names.contains(name) {
-                names.push(name.clone());
+/// Who may serve each import.
+struct Providers<'w> {
+    /// In order of preference.
+    by_range: BTreeMap<String, Vec<HandlerName>>,
+    wiring: &'w Wiring,
+}
+
+impl<'w> Providers<'w> {
+    fn new(artifacts: &Artifacts, wiring: &'w Wiring) -> Self {
+        let mut by_range: BTreeMap<String, Vec<HandlerName>> = BTreeMap::new();
+        for (name, artifact) in artifacts
+            .iter()
+            .filter(|(name, _)| !wiring.parts.contains_key(*name))
+        {
+            for interface in &artifact.exports {
+                let names = by_range.entry(interface.name.semver_range()).or_default();
+                if wiring.prefers(name, &interface.name) {
+                    names.retain(|other| other != name);
+                    names.insert(0, name.clone());
+                } else if !names.contains(name) {
+                    names.push(name.clone());
+                }
             }
         }
-    }
-    for (wanted, service) in preferred.iter().filter(|(_, provider)| provider.is_external()) {
-        let exports = artifacts.values().flat_map(|artifact| &artifact.exports);
-        let known = exports
-            .map(|export| &export.name)
-            .chain(imported_names(artifacts));
-        let covered = known.filter(|name| wanted.covers(name));
-        for range in BTreeSet::from_iter(covered.map(InterfaceName::semver_range)) {
-            providers.entry(range).or_default().insert(0, service.clone());
+
+        for (wanted, service) in wiring
+            .interfaces
+            .iter()
+            .filter(|(_, provider)| provider.is_external())
+        {
+            let exports = artifacts.values().flat_map(|artifact| &artifact.exports);
+            let known = exports
+                .map(|export| &export.name)
+                .chain(imported_names(artifacts));
+            let covered = known.filter(|name| wanted.covers(name));
+            for range in BTreeSet::from_iter(covered.map(InterfaceName::semver_range)) {
+                by_range.entry(range).or_default().insert(0, service.clone());
+            }
         }
+        Self { by_range, wiring }
     }
-    providers
+
+    fn of(&self, interface: &InterfaceName) -> &[HandlerName] {
+        self.by_range
+            .get(&interface.semver_range())
+            .map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns those that may serve an import, in order of preference.
+    fn candidates(&self, importer: &HandlerName, import: &ImportedInterface) -> Vec<&HandlerName> {
+        if let Some(chosen) = self.wiring.provider(importer, &import.name) {
+            return vec![chosen];
+        }
+
+        let whole = self.wiring.parts.get(importer);
+        let is_other = |name: &&HandlerName| *name != importer && Some(*name) != whole;
+        self.of(&import.name).iter().filter(is_other).collect()
+    }
+
+    /// Returns the provider that the routes must name for an import, because the router would take another one. The
+    /// importer stands for none.
+    fn named_in_routes<'p>(
+        &'p self,
+        importer: &'p HandlerName,
+        import: &ImportedInterface,
+        serving: Option<&'p HandlerName>,
+    ) -> Option<&'p HandlerName> {
+        // While a chosen provider is missing, no other one may get its calls.
+        if let Some(chosen) = self.wiring.provider(importer, &import.name) {
+            return Some(chosen);
+        }
+
+        let first = self.of(&import.name).iter().find(|name| *name != importer)?;
+        let provider = serving.or_else(|| self.candidates(importer, import).first().copied());
+        Some(provider.unwrap_or(importer)).filter(|provider| *provider != first)
+    }
+
+    /// Returns the gRPC service that provides an import, if there is one.
+    fn service(&self, importer: &HandlerName, import: &ImportedInterface) -> Option<&HandlerName> {
+        self.candidates(importer, import)
+            .first()
+            .copied()
+            .filter(|provider| provider.is_external())
+    }
 }
 
 fn imported_names(artifacts: &Artifacts) -> impl Iterator<Item = &InterfaceName> {
     let imports = artifacts.values().flat_map(|artifact| handler_imports(artifact));
     imports.map(|import| &import.name)
-}
-
-/// Returns true if an import is an interface of a platform, and nobody provides it.
-fn is_unsupported(providers: &Providers, importer: &HandlerName, import: &ImportedInterface) -> bool {
-    import.alternative.is_some() && candidates(providers, importer, import).next().is_none()
-}
-
-/// Returns the gRPC service that provides an import, if there is one.
-fn service<'p>(providers: &'p Providers, import: &ImportedInterface) -> Option<&'p HandlerName> {
-    let first = providers.get(&import.name.semver_range())?.first();
-    first.filter(|provider| provider.is_external())
-}
-
-/// Returns the handlers that export an imported interface, except the importer, in order of preference.
-fn candidates<'p>(
-    providers: &'p Providers,
-    importer: &HandlerName,
-    import: &ImportedInterface,
-) -> impl Iterator<Item = &'p HandlerName> {
-    let names = providers.get(&import.name.semver_range());
-    names.into_iter().flatten().filter(move |name| *name != importer)
 }
 
 /// An imported function that a provider of its interface lacks or exports with another type.

@@ -25,7 +25,7 @@ pub(crate) mod wasi;
 pub(crate) mod websocket;
 
 use cleave_call::rejection::Rejection;
-use cleave_protocol::{FunctionPath, Grants, HandlerName, InterfaceName};
+use cleave_protocol::{FunctionPath, Grants, HandlerName, InterfaceName, builtin};
 use wasmtime::component::Linker;
 use wasmtime::{Engine, StoreContextMut};
 
@@ -35,7 +35,7 @@ pub(super) use outgoing_http::{ConnectionPool, OutgoingHttp};
 pub(super) use sockets::Sockets;
 pub(super) use stdio::Stdio;
 
-use super::artifact::Artifact;
+use super::artifact::{Artifact, unserved};
 use super::engine::EngineKind;
 use super::shared::active_calls;
 use super::store_state::StoreState;
@@ -98,6 +98,16 @@ pub(super) trait Capability: Sync {
 /// Returns true if the host implements an interface in the process of the handler.
 pub(super) fn is_capability(interface: &str) -> bool {
     CAPABILITIES.iter().any(|capability| capability.serves(interface))
+}
+
+/// Returns true if one handler cannot provide an interface to another, because the host takes its calls or its exports.
+pub fn is_reserved(interface: &str) -> bool {
+    is_capability(interface)
+        || builtin::provider(interface).is_some()
+        || ["wasi:http/", "wasi:cli/"]
+            .iter()
+            .any(|package| interface.starts_with(package))
+        || unserved::reason(interface).is_some()
 }
 
 /// Returns true if the linker uses one of the `defined` interfaces for an import: one in the same semver range.

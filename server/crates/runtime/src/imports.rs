@@ -141,7 +141,7 @@ pub(super) fn define_each<I: Import>(
         if !matches!(interface.kind, ImportKind::Handler | ImportKind::BuiltIn) {
             continue;
         }
-        let mut instance = linker.instance(interface.name.as_str())?;
+        let mut instance = interface.place_in(linker)?;
         for function in &interface.functions {
             let route = Arc::clone(router).bind(importer, None, &function.path);
             let import = RemoteImport {

@@ -58,15 +58,15 @@ pub struct ComponentFile {
 }
 
 impl ComponentFile {
-    /// Reads a file, adds read-only folders to it, and looks for its code in the cache. `wit_folder` has the comments
-    /// of its WIT.
-    pub fn read(
+    /// Inspects the bytes of the file at `path`, adds read-only folders to them, and looks for their code in the cache.
+    /// `wit_folder` has the comments of its WIT.
+    pub fn new(
         runtime: &Runtime,
+        bytes: Vec<u8>,
         path: &Path,
         folders: &FolderSources,
         wit_folder: Option<&Path>,
     ) -> Result<Self, Rejection> {
-        let bytes = read_file(path)?;
         let size_bytes = bytes.len() as u64;
         let Inspected {
             component,

@@ -93,10 +93,11 @@ pub(super) fn prepare(request: &mut Request, caller: &HandlerName, is_for_spin: 
         return;
     }
 
+    let kept_prefix_bytes = kept_prefix.map_or(0, |(_, prefix)| prefix.len());
     let origin = if *caller == HandlerName::ingress() {
-        Origin::of_client(request, kept_prefix.map_or(0, |(_, prefix)| prefix.len()))
+        Origin::of_client(request, kept_prefix_bytes)
     } else {
-        Origin::of_handler(request)
+        Origin::of_handler(request, kept_prefix_bytes)
     };
     let headers = origin.headers(request);
 
@@ -134,10 +135,14 @@ impl<'r> Origin<'r> {
     }
 
     /// Has the values of Spin's requests between components. The sender may have copied any header from its client.
-    fn of_handler(request: &'r Request) -> Self {
+    fn of_handler(request: &'r Request, kept_prefix_bytes: usize) -> Self {
+        let (prefix, rest) = request
+            .path
+            .split_at_checked(kept_prefix_bytes)
+            .unwrap_or(("", &request.path));
         Self {
-            prefix: "",
-            rest: &request.path,
+            prefix,
+            rest,
             client: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         }
     }

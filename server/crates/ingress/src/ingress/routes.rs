@@ -1,7 +1,7 @@
 //! `IngressRoutes`: selects the handler of a request by its host and path.
 //!
-//! `/~NAME/` always leads to the handler with that name. Then come `routes` and `static` of `[ingress]`: those with
-//! a host before those without one, and the longest path first. The root handler gets all other requests.
+//! `/~NAME/` leads to the handler with that name, unless that is private. Then come `routes` and `static` of `[ingress]`:
+//! those with a host before those without one, and the longest path first. The root handler gets all other requests.
 //!
 //! A handler below a prefix sees its path without that prefix, unless it keeps it. Prefixes are compared in
 //! their normal form; the rest of the path stays as it was sent.
@@ -14,7 +14,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use cleave_protocol::api::policies::ROOT_ROUTE;
-use cleave_protocol::http_call::FORWARDED_PREFIX;
+use cleave_protocol::http_call::{FORWARDED_PREFIX, IngressRoute};
 use cleave_protocol::{HandlerName, InvalidInput, TraceId, invalid};
 use http::uri::Authority;
 use http::{HeaderMap, Uri};
@@ -145,6 +145,8 @@ pub struct IngressRoutes {
     folders: Vec<(RoutePattern, PathBuf)>,
     /// Handlers that see the prefix in their path.
     keep_prefix: BTreeSet<HandlerName>,
+    /// Handlers without `/~NAME/`.
+    private: BTreeSet<HandlerName>,
 }
 
 /// Destination of a request.
@@ -180,7 +182,30 @@ impl IngressRoutes {
             routes,
             folders: Vec::new(),
             keep_prefix,
+            private: BTreeSet::new(),
         }
+    }
+
+    /// Takes `/~NAME/` from these handlers.
+    pub fn with_private(mut self, private: BTreeSet<HandlerName>) -> Self {
+        self.private = private;
+        self
+    }
+
+    /// Returns the routes that match every host, in the order in which they are tried.
+    pub fn of_every_host(&self) -> Vec<IngressRoute> {
+        let root = (RoutePattern::default(), self.root.read().clone());
+        let handlers = self.routes.iter().map(|(pattern, name)| (pattern, Some(name)));
+        let folders = self.folders.iter().map(|(pattern, _)| (pattern, None));
+        let mut all = Vec::from_iter(handlers.chain(folders).chain([(&root.0, Some(&root.1))]));
+        all.retain(|(pattern, _)| pattern.host.is_none());
+        all.sort_by_key(|(pattern, _)| pattern.rank());
+
+        Vec::from_iter(all.into_iter().map(|(pattern, handler)| IngressRoute {
+            prefix: pattern.path.clone(),
+            handler: handler.cloned(),
+            keeps_prefix: handler.is_some_and(|name| self.keeps_prefix(name)),
+        }))
     }
 
     /// Gives a handler the requests without a route, also in all clones.
@@ -196,7 +221,7 @@ impl IngressRoutes {
     }
 
     /// Returns a path that leads to a handler on any host without routes of its own: `/`, a route, or `/~NAME/`.
-    pub fn path_to(&self, handler: &HandlerName) -> String {
+    pub fn path_to(&self, handler: &HandlerName) -> Option<String> {
         let leads_there = |path: &String| {
             let target = path.parse().ok().and_then(|uri| self.resolve(&uri, "", "").ok());
             matches!(target, Some(Target::Handler { name, .. }) if name == *handler)
@@ -206,8 +231,8 @@ impl IngressRoutes {
             .routes
             .iter()
             .map(|(pattern, _)| format!("{}/", pattern.path));
-        let mut paths = std::iter::once("/".to_owned()).chain(routes.rev());
-        paths.find(leads_there).unwrap_or_else(|| format!("/~{handler}/"))
+        let paths = std::iter::once("/".to_owned()).chain(routes.rev());
+        paths.chain([format!("/~{handler}/")]).find(leads_there)
     }
 
     /// Returns true if the paths of a handler's requests begin with the prefix of their route.
@@ -255,6 +280,11 @@ impl IngressRoutes {
                 "handler `{name}` is not running; see `cleave handler ls`"
             ))
         })?;
+        if self.private.contains(&name) {
+            return Err(Failure::not_found(format!(
+                "handler `{name}` is private, so only other handlers can call it"
+            )));
+        }
         Ok(self.target(&name, &format!("/~{name}"), rest, outer_prefix))
     }
 
@@ -445,11 +475,11 @@ mod tests {
     fn path_to_a_handler_is_one_that_leads_there() {
         let routes = routes(&[("/api", "api"), ("blog.localhost/x", "blog")], &[]);
         for (handler, path) in [("frontend", "/"), ("api", "/api/"), ("blog", "/~blog/")] {
-            assert_eq!(routes.path_to(&name(handler)), path);
+            assert_eq!(routes.path_to(&name(handler)).unwrap(), path);
         }
 
         let routes = routes.with_folders([(RoutePattern::default(), "site".into())].into_iter());
-        assert_eq!(routes.path_to(&name("frontend")), "/~frontend/");
+        assert_eq!(routes.path_to(&name("frontend")).unwrap(), "/~frontend/");
     }
 
     #[test]

@@ -84,7 +84,7 @@ endpoints! {
     /// Returns a handler with its WIT.
     HANDLER: GET "/handlers/{name}", View => handlers::HandlerDetail;
     /// Deploys a component, and responds when it serves or is rejected.
-    DEPLOY_HANDLER: PUT "/handlers/{name}", Admin, body Wasm => handlers::Handler;
+    DEPLOY_HANDLER: PUT "/handlers/{name}", Admin, query composition::DeployQuery, body Wasm => handlers::Handler;
     /// Removes a handler and its file.
     DELETE_HANDLER: DELETE "/handlers/{name}", Admin => ();
     /// Searches the log lines of a handler.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::composition::Composition;
 pub use super::next_steps::{NextStep, NextStepKind};
 use super::wit::Interface;
 use crate::control::{InstanceEnds, InstancePolicy, Limits};
@@ -192,6 +193,12 @@ pub struct Handler {
     /// The handler's file in the handlers folder, if that is not `NAME.wasm`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_file: Option<String>,
+    /// The parts of its file, if that is composed of several components.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub composition: Option<Composition>,
+    /// The handler of whose file it is a part. It has the grants of that one, and is deployed and removed with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part_of: Option<HandlerName>,
     #[serde(flatten)]
     pub state: HandlerState,
     /// Progress, while the file is compiled. An older version may be running.
@@ -252,6 +259,13 @@ impl Handler {
     /// Returns true if work begins here: it serves HTTP, or no handler imports its functions.
     pub fn is_entry_point(&self) -> bool {
         self.http || self.callers.is_empty()
+    }
+
+    /// Returns true if its file runs as several handlers.
+    pub fn is_apart(&self) -> bool {
+        self.composition
+            .as_ref()
+            .is_some_and(|composition| composition.is_apart)
     }
 
     /// Returns the name for people: the handler's name, or that of a file that is rejected for its name.

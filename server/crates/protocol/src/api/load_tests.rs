@@ -224,6 +224,8 @@ pub enum LoadWarningKind {
     Changed,
     /// No request has reached some of the handlers that a comparison moves.
     Unreached,
+    /// Some requests get other answers after the split.
+    ChangedAnswers,
 }
 
 impl LoadWarningKind {
@@ -240,6 +242,7 @@ impl LoadWarningKind {
             Self::OtherTraffic => "other traffic",
             Self::Changed => "node changed",
             Self::Unreached => "handlers not reached",
+            Self::ChangedAnswers => "answers changed",
         }
     }
 }

@@ -12,24 +12,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use cleave_call::rejection::Rejection;
 use cleave_protocol::{FunctionPath, HandlerName};
 
-use super::{
-    Artifacts, PreferredProviders, Resolution, candidates, handler_imports, providers, resolve, service,
-};
+use super::{Artifacts, Providers, Resolution, Wiring, edge, handler_imports, resolve};
 use crate::artifact::{Artifact, ImportedInterface};
 
 /// Returns the newer versions that must not replace the deployed ones, with the reasons.
 pub fn incompatible_versions(
     serving: &Artifacts,
     newer: &Artifacts,
-    preferred: &PreferredProviders,
+    wiring: &Wiring,
     root: &HandlerName,
 ) -> BTreeMap<HandlerName, Rejection> {
     let check = CompatCheck {
         serving,
         newer,
-        preferred,
+        wiring,
         root,
-        before: resolve(serving, preferred),
+        before: resolve(serving, wiring),
     };
     let mut chosen: BTreeSet<HandlerName> = newer.keys().cloned().collect();
     let mut rejected = BTreeSet::new();
@@ -68,7 +66,7 @@ struct Incompatibilities {
 struct CompatCheck<'a> {
     serving: &'a Artifacts,
     newer: &'a Artifacts,
-    preferred: &'a PreferredProviders,
+    wiring: &'a Wiring,
     root: &'a HandlerName,
     before: Resolution,
 }
@@ -79,13 +77,17 @@ impl CompatCheck<'_> {
         let mut artifacts = self.serving.clone();
         let newer = self.newer.iter().filter(|(name, _)| chosen.contains(*name));
         artifacts.extend(newer.map(|(name, artifact)| (name.clone(), artifact.clone())));
-        let providers = providers(&artifacts, self.preferred);
+        let providers = Providers::new(&artifacts, self.wiring);
         let mut incompatibilities: BTreeMap<HandlerName, Incompatibilities> = BTreeMap::new();
         let served = artifacts
             .iter()
             .filter(|(name, _)| self.serving.contains_key(*name));
         for (importer, artifact) in served {
-            for import in handler_imports(artifact).filter(|import| service(&providers, import).is_none()) {
+            let is_checked = |import: &&ImportedInterface| {
+                providers.service(importer, import).is_none()
+                    && !self.wiring.inner_edges.contains(&edge(importer, &import.name))
+            };
+            for import in handler_imports(artifact).filter(is_checked) {
                 let before = self
                     .before
                     .served_by
@@ -99,15 +101,15 @@ impl CompatCheck<'_> {
                         |artifact| mismatched_functions(artifact, import),
                     )
                 };
-                let callee = candidates(&providers, importer, import).next();
+                let candidates = providers.candidates(importer, import);
+                let callee = candidates.first().copied();
                 let missing = callee.map_or_else(|| all_functions_missing(import), missing_functions);
                 if missing.is_empty() || self.is_already_missing(importer, import, &missing) {
                     continue;
                 }
                 // Another provider may be compatible. But a newer version must not become the preferred provider if it
                 // is not.
-                let is_served =
-                    candidates(&providers, importer, import).any(|name| missing_functions(name).is_empty());
+                let is_served = candidates.iter().any(|name| missing_functions(name).is_empty());
                 let is_new =
                     |callee: &HandlerName| chosen.contains(callee) && self.was_compatible(callee, import);
                 if is_served && !callee.is_some_and(is_new) {

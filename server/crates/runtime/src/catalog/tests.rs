@@ -56,6 +56,13 @@ fn known<const N: usize>(handlers: [(&str, Arc<Artifact>); N]) -> Artifacts {
         .collect()
 }
 
+fn preferring(interfaces: [(InterfaceName, HandlerName); 1]) -> Wiring {
+    Wiring {
+        interfaces: interfaces.into(),
+        ..Wiring::default()
+    }
+}
+
 fn served_by(resolution: &Resolution, importer: &str, import: &str) -> Option<String> {
     let callee = resolution.served_by.get(&(name(importer), interface(import)))?;
     Some(callee.to_string())
@@ -81,7 +88,7 @@ fn prefers_configured_then_first_provider() {
         ("basket", exports(&[CART])),
         ("cart", exports(&[CART])),
     ]);
-    let resolution = resolve(&handlers, &PreferredProviders::new());
+    let resolution = resolve(&handlers, &Wiring::default());
     assert_eq!(
         served_by(&resolution, "checkout", CART).as_deref(),
         Some("basket")
@@ -95,7 +102,7 @@ fn prefers_configured_then_first_provider() {
     assert_eq!(resolution.interfaces[0].providers, [name("basket"), name("cart")]);
 
     for wanted in ["shop:cart/cart", "shop:cart/cart@0.1.9"] {
-        let preferred = PreferredProviders::from([(interface(wanted), name("cart"))]);
+        let preferred = preferring([(interface(wanted), name("cart"))]);
         let resolution = resolve(&handlers, &preferred);
         assert_eq!(
             served_by(&resolution, "checkout", CART).as_deref(),
@@ -107,7 +114,7 @@ fn prefers_configured_then_first_provider() {
             name("cart")
         );
     }
-    let other_track = PreferredProviders::from([(interface("shop:cart/cart@0.2.0"), name("cart"))]);
+    let other_track = preferring([(interface("shop:cart/cart@0.2.0"), name("cart"))]);
     assert_eq!(resolve(&handlers, &other_track), resolution);
 }
 
@@ -118,7 +125,7 @@ fn handlers_that_are_called_by_name_need_no_warning() {
         ("basket", exports(&[CART])),
         ("cart", exports(&[CART])),
     ]);
-    let resolution = resolve(&handlers, &PreferredProviders::new());
+    let resolution = resolve(&handlers, &Wiring::default());
     assert_eq!(
         resolution.shadowed_by[&(name("cart"), interface(CART))],
         name("basket")
@@ -133,7 +140,7 @@ fn compatible_versions_serve_each_other() {
         ("later", needs(&["shop:cart/cart@0.2.0"], &[])),
         ("cart", exports(&[CART, "shop:cart/cart@0.1.2"])),
     ]);
-    let preferred = PreferredProviders::from([(interface("shop:cart/cart"), name("cart"))]);
+    let preferred = preferring([(interface("shop:cart/cart"), name("cart"))]);
     let resolution = resolve(&handlers, &preferred);
     assert_eq!(
         served_by(&resolution, "checkout", "shop:cart/cart@0.1.5").as_deref(),
@@ -146,13 +153,10 @@ fn compatible_versions_serve_each_other() {
 #[test]
 fn handler_never_serves_itself() {
     let itself = needs(&[CART], &[CART]);
-    let alone = resolve(
-        &known([("audit", Arc::clone(&itself))]),
-        &PreferredProviders::new(),
-    );
+    let alone = resolve(&known([("audit", Arc::clone(&itself))]), &Wiring::default());
     assert_eq!(affected(&alone), ["audit"]);
     let both = known([("audit", itself), ("cart", exports(&[CART]))]);
-    let resolution = resolve(&both, &PreferredProviders::new());
+    let resolution = resolve(&both, &Wiring::default());
     assert_eq!(served_by(&resolution, "audit", CART).as_deref(), Some("cart"));
     assert!(resolution.missing.is_empty());
 }
@@ -167,7 +171,7 @@ fn reports_only_unserved_functions() {
         ),
         ("email", exports(&[EMAIL])),
     ]);
-    let resolution = resolve(&handlers, &PreferredProviders::new());
+    let resolution = resolve(&handlers, &Wiring::default());
     assert_eq!(affected(&resolution), ["checkout"]);
     let [missing] = resolution.missing[&name("checkout")].as_slice() else {
         panic!("expected one missing import: {resolution:?}")
@@ -191,7 +195,7 @@ fn reports_only_unserved_functions() {
         Some("email")
     );
     handlers.insert(name("cart"), exports(&[CART]));
-    assert!(resolve(&handlers, &PreferredProviders::new()).missing.is_empty());
+    assert!(resolve(&handlers, &Wiring::default()).missing.is_empty());
 }
 
 #[test]
@@ -200,7 +204,7 @@ fn serves_cyclic_imports() {
         ("cart", needs(&[EMAIL], &[CART])),
         ("email", needs(&[CART], &[EMAIL])),
     ]);
-    let resolution = resolve(&handlers, &PreferredProviders::new());
+    let resolution = resolve(&handlers, &Wiring::default());
     assert!(resolution.missing.is_empty());
     assert_eq!(served_by(&resolution, "cart", EMAIL).as_deref(), Some("email"));
     assert_eq!(served_by(&resolution, "email", CART).as_deref(), Some("cart"));
@@ -210,7 +214,7 @@ fn serves_cyclic_imports() {
 fn type_mismatch_shows_both_signatures() {
     let wide = artifact(&component(&[], &[(CART, U64_SIGNATURE)]));
     let handlers = known([("checkout", needs(&[CART], &[])), ("cart", wide)]);
-    let resolution = resolve(&handlers, &PreferredProviders::new());
+    let resolution = resolve(&handlers, &Wiring::default());
     assert_eq!(affected(&resolution), ["checkout"]);
     assert_eq!(served_by(&resolution, "checkout", CART), None);
     let reason = &resolution.missing[&name("checkout")][0].reason;
@@ -233,7 +237,7 @@ fn picks_first_compatible_provider() {
         ("checkout", needs(&[CART], &[])),
         ("wide", needs_wide_type(&[CART], &[])),
     ]);
-    let resolution = resolve(&handlers, &PreferredProviders::new());
+    let resolution = resolve(&handlers, &Wiring::default());
     assert_eq!(affected(&resolution), ["basket"]);
     assert_eq!(served_by(&resolution, "checkout", CART).as_deref(), Some("cart"));
     assert_eq!(served_by(&resolution, "wide", CART).as_deref(), Some("basket"));
@@ -246,18 +250,18 @@ fn picks_first_compatible_provider() {
 #[test]
 fn warns_of_functions_without_call_failed() {
     let handlers = known([("checkout", needs(&[CART], &[])), ("cart", exports(&[CART]))]);
-    let resolution = resolve(&handlers, &PreferredProviders::new());
+    let resolution = resolve(&handlers, &Wiring::default());
     assert!(
         warnings(&resolution, "checkout").contains("a failed call of `f` in `shop:cart/cart@0.1.0` traps")
     );
     let careful = resolve(
         &known([("front", artifact(&guests::front_with_call_failed()))]),
-        &PreferredProviders::new(),
+        &Wiring::default(),
     );
     assert!(!warnings(&careful, "front").contains("a failed call"));
 
     let handlers = known([("app", needs(&[CART, "shop:ad/ad@0.1.0"], &[]))]);
-    let warned = warnings(&resolve(&handlers, &PreferredProviders::new()), "app");
+    let warned = warnings(&resolve(&handlers, &Wiring::default()), "app");
     assert_eq!(warned.lines().count(), 1, "{warned}");
     assert!(warned.contains("one of 2 functions"), "{warned}");
 }
@@ -267,12 +271,8 @@ fn rejected_versions<const N: usize>(
     serving: &Artifacts,
     newer: [(&str, Arc<Artifact>); N],
 ) -> Vec<(String, String)> {
-    let refusals = compat::incompatible_versions(
-        serving,
-        &known(newer),
-        &PreferredProviders::new(),
-        &name("frontend"),
-    );
+    let refusals =
+        compat::incompatible_versions(serving, &known(newer), &Wiring::default(), &name("frontend"));
     refusals
         .into_iter()
         .map(|(name, rejection)| (name.to_string(), rejection.to_string()))
@@ -405,12 +405,12 @@ fn import_is_unsupported_only_if_it_is_a_platforms_and_nobody_has_it() {
     let platforms = "wasmcloud:messaging/consumer@0.2.0";
     let kinds = |handlers: &Artifacts| {
         let app = name("app");
-        let imports = crate::describe::imports(&app, &handlers[&app], &resolve(handlers, &BTreeMap::new()));
+        let imports = crate::describe::imports(&app, &handlers[&app], &resolve(handlers, &Wiring::default()));
         Vec::from_iter(imports.iter().map(|import| import.kind))
     };
 
     let mut handlers = known([("app", needs(&[own, platforms], &[CART]))]);
-    let resolution = resolve(&handlers, &BTreeMap::new());
+    let resolution = resolve(&handlers, &Wiring::default());
     let missing = resolution.missing[&name("app")].iter();
     assert_eq!(
         Vec::from_iter(missing.map(|missing| missing.interface.as_str())),
@@ -419,7 +419,7 @@ fn import_is_unsupported_only_if_it_is_a_platforms_and_nobody_has_it() {
     assert_eq!(kinds(&handlers), [ImportKind::Handler, ImportKind::Unsupported]);
 
     handlers.insert(name("provider"), exports(&[own, platforms]));
-    let resolution = resolve(&handlers, &BTreeMap::new());
+    let resolution = resolve(&handlers, &Wiring::default());
     for import in [own, platforms] {
         assert_eq!(served_by(&resolution, "app", import).as_deref(), Some("provider"));
     }
@@ -430,7 +430,7 @@ fn import_is_unsupported_only_if_it_is_a_platforms_and_nobody_has_it() {
 fn new_version_may_add_an_unsupported_import_but_not_take_a_provider() {
     let platforms = "wasi:nn/graph@0.2.0";
     let rejected = |serving: &Artifacts, newer: Artifacts| {
-        let rejected = compat::incompatible_versions(serving, &newer, &BTreeMap::new(), &name("root"));
+        let rejected = compat::incompatible_versions(serving, &newer, &Wiring::default(), &name("root"));
         Vec::from_iter(rejected.into_keys())
     };
     let importer = || ("app", needs(&[platforms], &[CART]));
@@ -455,7 +455,7 @@ fn export_that_cannot_be_served_is_left_out_with_a_warning() {
     assert_eq!(Vec::from_iter(served), ["cleave:handler/greeter", CART]);
 
     let handlers = known([("app", app), ("other", exports(&["greeter"]))]);
-    let resolution = resolve(&handlers, &BTreeMap::new());
+    let resolution = resolve(&handlers, &Wiring::default());
     let warned = warnings(&resolution, "app");
     assert!(
         warned.contains(old_http) && warned.contains("Spin's old HTTP"),
@@ -484,7 +484,7 @@ async fn resources_between_handlers_get_the_command_that_composes_them() {
     for interface in ["wasmcloud:hello/sessions", "wasi:http/handler@0.3.0"] {
         let app = importing(interface);
         crate::inspect::check_servable(&app).unwrap();
-        let resolution = resolve(&known([("app", app)]), &BTreeMap::new());
+        let resolution = resolve(&known([("app", app)]), &Wiring::default());
         assert!(warnings(&resolution, "app").contains("wac plug"), "{interface}");
     }
 }

@@ -10,7 +10,7 @@ use crate::engine::EngineKind;
 use crate::store_state::StoreState;
 
 /// The interface, without its version.
-pub(crate) const NAMES: &str = "cleave:handler/names";
+pub const NAMES: &str = "cleave:handler/names";
 /// The function that selects the handler of the next call.
 const SELECT_CALLEE: &str = "select-callee";
 

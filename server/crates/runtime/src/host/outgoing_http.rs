@@ -48,7 +48,7 @@ use connect::Destination;
 pub(super) use connect::may_reach;
 use limits::RequestLimits;
 pub(crate) use pool::ConnectionPool;
-use to_handler::HandlerRequest;
+use to_handler::{Callee, HandlerRequest, OWN_HOST};
 use to_host::HostRequest;
 
 /// The maximum number of concurrent requests of one instance. Each one to a host has its own connection.
@@ -77,6 +77,10 @@ impl Capability for Http {
               (request, options): (Resource<HostOutgoingRequest>, Option<Resource<RequestOptions>>)| {
             enter(&mut store)?;
             let mut http = store.data_mut().http();
+            let authority = &mut http.table.get_mut(&request)?.authority;
+            if authority.as_ref().is_none_or(String::is_empty) {
+                *authority = Some(OWN_HOST.to_owned());
+            }
             let sent = match outgoing_handler::Host::handle(&mut http, request, options) {
                 Ok(response) => Ok(response),
                 Err(error) => Err(types::Host::convert_error_code(&mut http, error)?),
@@ -248,7 +252,7 @@ impl OutgoingHttp {
     /// Returns the future that sends a request to a handler. The router records its span.
     fn send_to_handler(
         &mut self,
-        callee: HandlerName,
+        callee: Callee,
         mut request: http::Request<WasiBody>,
         options: RequestOptions,
     ) -> Result<Sending, Error> {
@@ -318,7 +322,8 @@ impl WasiHttpHooks for OutgoingHttp {
         let options = options.unwrap_or_default();
         let host = uri.host().unwrap_or_default();
         let problem = format!("{host}, failed");
-        let sending = match to_handler::callee(uri, &self.handler, &self.policy.grants) {
+        let route_of = |path: &str| self.router.ingress_route(path);
+        let sending = match to_handler::callee(uri, &self.handler, &self.policy.grants, route_of) {
             None => self.send_to_host(request, options),
             Some(Ok(callee)) => self.send_to_handler(callee, request, options),
             Some(Err(reason)) => Err(self.deny(host, port(uri), &reason)),

@@ -11,7 +11,7 @@ use wasmtime::component::types::{ComponentFunc, ComponentItem};
 use wasmtime::component::{Linker, ResourceType};
 
 use super::{Capability, is_capability, linker_for};
-use crate::artifact::{Artifact, COMPOSE_IMPORT_REMEDY};
+use crate::artifact::{Artifact, COMPOSE_IMPORT_REMEDY, ImportedInterface};
 use crate::failure;
 use crate::shared::active_calls;
 use crate::store_state::StoreState;
@@ -136,21 +136,31 @@ fn define_failures(
     // An interface may use the resource of one before it, which must keep its type.
     let mut served = Vec::new();
     for import in &artifact.imports {
-        let interface = import.name.as_str();
         let fails = kinds.contains(&import.kind);
-        let item = ty.get_import(engine, interface).map(|item| item.ty);
-        let Some(ComponentItem::ComponentInstance(items)) = item else {
-            continue;
+        let items = match import
+            .import
+            .as_ref()
+            .and_then(|name| ty.get_import(engine, name))
+        {
+            Some(item) => match item.ty {
+                ComponentItem::ComponentInstance(instance) => Vec::from_iter(
+                    instance
+                        .exports(engine)
+                        .map(|(name, item)| (name.to_owned(), item.ty)),
+                ),
+                _ => continue,
+            },
+            None => Vec::from_iter(ty.imports(engine).map(|(name, item)| (name.to_owned(), item.ty))),
         };
-        for (name, item) in items.exports(engine) {
-            match item.ty {
+        for (name, item) in items {
+            match item {
                 ComponentItem::Resource(resource) if served.contains(&resource) => {}
                 ComponentItem::Resource(resource) if !fails => served.push(resource),
                 ComponentItem::Resource(_) => {
-                    let mut instance = linker.instance(interface)?;
-                    instance.resource(name, ResourceType::host::<Unsupported>(), |_, _| Ok(()))?;
+                    let mut instance = import.place_in(linker)?;
+                    instance.resource(&name, ResourceType::host::<Unsupported>(), |_, _| Ok(()))?;
                 }
-                ComponentItem::ComponentFunc(ty) if fails => define_failure(linker, interface, name, &ty)?,
+                ComponentItem::ComponentFunc(ty) if fails => define_failure(linker, import, &name, &ty)?,
                 _ => {}
             }
         }
@@ -161,14 +171,15 @@ fn define_failures(
 /// Defines a function that fails the call that uses it.
 fn define_failure(
     linker: &mut Linker<StoreState>,
-    interface: &str,
+    import: &ImportedInterface,
     name: &str,
     function: &ComponentFunc,
 ) -> wasmtime::Result<()> {
+    let interface = import.name.as_str();
     let how = if is_capability(interface) { " in this form" } else { "" };
     let remedy = remedy(interface);
     let reason = format!("it calls `{name}` of `{interface}`, which Cleave does not provide{how}; {remedy}");
-    let mut instance = linker.instance(interface)?;
+    let mut instance = import.place_in(linker)?;
     if !function.async_() {
         return instance.func_new(name, move |_, _, _, _| wasmtime::bail!("{reason}"));
     }

@@ -34,26 +34,17 @@ fn has_shared_memory(section: &Payload<'_>) -> bool {
     }
 }
 
-/// Rejects an imported function without an interface, and a world whose exports cannot be served.
+/// Rejects a world whose exports cannot be served.
 pub(super) fn check_world(resolve: &Resolve, world: WorldId) -> Result<(), Rejection> {
     let Some(world) = resolve.worlds.get(world) else {
         return Ok(());
     };
-    for item in world.imports.values() {
-        if let WorldItem::Function(function) = item {
-            return Err(Rejection::new(
-                format!("it imports the function `{}` without an interface", function.name),
-                "import an interface that has it, or compose it with the component that exports the function: \
-                 `wac plug IMPORTER.wasm --plug EXPORTER.wasm -o both.wasm`",
-            ));
-        }
-    }
 
     // Such a module also has an empty `main`, which is not what it is for.
     let names = Vec::from_iter(world.exports.keys().map(|key| resolve.name_world_key(key)));
     let old_http = names.iter().find(|name| unserved::is_old_spin_http(name));
     if let Some(name) = old_http.filter(|_| !names.iter().any(|name| name.starts_with("wasi:http/"))) {
-        return Err(unserved::old_spin_http(name));
+        return Err(cleave_componentize::old_spin_http(name));
     }
 
     let reasons = world.exports.values().zip(&names).map(|(item, name)| match item {
@@ -124,12 +115,6 @@ mod tests {
         inspect(&bytes)
             .err()
             .map_or_else(String::new, |rejection| rejection.to_string())
-    }
-
-    #[test]
-    fn function_without_interface_is_named() {
-        let function = r#"(component (import "log" (func)))"#;
-        assert!(rejection(function).contains("`log` without an interface"));
     }
 
     #[test]

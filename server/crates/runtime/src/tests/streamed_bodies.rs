@@ -88,8 +88,8 @@ async fn response_is_streamed_while_its_guest_runs() {
 #[tokio::test]
 async fn incomplete_response_ends_with_an_error() {
     let harness = Harness::without_router();
-    // A trap, a forgotten end, and a guest that does nothing more.
-    for end in ["unreachable", "", "(loop $again (br $again))"] {
+    // A trap, and a guest that does nothing more.
+    for end in ["unreachable", "(loop $again (br $again))"] {
         let wasm = guests::http_guest("", &format!("{START} {end}"));
         harness.serve("web", &wasm);
         let reply = harness
@@ -101,20 +101,32 @@ async fn incomplete_response_ends_with_an_error() {
         wait_for_idle(&harness).await;
     }
     let ended = harness.instance_stats().ended;
-    assert_eq!((ended.trap, ended.deadline), (2, 1));
+    assert_eq!((ended.trap, ended.deadline), (1, 1));
     // Before the response has begun, the call itself fails.
+    let small = "(call $start (local.get $out)) (call $write (i32.const 1)) unreachable";
+    harness.serve("web", &guests::http_guest("", small));
+    let error = harness.call(get("web")).await.unwrap_err();
+    assert_eq!(error.code, ErrorCode::Trapped, "{error}");
+}
+
+#[tokio::test]
+async fn body_without_an_end_is_complete_when_its_guest_returns() {
+    let harness = Harness::without_router();
+    harness.serve("web", &guests::http_guest("", START));
+    let (first, mut rest) = split(&harness.call(get("web")).await.unwrap());
+    assert_eq!(read(&mut rest, usize::MAX).await.ok(), Some(START_BYTES - first));
+
     let small = "(call $start (local.get $out)) (call $write (i32.const 1))";
-    for end in ["unreachable", ""] {
-        harness.serve("web", &guests::http_guest("", &format!("{small} {end}")));
-        let error = harness.call(get("web")).await.unwrap_err();
-        assert_eq!(error.code, ErrorCode::Trapped, "{end}: {error}");
-    }
+    harness.serve("web", &guests::http_guest("", small));
+    harness.call(get("web")).await.unwrap();
+    wait_for_idle(&harness).await;
+    assert_eq!(harness.instance_stats().ended.trap, 0);
 }
 
 #[tokio::test]
 async fn guest_that_blocks_a_shared_instance_is_read() {
     let harness = Harness::without_router();
-    for (end, is_complete) in [("(call $finish)", true), ("unreachable", false), ("", false)] {
+    for (end, is_complete) in [("(call $finish)", true), ("unreachable", false), ("", true)] {
         let wasm = guests::http_guest(guests::ASYNC_IMPORT, &format!("{START} {end}"));
         harness.serve("web", &wasm);
         let reply = harness.call(get("web")).await.unwrap();

@@ -1,11 +1,13 @@
 //! `wasi:http` 0.3, for components with async functions.
 
+use http::uri::Authority;
 use wasmtime::AsContextMut as _;
 use wasmtime::component::{Accessor, Linker, Resource};
 use wasmtime_wasi_http::p3::Response;
 use wasmtime_wasi_http::p3::bindings::http::{client, types};
 use wasmtime_wasi_http::{WasiHttp, WasiHttpView as _};
 
+use super::to_handler::OWN_HOST;
 use crate::shared::active_calls;
 use crate::store_state::StoreState;
 
@@ -25,6 +27,11 @@ async fn send_request(
 ) -> wasmtime::Result<(Result<Resource<Response>, types::ErrorCode>,)> {
     let call = accessor.with(|mut access| active_calls::enter_current_call(&mut access.as_context_mut()))?;
     let http = accessor.with_getter::<WasiHttp>(StoreState::http);
+    http.with(|mut access| -> wasmtime::Result<()> {
+        let authority = &mut access.get().table.get_mut(&request)?.authority;
+        authority.get_or_insert_with(|| Authority::from_static(OWN_HOST));
+        Ok(())
+    })?;
     // The first poll reads deadline and trace, so no other call can become the current one before.
     let sent = client::HostWithStore::send(&http, request).await;
     accessor.with(|mut access| {

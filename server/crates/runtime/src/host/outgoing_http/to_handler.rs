@@ -1,4 +1,5 @@
-//! Requests to `http://NAME.cleave.internal/`, which become calls of the handler `NAME`.
+//! Requests to `http://NAME.cleave.internal/`, which become calls of the handler `NAME`. As in Spin, a request without a
+//! host goes to the handler that the ingress has for its path.
 //!
 //! The call is the one that the ingress makes, so the router gives it transport, trace, faults and counters. Such a name
 //! is never looked up, and no socket is opened. A response of any status is a reply. A failed call becomes an
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use cleave_call::dispatch::{BodyError, BodyStream, Call, Dispatcher, Progress, Reply};
 use cleave_call::telemetry::OpenSpan;
-use cleave_protocol::http_call::{self, HEADERS_MAX, HOST_SUFFIX};
+use cleave_protocol::http_call::{self, HEADERS_MAX, HOST_SUFFIX, IngressRoute, KEPT_PREFIX};
 use cleave_protocol::{CallError, ErrorCode, Grants, HandlerName, TraceContext};
 use futures_util::{StreamExt as _, stream};
 use http::{HeaderValue, Method, StatusCode, Uri};
@@ -20,7 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::limits::RequestLimits;
-use super::{RequestError, ResponseWithIo, is_https, port};
+use super::{RequestError, ResponseWithIo};
 use crate::request_body::request_body;
 
 /// The longest body that is sent with the head of its request, and the time to wait for its end. A streamed body costs
@@ -31,25 +32,41 @@ const WHOLE_TIMEOUT: Duration = Duration::from_millis(20);
 /// What components for Spin write in place of [`HOST_SUFFIX`].
 const SPIN_SUFFIX: &str = ".spin.internal";
 
-/// Returns the handler that a URL names, or the reason why `caller` may not send a request to it. Returns `None` for
-/// other hosts.
+/// Spin's name for the application itself. A request without a host gets it.
+pub(super) const OWN_HOST: &str = "self.alt";
+
+/// Where a request goes.
+#[derive(Debug)]
+pub(super) struct Callee {
+    pub(super) name: HandlerName,
+    /// The path and the query that the handler sees.
+    path: String,
+    /// The beginning of that path which is its route.
+    kept_prefix: String,
+}
+
+/// Returns the handler that a URL leads to, or the reason why `caller` may not send a request to it. Returns `None` for
+/// other hosts. Scheme and port have no effect, because Cleave itself carries and protects the request.
 pub(super) fn callee(
     uri: &Uri,
     caller: &HandlerName,
     grants: &Grants,
-) -> Option<Result<HandlerName, String>> {
+    route_of: impl FnOnce(&str) -> Option<IngressRoute>,
+) -> Option<Result<Callee, String>> {
     let host = uri.host()?.trim_end_matches('.').to_ascii_lowercase();
-    let name = host
-        .strip_suffix(HOST_SUFFIX)
-        .or_else(|| host.strip_suffix(SPIN_SUFFIX))?;
-    let Some(callee) = HandlerName::parse(name).ok().filter(|name| !name.is_reserved()) else {
-        return Some(Err(format!("no handler can have the name `{name}`")));
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
+    let callee = if host == OWN_HOST {
+        let callee = route_of(path).and_then(|route| by_route(route, path));
+        callee
+            .ok_or_else(|| "no route of [ingress] in cleave.toml leads from its path to a handler".to_owned())
+    } else {
+        by_name(
+            host.strip_suffix(HOST_SUFFIX)
+                .or_else(|| host.strip_suffix(SPIN_SUFFIX))?,
+            path,
+        )
     };
-    if is_https(uri) || port(uri) != 80 {
-        return Some(Err(format!(
-            "write `http://{host}/` without a port; Cleave itself protects requests between handlers"
-        )));
-    }
+
     let interface = http_call::interface();
     if !grants.allows_interface(interface) {
         return Some(Err(format!(
@@ -57,14 +74,40 @@ pub(super) fn callee(
             interface.unversioned()
         )));
     }
-    Some(Ok(callee))
+    Some(callee)
+}
+
+fn by_name(name: &str, path: &str) -> Result<Callee, String> {
+    let parsed = HandlerName::parse(name).ok().filter(|name| !name.is_reserved());
+    Ok(Callee {
+        name: parsed.ok_or_else(|| format!("no handler can have the name `{name}`"))?,
+        path: path.to_owned(),
+        kept_prefix: String::new(),
+    })
+}
+
+fn by_route(route: IngressRoute, path: &str) -> Option<Callee> {
+    let rest = route.strip(path)?;
+    let (path, kept_prefix) = if route.keeps_prefix {
+        (path.to_owned(), route.prefix)
+    } else {
+        (
+            format!("/{}", rest.strip_prefix('/').unwrap_or(rest)),
+            String::new(),
+        )
+    };
+    Some(Callee {
+        name: route.handler?,
+        path,
+        kept_prefix,
+    })
 }
 
 /// A request to a handler that passed the checks.
 pub(super) struct HandlerRequest {
     pub(super) router: Dispatcher,
     pub(super) caller: HandlerName,
-    pub(super) callee: HandlerName,
+    pub(super) callee: Callee,
     /// Trace and depth of the call that sends the request.
     pub(super) trace: TraceContext,
     pub(super) hop: u8,
@@ -129,18 +172,21 @@ impl HandlerRequest {
         let header = |(name, value): (&http::HeaderName, &HeaderValue)| {
             (name.as_str().to_owned(), Bytes::copy_from_slice(value.as_bytes()))
         };
-        let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
+        let mut headers = Vec::from_iter(head.headers.iter().map(header));
+        if !self.callee.kept_prefix.is_empty() && headers.len() < HEADERS_MAX {
+            headers.push((KEPT_PREFIX.to_owned(), self.callee.kept_prefix.clone().into()));
+        }
         let exchange = http_call::Request {
             method: head.method.as_str().to_owned(),
             scheme: "http".to_owned(),
-            authority: format!("{}{HOST_SUFFIX}", self.callee),
-            path: path.to_owned(),
-            headers: head.headers.iter().map(header).collect(),
+            authority: format!("{}{HOST_SUFFIX}", self.callee.name),
+            path: self.callee.path.clone(),
+            headers,
             body: whole.unwrap_or_default(),
         };
         Ok(Call {
             caller: self.caller.clone(),
-            handler: Some(self.callee.clone()),
+            handler: Some(self.callee.name.clone()),
             function: Arc::clone(http_call::shared_function()),
             type_hash: None,
             args: exchange.encode(),
@@ -224,8 +270,9 @@ mod tests {
             &url.parse().unwrap(),
             &HandlerName::parse("api").unwrap(),
             &grants,
+            |_| None,
         );
-        found.map(|found| found.map(|name| name.to_string()))
+        found.map(|found| found.map(|callee| callee.name.to_string()))
     }
 
     #[test]
@@ -233,6 +280,7 @@ mod tests {
         for url in [
             "http://notes.cleave.internal/a",
             "http://Notes.Cleave.Internal.:80",
+            "https://notes.spin.internal:3000/",
         ] {
             assert_eq!(callee_of(url, None), Some(Ok("notes".to_owned())), "{url}");
         }
@@ -243,11 +291,7 @@ mod tests {
             assert_eq!(callee_of(url, None), None, "{url}");
         }
         for (url, reason) in [
-            (
-                "https://notes.cleave.internal/",
-                "write `http://notes.cleave.internal/`",
-            ),
-            ("http://notes.cleave.internal:8080/", "without a port"),
+            ("http://self.alt/notes", "no route of [ingress]"),
             (
                 "http://a.b.cleave.internal/",
                 "no handler can have the name `a.b`",
@@ -259,6 +303,27 @@ mod tests {
         ] {
             let found = callee_of(url, None).unwrap().unwrap_err();
             assert!(found.contains(reason), "{url}: {found}");
+        }
+    }
+
+    #[test]
+    fn handler_sees_its_path_as_behind_the_ingress() {
+        for (path, keeps_prefix, expected) in [
+            ("/api/a?b", false, Some("/a?b")),
+            ("/api?b", false, Some("/?b")),
+            ("/api", false, Some("/")),
+            ("/api/a", true, Some("/api/a")),
+            ("/apis", false, None),
+        ] {
+            let route = IngressRoute {
+                prefix: "/api".to_owned(),
+                handler: HandlerName::parse("api").ok(),
+                keeps_prefix,
+            };
+            assert_eq!(
+                by_route(route, path).map(|callee| callee.path).as_deref(),
+                expected
+            );
         }
     }
 

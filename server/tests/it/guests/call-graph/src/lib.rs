@@ -113,7 +113,8 @@ mod component {
         let request = OutgoingRequest::new(Fields::new());
         let scheme = if scheme == "https" { Scheme::Https } else { Scheme::Http };
         request.set_scheme(Some(&scheme)).expect("the scheme is valid");
-        request.set_authority(Some(host)).expect("the host is valid");
+        let authority = Some(host).filter(|host| !host.is_empty());
+        request.set_authority(authority).expect("the host is valid");
         let path = format!("/{path}");
         request
             .set_path_with_query(Some(&path))
