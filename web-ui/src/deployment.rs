@@ -113,8 +113,12 @@ pub fn confirmation(count: usize, replacing: usize) -> String {
 /// Says what a deployment does to the handler of the same name.
 pub fn replacement(existing: &Handler) -> String {
     let Handler { name, version, .. } = existing;
-    if version.is_empty() {
+    if let Some(whole) = &existing.part_of {
+        format!("`{name}` is a part of `{whole}`. To replace it, deploy the whole file as `{whole}`.")
+    } else if version.is_empty() {
         format!("Replaces the file of `{name}`, which is not running.")
+    } else if existing.is_apart() {
+        format!("Replaces version `{version}` of `{name}` and its parts. The new file is taken apart too.")
     } else {
         format!("Replaces version `{version}` of `{name}`. Calls in progress finish on that version.")
     }
@@ -142,6 +146,16 @@ pub fn outcome(handler: &Handler) -> String {
 pub fn other_warnings(handler: &Handler) -> impl Iterator<Item = &String> {
     let is_step = |warning: &String| handler.next_steps.iter().any(|step| step.text == *warning);
     handler.warnings.iter().filter(move |warning| !is_step(warning))
+}
+
+/// Returns the next steps of a handler, and then what its file is composed of.
+pub fn steps_with_parts(handler: &Handler) -> Vec<NextStep> {
+    let file = format::shell_word(&handler.file_name());
+    let of_parts = handler
+        .composition
+        .iter()
+        .map(|parts| parts.step(&handler.name, &file));
+    handler.next_steps.iter().cloned().chain(of_parts).collect()
 }
 
 /// Returns the code of a step. A command gets the address of this page, so that it reaches the same node.

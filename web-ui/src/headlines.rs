@@ -317,6 +317,8 @@ mod tests {
             nodes: Vec::new(),
             stats: HandlerStats::default(),
             warnings: Vec::new(),
+            composition: None,
+            part_of: None,
             next_steps: Vec::new(),
         }
     }

@@ -153,16 +153,19 @@ Open this page: it explains each protocol while it runs. Or look at a participan
 }
 
 fn exported_text(directory: &Path, exported: &Exported) -> String {
+    let composed = exported.composed.iter();
+    let composed = composed.map(|file| format!("{} has two of them as one composed file.\n", file.display()));
     format!(
         "\
 Wrote {} handlers to {} and their configuration to {}.
-Change what you like, then start them:
+{}Change what you like, then start them:
 
   cleave up --config {} --data {}
 ",
         exported.count,
         exported.handlers.display(),
         exported.config.display(),
+        String::from_iter(composed),
         quoted(&exported.config),
         quoted(&directory.join("data")),
     )

@@ -1,19 +1,23 @@
 //! `cleave deploy`: sends components to a running node, and waits until each one serves.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
 use cleave_node::folder::handler_name;
+use cleave_node::quoted;
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::handlers::{Handler, NextStepKind};
 use cleave_protocol::api::next_steps::describe_steps;
 use cleave_runtime::load_component::read_file;
 
 use super::Remote;
 use super::client::{Client, option_for};
 use super::error::{ApiError, Error, failed, usage};
+use super::ls::warnings;
 use super::output::{eprint_line, prefixed, print, print_json};
 
 /// Time in which the node must have compiled a component.
@@ -30,6 +34,7 @@ EXAMPLES:
   cleave deploy cart.wasm                 as the handler `cart`
   cleave deploy out/app.wasm --name cart
   cleave deploy stock.wasm shop.wasm      one after the other
+  cleave deploy app.wasm --parts          a composed file, as one handler for each part
   cleave canary start cart cart.wasm      give it only a share of the calls")]
 pub(super) struct DeployArgs {
     /// Components to deploy
@@ -39,6 +44,10 @@ pub(super) struct DeployArgs {
     /// Name of the handler [default: derived from the file, such as `my-app` for my_app.wasm]
     #[arg(long, value_name = "HANDLER")]
     name: Option<HandlerName>,
+
+    /// Make each part of a composed file a handler, so that the calls between them can be traced and split
+    #[arg(long)]
+    parts: bool,
 
     #[command(flatten)]
     remote: Remote,
@@ -58,9 +67,9 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
     }
 
     let client = args.remote.client();
-    let mut deployed = Vec::new();
+    let mut deployed = BTreeMap::new();
     for (file, (name, component)) in args.files.iter().zip(components) {
-        let handler = upload(&client, &name, component)
+        let handler = upload(&client, &name, component, args.parts)
             .await
             .map_err(|error| match error {
                 Error::Api(error @ ApiError::Refused(_)) => {
@@ -73,36 +82,53 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
             let source = prefixed(" from ", is_renamed.then(|| file.display()));
             print(&format!("{name} serves version {}{source}\n", handler.version))?;
         }
-        deployed.push(name);
+        if args.parts && handler.composition.is_none() {
+            eprint_line(&format!(
+                "warning: `{}` is not a composed file, so it has no parts",
+                file.display()
+            ));
+        }
+        deployed.insert(name, file);
     }
 
     // Only now it is known which imports stay missing.
-    deployed.sort();
     let mut handlers = Vec::new();
-    for name in &deployed {
-        handlers.push(client.fetch(&endpoints::HANDLER.at(name)).await?.handler);
+    for handler in client.fetch(&endpoints::HANDLERS).await?.items {
+        if deployed.contains_key(handler.part_of.as_ref().unwrap_or(&handler.name)) {
+            handlers.push(client.fetch(&endpoints::HANDLER.at(&handler.name)).await?.handler);
+        }
     }
 
-    let (entry_points, others): (Vec<_>, Vec<_>) =
-        handlers.iter().partition(|handler| handler.is_entry_point());
-    for handler in entry_points.into_iter().chain(others) {
-        let name = &handler.name;
-        if !args.remote.json {
-            let heading = if deployed.len() > 1 { format!("{name}\n") } else { String::new() };
-            print(&(heading + &steps_text(handler, &args.remote.server)))?;
-        }
-        for warning in &handler.warnings {
-            eprint_line(&format!("warning: {name}: {warning}"));
+    if args.remote.json {
+        print_json(&handlers)?;
+    } else {
+        let mut ordered = Vec::from_iter(&handlers);
+        ordered.sort_by_key(|handler| !handler.is_entry_point());
+        for handler in ordered {
+            let name = &handler.name;
+            let heading = match &handler.part_of {
+                Some(whole) => format!("{name}, a part of {whole}\n"),
+                None if handlers.len() > 1 => format!("{name}\n"),
+                None => String::new(),
+            };
+            print(&(heading + &steps_text(handler, deployed.get(name).copied(), &args.remote.server)))?;
         }
     }
-    if args.remote.json { print_json(&handlers) } else { Ok(()) }
+    for warning in warnings(&handlers) {
+        eprint_line(&format!("warning: {warning}"));
+    }
+    Ok(())
 }
 
 /// Returns the next steps of a handler, without those that its warnings have.
-fn steps_text(handler: &Handler, server: &str) -> String {
-    let steps = handler.next_steps.iter();
-    let steps = steps.filter(|step| !handler.warnings.contains(&step.text));
-    describe_steps(steps, &option_for(server))
+fn steps_text(handler: &Handler, file: Option<&PathBuf>, server: &str) -> String {
+    let composition = handler.composition.as_ref().zip(file);
+    let of_parts = composition.map(|(composition, file)| composition.step(&handler.name, &quoted(file)));
+    let steps = handler.next_steps.iter().filter(|step| {
+        let is_inner_call = handler.part_of.is_some() && step.kind == NextStepKind::Command;
+        !is_inner_call && !handler.warnings.contains(&step.text)
+    });
+    describe_steps(steps.chain(&of_parts), &option_for(server))
 }
 
 /// Reads the file of a component.
@@ -115,9 +141,12 @@ pub(super) async fn upload(
     client: &Client,
     name: &HandlerName,
     component: Vec<u8>,
+    as_parts: bool,
 ) -> Result<Handler, Error> {
     let client = client.waiting(COMPILE_TIMEOUT);
-    let endpoint = endpoints::DEPLOY_HANDLER.at(name);
+    let endpoint = endpoints::DEPLOY_HANDLER
+        .at(name)
+        .query(&DeployQuery::new(as_parts));
     Ok(client
         .upload(&endpoint, "application/wasm", component.into())
         .await?)

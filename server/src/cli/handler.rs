@@ -87,7 +87,8 @@ async fn show(Selection { name, remote }: &Selection) -> Result<(), Error> {
 async fn remove(Selection { name, remote }: &Selection, force: bool) -> Result<(), Error> {
     let client = remote.client();
     let handler = client.fetch(&endpoints::HANDLER.at(name)).await?.handler;
-    if !force && !handler.callers.is_empty() {
+    // The node refuses a part, with the remedy.
+    if !force && handler.part_of.is_none() && !handler.callers.is_empty() {
         return Err(failed!(
             "`{name}` is called by {}; remove its callers first, or add --force",
             list(callers(&handler))

@@ -125,6 +125,11 @@ pub(super) fn handlers(handlers: &[Handler]) -> Table<'_, Handler> {
             list(handler.http.then_some("HTTP").into_iter().chain(exports))
         })
         .notes(handler_notes)
+        .footer(
+            warnings(handlers)
+                .iter()
+                .map(|warning| escape(warning).to_string()),
+        )
         .optional(&["START", "COLD", "SIZE", "REUSE", "EXPORTS", "VERSION", "CALLS/S"])
 }
 
@@ -133,16 +138,44 @@ fn handler_notes(handler: &Handler) -> Vec<String> {
     if let HandlerState::Rejected { reason, remedy } = &handler.state {
         notes.push(format!("{reason}; {remedy}"));
     }
-    notes.extend(
-        handler
-            .source_file
-            .iter()
-            .map(|file| format!("its file is `{file}`")),
-    );
-    notes.extend(non_default_policy(handler));
-    notes.extend_from_slice(&handler.warnings);
+    match &handler.part_of {
+        Some(whole) => notes.push(format!("a part of `{whole}`")),
+        None => {
+            notes.extend(
+                handler
+                    .source_file
+                    .iter()
+                    .map(|file| format!("its file is `{file}`")),
+            );
+            notes.extend(non_default_policy(handler));
+        }
+    }
+    notes.extend(handler.composition.iter().map(|composition| {
+        let step = composition.step(&handler.name, &handler.file_name());
+        step.code.map_or_else(
+            || composition.describe(),
+            |command| format!("{}: {command}", step.text),
+        )
+    }));
     notes.extend(describe_unsupported(&handler.imports));
     notes
+}
+
+/// Returns each warning once, after the names of the handlers that have it.
+pub(super) fn warnings(handlers: &[Handler]) -> Vec<String> {
+    let mut all: Vec<(&String, Vec<&str>)> = Vec::new();
+    for handler in handlers {
+        for warning in &handler.warnings {
+            match all.iter_mut().find(|(text, _)| *text == warning) {
+                Some((_, names)) => names.push(handler.display_name()),
+                None => all.push((warning, vec![handler.display_name()])),
+            }
+        }
+    }
+    Vec::from_iter(
+        all.into_iter()
+            .map(|(text, names)| format!("{}: {text}", list(names))),
+    )
 }
 
 /// Lists the limits and grants that differ from the defaults.

@@ -88,8 +88,8 @@ pub async fn send<Q, B: Serialize, R: DeserializeOwned>(
 /// Uploads a file. `progress` receives the share that was sent, from 0 to 1.
 ///
 /// The file is read first, so that one that was changed or deleted is not reported as a server error.
-pub async fn upload<B, T: DeserializeOwned>(
-    endpoint: &Endpoint<(), B, T>,
+pub async fn upload<Q, B, T: DeserializeOwned>(
+    endpoint: &Endpoint<Q, B, T>,
     media_type: &str,
     file: &web_sys::File,
     progress: impl Fn(f64) + 'static,

@@ -193,7 +193,12 @@ pub trait HomeApi: HomeState {
     fn kill_handler(&self, name: HandlerName) -> BoxFuture<'_, bool>;
 
     /// Deploys a component and waits until it serves or is rejected.
-    fn put_handler(&self, name: HandlerName, bytes: Bytes) -> BoxFuture<'_, Result<Handler, Rejection>>;
+    fn put_handler(
+        &self,
+        name: HandlerName,
+        file: Bytes,
+        as_parts: bool,
+    ) -> BoxFuture<'_, Result<Handler, Rejection>>;
 
     /// Returns the running or the last canary of each handler.
     fn canaries(&self) -> Vec<Canary>;

@@ -173,6 +173,8 @@ impl FakeHome {
             nodes: vec![NodeName::home()],
             stats: Default::default(),
             warnings: Vec::new(),
+            composition: None,
+            part_of: None,
             next_steps: Vec::new(),
         }
     }
@@ -360,7 +362,12 @@ impl HomeApi for FakeHome {
         Box::pin(std::future::ready(wanted == name("till")))
     }
 
-    fn put_handler(&self, _: HandlerName, bytes: Bytes) -> BoxFuture<'_, Result<Handler, Rejection>> {
+    fn put_handler(
+        &self,
+        _: HandlerName,
+        bytes: Bytes,
+        _: bool,
+    ) -> BoxFuture<'_, Result<Handler, Rejection>> {
         let outcome = if bytes.starts_with(b"\0asm") {
             Ok(self.till_handler())
         } else {

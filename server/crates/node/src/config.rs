@@ -44,6 +44,7 @@ use cleave_protocol::policy::EdgePolicy;
 use cleave_protocol::{
     DatabaseName, EdgePattern, Grants, HandlerName, InterfaceName, MachineName, TransportOptions, suggest,
 };
+use cleave_runtime::catalog::Wiring;
 use cleave_runtime::files::FolderSources;
 use cleave_runtime::host::blobstore::service as blobs;
 use cleave_sqlite::Synchronous;
@@ -97,6 +98,8 @@ pub struct Config {
     pub policies: PolicySwitches,
     /// `[interface."NAME"]`: the handler that serves an interface if several export it. Also has the gRPC services.
     pub interfaces: BTreeMap<InterfaceName, HandlerName>,
+    /// `handler` in `[edge."CALLER -> INTERFACE"]`: the provider for one caller.
+    pub(crate) providers: BTreeMap<EdgeName, HandlerName>,
     /// `[public."INTERFACE"]`. Use [`Config::public_sections`], which reads their files.
     public: Vec<grpc::PublicSection>,
     pub ingress: Ingress,
@@ -126,6 +129,8 @@ pub struct Config {
     pub(crate) lab_handlers: BTreeSet<HandlerName>,
     /// Handlers that `cleave dev` builds and deploys after the start of the node.
     pub(crate) dev_handlers: BTreeSet<HandlerName>,
+    /// Handlers whose files `cleave up --parts` takes apart.
+    pub(crate) given_as_parts: BTreeSet<HandlerName>,
     /// The file from which each deployment reads the section of its handler. It need not exist. `cleave dev` has none,
     /// because it restarts the node after each change.
     pub(crate) reloaded_file: Option<PathBuf>,
@@ -373,6 +378,19 @@ impl Config {
         let has_storage = grants.data_folder.is_some() || !grants.databases.is_empty();
         grants.settings = needs_roots || has_storage || self.settings.contains_key(handler);
         grants
+    }
+
+    /// Returns the providers that the file has chosen.
+    pub fn wiring(&self) -> Wiring {
+        Wiring {
+            interfaces: self.interfaces.clone(),
+            edges: self.providers.clone(),
+            ..Wiring::default()
+        }
+    }
+
+    pub(crate) fn named_handlers(&self) -> impl Iterator<Item = &HandlerName> {
+        self.handler_refs.iter().map(|handler_ref| &handler_ref.value)
     }
 
     /// Returns true if a handler's calls to an interface go through a queue.

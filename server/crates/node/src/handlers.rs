@@ -13,6 +13,7 @@ mod file_names;
 mod last_good;
 mod loading;
 mod migration;
+mod parts;
 pub(crate) mod public;
 mod section;
 mod stop;
@@ -27,14 +28,16 @@ use cleave_call::rejection::Rejection;
 use cleave_common::clock::Clock;
 use cleave_grpc::public::PublicApi;
 use cleave_placement::{DeployedHandler, Inventory, PlacementController, plan};
+use cleave_protocol::api::attention::Concern;
+use cleave_protocol::api::composition::Composition;
 use cleave_protocol::api::event_log::EventKind;
 use cleave_protocol::control::{InstancePolicy, Limits, ServiceRoute};
 use cleave_protocol::{Grants, HandlerName, InterfaceName};
 use cleave_runtime::artifact::Artifact;
-use cleave_runtime::catalog::{self, Artifacts, Resolution, compat};
+use cleave_runtime::catalog::{self, Artifacts, Resolution, Wiring, compat};
 use cleave_runtime::compile_queue::CompileQueue;
 use cleave_runtime::load_component::LoadedComponent;
-use cleave_runtime::{Runtime, grants};
+use cleave_runtime::{HandlerPolicy, Runtime, grants};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -48,6 +51,7 @@ use file_names::MisnamedFile;
 use last_good::LastGood;
 use loading::{Loading, READS_MAX};
 use migration::MigrationState;
+use parts::{InnerImport, InnerPart};
 use public::PublicInterfaces;
 use section::Section;
 pub(crate) use section::SectionReader;
@@ -64,6 +68,10 @@ pub(super) struct Version {
     pub(super) section: Arc<Section>,
     /// A copy of the file, until the version is active.
     copy: Option<Arc<TemporaryFile>>,
+    composition: Option<Composition>,
+    /// If its file runs as parts, the others. The component is then the part with the file's exports.
+    parts: Vec<InnerPart>,
+    inner_imports: Vec<InnerImport>,
 }
 
 impl Version {
@@ -75,11 +83,18 @@ impl Version {
         &self.section.terms.grants
     }
 
+    /// Returns the limits and grants with which it runs.
+    pub(super) fn terms(&self) -> HandlerPolicy {
+        parts::terms_with(self.section.terms.clone(), &self.inner_imports)
+    }
+
     /// Takes over what another deployment of the same component has read.
     fn renew(&mut self, again: Self) {
         self.file_hash = again.file_hash;
         self.section = again.section;
         self.copy = again.copy;
+        self.composition = again.composition;
+        self.parts = again.parts;
     }
 
     /// Returns the version's name in the API: the first 12 characters of the content hash.
@@ -102,6 +117,8 @@ struct Entry {
     is_stopped: bool,
     /// Latest load of the file, until it ends.
     loading: Option<Loading>,
+    /// For an inner part, the handler of its file.
+    part_of: Option<HandlerName>,
 }
 
 impl Entry {
@@ -123,6 +140,8 @@ struct HandlerTable {
     /// Files that are rejected for their names.
     misnamed_files: BTreeMap<PathBuf, MisnamedFile>,
     resolution: Resolution,
+    /// The edges within the files that run as parts.
+    inner_providers: BTreeMap<EdgeName, HandlerName>,
     /// The last upload of each handler, which has migrated the databases. A new handler has no entry yet.
     uploaded: BTreeMap<HandlerName, Upload>,
     /// Handlers and hashes of pending versions whose migrations are to be started.
@@ -151,16 +170,26 @@ impl HandlerTable {
     }
 
     fn incompatible_versions(&self, newer: &Artifacts, config: &Config) -> BTreeMap<HandlerName, Rejection> {
+        self.incompatible_with(newer, &self.wiring(config), config)
+    }
+
+    fn incompatible_with(
+        &self,
+        newer: &Artifacts,
+        wiring: &Wiring,
+        config: &Config,
+    ) -> BTreeMap<HandlerName, Rejection> {
         if newer.is_empty() {
             return BTreeMap::new();
         }
-        compat::incompatible_versions(&self.serving(), newer, &config.interfaces, &config.ingress.root)
+        compat::incompatible_versions(&self.serving(), newer, wiring, &config.ingress.root)
     }
 
     /// Activates the pending versions that fit, and finds the provider of each import.
     fn resolve(&mut self, config: &Config, event_log: &EventLog) {
         self.activate_compatible(config, event_log);
-        self.resolution = catalog::resolve(&self.serving(), &config.interfaces);
+        self.list_parts();
+        self.resolution = catalog::resolve(&self.serving(), &self.wiring(config));
         let Self {
             entries,
             resolution,
@@ -328,7 +357,8 @@ impl Handlers {
             let Some(version) = &mut entry.version else {
                 continue;
             };
-            self.sections.apply(name, &version.section);
+            self.sections
+                .apply(name, &version.section, entry.part_of.as_ref());
             if let Some(copy) = version.copy.take() {
                 self.last_good.commit(name, &copy);
             }
@@ -382,6 +412,15 @@ impl Handlers {
         self.table.read().resolution.clone()
     }
 
+    /// Returns the imports whose provider the operator has to choose.
+    pub(super) fn wiring_concerns(&self) -> Vec<Concern> {
+        let table = self.table.read();
+        let unsettled = table.resolution.unsettled.iter();
+        Vec::from_iter(
+            unsettled.map(|(name, reason)| Concern::new("handler", name, self.config.locate_hint(reason))),
+        )
+    }
+
     /// Returns the current provider of an import.
     pub(super) fn provider(&self, importer: &HandlerName, import: &InterfaceName) -> Option<HandlerName> {
         let table = self.table.read();
@@ -428,13 +467,14 @@ impl Handlers {
         for (name, entry) in &table.entries {
             let Some(version) = entry.serving() else { continue };
             let member = bound.iter().find(|member| member.name == *name);
+            let HandlerPolicy { limits, grants } = version.terms();
             inventory.handlers.push(DeployedHandler {
                 name: name.clone(),
                 artifact: version.artifact().hash.clone(),
                 http: version.artifact().http,
-                limits: version.section.terms.limits,
-                calls: grants::allowed_functions(version.artifact(), version.grants()),
-                grants: version.grants().clone(),
+                limits,
+                calls: grants::allowed_functions(version.artifact(), &grants),
+                grants,
                 local_edges: member.map(|member| member.bound_to.clone()).unwrap_or_default(),
             });
         }

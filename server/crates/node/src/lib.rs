@@ -40,6 +40,7 @@ pub mod next_steps;
 mod nodes;
 mod origin;
 mod otlp;
+pub mod parts;
 mod placement_events;
 pub mod policies;
 mod process_monitor;

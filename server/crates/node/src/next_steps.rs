@@ -23,6 +23,8 @@ const CALLS_MAX: usize = 3;
 #[derive(Debug, Clone, Copy)]
 pub struct NextSteps<'a> {
     pub name: &'a HandlerName,
+    /// The handler whose section has its grants: itself, or the handler of the file of which it is a part.
+    pub section: &'a HandlerName,
     pub artifact: &'a Artifact,
     pub imports: &'a [Import],
     pub missing: &'a [MissingImport],
@@ -31,8 +33,8 @@ pub struct NextSteps<'a> {
     pub config: &'a Config,
     /// URL of the ingress, without a path.
     pub ingress_url: &'a str,
-    /// Path at which the ingress serves the component.
-    pub path: &'a str,
+    /// Path at which the ingress serves the component. `None` if it is private.
+    pub path: Option<&'a str>,
 }
 
 impl NextSteps<'_> {
@@ -40,7 +42,7 @@ impl NextSteps<'_> {
     pub fn list(self) -> Vec<NextStep> {
         let mut steps = self.ways_to_reach();
 
-        let grants = suggested_grants(self.artifact, self.name, self.grants);
+        let grants = suggested_grants(self.artifact, self.section, self.grants);
         steps.extend(grants.map(|lines| {
             let text = format!(
                 "its imports may need these grants; add those that it uses to {}, and deploy it again",
@@ -50,8 +52,14 @@ impl NextSteps<'_> {
         }));
 
         let missing = self.missing.iter().map(describe_missing);
+        let unsettled = self
+            .resolution
+            .unsettled
+            .iter()
+            .filter(|(name, _)| name == self.name);
         steps.extend(
             missing
+                .chain(unsettled.map(|(_, reason)| self.config.locate_hint(reason)))
                 .chain(describe_unsupported(self.imports))
                 .map(|text| NextStep {
                     kind: NextStepKind::Provide,
@@ -67,13 +75,14 @@ impl NextSteps<'_> {
         let exports = || artifact.exports.iter();
         let mut steps = Vec::new();
 
-        let url = format!("{}{}", self.ingress_url, self.path);
-        if artifact.http {
-            steps.push(step(NextStepKind::Open, "send it a request", url.clone()));
-        }
-        if exports().any(is_websocket) {
-            let url = url.replacen("http", "ws", 1);
-            steps.push(step(NextStepKind::Open, "connect a WebSocket", url));
+        if let Some(url) = self.path.map(|path| format!("{}{path}", self.ingress_url)) {
+            if artifact.http {
+                steps.push(step(NextStepKind::Open, "send it a request", url.clone()));
+            }
+            if exports().any(is_websocket) {
+                let url = url.replacen("http", "ws", 1);
+                steps.push(step(NextStepKind::Open, "connect a WebSocket", url));
+            }
         }
 
         // Toolchains for C and C++ also give libraries a `run`, which traps.

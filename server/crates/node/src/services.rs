@@ -1,5 +1,6 @@
 //! `Services`: what home serves for the capabilities of handlers, and the calls of queued edges.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,9 +14,13 @@ use cleave_runtime::host::blobstore::service::{self as blobs, BlobDispatch};
 use cleave_runtime::host::service_functions;
 use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_transport::ExportEntry;
+use parking_lot::RwLock;
 
 use super::stores::Stores;
 use crate::config::Config;
+
+/// For each inner part of a composed file, the handler of that file.
+pub(super) type FileOwners = Arc<RwLock<BTreeMap<HandlerName, HandlerName>>>;
 
 /// Serves the calls of the reserved handlers `state` and `queue`.
 pub(super) struct Services {
@@ -27,6 +32,7 @@ pub(super) struct Services {
     pub(super) websockets: Arc<WebsocketService>,
     pub(super) settings: Arc<SettingsDispatch>,
     pub(super) queue: Arc<QueueDispatch>,
+    pub(super) owners: FileOwners,
 }
 
 impl Services {
@@ -59,18 +65,24 @@ impl Services {
             websockets,
             settings,
             queue,
+            owners: FileOwners::default(),
         }
     }
 }
 
 impl Dispatch for Services {
-    fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
+    fn dispatch(&self, mut call: Call) -> ReplyFuture<'_> {
         let interface = &call.function.interface;
         let callee = call.handler.as_ref();
         let provider = builtin::provider(interface.as_str());
         if provider.is_none() && callee == Some(&self.queue_name) {
             return self.queued_edges.dispatch(call);
         }
+        // The parts of a file have the state, the objects, the settings and the queues that the whole file has.
+        if let Some(owner) = self.owners.read().get(&call.caller) {
+            call.caller = owner.clone();
+        }
+
         let is_called = |name: &str| name.split('@').next() == Some(interface.unversioned());
         match self.services.iter().find(|(name, _)| is_called(name)) {
             Some((_, service)) if provider == callee => service.dispatch(call),

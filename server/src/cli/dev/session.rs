@@ -240,7 +240,7 @@ impl<'p> Session<'p> {
     ) -> Result<bool, Error> {
         let name = &build.handler;
         let deployed = match build::component(build) {
-            Ok(component) => deploy::upload(&self.client, name, component).await,
+            Ok(component) => deploy::upload(&self.client, name, component, false).await,
             Err(error) => Err(error),
         };
         match deployed {
@@ -330,6 +330,10 @@ impl<'p> Session<'p> {
             NextStepKind::Provide,
         ]);
         let steps = steps.filter(|step| !missing.contains(&step.text));
-        text + &describe_steps(steps, &option_for(&self.server))
+        let of_parts = handler
+            .composition
+            .as_ref()
+            .map(|parts| parts.step(name, &handler.file_name()));
+        text + &describe_steps(steps.chain(&of_parts), &option_for(&self.server))
     }
 }

@@ -8,7 +8,7 @@ use super::gallery::Gallery;
 use super::jobs::wait_report;
 use super::{run_scenario, screenshots_dir};
 use crate::demo::Workspace;
-use crate::support::{Home, UserModules};
+use crate::support::{Home, UserModules, plug};
 
 const COUNT_CLICKS: &str = "window.clicks = 0; addEventListener('click', () => window.clicks++, true)";
 /// Lets a comparison end after the fewest rounds. Its repetition has as many.
@@ -42,6 +42,52 @@ fn modules_in_the_demo_are_measured_and_measured_again() {
     // The stored run lacks the value of this parameter, because of its name.
     measure_twice(&url, UserModules::Web, "GET /~kiosk/?key=a");
     measure_twice(&url, UserModules::Functions, "billing total 7");
+}
+
+#[test]
+#[ignore = "needs browser"]
+fn composed_file_is_taken_apart_by_a_button_and_stays_so_with_a_new_version() {
+    let home = Home::with(&[]).start();
+    let folder = tempfile::tempdir().unwrap();
+    let write = |calls| {
+        let [caller, callee] = UserModules::Web
+            .write(folder.path(), calls)
+            .map(|file| std::fs::read(file).unwrap());
+        let file = folder.path().join("shop.wasm");
+        std::fs::write(&file, plug(&caller, &callee)).unwrap();
+        file
+    };
+
+    run_scenario(async {
+        let mut chromium = Chromium::start(screenshots_dir()).await;
+        let mut page = chromium.open().await;
+        page.goto(&home.url()).await;
+        let is_apart =
+            "document.querySelector('[data-parts]')?.innerText.includes('2 parts run as handlers')";
+
+        drop_files(&mut page, "h1", &[write(20)]).await;
+        page.click("[data-action='deploy']").await;
+        page.click("[data-action='take-apart']:not([disabled])").await;
+        page.wait_until("the parts", is_apart).await;
+        page.wait_for("[data-action='measure-deployed']:not([hidden])")
+            .await;
+        Gallery::new().take(&mut page, "own-parts").await;
+
+        page.click("[data-action='close-deploy']").await;
+        drop_files(&mut page, "h1", &[write(2)]).await;
+        page.wait_until(
+            "the note",
+            "document.querySelector('[data-note]').innerText.includes('taken apart too')",
+        )
+        .await;
+        page.click("[data-action='deploy']").await;
+        page.wait_until("the new parts", is_apart).await;
+    });
+
+    let [stored, newest] = [home.folder().join("shop.wasm"), folder.path().join("shop.wasm")]
+        .map(|file| std::fs::read(file).unwrap());
+    assert!(stored.starts_with(&newest));
+    home.wait_serving("shop-pricing");
 }
 
 fn measure_twice(url: &str, modules: UserModules, typed: &str) {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::composition::{Composition, DeployQuery};
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::problem::Problem;
@@ -120,14 +121,24 @@ impl Deploy {
                     .any(|(_, name)| self.live.handler(name, |_| ()).is_some()),
             );
             self.is_busy.set(true);
-            spawn_local(self.run(plan));
+            spawn_local(self.run(plan, false));
         }
     }
 
-    async fn run(self, plan: Vec<(u32, HandlerName)>) {
+    /// Deploys a file again, as its parts.
+    fn take_apart(self, id: u32, name: HandlerName) {
+        if !self.is_busy.get_untracked() {
+            self.is_busy.set(true);
+            spawn_local(self.run(vec![(id, name)], true));
+        }
+    }
+
+    /// Without `as_parts`, only the new version of a handler that runs as parts is taken apart.
+    async fn run(self, plan: Vec<(u32, HandlerName)>, as_parts: bool) {
         let mut failed = None;
         for (id, name) in &plan {
-            if !self.upload(*id, name).await {
+            let is_apart = untrack(|| self.live.handler(name, Handler::is_apart)) == Some(true);
+            if !self.upload(*id, name, as_parts || is_apart).await {
                 failed = Some(*id);
                 break;
             }
@@ -145,7 +156,7 @@ impl Deploy {
     }
 
     /// Deploys one file, and returns true if that has succeeded.
-    async fn upload(self, id: u32, name: &HandlerName) -> bool {
+    async fn upload(self, id: u32, name: &HandlerName, as_parts: bool) -> bool {
         let Some(file) = self.files.with_value(|files| files.get(&id).cloned()) else {
             return true;
         };
@@ -158,7 +169,9 @@ impl Deploy {
                 self.change(id, |offer| offer.stage = Stage::Compiling);
             }
         };
-        let endpoint = endpoints::DEPLOY_HANDLER.at(name);
+        let endpoint = endpoints::DEPLOY_HANDLER
+            .at(name)
+            .query(&DeployQuery::new(as_parts));
         let result: Result<Handler, Problem> =
             api::upload(&endpoint, "application/wasm", &file, progress).await;
 
@@ -317,7 +330,7 @@ impl Deploy {
                         hidden=move || !is_removable() on:click=move |_| self.remove(id)>"remove"</button>
                 </p>
                 <div class="offer-name" hidden=move || !is_pending.get()>{self.name_field(id, first.name, offer)}</div>
-                <div class="offer-stage" role="status">{move || self.stage(stage.get())}</div>
+                <div class="offer-stage" role="status">{move || self.stage(id, stage.get())}</div>
             </li>
         }
         .into_any()
@@ -354,7 +367,7 @@ impl Deploy {
         .into_any()
     }
 
-    fn stage(self, stage: Stage) -> AnyView {
+    fn stage(self, id: u32, stage: Stage) -> AnyView {
         match stage {
             Stage::Offered => ().into_any(),
             Stage::Sending => {
@@ -366,13 +379,38 @@ impl Deploy {
                 view! { <p class="soft">"Compiling and starting …"</p> <progress aria-label="Compiling"></progress> }
                     .into_any()
             }
-            Stage::Deployed(handler) => self.result(&handler),
+            Stage::Deployed(handler) => self.result(id, &handler),
             Stage::Failed(problem) => failure(&problem),
         }
     }
 
-    fn result(self, handler: &Handler) -> AnyView {
+    /// Says what a file is composed of, with the button that takes it apart.
+    fn parts(self, id: u32, name: &HandlerName, composition: &Composition) -> AnyView {
+        let sentence = |text: String| prose::with_code(&format!("{}.", headlines::sentence_case(&text)));
+        let file = self
+            .files
+            .with_value(|files| files.get(&id).map(File::name))
+            .unwrap_or_default();
+        let caveat = composition.is_apart.then(|| {
+            let text = Composition::caveat(&format::shell_word(&format::escape_bidi(file)));
+            view! { <p class="small soft">{sentence(text)}</p> }
+        });
+        let name = name.clone();
+        let button = composition.can_come_apart().then(|| {
+            view! {
+                <p><button class="btn" type="button" data-action="take-apart" disabled=move || self.is_busy.get()
+                    on:click=move |_| self.take_apart(id, name.clone())>"Deploy as parts"</button></p>
+            }
+        });
+        view! { <p data-parts="">{sentence(composition.describe())}</p> {caveat} {button} }.into_any()
+    }
+
+    fn result(self, id: u32, handler: &Handler) -> AnyView {
         let name = &handler.name;
+        let parts = handler
+            .composition
+            .as_ref()
+            .map(|composition| self.parts(id, name, composition));
         let warnings: Vec<_> = deployment::other_warnings(handler)
             .map(|warning| format!("{}.", headlines::sentence_case(warning)))
             .map(|text| view! { <p class="small warn">{prose::with_code(&text)}</p> })
@@ -381,6 +419,7 @@ impl Deploy {
         let label = format!("Open the page of {name}");
         view! {
             <p class="ok" data-deployed="">{prose::with_code(&deployment::outcome(handler))}</p>
+            {parts}
             <div class="offer-stage" hidden=move || self.is_busy.get()>{next_steps::list(&handler.next_steps)} {warnings}</div>
             <p><a href=page data-action="open-handler" on:click=move |_| self.is_open.set(false)>{label}</a></p>
         }

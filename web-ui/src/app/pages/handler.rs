@@ -104,8 +104,14 @@ fn subtitle(handler: &Handler) -> String {
     } else {
         format!("on {}", format::list(&nodes))
     };
+    let part = String::from_iter(
+        handler
+            .part_of
+            .iter()
+            .map(|whole| format!("a part of {whole} · ")),
+    );
     format!(
-        "{place} · {} · {}, {} failed · {} created",
+        "{part}{place} · {} · {}, {} failed · {} created",
         format::rate(handler.stats.rate_per_s),
         format::plural(handler.stats.calls, "call", "calls"),
         format::count(handler.stats.errors),
@@ -120,7 +126,8 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
     let exported =
         Memo::new(move |_| detail.map(|detail| (detail.handler.exports.clone(), detail.wit.clone())));
     let imported = Memo::new(move |_| detail.map(|detail| detail.handler.imports.clone()));
-    let steps = Memo::new(move |_| detail.map_or_default(|detail| detail.handler.next_steps.clone()));
+    let steps =
+        Memo::new(move |_| detail.map_or_default(|detail| deployment::steps_with_parts(&detail.handler)));
     let called = name.clone();
     let own = name.clone();
     let canary = Canaries::poll().of(name);

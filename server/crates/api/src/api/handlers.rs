@@ -2,11 +2,12 @@
 
 use axum::Json;
 use cleave_protocol::api::Page;
+use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::handlers::{Handler, HandlerAction, HandlerDetail};
 use cleave_protocol::{HandlerName, did_you_mean};
 use http::StatusCode;
 
-use super::extract::{EmptyBody, JsonBody, PathParam, WasmBody};
+use super::extract::{EmptyBody, JsonBody, PathParam, QueryParams, WasmBody};
 use super::{AppState, JsonResult, single_page};
 use crate::ApiError;
 use crate::Context;
@@ -25,9 +26,11 @@ pub(super) async fn show(
 pub(super) async fn put(
     app: AppState,
     PathParam(name): PathParam<HandlerName>,
+    QueryParams(query): QueryParams<DeployQuery>,
     WasmBody(bytes): WasmBody,
 ) -> JsonResult<Handler> {
-    Ok(Json(app.home.put_handler(name, bytes).await?))
+    let as_parts = query.parts.unwrap_or(false);
+    Ok(Json(app.home.put_handler(name, bytes, as_parts).await?))
 }
 
 pub(super) async fn delete(

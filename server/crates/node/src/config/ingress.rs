@@ -29,6 +29,8 @@ pub struct Ingress {
     folders: Vec<(RoutePattern, Located<PathBuf>)>,
     /// `keep_prefix` in `[handler.NAME]`: handlers that see the prefix of their route in the path.
     pub keep_prefix: BTreeSet<HandlerName>,
+    /// `private` in `[handler.NAME]`: handlers that clients reach only by a route of the file.
+    pub private: BTreeSet<HandlerName>,
     /// Listen address.
     pub listen: SocketAddr,
     /// Timeout of a request, including all its calls. For streamed bodies, the longest time without progress.
@@ -53,6 +55,7 @@ impl Default for Ingress {
             rate_limits: Vec::new(),
             folders: Vec::new(),
             keep_prefix: BTreeSet::new(),
+            private: BTreeSet::new(),
             listen: loopback(8080),
             // Twice the timeout of a call, so that a page can still be sent after one call timed out.
             timeout: Duration::from_secs(10),
@@ -74,12 +77,15 @@ impl Config {
             routes,
             folders,
             keep_prefix,
+            private,
             ..
         } = self.ingress.clone();
         let folders = folders
             .into_iter()
             .map(|(pattern, folder)| (pattern, self.resolve_path(&folder.value)));
-        IngressRoutes::new(root, routes, keep_prefix).with_folders(folders)
+        IngressRoutes::new(root, routes, keep_prefix)
+            .with_folders(folders)
+            .with_private(private)
     }
 
     /// Gives a handler the requests without a route, unless the file names one.
@@ -102,10 +108,16 @@ impl Config {
         web: &[HandlerName],
         former: Option<&HandlerName>,
     ) -> Option<HandlerName> {
-        let Ingress { root, routes, .. } = &self.ingress;
+        let Ingress {
+            root,
+            routes,
+            private,
+            ..
+        } = &self.ingress;
+        let public = Vec::from_iter(web.iter().filter(|name| !private.contains(*name)));
         let chosen = former
-            .filter(|former| all.contains(former))
-            .or_else(|| web.first().filter(|_| web.len() == 1))?;
+            .filter(|former| all.contains(former) && !private.contains(*former))
+            .or_else(|| public.first().copied().filter(|_| public.len() == 1))?;
 
         // For a handler with a route, `/` would be a way around the host and the limit of that route.
         let has_route = routes.iter().any(|(_, routed)| routed == chosen);
@@ -157,6 +169,15 @@ impl Config {
             problems.push(found.problem(reason));
         }
         self.check_problems(problems)
+    }
+}
+
+/// Reports the handler that is private, but would get `/` by its name alone.
+pub(super) fn check_private_root(root: &Section<'_, '_>, config: &Config) {
+    if config.ingress.private.contains(DEFAULT_ROOT) && !config.names_root() {
+        root.report(format!(
+            "`{DEFAULT_ROOT}` is private, but is the default of `root`; set `root` under [ingress]"
+        ));
     }
 }
 
@@ -245,6 +266,8 @@ mod tests {
         for (text, all, web, expected) in [
             ("", "a b", "a", "a"),
             ("", "a b", "a b", "frontend"),
+            ("handler.a.private = true", "a b", "a b", "b"),
+            ("handler.a.private = true", "a", "a", "frontend"),
             ("", "a frontend", "a", "frontend"),
             ("ingress.root = 'frontend'", "a", "a", "frontend"),
             ("ingress.routes = { 'a.localhost' = 'a' }", "a", "a", "frontend"),

@@ -46,7 +46,7 @@ impl Config {
     }
 
     /// Puts the path of the file into a hint of the runtime, which does not know it.
-    pub(crate) fn locate_hint(&self, hint: &str) -> String {
+    pub fn locate_hint(&self, hint: &str) -> String {
         match hint.split_once("cleave.toml and deploy") {
             Some((before, after)) => format!("{before}{} and deploy{after}", self.describe_file()),
             None => hint.to_owned(),
@@ -90,11 +90,13 @@ impl Config {
         let affinity = |config: &Self| config.affinities.get(handler).map(|found| found.value.clone());
         let machines = |config: &Self| config.machines.get(handler).cloned();
         let keeps_prefix = |config: &Self| config.ingress.keep_prefix.contains(handler);
+        let is_private = |config: &Self| config.ingress.private.contains(handler);
         let keys = [
             ("replicas", replicas(self) != replicas(started)),
             ("affinity", affinity(self) != affinity(started)),
             ("machines", machines(self) != machines(started)),
             ("keep_prefix", keeps_prefix(self) != keeps_prefix(started)),
+            ("private", is_private(self) != is_private(started)),
         ];
 
         let changed = keys.into_iter().filter(|(_, is_changed)| *is_changed);

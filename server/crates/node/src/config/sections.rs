@@ -12,8 +12,8 @@ use cleave_protocol::api::edges::Delivery;
 use cleave_protocol::api::placement::{Mode, Placement, REPLICAS_MAX};
 use cleave_protocol::control::{InstancePolicy, Limits};
 use cleave_protocol::{
-    EdgePattern, Grants, HandlerName, HostGrant, InterfaceName, InvalidInput, MachineName, QueueName,
-    TransportOptions, TransportSetting, invalid,
+    EdgeName, EdgePattern, Grants, HandlerName, HostGrant, InterfaceName, InvalidInput, MachineName,
+    QueueName, TransportOptions, TransportSetting, invalid,
 };
 use cleave_runtime::engine::{INSTANCES_MAX, MEMORY_BYTES_MAX, TABLE_ELEMENTS_MAX};
 use cleave_sqlite::Synchronous;
@@ -51,6 +51,7 @@ pub(super) fn read(file: &str) -> Result<Config, Vec<Problem>> {
         services::read(root, &mut config);
         grpc::read_public(root, &mut config);
         ingress_and_ui(root, &mut config);
+        ingress::check_private_root(root, &config);
         root.read_table("websocket", |section| websocket::read(section, &mut config));
         root.read_table("otlp", |section| otlp(section, &mut config));
         root.read_table("traces", |section| traces(section, &mut config.traces));
@@ -148,6 +149,7 @@ fn handlers(root: &mut Section<'_, '_>, config: &mut Config) {
         let machines = section.names("machines", text(MachineName::parse));
         let limits = limits(&mut section);
         let keep_prefix = section.get("keep_prefix", boolean).unwrap_or(false);
+        let is_private = section.get("private", boolean).unwrap_or(false);
         let grants = grants(&mut section, config);
         let settings = settings::read_handler(&mut section);
         let files = folders::read_only(&mut section);
@@ -177,6 +179,9 @@ fn handlers(root: &mut Section<'_, '_>, config: &mut Config) {
         }
         if keep_prefix {
             config.ingress.keep_prefix.insert(handler.clone());
+        }
+        if is_private {
+            config.ingress.private.insert(handler.clone());
         }
         config.files.insert(handler.clone(), files);
         config.handlers.insert(handler, limits);
@@ -266,6 +271,7 @@ fn edges(root: &mut Section<'_, '_>, config: &mut Config) {
             section.refuse("tries", reason);
             section.refuse("backoff", reason);
         }
+        let provider = section.find("handler", text(handler_name));
         let options = transport_settings(&mut section);
         rule.policy = policies::read_edge(&mut section, config);
         section.report_unknown_keys();
@@ -288,6 +294,12 @@ fn edges(root: &mut Section<'_, '_>, config: &mut Config) {
             key: edge_key(&edge),
             ..section.locate(edge.caller.clone())
         });
+        if let Some(provider) = provider
+            && let Some(name) = section.check(edge_of_provider(&edge, &provider.value))
+        {
+            config.providers.insert(name, provider.value.clone());
+            config.handler_refs.push(provider);
+        }
         if !options.is_empty() {
             config.placement.edges.insert(edge.clone(), options);
         }
@@ -298,6 +310,20 @@ fn edges(root: &mut Section<'_, '_>, config: &mut Config) {
         if earlier.is_some() {
             section.report("this edge is already defined");
         }
+    }
+}
+
+/// Returns the name of an edge that can be given a provider.
+fn edge_of_provider(edge: &EdgePattern, provider: &HandlerName) -> Result<EdgeName, InvalidInput> {
+    match edge.name().filter(|_| edge.callee().is_none()) {
+        Some(name) if name.caller == HandlerName::ingress() || name.is_http() => Err(invalid!(
+            "`handler` chooses the provider of an import; routes and host names choose that of a request"
+        )),
+        Some(name) if name.caller == *provider => Err(invalid!("`{provider}` cannot be its own `handler`")),
+        Some(name) => Ok(name),
+        None => Err(invalid!(
+            "`handler` needs the edge with its interface and without a callee, as in \"checkout -> shop:email/email\""
+        )),
     }
 }
 

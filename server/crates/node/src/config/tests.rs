@@ -261,7 +261,7 @@ concurrency = 4
     line 8: `handler.catalog.memory` = "64": not a size; write a whole number and its unit, e.g. `64MiB` or `1GiB`
     line 9: `handler.catalog.instances` = 0: expected a whole number, 1 to 1000
     line 10: `handler.catalog.timeout` = "10": not a duration; write a number and its unit, e.g. `10s` or `500ms`
-    line 11: `handler.catalog.colour` = "red": unknown key; known keys: `replicas`, `affinity`, `machines`, `memory`, `tables`, `host_call_bytes`, `instances`, `concurrency`, `policy`, `instance_calls`, `warm`, `timeout`, `max_wait`, `keep_prefix`, `interfaces`, `queues`, `topics`, `hosts`, `temp_folder`, `data_folder`, `sockets`, `databases`, `settings`, `secrets`, `files`, `wit`
+    line 11: `handler.catalog.colour` = "red": unknown key; known keys: `replicas`, `affinity`, `machines`, `memory`, `tables`, `host_call_bytes`, `instances`, `concurrency`, `policy`, `instance_calls`, `warm`, `timeout`, `max_wait`, `keep_prefix`, `private`, `interfaces`, `queues`, `topics`, `hosts`, `temp_folder`, `data_folder`, `sockets`, `databases`, `settings`, `secrets`, `files`, `wit`
     line 13: `handler.queue`: `queue` is a reserved name; choose another name for the handler
     line 16: `edge."checkout shop:email/email"`: not an edge; write `CALLER -> CALLEE` or `CALLER -> INTERFACE`, such as `checkout -> email`
     line 20: `edge."checkout -> shop:email/email".via` = "mail": expected "call" or "queue"; did you mean `call`?

@@ -37,6 +37,19 @@ impl Content {
         }
     }
 
+    /// Returns the shop's recommendations and its catalog as one composed file, if this demo has them.
+    pub(super) fn composed(&self) -> anyhow::Result<Option<Component>> {
+        let find = |file: &str| {
+            let found = self.handlers.iter().find(|(name, _)| name == file);
+            found.map(|(_, bytes)| bytes.as_ref())
+        };
+        let Some((importer, provider)) = find("recommendation.wasm").zip(find("catalog.wasm")) else {
+            return Ok(None);
+        };
+        let composed = cleave_composition::plug(importer, &[provider])?;
+        Ok(Some(("composed.wasm".to_owned(), composed.into())))
+    }
+
     /// Returns the labs: each component once for each participant.
     fn labs() -> Self {
         Self {

@@ -27,6 +27,8 @@ pub struct Exported {
     pub count: usize,
     /// Path of the configuration file.
     pub config: PathBuf,
+    /// Path of an example of a composed file, which is not among the handlers.
+    pub composed: Option<PathBuf>,
 }
 
 /// Installs the handlers of a demo into a data directory. Returns the names of those that were skipped, because the user
@@ -87,7 +89,9 @@ fn install_in(data: &Path, folder: &Path, files: &[Component]) -> anyhow::Result
 pub fn export(directory: &Path, content: &Content, force: bool) -> anyhow::Result<Exported> {
     let handlers = directory.join("data/handlers");
     let config = directory.join(CONFIG_FILE);
-    let project = project_files(content);
+    let composed = content.composed()?;
+    let composed_path = composed.as_ref().map(|(name, _)| directory.join(name));
+    let project = Vec::from_iter(project_files(content).into_iter().chain(composed));
     let mut files: Vec<(PathBuf, &[u8])> = content
         .handlers
         .iter()
@@ -118,6 +122,7 @@ pub fn export(directory: &Path, content: &Content, force: bool) -> anyhow::Resul
         handlers,
         count: content.handlers.len(),
         config,
+        composed: composed_path,
     })
 }
 

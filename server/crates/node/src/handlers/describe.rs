@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use cleave_protocol::api::handlers::{Caller, Handler, HandlerState, RefusedFile};
-use cleave_protocol::control::InstancePolicy;
-use cleave_protocol::{HandlerName, InterfaceName};
+use cleave_protocol::control::{InstancePolicy, Limits};
+use cleave_protocol::{Grants, HandlerName, InterfaceName};
 use cleave_runtime::catalog::Resolution;
 use cleave_runtime::{HandlerPolicy, describe, grants};
 
@@ -39,7 +39,11 @@ impl Handlers {
         let is_queued = |interface: &InterfaceName| self.is_queued(name, interface);
         let missing = describe::missing(name, resolution, is_queued);
         let section = self.sections.of(name, entry.version.as_ref());
-        let listed = describe_entry(name, entry, resolution, section.terms.clone());
+        let terms = entry
+            .version
+            .as_ref()
+            .map_or_else(|| section.terms.clone(), Version::terms);
+        let listed = describe_entry(name, entry, resolution, terms);
         let descriptions = missing.iter().map(describe::describe_missing);
         let mut handler = Handler {
             warnings: listed.warnings.into_iter().chain(descriptions).collect(),
@@ -50,7 +54,10 @@ impl Handlers {
         for warning in &mut handler.warnings {
             *warning = self.config.locate_hint(warning);
         }
-        handler.warnings.extend(section.warning.clone());
+        handler.warnings.extend(match &entry.part_of {
+            Some(whole) => self.ignored_section_warning(name, whole),
+            None => section.warning.clone(),
+        });
         handler.warnings.extend(self.public.api().notes(name).cloned());
         handler
             .warnings
@@ -65,6 +72,14 @@ impl Handlers {
             handler.policy = Some(InstancePolicy::Fresh);
         }
         handler
+    }
+
+    fn ignored_section_warning(&self, part: &HandlerName, whole: &HandlerName) -> Option<String> {
+        let has_terms =
+            self.config.limits(part) != Limits::default() || self.config.grants(part) != Grants::default();
+        has_terms.then(|| {
+            format!("the limits and grants in [handler.{part}] have no effect; a part has those of [handler.{whole}]")
+        })
     }
 
     /// Adds to each handler the callers that depend on it.
@@ -112,7 +127,12 @@ fn describe_entry(
         );
     }
     if let Some(version) = &entry.version {
-        warnings.extend(grants::import_warnings(version.artifact(), name, &terms.grants));
+        let section = entry.part_of.as_ref().unwrap_or(name);
+        warnings.extend(grants::import_warnings(
+            version.artifact(),
+            section,
+            &terms.grants,
+        ));
     }
     let refused = entry
         .rejection
@@ -137,6 +157,8 @@ fn describe_entry(
         name: name.clone(),
         file: None,
         source_file: Some(entry.file.clone()).filter(|file| *file != name.default_file_name()),
+        composition: version.and_then(|version| version.composition.clone()),
+        part_of: entry.part_of.clone(),
         state,
         version: version
             .map(|version| version.short_hash().to_owned())

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_call::rejection::Rejection;
+use cleave_composition::Part;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::event_log::EventKind;
 use cleave_runtime::compile_queue::CompileProgress;
@@ -17,9 +18,11 @@ use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::file_names::file_name;
+use super::parts::{InnerImport, InnerPart, terms_with};
 use super::upload::modified_time;
-use super::{Handlers, MigrationState, Section, Version};
+use super::{Entry, Handlers, MigrationState, Section, Version};
 use crate::folder;
+use crate::parts::Layout;
 
 /// Interval at which subscribers are notified of the progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -57,8 +60,17 @@ impl Handlers {
         };
         let mut table = self.table.write();
         let entry = table.entries.entry(name.clone()).or_default();
+        let was_part = entry.part_of.is_some();
+        if was_part {
+            *entry = Entry::default();
+        }
         entry.loading = Some(loading);
         entry.file = file_name(&path);
+        if was_part {
+            // The part gets another name.
+            self.resolve_table(&mut table);
+            self.notify_switched();
+        }
         drop(table);
         self.notify_changed();
         Some(FileLoad { path, name, replaced })
@@ -174,9 +186,45 @@ impl Handlers {
         section: Arc<Section>,
         listed: Option<&FileLoad>,
     ) -> Result<Version, Rejection> {
-        let file = self.read(path, name, &section).await?;
+        self.sections.forget_part(name);
+        let Layout {
+            composition,
+            entry,
+            inner,
+        } = self.read(path, name, &section).await?;
         let file_hash = self.hash_file(path).await?;
-        let terms = section.terms.clone();
+        let load = async |part| self.load_part(part, path, name, &section, listed).await;
+
+        let mut version = load(entry).await?;
+        for part in inner {
+            let label = part.label.clone();
+            let loaded = load(part).await.map_err(|Rejection { reason, remedy }| {
+                Rejection::new(format!("in its part `{label}`: {reason}"), remedy)
+            });
+            version.parts.push(InnerPart {
+                label,
+                version: loaded?,
+            });
+        }
+        Ok(Version {
+            file_hash,
+            composition,
+            ..version
+        })
+    }
+
+    /// Compiles and starts one component of a handler's file, with the name and the section of that handler.
+    async fn load_part(
+        &self,
+        part: Part,
+        path: &Path,
+        name: &HandlerName,
+        section: &Arc<Section>,
+        listed: Option<&FileLoad>,
+    ) -> Result<Version, Rejection> {
+        let inner_imports = Vec::from_iter(part.wires.iter().filter_map(InnerImport::of));
+        let terms = terms_with(section.terms.clone(), &inner_imports);
+        let file = self.inspect(part, path, name, section).await?;
         let progress = file.compile_progress();
         let runtime = Arc::clone(&self.runtime);
         let own_name = name.clone();
@@ -207,14 +255,38 @@ impl Handlers {
         Ok(Version {
             accepted: Arc::new(accepted),
             since_unix_ms: self.clock.now_ms(),
-            file_hash,
-            section,
+            file_hash: String::new(),
+            section: Arc::clone(section),
             copy: None,
+            composition: None,
+            parts: Vec::new(),
+            inner_imports,
         })
     }
 
-    async fn read(
+    async fn read(&self, path: &Path, name: &HandlerName, section: &Section) -> Result<Layout, Rejection> {
+        let _permit = self.reads.acquire().await;
+        let path = path.to_owned();
+        let name = name.clone();
+        let config = Arc::clone(&section.config);
+        let is_given_as_parts = self.config.given_as_parts.contains(&name);
+        // An upload replaces the link to a file of the command line, and makes its own choice.
+        let read = move || {
+            Layout::new(
+                read_file(&path)?,
+                is_given_as_parts && path.is_symlink(),
+                &name,
+                &config,
+            )
+        };
+        spawn_blocking(read)
+            .await
+            .unwrap_or_else(|_| Err(unexpected_failure()))
+    }
+
+    async fn inspect(
         &self,
+        part: Part,
         path: &Path,
         name: &HandlerName,
         section: &Section,
@@ -223,8 +295,11 @@ impl Handlers {
         let runtime = Arc::clone(&self.runtime);
         let path = path.to_owned();
         let folders = section.config.folder_sources(name);
-        let wit = section.config.wit_folder(name);
-        let read = spawn_blocking(move || ComponentFile::read(&runtime, &path, &folders, wit.as_deref()));
+        // The folder describes the exports of the file, which only the part without a label has.
+        let wit = section.config.wit_folder(name).filter(|_| part.label.is_empty());
+        let read = spawn_blocking(move || {
+            ComponentFile::new(&runtime, part.component, &path, &folders, wit.as_deref())
+        });
         read.await.unwrap_or_else(|_| Err(unexpected_failure()))
     }
 

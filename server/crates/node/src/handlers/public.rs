@@ -50,6 +50,7 @@ impl PublicInterfaces {
         let versions = table
             .entries
             .iter()
+            .filter(|(_, entry)| entry.part_of.is_none())
             .filter_map(|(name, entry)| Some((name, entry, entry.version.as_ref()?)));
         let mut exported = Vec::new();
         for (name, entry, version) in versions {

@@ -23,7 +23,7 @@ use super::loading::unexpected_failure;
 use super::{Handlers, Version};
 use crate::config::{Config, Database};
 use crate::origin::{self, Origin};
-use crate::services::Services;
+use crate::services::{FileOwners, Services};
 
 /// It has no `Debug` output, because it has secrets.
 #[derive(Clone)]
@@ -67,6 +67,7 @@ pub(crate) struct SectionReader {
     started_settings: BTreeMap<HandlerName, HandlerSettings>,
     settings: Arc<SettingsDispatch>,
     queue: Arc<QueueDispatch>,
+    owners: FileOwners,
     recorder: Arc<Recorder>,
     /// The databases in the last section that was read for each handler, whether its deployment succeeded or not.
     pub(super) last_databases: Mutex<BTreeMap<HandlerName, Vec<DatabaseName>>>,
@@ -85,6 +86,7 @@ impl SectionReader {
             started_settings: services.settings.all(),
             settings: Arc::clone(&services.settings),
             queue: Arc::clone(&services.queue),
+            owners: Arc::clone(&services.owners),
             recorder: Arc::clone(recorder),
             last_databases: Mutex::default(),
         }
@@ -100,9 +102,19 @@ impl SectionReader {
     }
 
     /// Call it before the routes have the section, because nodes then ask for the settings.
-    pub(super) fn apply(&self, name: &HandlerName, section: &Section) {
+    pub(super) fn apply(&self, name: &HandlerName, section: &Section, part_of: Option<&HandlerName>) {
+        if let Some(whole) = part_of {
+            self.owners.write().insert(name.clone(), whole.clone());
+            return;
+        }
+
         self.settings.set(name, section.settings.clone());
         self.queue.set_grants(name, section.terms.grants.clone());
+    }
+
+    /// Ends what a former part of this name has shared with its file. Until then, its last calls still need that.
+    pub(super) fn forget_part(&self, name: &HandlerName) {
+        self.owners.write().remove(name);
     }
 
     /// Reads the section that follows `former`. Blocks.
@@ -118,7 +130,7 @@ impl SectionReader {
         // A pipe would be empty the second time, which would withdraw all grants.
         if !path.is_file() {
             let text = format!(
-                "`{}` cannot be read again, so the former grants stay",
+                "`{}` cannot be read again, so the former grants stay; an empty file withdraws them",
                 path.display()
             );
             return Ok(Section {
@@ -131,6 +143,7 @@ impl SectionReader {
         if Origin::read(&self.data)?.is_some_and(|origin| origin.is_copy()) {
             origin::isolate_copy(&mut config);
         }
+        config.cluster.clone_from(&self.started.cluster);
         let waiting = config.narrow_to(name, &self.started, open).join(", ");
         config.check_handler_files(&self.data)?;
 
@@ -165,6 +178,15 @@ impl Handlers {
     /// Returns the section that is in effect. Locks the table.
     pub(crate) fn section(&self, name: &HandlerName) -> Arc<Section> {
         self.sections.of(name, self.version(name).as_ref())
+    }
+
+    /// Returns the limits and grants with which a handler runs. Locks the table.
+    pub(crate) fn terms(&self, name: &HandlerName) -> HandlerPolicy {
+        let version = self.version(name);
+        version.map_or_else(
+            || self.sections.of(name, None).terms.clone(),
+            |version| version.terms(),
+        )
     }
 
     /// Returns the grants that are in effect. Locks the table.

@@ -38,6 +38,7 @@ impl Handlers {
         name: &HandlerName,
         bytes: &[u8],
     ) -> Result<String, Rejection> {
+        self.check_is_no_part(name, "deploy")?;
         let section = match self.migrations_of_promotion(name, bytes) {
             // A canary keeps the grants and limits with which it was tried.
             Some(_) => Ok(self.section(name)),
@@ -141,7 +142,9 @@ impl Handlers {
         if entry.is_some_and(|entry| entry.version.is_some()) {
             newer.insert(name.clone(), Arc::clone(version.artifact()));
         }
-        let mut refused = table.incompatible_versions(&newer, &self.config);
+        let mut wiring = table.wiring(&self.config);
+        wiring.inner_edges.extend(version.inner_edges(name));
+        let mut refused = table.incompatible_with(&newer, &wiring, &self.config);
         refused.remove(name).map_or(Ok(()), Err)
     }
 }

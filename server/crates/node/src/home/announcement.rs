@@ -66,15 +66,17 @@ impl Home {
         // Only a public UI has users on other machines.
         let local = format!("http://{}", self.addresses.ingress);
         let public = self.addresses.public_ingress.as_ref();
+        let path = self.ingress_routes.path_to(&handler.name);
         let steps = NextSteps {
             name: &handler.name,
+            section: handler.part_of.as_ref().unwrap_or(&handler.name),
             artifact: version.artifact(),
             imports: &handler.imports,
             missing: &handler.missing,
             resolution: &self.handlers.resolution(),
             grants: &version.section.terms.grants,
             config: &self.config,
-            path: &self.ingress_routes.path_to(&handler.name),
+            path: path.as_deref(),
             ingress_url: public.filter(|_| self.addresses.is_ui_public).unwrap_or(&local),
         };
         handler.next_steps = steps.list();
@@ -98,8 +100,15 @@ impl Home {
     pub(super) async fn announce(&self, name: &HandlerName, file: &Path) -> bool {
         if let Some(handler) = self.wait_until_served(name).await {
             let Handler {
-                version, next_steps, ..
+                version,
+                mut next_steps,
+                composition,
+                ..
             } = self.with_next_steps(handler);
+            if composition.is_none() && self.config.given_as_parts.contains(name) {
+                print_line(&format!("{name} is not a composed file, so it has no parts"));
+            }
+            next_steps.extend(composition.map(|composition| composition.step(name, &args::quoted(file))));
             let is_default = self.addresses.ui == Config::default().ui.listen;
             let server = format!(" --server http://{}", self.addresses.ui);
             let steps = describe_steps(&next_steps, if is_default { "" } else { &server });

@@ -13,6 +13,7 @@ use cleave_api::ApiError;
 use cleave_api::{CanaryCommand, FaultFilter, HomeApi};
 use cleave_call::rejection::Rejection;
 use cleave_common::error_chain;
+use cleave_composition::{request_parts, without_request};
 use cleave_grpc::public::PublicApi;
 use cleave_ingress::{CallableFunction, HomeState};
 use cleave_placement::Inventory;
@@ -139,10 +140,13 @@ impl Home {
         let outcome = tokio::time::timeout(DEPLOY_TIMEOUT, async {
             loop {
                 changes.borrow_and_update();
-                let section = self.handlers.section(&name);
+                let terms = self.handlers.terms(&name);
+                let providers = self.handlers.resolution().edge_providers;
                 let is_routed = {
                     let inventory = routed.borrow_and_update();
-                    has_version(&inventory, &name, &version) && has_terms(&inventory, &name, &section.terms)
+                    has_version(&inventory, &name, &version)
+                        && has_terms(&inventory, &name, &terms)
+                        && inventory.edge_providers == providers
                 };
                 let mut listed = self.handlers().into_iter();
                 let found = listed.find(|handler| handler.name == name && handler.file.is_none());
@@ -360,8 +364,18 @@ impl HomeApi for Home {
         async move { self.nodes.kill_handler(&name).await }.boxed()
     }
 
-    fn put_handler(&self, name: HandlerName, bytes: Bytes) -> BoxFuture<'_, Result<Handler, Rejection>> {
-        self.deploy(name, bytes).boxed()
+    fn put_handler(
+        &self,
+        name: HandlerName,
+        file: Bytes,
+        as_parts: bool,
+    ) -> BoxFuture<'_, Result<Handler, Rejection>> {
+        let file = if as_parts {
+            request_parts(&file).into()
+        } else {
+            file.slice_ref(without_request(&file).0)
+        };
+        self.deploy(name, file).boxed()
     }
 
     fn labs(&self) -> Vec<Lab> {
@@ -401,6 +415,7 @@ impl HomeApi for Home {
     fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>> {
         let path = self.handlers.listed_path(&name);
         async move {
+            self.handlers.check_is_no_part(&name, "remove")?;
             if let Some(waiting) = self.handlers.waiting_file(&name) {
                 let reason = format!("`{}` would become the handler `{name}`", waiting.display());
                 return Err(Rejection::new(reason, "remove or rename that file first"));
@@ -453,6 +468,7 @@ impl HomeApi for Home {
                 .chain(stores)
                 .chain(databases)
                 .chain(instances)
+                .chain(self.handlers.wiring_concerns())
                 .collect()
         }
         .boxed()

@@ -19,6 +19,7 @@ unless the configuration has a `root`.
 EXAMPLES:
   cleave up                                   everything in one process
   cleave up app.wasm                          serve a file, and print how to reach it
+  cleave up app.wasm --parts                  a composed file, as one handler for each part
   cleave up --placement apart                 one process per handler
   cleave up --listen 10.0.0.1:7443            a cluster that other machines can join
   cleave up --data /tmp/try --ui 127.0.0.1:0  another data directory, any free port")]
@@ -26,6 +27,10 @@ pub struct UpArgs {
     /// Components to serve, each as a handler that is named after its file
     #[arg(value_name = "FILE")]
     pub files: Vec<PathBuf>,
+
+    /// Serve each part of a composed FILE as a handler of its own
+    #[arg(long, requires = "files")]
+    pub parts: bool,
 
     /// Configuration file [default: ./cleave.toml, if it exists]
     #[arg(long, value_name = "FILE")]

@@ -43,7 +43,11 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
         isolate(&mut config, &files)?;
     }
     check_stores(args, &config)?;
-    if let Some(first) = files.iter().find(|file| file.serves_http) {
+    if args.parts {
+        config.given_as_parts = files.iter().map(|file| file.name.clone()).collect();
+    }
+    let is_public = |file: &&GivenFile<'_>| file.serves_http && !config.ingress.private.contains(&file.name);
+    if let Some(first) = files.iter().find(is_public) {
         config.set_default_root(&first.name);
     }
     let placement = initial_placement(&config, args.node.placement.as_deref())?;

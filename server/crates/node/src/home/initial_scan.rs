@@ -3,6 +3,7 @@
 //! Handlers with compiled code serve first, then those that compile in a few seconds. Large components compile in the
 //! background while the others serve. The node is ready when all files are loaded.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -109,7 +110,13 @@ impl Home {
     /// Checks names and edges of the configuration against the loaded handlers. Returns the names of deleted handlers,
     /// which do not prevent the start.
     fn check_config(&self) -> anyhow::Result<Vec<Problem>> {
-        let known = self.handlers.names().into_iter().collect();
+        let mut known = BTreeSet::from_iter(self.handlers.names());
+        // The parts of a file are listed only when it is loaded.
+        for loading in self.handlers.loading() {
+            let prefix = format!("{loading}-");
+            let named = self.config.named_handlers();
+            known.extend(named.filter(|name| name.as_str().starts_with(&prefix)).cloned());
+        }
         let folder = self.handlers_folder();
         let placement = self.placement.status().desired;
         let former = former_names::read(&self.data);

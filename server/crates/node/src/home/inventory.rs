@@ -135,6 +135,7 @@ impl Home {
             machines.set_components(components.chain(canaries.map(|canary| canary.artifact.clone())));
         }
         self.update_root();
+        inventory.policies.ingress_routes = self.ingress_routes.of_every_host();
         self.placement.set_inventory(inventory);
         let problems = handler_problems(&self.config, &self.handlers);
         self.stores.queues.set_handler_problems(problems);

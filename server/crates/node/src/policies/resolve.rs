@@ -179,7 +179,7 @@ fn public<'a>(
             "`ingress` calls only public interfaces; add [public.\"{name}\"], or write `cleave:http/exchange` for HTTP requests"
         ));
     }
-    let served = catalog::resolve(artifacts, &config.interfaces).interfaces;
+    let served = catalog::resolve(artifacts, &config.wiring()).interfaces;
     let served = served.iter().filter(|route| name.covers(&route.interface));
     let exports = served.filter_map(|route| {
         let mut exports = artifacts.get(route.providers.first()?)?.exports.iter();
@@ -284,7 +284,7 @@ impl Called<'_> {
                 }
             }
         }
-        let resolution = catalog::resolve(artifacts, &config.interfaces);
+        let resolution = catalog::resolve(artifacts, &config.wiring());
         let mut routes = resolution.interfaces.iter();
         let route = routes.find(|route| route.interface.is_compatible_with(self.interface));
         let providers = route.iter().flat_map(|route| &route.providers);

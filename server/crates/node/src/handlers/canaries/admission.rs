@@ -86,6 +86,7 @@ impl Handlers {
         canary: &Version,
     ) -> Result<Version, Rejection> {
         let stable = self.stable_version(table, name)?;
+        check_is_whole(name, canary)?;
         check_exports(stable.artifact(), canary.artifact())?;
         self.check_imports(table, name, canary.artifact())?;
         Ok(stable)
@@ -93,7 +94,9 @@ impl Handlers {
 
     /// Returns the active version of a handler that can get a canary.
     fn stable_version(&self, table: &HandlerTable, name: &HandlerName) -> Result<Version, Rejection> {
+        table.check_is_no_part(name, "deploy")?;
         let active = table.entries.get(name).and_then(|entry| entry.version.as_ref());
+        active.map_or(Ok(()), |active| check_is_whole(name, active))?;
         if active.is_some_and(|active| active.grants().data_folder.is_some()) {
             let reason = format!("`{name}` has a data folder, which only one version can use at a time");
             return Err(Rejection::new(reason, DEPLOY_INSTEAD));
@@ -166,7 +169,7 @@ impl Handlers {
         }
         let mut artifacts = table.serving();
         artifacts.extend(newer);
-        let promoted = catalog::resolve(&artifacts, &self.config.interfaces).served_by;
+        let promoted = catalog::resolve(&artifacts, &table.wiring(&self.config)).served_by;
         for (edge, provider) in promoted.iter().filter(|((importer, _), _)| importer == name) {
             let mut routes = table.resolution.interfaces.iter();
             let route = routes.find(|route| route.interface.is_compatible_with(&edge.1));
@@ -192,6 +195,15 @@ impl Handlers {
             .chain(grants::import_warnings(canary.artifact(), name, granted))
             .collect()
     }
+}
+
+/// The calls of one request could otherwise reach parts of both versions.
+fn check_is_whole(name: &HandlerName, version: &Version) -> Result<(), Rejection> {
+    if version.parts.is_empty() {
+        return Ok(());
+    }
+    let reason = format!("the parts of `{name}` change their version together");
+    Err(Rejection::new(reason, DEPLOY_INSTEAD))
 }
 
 fn check_exports(stable: &Artifact, canary: &Artifact) -> Result<(), Rejection> {
