@@ -20,7 +20,9 @@ use cleave_node::config::{Config, known_edges};
 use cleave_node::demo::DataDirectory;
 use cleave_node::folder;
 use cleave_node::grpc_services::GrpcServices;
+use cleave_node::parts::read_whole;
 use cleave_node::policies::resolve_policies;
+use cleave_protocol::api::composition::Composition;
 use cleave_protocol::{HandlerName, NodeName};
 use cleave_runtime::catalog::{self, Artifacts};
 use cleave_runtime::host::settings::service::SettingsDispatch;
@@ -30,7 +32,7 @@ use cleave_runtime::{HandlerPolicy, Runtime};
 use super::error::{Error, failed};
 use super::output::{eprint_line, print, print_json};
 use report::Report;
-use trial::Trial;
+use trial::{Crash, Trial};
 
 /// Arguments of `cleave check`.
 #[derive(Debug, Args)]
@@ -80,8 +82,8 @@ struct ValidComponent {
     terms: HandlerPolicy,
     /// True if an instance can answer only one HTTP request.
     is_single_use: bool,
-    /// Reason why a test request crashed it, unless the limits of a check can be the cause.
-    crash: Option<String>,
+    composition: Option<Composition>,
+    crash: Option<Crash>,
 }
 
 pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
@@ -101,11 +103,11 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let checked = tokio::task::spawn_blocking(move || check(&compiling, files, &rules)).await;
     let mut checked = checked.map_err(|error| failed!("the check failed: {error}"))?;
     trial.start_all(&runtime, &mut checked).await;
-    trial.send_requests(&runtime, &mut checked).await;
     let known: Artifacts = valid(&checked)
         .map(|good| (good.name.clone(), Arc::clone(&good.accepted.artifact)))
         .collect();
-    let mut resolution = catalog::resolve(&known, &config.interfaces);
+    let mut resolution = catalog::resolve(&known, &config.wiring());
+    trial.send_requests(&runtime, &mut checked, &resolution).await;
     let routes = config.service_routes(&Default::default());
     // Without the secrets, only the reflection of a service that needs them fails.
     let settings = SettingsDispatch::new(config.read_settings().unwrap_or_default());
@@ -202,13 +204,15 @@ fn check_file(runtime: &Runtime, file: &Path, config: &Config) -> Result<ValidCo
     let terms = terms(config, &name);
     let folders = config.folder_sources(&name);
     let wit = config.wit_folder(&name);
-    let component = ComponentFile::read(runtime, file, &folders, wit.as_deref())?;
+    let (component, composition) = read_whole(file, &name, config)?;
+    let component = ComponentFile::new(runtime, component, file, &folders, wit.as_deref())?;
     let accepted = component.compile(runtime, &name, terms.clone())?;
     Ok(ValidComponent {
         name,
         accepted,
         terms,
         is_single_use: false,
+        composition,
         crash: None,
     })
 }

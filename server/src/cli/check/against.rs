@@ -11,7 +11,7 @@ use cleave_node::folder;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_runtime::catalog::changes::{Changes, Contract};
-use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
+use cleave_runtime::load_component::{ComponentFile, LoadedComponent, read_file};
 use cleave_runtime::{HandlerPolicy, Runtime, grants};
 use serde_json::json;
 
@@ -141,11 +141,14 @@ fn load(
     terms: &HandlerPolicy,
     config: &Config,
 ) -> Result<LoadedComponent, Rejection> {
-    ComponentFile::read(runtime, file, &config.folder_sources(name), None)?.compile(
+    ComponentFile::new(
         runtime,
-        name,
-        terms.clone(),
-    )
+        read_file(file)?,
+        file,
+        &config.folder_sources(name),
+        None,
+    )?
+    .compile(runtime, name, terms.clone())
 }
 
 fn details(changes: &Changes, warnings: &[String]) -> String {

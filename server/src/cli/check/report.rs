@@ -45,7 +45,8 @@ impl<'a> Report<'a> {
         });
         let count = self.checked.len();
         let rejected = count - super::valid(self.checked).count();
-        let served = super::valid(self.checked).filter(|good| good.crash.is_none());
+        let served = super::valid(self.checked)
+            .filter(|good| !good.crash.as_ref().is_some_and(|crash| crash.is_certain));
         let mut sum = format!(
             "{} of {count} can be served ({} with missing imports), {rejected} rejected\n",
             served.count(),
@@ -164,13 +165,22 @@ impl<'a> Report<'a> {
         let mut steps = self.next_steps(good);
         steps.retain(|step| !warnings.contains(&step.text) && unsupported.as_ref() != Some(&step.text));
         let file = quoted(&checked.file);
+        steps.extend(
+            good.composition
+                .iter()
+                .map(|composition| composition.step(&good.name, &file)),
+        );
         text + &format!("after `cleave deploy {file}`\n{}", describe_steps(&steps, ""))
     }
 
     /// Returns the result for a component that a deployment accepts.
     fn verdict(self, good: &ValidComponent) -> &'static str {
-        if good.crash.is_some() {
-            "crashes at a request"
+        if let Some(crash) = &good.crash {
+            if crash.is_certain {
+                "crashes at a request"
+            } else {
+                "crashes without its callees and grants, which a check lacks"
+            }
         } else if self.resolution.missing.contains_key(&good.name) {
             "ok, with missing imports"
         } else {
@@ -182,15 +192,17 @@ impl<'a> Report<'a> {
         // A node on another address also listens on loopback.
         let listen = self.config.ingress.listen;
         let ip = if listen.ip().is_loopback() { listen.ip() } else { Ipv4Addr::LOCALHOST.into() };
+        let path = self.config.ingress_routes().path_to(&good.name);
         let steps = NextSteps {
             name: &good.name,
+            section: &good.name,
             artifact: &good.accepted.artifact,
             imports: &good.imports(self.resolution),
             missing: &self.missing(good),
             resolution: self.resolution,
             grants: &good.terms.grants,
             config: self.config,
-            path: &self.config.ingress_routes().path_to(&good.name),
+            path: path.as_deref(),
             ingress_url: &format!("http://{}", SocketAddr::new(ip, listen.port())),
         };
         steps.list()
@@ -216,6 +228,7 @@ impl<'a> Report<'a> {
                     "waiting": missing.iter().map(|missing| &missing.interface).collect::<Vec<_>>(),
                     "missing": missing,
                     "files": good.folders(),
+                    "composition": good.composition,
                     "limits": good.terms.limits,
                     "grants": good.terms.grants,
                     "warnings": self.warnings(good),
@@ -263,12 +276,13 @@ impl<'a> Report<'a> {
             let problem = consumer_problem(&good.name, Some(&good.accepted.artifact))?;
             Some(format!("messages in `{queue}` cannot be processed: {problem}"))
         });
-        let warnings = warnings.cloned().chain(missing).chain(denied);
+        let warnings = warnings.map(|warning| self.config.locate_hint(warning));
+        let warnings = warnings.chain(missing).chain(denied);
         let left_out = self.public.notes(&good.name).cloned();
         let crash = good
             .crash
             .iter()
-            .map(|reason| format!("the test request `GET /` failed: {reason}"));
+            .map(|crash| format!("the test request `GET /` failed: {}", crash.reason));
         warnings.chain(left_out).chain(unprocessed).chain(crash).collect()
     }
 }

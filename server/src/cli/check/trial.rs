@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -13,10 +12,12 @@ use cleave_call::rejection::Rejection;
 use cleave_call::telemetry::unsampled_context;
 use cleave_node::config::Config;
 use cleave_protocol::builtin::settings;
-use cleave_protocol::{CallError, ErrorCode, Grants, HandlerName, http_call};
+use cleave_protocol::{CallError, ErrorCode, Grants, HandlerName, InterfaceName, http_call};
 use cleave_runtime::artifact::Artifact;
+use cleave_runtime::catalog::Resolution;
 use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_runtime::{HandlerPolicy, Runtime};
+use parking_lot::Mutex;
 
 use super::Checked;
 
@@ -28,8 +29,15 @@ pub(super) struct Trial {
     /// Handlers whose settings are complete. The start of others is tried only until it asks for them, because their
     /// sources, folders and databases may exist only where the node runs.
     with_settings: BTreeSet<HandlerName>,
-    /// True if a call was refused since the last test request began.
-    has_refused: AtomicBool,
+    /// The interfaces whose calls were refused since the last test request began.
+    refused: Mutex<BTreeSet<InterfaceName>>,
+}
+
+/// A test request that has crashed its handler.
+pub(super) struct Crash {
+    pub(super) reason: String,
+    /// False if a node may have what the handler lacked during the check: a callee, or a grant.
+    pub(super) is_certain: bool,
 }
 
 impl Trial {
@@ -43,7 +51,7 @@ impl Trial {
         Self {
             with_settings: settings.keys().cloned().collect(),
             settings: SettingsDispatch::new(settings),
-            has_refused: AtomicBool::new(false),
+            refused: Mutex::default(),
         }
     }
 
@@ -74,7 +82,12 @@ impl Trial {
 
     /// Sends two requests to each HTTP handler, because the file does not show if one instance can answer both, or any.
     /// All imports are missing, and no host is reachable.
-    pub(super) async fn send_requests(&self, runtime: &Runtime, checked: &mut [Checked]) {
+    pub(super) async fn send_requests(
+        &self,
+        runtime: &Runtime,
+        checked: &mut [Checked],
+        resolution: &Resolution,
+    ) {
         let good = checked
             .iter_mut()
             .filter_map(|checked| checked.outcome.as_mut().ok());
@@ -87,14 +100,22 @@ impl Trial {
                 continue;
             }
 
-            self.has_refused.store(false, Ordering::Relaxed);
+            self.refused.lock().clear();
             match runtime.dispatch(request(&good.name)).await {
                 Ok(_) => drop(runtime.dispatch(request(&good.name)).await),
                 Err(error) => {
-                    let is_as_deployed =
-                        good.terms.grants == Grants::default() && !self.has_refused.load(Ordering::Relaxed);
-                    good.crash =
-                        (error.code == ErrorCode::Trapped && is_as_deployed).then_some(error.message);
+                    let has_provider = |interface: &InterfaceName| {
+                        let import = (good.name.clone(), interface.clone());
+                        let mut missing = resolution.missing.get(&good.name).into_iter().flatten();
+                        !resolution.unsupported.contains(&import)
+                            && !missing.any(|one| one.interface == *interface)
+                    };
+                    let is_as_deployed = good.terms.grants == Grants::default()
+                        && !self.refused.lock().iter().any(has_provider);
+                    good.crash = (error.code == ErrorCode::Trapped).then_some(Crash {
+                        reason: error.message,
+                        is_certain: is_as_deployed,
+                    });
                 }
             }
 
@@ -112,7 +133,7 @@ impl Dispatch for Trial {
             return self.settings.dispatch(call);
         }
 
-        self.has_refused.store(true, Ordering::Relaxed);
+        self.refused.lock().insert(call.function.interface.clone());
         let error = CallError::new(
             ErrorCode::NotFound,
             format!("`{}` cannot be called during a check", call.function),
