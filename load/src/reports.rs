@@ -2,6 +2,7 @@
 //! Markdown or HTML.
 
 pub mod calls;
+pub mod changed_answers;
 pub mod diff;
 pub mod document;
 pub mod faults;

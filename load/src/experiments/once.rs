@@ -242,7 +242,10 @@ fn body_line(headers: &HeaderMap, body: &[u8], bytes: u64, secrets: &Secrets) ->
     {
         name if name.starts_with("multipart/") || body.contains(&0) => String::new(),
         // A secret can look like markup.
-        name if name.contains("html") => MARKUP.replace_all(&secrets.hide(&text, &[]), " ").into_owned(),
+        name if name.contains("html") => {
+            html_escape::decode_html_entities(&MARKUP.replace_all(&secrets.hide(&text, &[]), " "))
+                .into_owned()
+        }
         _ if text.trim_start().starts_with(['{', '[']) => hide_in_json(&text),
         _ => text.into_owned(),
     };

@@ -8,6 +8,7 @@
 mod analysis;
 mod answer;
 mod calls;
+pub mod concurrent;
 mod contracts;
 pub mod finding;
 mod replay;

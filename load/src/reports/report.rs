@@ -40,6 +40,7 @@ use crate::node::machine::Machine;
 use crate::node::server_stats::Traffic;
 use crate::node::side::Side;
 use crate::reports::calls::OperationCalls;
+use crate::reports::changed_answers::ChangedAnswers;
 use crate::reports::diff::RunDiff;
 use crate::reports::faults::FaultReport;
 use crate::reports::focus::Focus;
@@ -64,6 +65,8 @@ pub use queries::{EdgeQueries, Queries};
 pub const SCHEMA: u32 = 1;
 /// Exit code of a command whose result is worse than its baseline.
 pub const EXIT_WORSE_THAN_BASELINE: u8 = 5;
+/// Exit code of a command that has found other answers in another placement.
+pub const EXIT_DIFFERENCES: u8 = 6;
 /// Sampling mode in a report if the target is no Cleave with a known API.
 pub(crate) const UNKNOWN_SAMPLING: &str = "unknown";
 
@@ -140,6 +143,9 @@ pub struct Report {
     /// What others did to the node during the run. The first change ends a comparison. Absent if there were none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<OutsideChange>,
+    /// Requests whose answers the split changes. Absent if there are none, or if that was not checked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changed_answers: Vec<ChangedAnswers>,
     /// Remarks that limit the validity of the numbers.
     pub notes: Vec<String>,
     /// Everything that is needed to repeat the run.
@@ -525,13 +531,15 @@ impl Report {
     /// Returns the exit code: 0 success, 1 all requests failed, 3 threshold missed, 4 limited by the generator, 5
     /// worse than the baseline. 4 takes precedence over 3 and 5, because such a measurement says nothing about them. A
     /// run that was cut short has not passed its baseline, and gets 1. So does one that a change of the node has ended,
-    /// or whose faults could not be measured.
+    /// or whose faults could not be measured. Changed answers give 6, before all others.
     pub fn exit_code(&self) -> u8 {
         let is_dead = self
             .placements
             .iter()
             .any(|placement| placement.requests == placement.errors);
-        if is_dead && !self.interrupted {
+        if !self.changed_answers.is_empty() {
+            EXIT_DIFFERENCES
+        } else if is_dead && !self.interrupted {
             1
         } else if self.generator.limited {
             4

@@ -5,8 +5,10 @@
 //! stored; the subcommands show and repeat stored runs.
 
 mod arg_values;
+mod check_answers;
 mod checks;
 mod choice;
+mod combinations;
 pub(super) mod compare;
 mod faults;
 mod interrupt;
@@ -35,13 +37,13 @@ use std::time::Duration;
 
 use clap::{Arg, Args, Subcommand};
 use cleave_common::clock::Clock;
-use cleave_load::experiments::preflight::RATE;
 use cleave_load::experiments::run::{Options, USERS};
 use cleave_load::experiments::runs::diff::Baseline;
+use cleave_load::experiments::verify::concurrent::ComposedFile;
 use cleave_load::node::side::Side;
 use cleave_load::reports::diff::RunDiff;
 use cleave_load::reports::focus::Focus;
-use cleave_load::reports::plan::{Measurement, RunPlan};
+use cleave_load::reports::plan::RunPlan;
 use cleave_load::reports::report::Report;
 use cleave_load::reports::threshold::Threshold;
 use cleave_load::statistics::knee::Slo;
@@ -50,7 +52,6 @@ use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
 use cleave_protocol::transport::Delay;
-use cleave_protocol::{InvalidInput, invalid};
 
 use self::arg_values::side;
 
@@ -67,7 +68,6 @@ use self::repeat::RepeatArgs;
 pub(super) use self::requests::Requests;
 use self::runs::RunsCommand;
 use self::saving::SavingArgs;
-use self::sides::check_sides;
 use self::split::SplitArgs;
 pub(super) use self::target::{TargetArg, default_target};
 use self::temporary_node::{ShopArgs, TemporaryNode};
@@ -111,7 +111,7 @@ EXAMPLES:
   cleave load --target http://HOST:8080/PATH                 measure any HTTP server
 
 EXIT CODES: 0 ok · 1 failed · 2 usage · 3 a threshold was missed · 4 the generator was the bottleneck ·
-5 worse than the baseline · 6 --verify found differences"
+5 worse than the baseline · 6 the answers differ between placements"
 )]
 pub struct LoadArgs {
     #[command(subcommand)]
@@ -155,6 +155,10 @@ pub struct LoadArgs {
     /// True if the node runs only for this command, with the user's files.
     #[arg(skip)]
     has_own_node: bool,
+
+    /// Those of the user's files that run as their parts.
+    #[arg(skip)]
+    composed: Vec<ComposedFile>,
 
     /// Send the setup and each operation one time, and show requests, responses and captures, without secrets. Nothing
     /// is measured or stored
@@ -508,64 +512,6 @@ impl LoadArgs {
             self.origin = Some(default_target(&self.server).await?);
         }
         Ok(())
-    }
-
-    fn check(&self, scenario: &Scenario) -> Result<(), InvalidInput> {
-        check_sides("--verify", &self.verify.verify)?;
-        if !self.is_comparison() && self.rate.len() > 1 {
-            return Err(invalid!(
-                "several values of --rate need --compare or --split, without --peak"
-            ));
-        }
-        if self.compare_policies && !self.has_sides() && !self.peak.is_requested() {
-            return Err(invalid!(
-                "--compare-policies needs --faults or --peak, or the sides of --split or --compare"
-            ));
-        }
-        if self.delay.is_some() && !self.has_sides() {
-            return Err(invalid!(
-                "--delay needs --split, --compare or --faults; `cleave place --delay` changes the node itself"
-            ));
-        }
-        self.check_options_of_rounds(scenario)?;
-        if self.rate.len() > RATES_MAX {
-            return Err(invalid!("--rate takes at most {RATES_MAX} values"));
-        }
-        if !self.split.is_requested() {
-            check_sides("--compare", &self.compare)?;
-        }
-        // The names of sides are known only with the node.
-        if self.has_sides() { Ok(()) } else { self.check_thresholds(scenario) }
-    }
-
-    /// Refuses the options that have no effect on faults or replicas alone.
-    fn check_options_of_rounds(&self, scenario: &Scenario) -> Result<(), InvalidInput> {
-        let repeated = self.repeated.as_ref().map(|plan| &plan.measurement);
-        let (experiment, own) =
-            if self.scale_alone().is_some() || matches!(repeated, Some(Measurement::Scale(_))) {
-                ("--scale", ("--rate", !self.rate.is_empty()))
-            } else if (self.faults.is_requested() && !self.is_comparison())
-                || matches!(repeated, Some(Measurement::Faults(_)))
-            {
-                self.faults_alone(scenario, self.rate.first().copied().unwrap_or(RATE))
-                    .check()?;
-                ("--faults", ("--warmup", self.warmup.is_some()))
-            } else {
-                return Ok(());
-            };
-
-        let options = [
-            ("--baseline", self.results.checks.baseline.is_some()),
-            ("--threshold", !self.results.threshold.is_empty()),
-            ("--arrivals", self.arrivals.is_some()),
-            own,
-        ];
-        match options.into_iter().find(|(_, is_given)| *is_given) {
-            Some((option, _)) => Err(invalid!(
-                "{option} has no effect on {experiment} alone; add --split or --compare"
-            )),
-            None => Ok(()),
-        }
     }
 }
 

@@ -41,7 +41,9 @@ fn readme_drops_in_a_module_shows_a_trace_and_measures_a_split() {
         "list-products",
         "Slowest call by self time: ",
         "checkout in its own process",
-        "catalog and recommendation in processes of their own",
+        "composed: its 2 parts run as handlers",
+        "got the same answers after the split",
+        "composed and composed-catalog in processes of their own",
         Build::CURRENT.label(),
     ] {
         assert!(printed.contains(expected), "no `{expected}` in:\n{printed}");

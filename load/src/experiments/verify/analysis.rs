@@ -284,7 +284,7 @@ impl StepAnalysis<'_> {
 }
 
 /// Returns the number of requests in which words of these changes also differ between equal replays.
-fn count_unstable(compared: &[(usize, Comparison)], changes: &[(usize, &AnswerChange)]) -> usize {
+pub(super) fn count_unstable(compared: &[(usize, Comparison)], changes: &[(usize, &AnswerChange)]) -> usize {
     let words: BTreeSet<&String> = changes.iter().flat_map(|(_, change)| &change.words).collect();
     let is_unstable = |comparison: &Comparison| comparison.noise.iter().any(|word| words.contains(word));
     compared

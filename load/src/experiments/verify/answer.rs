@@ -91,6 +91,16 @@ impl ComparableAnswer {
         }
     }
 
+    #[cfg(test)]
+    pub(super) fn of_text(body: &str) -> Self {
+        Self {
+            status: 200,
+            headers: "".into(),
+            body: body.into(),
+            is_cut: false,
+        }
+    }
+
     /// Changes the text of the headers and of the body.
     pub(super) fn map_text(self, change: impl Fn(&str) -> String) -> Self {
         Self {

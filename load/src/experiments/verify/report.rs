@@ -8,14 +8,12 @@ use serde::Serialize;
 use super::finding::{Finding, FindingKind};
 use crate::format::{plural, sentences};
 use crate::reports::document::{Document, Section, Table};
-use crate::reports::report::indented_json;
+use crate::reports::report::{EXIT_DIFFERENCES, indented_json};
 use crate::reports::shared_tables;
 use crate::statistics::statements::SharedTable;
 
 /// Version of the JSON schema.
 pub(super) const SCHEMA: u32 = 1;
-/// Exit code if there are findings.
-const FINDINGS: u8 = 6;
 
 /// Report of a verification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -48,7 +46,7 @@ pub struct VerifyReport {
 impl VerifyReport {
     /// Returns the exit code: 0 without findings, else 6.
     pub fn exit_code(&self) -> u8 {
-        if self.findings.is_empty() { 0 } else { FINDINGS }
+        if self.findings.is_empty() { 0 } else { EXIT_DIFFERENCES }
     }
 
     /// Returns indented JSON that ends with a newline.

@@ -4,8 +4,8 @@ use super::{Latency, PlacementResult, Report};
 use crate::format;
 use crate::reports::document::{Section, Table};
 
-const POOLED: &str = "These percentiles are of all rounds together. The comparison uses a trimmed mean of the rounds' \
-                      percentiles, which can differ.";
+const POOLED: &str = "p50 is the median that the comparison uses. The other percentiles are of all rounds together, and \
+                      can differ from those of the comparison.";
 
 /// Describes all operations of one placement.
 pub(super) fn section(report: &Report, placement: &PlacementResult) -> Section {

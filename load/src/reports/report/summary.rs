@@ -52,14 +52,36 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
         sentences.push(cost(report, comparison, &subject));
     }
     for (comparison, (base, other)) in compared() {
-        sentences.extend(resources(report, comparison, base, other));
-        if let Some(operation) = answers::ranked(report, comparison).first() {
-            sentences.extend(sequence(report, comparison, &operation.name));
-            sentences.extend(earlier_runs(operation));
-        }
+        let ranked = answers::ranked(report, comparison);
+        let operation = ranked.first();
+        sentences.extend(operation.and_then(|operation| traced_cost(report, comparison, operation)));
+
+        // With a network, the calls in sequence explain the result, so one screen must have them.
+        let calls = operation.and_then(|operation| sequence(report, comparison, &operation.name));
+        let mut costs = resources(report, comparison, base, other);
+        let at = if network(report, &other.name).is_some() { 0 } else { costs.len() };
+        costs.splice(at..at, calls);
+        sentences.extend(costs);
+
+        sentences.extend(operation.and_then(|operation| earlier_runs(operation)));
         sentences.extend(deliveries(base, other));
     }
     sentences
+}
+
+/// Gives the time that the calls add to an operation whose own time varies too much for a verdict.
+fn traced_cost(report: &Report, comparison: &Comparison, operation: &ComparedOperation) -> Option<String> {
+    let (base, other) = edges::critical_paths(report, comparison, &operation.name)?;
+    let [base_ns, other_ns] =
+        [base, other].map(|path| path.iter().map(|calls| calls.overhead_ns).sum::<f64>());
+    (operation.metric.verdict == Verdict::Undecided && other_ns > base_ns).then(|| {
+        format!(
+            "In the traces, the calls of \"{}\" cost {} instead of {}, without the work of their handlers.",
+            operation.name,
+            format::duration_f64(other_ns),
+            format::duration_f64(base_ns)
+        )
+    })
 }
 
 /// Divides the time that the first comparison adds to the operation of the headline.

@@ -175,6 +175,7 @@ pub(super) fn compared_metric(quantity: &str, base: f64, ratio: f64, answer: &st
 pub(crate) fn comparison() -> Report {
     Report {
         started_unix_ms: None,
+        changed_answers: Vec::new(),
         modules: Vec::new(),
         changes: Vec::new(),
         resilience: None,

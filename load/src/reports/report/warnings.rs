@@ -9,6 +9,7 @@ use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind as Kind};
 use super::{PlacementResult, Report, cores};
 use crate::format;
 use crate::node::machine::Machine;
+use crate::reports::changed_answers;
 
 /// Share of the machine's CPU time from which on other processes disturb a run.
 pub(crate) const OTHERS_MAX: f64 = 0.4;
@@ -34,6 +35,9 @@ impl Report {
             .filter_map(|placement| placement.cores.other_processes_share);
         let mut warnings = Vec::from_iter(busy_machine(&self.machine, shares.reduce(f64::max)));
         let mut warn = |kind, spoils, text| warnings.push(LoadWarning { kind, spoils, text });
+        if let Some(text) = changed_answers::describe(&self.changed_answers) {
+            warn(Kind::ChangedAnswers, false, text);
+        }
         if let Some(text) = self.changes_text() {
             warn(Kind::Changed, false, text);
         }
@@ -152,8 +156,14 @@ pub(crate) fn busy_machine(machine: &Machine, others_share: Option<f64>) -> Opti
     })
 }
 
-/// Returns the headline of a report, which says so if a warning spoils the run.
-pub fn headline(result: String, warnings: &[LoadWarning]) -> String {
+/// Returns the headline of a report, which says so if the answers differ, or if a warning spoils the run.
+pub fn headline(mut result: String, warnings: &[LoadWarning]) -> String {
+    if warnings
+        .iter()
+        .any(|warning| warning.kind == Kind::ChangedAnswers)
+    {
+        result = format!("{} {result}", changed_answers::HEADLINE);
+    }
     if warnings.iter().any(|warning| warning.spoils) {
         format!("{}. This run is not reliable.", result.trim_end_matches('.'))
     } else {

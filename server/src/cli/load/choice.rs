@@ -88,11 +88,19 @@ impl LoadArgs {
 
     /// Adds commands with other requests to an error that these would help. The web UI has a form for them.
     pub(super) async fn with_remedy(&self, error: Error, is_named: bool) -> Error {
-        if !error.needs_scenario() || self.results.progress.is_json() || self.scenario.is_some() {
+        if !error.needs_scenario() || self.scenario.is_some() {
             return error;
         }
-        let failed = self.call.line().ok().flatten();
         let server = client::for_server(&self.server);
+        if self.results.progress.is_json() {
+            let hint = proposals::prefix_hint(&server, &self.split.split).await;
+            return hint.map_or_else(
+                || Error::Scenario(error.to_string()),
+                |hint| Error::Scenario(format!("{error}. {hint}")),
+            );
+        }
+
+        let failed = self.call.line().ok().flatten();
         let remedy = proposals::remedy(&server, &self.split.split, is_named, failed.as_ref()).await;
         Error::Scenario(format!("{error}{remedy}"))
     }

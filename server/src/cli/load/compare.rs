@@ -1,25 +1,29 @@
 //! `cleave compare`: measures monolith against split. It finds or starts a node, and `cleave load` does the rest.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, FromArgMatches as _};
 use cleave_common::shutdown_signals::ShutdownSignals;
+use cleave_load::experiments::verify::concurrent::ComposedFile;
 use cleave_load::format::list;
 use cleave_load::node::side::Side;
 use cleave_load::reports::report::Report;
-use cleave_load_generator::progress::Event;
+use cleave_load_generator::progress::{Event, Sink};
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{HandlerState, NextStepKind};
 use cleave_protocol::api::placement::Mode;
 use cleave_protocol::transport::Delay;
+use cleave_runtime::artifact::PLAIN_FUNCTIONS;
 
 use super::choice::CallArg;
 use super::temporary_node::TemporaryNode;
-use super::{LoadArgs, TargetArg, execute, measured_time, rate, saving};
-use crate::cli::error::{ApiError, Error, INTERRUPTED, failed, usage};
+use super::{LoadArgs, TargetArg, execute, interrupt, measured_time, rate, saving};
+use crate::cli::client::Client;
+use crate::cli::error::{ApiError, Error, failed, usage};
 use crate::cli::help::short_help_has;
 use crate::cli::output::eprint_line;
 use crate::cli::{client, deploy, finish};
@@ -32,19 +36,23 @@ const FILES_DURATION: Duration = Duration::from_secs(20);
 #[command(
     mut_args(short_help_has("target call split faults html")),
     after_help = "\
-Files run in a temporary node, with the grants of ./cleave.toml if that exists. Without files, the running node is
-measured, or else the demo shop. Without a named request, those of the project's `scenario.toml` are sent, or GET requests
-that the node has served. `cleave load` has more options, and the same exit codes.
+Files run in a temporary node, with the grants of ./cleave.toml if that exists. A composed file is taken apart. Concurrent
+requests first check that the split changes no answer; if it does, the exit code is 6.
+
+Without files, the running node is measured, or else the demo shop. Without a named request, those of the project's
+`scenario.toml` are sent, or GET requests that the node has served. `cleave load` has more options, and the same exit
+codes.
 
 EXAMPLES:
   cleave compare web.wasm prices.wasm --target '/quote?items=3'
   cleave compare billing.wasm tax.wasm --call billing total '[3]'
+  cleave compare app.wasm --target /cart         the parts of a composed file
   cleave compare --split checkout --faults       what one process costs and brings
   cleave compare *.wasm --name before            keep the run; then change the code
   cleave compare *.wasm --baseline before        see what the change has brought"
 )]
 pub(crate) struct CompareArgs {
-    /// Components that call each other
+    /// Components that call each other, or a composed file
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
 
@@ -157,21 +165,33 @@ async fn compare_files(files: &[PathBuf], load: LoadArgs) -> Result<ExitCode, Er
         .and_then(ShutdownSignals::with_hangup)
         .map_err(Error::failed)?;
     let mut node = TemporaryNode::start(files)?;
+    let outside_of_run = async {
+        signals.next().await;
+        while interrupt::is_running() {
+            signals.next().await;
+        }
+    };
     let outcome = tokio::select! {
         biased;
-        () = signals.next() => {
-            eprint_line("stopped without a result");
-            Err(Error::Exited(INTERRUPTED as u8))
-        }
-        outcome = Box::pin(measure_on(&mut node, load)) => outcome,
+        () = outside_of_run => Err(interrupt::without_result()),
+        outcome = Box::pin(measure_on(&mut node, files, load)) => outcome,
     };
     node.stop().await;
     outcome
 }
 
-async fn measure_on(node: &mut TemporaryNode, mut load: LoadArgs) -> Result<ExitCode, Error> {
+async fn measure_on(
+    node: &mut TemporaryNode,
+    files: &[PathBuf],
+    mut load: LoadArgs,
+) -> Result<ExitCode, Error> {
     load.server = node.addresses().await?.api;
     let client = client::for_server(&load.server);
+    for file in files {
+        load.composed
+            .extend(take_apart(&client, file, &load.sink()).await?);
+    }
+
     let handlers = client.fetch(&endpoints::HANDLERS).await?.items;
     let mut grants = Vec::new();
     for handler in &handlers {
@@ -188,13 +208,23 @@ async fn measure_on(node: &mut TemporaryNode, mut load: LoadArgs) -> Result<Exit
         {
             match step.kind {
                 NextStepKind::Provide => eprint_line(&format!("warning: {name}: {}", step.text)),
-                NextStepKind::Configure => grants.extend(step.code),
+                NextStepKind::Configure => grants.extend(step.code.filter(|lines| !grants.contains(lines))),
                 NextStepKind::Open | NextStepKind::Command => {}
             }
         }
     }
 
+    let missing = BTreeSet::from_iter(handlers.iter().flat_map(|handler| &handler.missing).flat_map(
+        |import| match import.interface.as_str() {
+            PLAIN_FUNCTIONS => import.functions.clone(),
+            interface => vec![interface.to_owned()],
+        },
+    ));
     execute(load).await.map_err(|error| match error {
+        error if error.needs_scenario() && !missing.is_empty() => failed!(
+            "{error}\nIf the request needs {}, also name the file that exports it.",
+            list(&Vec::from_iter(missing.iter().map(|name| format!("`{name}`"))))
+        ),
         error if error.needs_scenario() && !grants.is_empty() => {
             failed!(
                 "{error}\nIf a module lacks a grant, write those that it uses into ./cleave.toml:\n{}",
@@ -203,6 +233,28 @@ async fn measure_on(node: &mut TemporaryNode, mut load: LoadArgs) -> Result<Exit
         }
         other => other,
     })
+}
+
+/// Deploys a file as its parts, if it has any.
+async fn take_apart(client: &Client, file: &Path, sink: &Sink) -> Result<Option<ComposedFile>, Error> {
+    let handler = cleave_node::folder::handler_name(file);
+    let Some(mut composition) = client
+        .fetch(&endpoints::HANDLER.at(&handler))
+        .await?
+        .handler
+        .composition
+    else {
+        return Ok(None);
+    };
+
+    let bytes = deploy::read(file)?;
+    if composition.can_come_apart() {
+        let deployed = deploy::upload(client, &handler, bytes.clone(), true).await;
+        let deployed = deployed.map_err(|error| failed!("`{handler}` cannot run as parts: {error}"))?;
+        composition = deployed.composition.unwrap_or(composition);
+    }
+    sink(&Event::Notice(format!("{handler}: {}.", composition.describe())));
+    Ok(composition.is_apart.then_some(ComposedFile { handler, bytes }))
 }
 
 fn refuse_address(load: &LoadArgs) -> Result<(), Error> {

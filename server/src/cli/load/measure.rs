@@ -22,6 +22,7 @@ use cleave_load_generator::stop::Stop;
 use cleave_load_model::scenario::{Operation, Scenario};
 use cleave_protocol::api::experiments::{ExperimentKind, NewExperiment};
 
+use super::check_answers::{self, Findings};
 use super::{LoadArgs, options};
 use crate::cli::client;
 use crate::cli::error::Error;
@@ -110,13 +111,20 @@ pub(super) async fn measure(args: &LoadArgs, scenario: Scenario, stop: &Stop) ->
         return Ok(run::run(&options, load.rate_per_s, load.warmup, load.duration, stop, &sink).await?);
     }
 
+    let findings = if args.has_own_node {
+        check_answers::run(args, &options, stop).await?
+    } else {
+        Findings::default()
+    };
     let new = args.experiment(&options.scenario);
     let measuring = async |lease: &Lease| {
         let mut report = measure_with(args, &options, lease).await?;
+        findings.add_to(&mut report);
         add_benefits(args, &options, &mut report, lease).await;
         Ok(report)
     };
-    Ok(Lease::hold(&options.server, &options.target, &new, stop, &sink, measuring).await?)
+    let measured = Lease::hold(&options.server, &options.target, &new, stop, &sink, measuring).await;
+    measured.map_err(|error| findings.explain(error.into()))
 }
 
 /// Runs the load, then counts the calls of each operation.

@@ -111,6 +111,25 @@ pub(super) async fn remedy(
     text
 }
 
+/// Says how the paths begin that lead to these handlers, if another web handler has `/`.
+pub(super) async fn prefix_hint(server: &Client, handlers: &[HandlerName]) -> Option<String> {
+    let reaching = Api::new(server)
+        .proposals(handlers)
+        .await
+        .ok()
+        .filter(|_| !handlers.is_empty())?;
+    let page = reaching
+        .iter()
+        .find(|one| one.source == ProposalSource::StartPage)?;
+    match page.request.parse().ok()? {
+        RequestLine::Get(prefix) if prefix != "/" => Some(format!(
+            "The paths that lead to {} begin with {prefix}",
+            list(handlers)
+        )),
+        _ => None,
+    }
+}
+
 fn offer_calls(proposals: &[Proposal], command: &str, failed: Option<&RequestLine>) -> String {
     let calls = proposals
         .iter()

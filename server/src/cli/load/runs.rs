@@ -182,7 +182,7 @@ fn result(run: &LoadRun) -> String {
         .any(|side| side.errors > 0 && side.errors == side.requests);
     let failure = match run.exit_code {
         // Each of these has a warning.
-        0 | 3 | 4 => None,
+        0 | 3 | 4 | 6 => None,
         1 if has_changed && !is_dead => Some("incomplete"),
         5 => Some("worse than baseline"),
         _ => Some("failed"),

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{DemoProcess, Workspace};
 use crate::examples::split;
-use crate::support::{UserModules, children_of, finish, is_alive, wait_for};
+use crate::support::{UserModules, children_of, finish, is_alive, plug, remembering_pair, wait_for};
 
 /// Returns a command whose home folder is that of the temporary files, so that these show all that it leaves.
 fn compare(workspace: &Workspace, arguments: &str) -> Command {
@@ -38,6 +38,7 @@ fn two_files_get_an_answer_and_leave_nothing() {
     ))
     .json();
     assert_nothing_is_left(&workspace);
+    assert_eq!(report["changed_answers"], Value::Null);
 
     for (side, is_remote) in [("together", false), ("apart", true)] {
         let placement = &report["placements"][side];
@@ -119,6 +120,29 @@ fn printed_command_measures_a_function_and_a_baseline_shows_what_a_change_brings
 }
 
 #[test]
+fn composed_file_with_a_callee_that_remembers_is_reported_before_its_cost() {
+    let workspace = Workspace::new();
+    let [caller, callee] = remembering_pair();
+    std::fs::write(workspace.work().join("app.wasm"), plug(&caller, &callee)).unwrap();
+
+    let ran = finish(&mut compare(
+        &workspace,
+        "app.wasm --rate 20 --duration 1s --call app f 7",
+    ))
+    .failed(6);
+    assert!(ran.stderr.contains("app: its 2 parts run as handlers"), "{ran:?}");
+    let text = Vec::from_iter(ran.stdout.split_whitespace()).join(" ");
+    assert!(
+        text.starts_with("The split changes the answers. With app and app-memory in"),
+        "{text}"
+    );
+    assert!(
+        text.contains("than in the whole file: `0` instead of `1`"),
+        "{text}"
+    );
+}
+
+#[test]
 fn start_page_that_calls_nobody_is_not_measured() {
     let workspace = Workspace::new();
     UserModules::Web.write(&workspace.work(), 0);
@@ -135,19 +159,26 @@ fn start_page_that_calls_nobody_is_not_measured() {
 fn ctrl_c_leaves_no_process_and_no_file() {
     let workspace = Workspace::new();
     UserModules::Web.write(&workspace.work(), 1);
-    // First while the node starts, and then while it has children.
-    for processes_min in [1, 2] {
+    // First while the node starts, and then while it measures.
+    for is_measuring in [false, true] {
         let running = DemoProcess::start(compare(&workspace, "kiosk.wasm pricing.wasm --duration 10m"));
         let processes = wait_for("the processes", || {
             let mut processes = children_of(running.id());
             processes.extend(processes.clone().into_iter().flat_map(children_of));
-            (processes.len() >= processes_min)
-                .then_some(processes)
-                .ok_or_else(|| running.output())
+            (processes.len() > usize::from(is_measuring)
+                && (!is_measuring || running.output().contains("Measuring at")))
+            .then_some(processes)
+            .ok_or_else(|| running.output())
         });
 
         let (status, output) = running.stop_with_signal(libc::SIGINT);
-        assert_eq!(status.code(), Some(130), "{output}");
+        // A measurement ends by itself, with the rounds that it has.
+        assert_eq!(
+            output.contains("stopped without a result"),
+            !is_measuring,
+            "{output}"
+        );
+        assert_eq!(status.code() == Some(130), !is_measuring, "{output}");
         assert!(!processes.into_iter().any(is_alive));
         assert_nothing_is_left(&workspace);
     }

@@ -45,6 +45,22 @@ Messages to email, for which no request waits: done after 1.00 ms → 90.0 ms.
 }
 
 #[test]
+fn undecided_answer_has_the_cost_of_the_traced_calls() {
+    let sentence = "In the traces, the calls of \"index\" cost 1.35 ms instead of 3.00 µs";
+    let screen = |answer| {
+        with_index(compared_metric("p50", 2e9, 1.001, answer))
+            .to_document()
+            .to_screen()
+    };
+    assert!(
+        screen("inconclusive").contains(sentence),
+        "{}",
+        screen("inconclusive")
+    );
+    assert!(!screen("together better").contains("In the traces"));
+}
+
+#[test]
 fn each_verdict_has_its_words() {
     let title = |ratio, answer| {
         with_index(compared_metric("p50", 2e6, ratio, answer))

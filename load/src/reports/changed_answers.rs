@@ -1,0 +1,44 @@
+//! `ChangedAnswers`: requests whose answers a split changes. A report names them before its costs.
+
+use serde::{Deserialize, Serialize};
+
+/// What a headline begins with if there are any.
+pub(crate) const HEADLINE: &str = "The split changes the answers.";
+
+/// The requests of one step that get other answers on one side.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ChangedAnswers {
+    /// Method and path of the first one.
+    pub request: String,
+    /// Name of the first side, or `the whole file`.
+    pub reference: String,
+    /// Name of the side that differs from it.
+    pub side: String,
+    /// Number of answers that differ.
+    pub changed: usize,
+    /// Number of answers that were compared.
+    pub compared: usize,
+    /// Excerpt of the first one in the reference.
+    pub expected: String,
+    /// Excerpt of the same one on this side.
+    pub found: String,
+}
+
+/// Describes the change with the most answers, and says what helps.
+pub fn describe(all: &[ChangedAnswers]) -> Option<String> {
+    let ChangedAnswers {
+        request,
+        reference,
+        side,
+        changed,
+        compared,
+        expected,
+        found,
+    } = all.iter().max_by_key(|one| one.changed)?;
+    Some(format!(
+        "In {side}, {changed} of {compared} concurrent requests such as `{request}` got another answer than in {reference}: \
+         `{found}` instead of `{expected}`. A callee may remember something between two calls, but each call can get another \
+         instance. Pass the value as an argument, or store it with `wasi:keyvalue`."
+    ))
+}

@@ -1,0 +1,111 @@
+//! What a comparison of files finds out before it measures: whether the split changes answers, and what the handlers warn of.
+
+use std::collections::BTreeMap;
+
+use cleave_load::experiments::run::Options;
+use cleave_load::experiments::verify::concurrent;
+use cleave_load::reports::changed_answers::{self, ChangedAnswers};
+use cleave_load::reports::report::{EXIT_DIFFERENCES, Report};
+use cleave_load_generator::progress::Event;
+use cleave_load_generator::stop::Stop;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::logs::{LogQuery, Severity};
+
+use super::{LoadArgs, interrupt};
+use crate::cli::error::Error;
+use crate::cli::output::eprint_line;
+
+/// What the check has found.
+#[derive(Default)]
+pub(super) struct Findings {
+    changed: Vec<ChangedAnswers>,
+    logged_warnings: Vec<String>,
+}
+
+impl Findings {
+    pub(super) fn add_to(&self, report: &mut Report) {
+        report.changed_answers.clone_from(&self.changed);
+        report.notes.extend_from_slice(&self.logged_warnings);
+    }
+
+    /// Returns the failure of the comparison. If the split makes the requests fail, that is the result and no mistake.
+    pub(super) fn explain(&self, error: Error) -> Error {
+        let Some(change) = changed_answers::describe(&self.changed) else {
+            return error;
+        };
+        eprint_line(&format!("{change}\nThe costs are not measured: {error}"));
+        Error::Exited(EXIT_DIFFERENCES)
+    }
+}
+
+/// Runs the check, and tells its result.
+pub(super) async fn run(args: &LoadArgs, options: &Options, stop: &Stop) -> Result<Findings, Error> {
+    let sink = args.sink();
+    let checked = Box::pin(concurrent::run(options, &args.sides, &args.composed, stop, &sink)).await;
+    if stop.is_stopped() {
+        return Err(interrupt::without_result());
+    }
+    let checked = checked?;
+
+    let notice = if !checked.changed.is_empty() {
+        "The split changes the answers; an example follows.".to_owned()
+    } else if checked.compared > 0 {
+        let exception = if checked.has_varying_values {
+            ", except for values that also vary without it"
+        } else {
+            ""
+        };
+        format!(
+            "{} concurrent requests got the same answers after the split{exception}.",
+            checked.compared
+        )
+    } else {
+        // The comparison names the failure.
+        return Ok(Findings::default());
+    };
+    sink(&Event::Notice(notice));
+
+    let logged_warnings = logged_warnings(options).await?;
+    for warning in &logged_warnings {
+        eprint_line(warning);
+    }
+    Ok(Findings {
+        changed: checked.changed,
+        logged_warnings,
+    })
+}
+
+/// Returns the latest warning of each handler, because nobody can read the log of a temporary node. A handler that lacks a
+/// grant often answers with a fallback, whose time would be measured unnoticed.
+async fn logged_warnings(options: &Options) -> Result<Vec<String>, Error> {
+    let query = LogQuery {
+        level: Some(Severity::Warn),
+        ..LogQuery::default()
+    };
+    let lines = options.server.fetch(&endpoints::LOGS.query(&query)).await?.items;
+
+    // Standard error counts as a warning too, so a line with a level of its own comes first.
+    let mut records = Vec::from_iter(lines.into_iter().rev().map(|line| line.record));
+    records.sort_by_key(|record| *record.level != *"stderr");
+    let latest = BTreeMap::from_iter(records.into_iter().map(|record| (record.handler, record.message)));
+    Ok(Vec::from_iter(latest.iter().map(|(handler, message)| {
+        format!("`{handler}` logs: {message}")
+    })))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comparison_that_fails_after_changed_answers_has_their_exit_code() {
+        let failure = || Error::Scenario("every request failed".to_owned());
+        assert!(Findings::default().explain(failure()).needs_scenario());
+
+        let findings = Findings {
+            changed: vec![ChangedAnswers::default()],
+            ..Findings::default()
+        };
+        assert_eq!(findings.explain(failure()).exit_code(), 6);
+    }
+}
