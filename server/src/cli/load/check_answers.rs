@@ -60,7 +60,9 @@ pub(super) async fn run(args: &LoadArgs, options: &Options, stop: &Stop) -> Resu
             checked.compared
         )
     } else {
-        // The comparison names the failure.
+        // The comparison names a failure. It has none if only the parts serve the requests.
+        let notice = "The answers are not checked, because no request has succeeded without the split.";
+        sink(&Event::Notice(notice.to_owned()));
         return Ok(Findings::default());
     };
     sink(&Event::Notice(notice));

@@ -282,7 +282,7 @@ impl IngressRoutes {
         })?;
         if self.private.contains(&name) {
             return Err(Failure::not_found(format!(
-                "handler `{name}` is private, so only other handlers can call it"
+                "handler `{name}` is private, so it has no path /~{name}/"
             )));
         }
         Ok(self.target(&name, &format!("/~{name}"), rest, outer_prefix))
