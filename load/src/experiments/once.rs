@@ -231,7 +231,7 @@ fn hide_cookie(cookie: &str) -> String {
 /// Returns the size and the text of a body: none of binary data and uploads, and no markup of HTML.
 fn body_line(headers: &HeaderMap, body: &[u8], bytes: u64, secrets: &Secrets) -> Option<String> {
     static MARKUP: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"(?is)<(?:script|style).*?(?:</script>|</style>|$)|<[a-z/!?][^>]*>?")
+        Regex::new(r"(?is)<(?:script|style|title).*?(?:</script>|</style>|</title>|$)|<[a-z/!?][^>]*>?")
             .expect("the expression is valid")
     });
     let text = String::from_utf8_lossy(body);

@@ -1,6 +1,5 @@
 //! `BarGroup`: times that belong together, such as those of one operation in two placements. All groups have one scale.
 
-use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use html_escape::encode_quoted_attribute as escape;
@@ -9,8 +8,6 @@ use unicode_width::UnicodeWidthStr;
 use super::Table;
 use crate::format::{self, truncated};
 
-/// Largest width of a label in a terminal.
-const LABEL_WIDTH_MAX: usize = 18;
 /// Range of the width of the longest bar in a terminal.
 const BAR_WIDTH: (usize, usize) = (4, 30);
 /// Number of colours for edges in the style sheet.
@@ -55,14 +52,12 @@ pub(super) fn lines(groups: &[BarGroup], width: usize) -> Vec<Vec<String>> {
     let change_width = widest(all(groups).map(|bar| &bar.change).collect());
     // The time and the gaps between the columns need 13.
     let room = width.saturating_sub(change_width + 13);
-    let label_max = LABEL_WIDTH_MAX.min(room.saturating_sub(BAR_WIDTH.0) / 2);
-    let group_width = widest(groups.iter().map(|group| &group.label).collect()).min(label_max);
-    // If two labels would be cut to the same text, each group gets a line for its label.
-    let distinct =
-        |width: usize| BTreeSet::from_iter(groups.iter().map(|group| truncated(&group.label, width))).len();
-    let has_headings = distinct(group_width) < distinct(width);
+    let room_of_labels = room.saturating_sub(BAR_WIDTH.0);
+    let label_width = widest(all(groups).map(|bar| &bar.label).collect()).min(room_of_labels);
+    let group_width = widest(groups.iter().map(|group| &group.label).collect());
+    // Each group gets a line for its label, rather than a label that is cut.
+    let has_headings = group_width + label_width > room_of_labels;
     let group_width = if has_headings { 0 } else { group_width };
-    let label_width = widest(all(groups).map(|bar| &bar.label).collect()).min(label_max);
     let bar_width = (room - group_width - label_width).clamp(BAR_WIDTH.0, BAR_WIDTH.1);
     let longest = all(groups).map(|bar| bar.ns).fold(1.0, f64::max);
     let padded = |text: &str, width: usize| {

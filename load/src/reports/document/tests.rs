@@ -277,3 +277,20 @@ fn terminal_cuts_names_of_columns_only_without_room() {
         assert_eq!(rows[0][0].matches(expected).count(), count, "{rows:?}");
     }
 }
+
+#[test]
+fn terminal_shows_long_labels_of_bars_whole() {
+    let mut document = document("checkout");
+    let operation = "GET /api/v1/inventory/reservations?warehouse=7";
+    let side = "nebula-inventory-apart+15ms";
+    document.bars[0].label = operation.to_owned();
+    document.bars[0].bars[0].label = side.to_owned();
+
+    let lines = bars::lines(&document.bars, 80).concat();
+    assert_eq!(lines[0], operation);
+    assert!(lines[1].contains(side), "{lines:?}");
+    assert!(
+        lines.iter().all(|line| line.trim_end().chars().count() <= 80),
+        "{lines:?}"
+    );
+}

@@ -54,11 +54,15 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
     for (comparison, (base, other)) in compared() {
         let ranked = answers::ranked(report, comparison);
         let operation = ranked.first();
-        sentences.extend(operation.and_then(|operation| traced_cost(report, comparison, operation)));
+        let traced = operation.and_then(|operation| traced_cost(report, comparison, operation));
+        let mut costs = Vec::from_iter(
+            traced
+                .into_iter()
+                .chain(resources(report, comparison, base, other)),
+        );
 
         // With a network, the calls in sequence explain the result, so one screen must have them.
         let calls = operation.and_then(|operation| sequence(report, comparison, &operation.name));
-        let mut costs = resources(report, comparison, base, other);
         let at = if network(report, &other.name).is_some() { 0 } else { costs.len() };
         costs.splice(at..at, calls);
         sentences.extend(costs);
