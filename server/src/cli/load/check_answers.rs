@@ -12,6 +12,7 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::logs::{LogQuery, Severity};
 
 use super::{LoadArgs, interrupt};
+use crate::cli::client::Client;
 use crate::cli::error::Error;
 use crate::cli::output::eprint_line;
 
@@ -67,7 +68,7 @@ pub(super) async fn run(args: &LoadArgs, options: &Options, stop: &Stop) -> Resu
     };
     sink(&Event::Notice(notice));
 
-    let logged_warnings = logged_warnings(options).await?;
+    let logged_warnings = logged_warnings(&options.server).await?;
     for warning in &logged_warnings {
         eprint_line(warning);
     }
@@ -79,12 +80,12 @@ pub(super) async fn run(args: &LoadArgs, options: &Options, stop: &Stop) -> Resu
 
 /// Returns the latest warning of each handler, because nobody can read the log of a temporary node. A handler that lacks a
 /// grant often answers with a fallback, whose time would be measured unnoticed.
-async fn logged_warnings(options: &Options) -> Result<Vec<String>, Error> {
+pub(super) async fn logged_warnings(client: &Client) -> Result<Vec<String>, Error> {
     let query = LogQuery {
         level: Some(Severity::Warn),
         ..LogQuery::default()
     };
-    let lines = options.server.fetch(&endpoints::LOGS.query(&query)).await?.items;
+    let lines = client.fetch(&endpoints::LOGS.query(&query)).await?.items;
 
     // Standard error counts as a warning too, so a line with a level of its own comes first.
     let mut records = Vec::from_iter(lines.into_iter().rev().map(|line| line.record));

@@ -5,7 +5,7 @@ use cleave_load_generator::progress::Event;
 use cleave_protocol::api::load_requests::RequestLine;
 use cleave_protocol::{InvalidInput, invalid};
 
-use super::{LoadArgs, Requests, proposals};
+use super::{LoadArgs, Requests, compare, proposals};
 use crate::cli::client;
 use crate::cli::error::{Error, usage};
 
@@ -88,10 +88,20 @@ impl LoadArgs {
 
     /// Adds commands with other requests to an error that these would help. The web UI has a form for them.
     pub(super) async fn with_remedy(&self, error: Error, is_named: bool) -> Error {
-        if !error.needs_scenario() || self.scenario.is_some() {
+        if !error.needs_scenario() {
             return error;
         }
         let server = client::for_server(&self.server);
+        let mut error = error;
+        if self.has_own_node
+            && let Ok(Some(cause)) = compare::possible_cause(&server).await
+        {
+            error = Error::Scenario(format!("{error}\n{cause}"));
+        }
+        if self.scenario.is_some() {
+            return error;
+        }
+
         if self.results.progress.is_json() {
             let hint = proposals::prefix_hint(&server, &self.split.split).await;
             return hint.map_or_else(

@@ -14,14 +14,14 @@ use cleave_load::reports::report::Report;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::handlers::{HandlerState, NextStepKind};
+use cleave_protocol::api::handlers::{HandlerState, NextStep, NextStepKind};
 use cleave_protocol::api::placement::Mode;
 use cleave_protocol::transport::Delay;
 use cleave_runtime::artifact::PLAIN_FUNCTIONS;
 
 use super::choice::CallArg;
 use super::temporary_node::TemporaryNode;
-use super::{LoadArgs, TargetArg, execute, interrupt, measured_time, rate, saving};
+use super::{LoadArgs, TargetArg, check_answers, execute, interrupt, measured_time, rate, saving};
 use crate::cli::client::Client;
 use crate::cli::error::{ApiError, Error, failed, usage};
 use crate::cli::help::short_help_has;
@@ -192,47 +192,60 @@ async fn measure_on(
             .extend(take_apart(&client, file, &load.sink()).await?);
     }
 
-    let handlers = client.fetch(&endpoints::HANDLERS).await?.items;
-    let mut grants = Vec::new();
-    for handler in &handlers {
+    for handler in client.fetch(&endpoints::HANDLERS).await?.items {
         let name = &handler.name;
         if let HandlerState::Rejected { reason, remedy } = &handler.state {
             return Err(failed!("`{name}` cannot run: {reason}; {remedy}"));
         }
-
-        for step in client
-            .fetch(&endpoints::HANDLER.at(name))
-            .await?
-            .handler
-            .next_steps
-        {
-            match step.kind {
-                NextStepKind::Provide => eprint_line(&format!("warning: {name}: {}", step.text)),
-                NextStepKind::Configure => grants.extend(step.code.filter(|lines| !grants.contains(lines))),
-                NextStepKind::Open | NextStepKind::Command => {}
-            }
+        for step in next_steps(&client, name, NextStepKind::Provide).await? {
+            eprint_line(&format!("warning: {name}: {}", step.text));
         }
     }
+    execute(load).await
+}
 
-    let missing = BTreeSet::from_iter(handlers.iter().flat_map(|handler| &handler.missing).flat_map(
-        |import| match import.interface.as_str() {
-            PLAIN_FUNCTIONS => import.functions.clone(),
-            interface => vec![interface.to_owned()],
-        },
-    ));
-    execute(load).await.map_err(|error| match error {
-        error if error.needs_scenario() && !missing.is_empty() => failed!(
-            "{error}\nIf the request needs {}, also name the file that exports it.",
-            list(&Vec::from_iter(missing.iter().map(|name| format!("`{name}`"))))
-        ),
-        error if error.needs_scenario() && !grants.is_empty() => {
-            failed!(
-                "{error}\nIf a module lacks a grant, write those that it uses into ./cleave.toml:\n{}",
-                grants.join("\n")
-            )
+async fn next_steps(client: &Client, name: &HandlerName, kind: NextStepKind) -> Result<Vec<NextStep>, Error> {
+    let mut steps = client
+        .fetch(&endpoints::HANDLER.at(name))
+        .await?
+        .handler
+        .next_steps;
+    steps.retain(|step| step.kind == kind);
+    Ok(steps)
+}
+
+/// Says what the handlers of a temporary node lack, if one of them has failed or has logged a warning.
+pub(super) async fn possible_cause(client: &Client) -> Result<Option<String>, Error> {
+    let handlers = client.fetch(&endpoints::HANDLERS).await?.items;
+    let warnings = check_answers::logged_warnings(client).await?;
+    if warnings.is_empty() && handlers.iter().all(|handler| handler.stats.errors == 0) {
+        return Ok(None);
+    }
+
+    let imports = handlers.iter().flat_map(|handler| &handler.missing);
+    let missing = BTreeSet::from_iter(imports.flat_map(|import| match import.interface.as_str() {
+        PLAIN_FUNCTIONS => import.functions.clone(),
+        interface => vec![interface.to_owned()],
+    }));
+    if !missing.is_empty() {
+        let names = list(&Vec::from_iter(missing.iter().map(|name| format!("`{name}`"))));
+        return Ok(Some(format!(
+            "If the request needs {names}, also name the file that exports it."
+        )));
+    }
+
+    let mut grants = Vec::new();
+    for handler in &handlers {
+        for step in next_steps(client, &handler.name, NextStepKind::Configure).await? {
+            grants.extend(step.code.filter(|lines| !grants.contains(lines)));
         }
-        other => other,
-    })
+    }
+    Ok((!grants.is_empty()).then(|| {
+        format!(
+            "If a module lacks a grant, write those that it uses into ./cleave.toml:\n{}",
+            grants.join("\n").trim_end()
+        )
+    }))
 }
 
 /// Deploys a file as its parts, if it has any.

@@ -142,7 +142,11 @@ fn offer_calls(proposals: &[Proposal], command: &str, failed: Option<&RequestLin
     if failed.is_some() {
         text += "\nCheck the function and the arguments in --call.";
     }
-    if calls.iter().any(|(source, _)| *source == ProposalSource::Example) {
+    let has_example_values = |(source, line): &(ProposalSource, RequestLine)| {
+        *source == ProposalSource::Example
+            && matches!(line, RequestLine::Call { arguments, .. } if !arguments.is_null())
+    };
+    if calls.iter().any(has_example_values) {
         text += "\nExample values such as 1 and \"text\" are made up; replace them with valid ones.";
     }
     if !calls.is_empty() {
@@ -171,6 +175,21 @@ mod tests {
         assert!(!text.contains("tax add"), "{text}");
         assert!(
             text.contains("--call tax rate") && text.contains("made up"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn function_without_arguments_has_no_example_values() {
+        let proposal = Proposal {
+            request: "tax rates".to_owned(),
+            source: ProposalSource::Example,
+            handlers: Vec::new(),
+        };
+
+        let text = offer_calls(&[proposal], "", None);
+        assert!(
+            text.contains("--call tax rates") && !text.contains("made up"),
             "{text}"
         );
     }

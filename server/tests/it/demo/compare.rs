@@ -156,6 +156,52 @@ fn start_page_that_calls_nobody_is_not_measured() {
 }
 
 #[test]
+fn missing_file_is_named_before_other_requests() {
+    let workspace = Workspace::new();
+    UserModules::Functions.write(&workspace.work(), 1);
+    let [caller, _] = remembering_pair();
+    std::fs::write(workspace.work().join("app.wasm"), caller).unwrap();
+
+    let refused = finish(&mut compare(&workspace, "app.wasm tax.wasm --call app f 7"))
+        .failed(1)
+        .stderr;
+    let cause = refused
+        .find("also name the file that exports it")
+        .expect(&refused);
+    let others = refused
+        .find("Check the function and the arguments")
+        .expect(&refused);
+    assert!(cause < others, "{refused}");
+}
+
+#[test]
+fn wrong_path_gets_no_advice_about_the_modules() {
+    let workspace = Workspace::new();
+    UserModules::Web.write(&workspace.work(), 1);
+    let [caller, _] = remembering_pair();
+    std::fs::write(workspace.work().join("app.wasm"), caller).unwrap();
+
+    let arguments = "kiosk.wasm pricing.wasm app.wasm --target /~ingress/nothing";
+    let refused = finish(&mut compare(&workspace, arguments)).failed(1).stderr;
+    assert!(
+        refused.contains("404") && refused.contains("--target"),
+        "{refused}"
+    );
+    assert!(!refused.contains("also name the file"), "{refused}");
+}
+
+#[test]
+fn only_functions_of_the_whole_file_are_offered() {
+    let workspace = Workspace::new();
+    let [caller, callee] = remembering_pair();
+    std::fs::write(workspace.work().join("app.wasm"), plug(&caller, &callee)).unwrap();
+
+    let refused = finish(&mut compare(&workspace, "app.wasm")).failed(1).stderr;
+    assert!(refused.contains("--call app f"), "{refused}");
+    assert!(!refused.contains("--call app-memory"), "{refused}");
+}
+
+#[test]
 fn ctrl_c_leaves_no_process_and_no_file() {
     let workspace = Workspace::new();
     UserModules::Web.write(&workspace.work(), 1);

@@ -138,7 +138,8 @@ fn examples(context: &Context, handlers: &[Handler]) -> Vec<Candidate> {
     }
 
     let mut candidates = Vec::new();
-    for handler in handlers {
+    // Only the parts of a file can call its inner parts.
+    for handler in handlers.iter().filter(|handler| handler.part_of.is_none()) {
         let reached = reachable(&handler.name, &callees);
         let functions = handler.exports.iter().flat_map(|export| {
             let functions = export.functions.iter();
