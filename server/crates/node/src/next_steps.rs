@@ -159,7 +159,9 @@ impl NextSteps<'_> {
     fn provider_remark(self, interface: &InterfaceName) -> Option<String> {
         let mut shadowed = self.resolution.shadowed_by.iter();
         let (_, first) = shadowed.find(|((_, export), _)| export.is_compatible_with(interface))?;
-        Some(format!(" (imports of its interface go to `{first}`)"))
+        Some(format!(
+            " (`{first}` exports this interface too, and gets the calls of other handlers)"
+        ))
     }
 }
 

@@ -111,20 +111,22 @@ pub(super) fn callee_error(
     guest: &mut StoreState,
     failed: &FailedCall,
 ) -> CallError {
-    let failed = failed.to_string();
-    let failed = guest.settings.redact(&failed);
     if Instant::now() >= guest.call.current_deadline() {
-        return CallError::new(
-            ErrorCode::Deadline,
-            format!("`{handler}` did not finish `{what}` by its deadline: {failed}"),
-        );
+        let message = format!("`{handler}` did not finish `{what}` by its deadline: {failed}");
+        return CallError::new(ErrorCode::Deadline, guest.settings.redact(&message));
     }
     guest.call.termination_reason = Some(TerminationReason::CalleeFailed);
-    CallError::new(
-        ErrorCode::Trapped,
-        // The first cause of a chain of failed calls is at the end, which is kept if the message is shortened.
-        format!("`{handler}` trapped in `{what}` (no case `call-failed` to report the error): {failed}"),
-    )
+
+    // The first cause of a chain of failed calls is at the end, which is kept if the message is shortened.
+    let message = if failed.error.code == ErrorCode::Trapped {
+        format!(
+            "`{handler}` trapped in `{what}`, because {}",
+            failed.error.message
+        )
+    } else {
+        format!("`{handler}` trapped in `{what}` (no case `call-failed` to report the error): {failed}")
+    };
+    CallError::new(ErrorCode::Trapped, guest.settings.redact(&message))
 }
 
 /// Returns the error for a guest that called an async function that Cleave does not have, and logs it.

@@ -364,6 +364,14 @@ async fn unreportable_failure_traps_caller() {
 }
 
 #[tokio::test]
+async fn caller_adds_only_its_name_to_a_trap() {
+    let harness = Harness::new(failing_router(ErrorCode::Trapped));
+    harness.serve("front", &guests::front());
+    let error = harness.call(ask(1)).await.unwrap_err();
+    assert!(error.message.ends_with("`, because simulated failure"), "{error}");
+}
+
+#[tokio::test]
 async fn returns_call_failed_to_caller() {
     let harness = Harness::new(failing_router(ErrorCode::Unreachable));
     harness.serve("front", &guests::front_with_call_failed());
