@@ -25,18 +25,30 @@ fn stopped_handler_serves_again_after_its_start() {
     call_ad(&home).unwrap();
     cleave(&["handler", "stop", "ad", "--server", &server]).ok();
     assert!(detail(&home, "ad").handler.stopped);
-    wait_for("refused calls", || match call_ad(&home) {
-        Err(text) => Ok(text),
-        Ok(()) => Err("it answered".to_owned()),
-    });
+    call_ad(&home).unwrap_err();
     // A handler that is not in service cannot be restarted, and an unknown one cannot be stopped.
     cleave(&["handler", "restart", "ad", "--server", &server]).failed(1);
     cleave(&["handler", "stop", "nobody", "--server", &server]).failed(1);
     // Placements can name it, so that an earlier one can be restored.
     home.place(&json!({ "mode": "groups", "groups": [["ad", "cart"]] }));
     cleave(&["handler", "start", "ad", "--server", &server]).ok();
-    wait_for("answered calls", || call_ad(&home));
+    call_ad(&home).unwrap();
     assert!(!detail(&home, "ad").handler.stopped);
+}
+
+#[test]
+fn counts_say_that_they_include_injected_faults() {
+    let home = Home::shop().start();
+    assert!(!detail(&home, "ad").handler.stats.includes_faults);
+
+    cleave(&["fault", "set", "ad", "--errors", "100%", "--server", &home.url()]).ok();
+    call_ad(&home).unwrap_err();
+    wait_for("the failed call", || {
+        let stats = detail(&home, "ad").handler.stats;
+        (stats.errors == 1 && stats.includes_faults)
+            .then_some(())
+            .ok_or(format!("{stats:?}"))
+    });
 }
 
 #[test]

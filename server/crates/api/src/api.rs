@@ -94,7 +94,7 @@ pub(super) fn routes(hub: Arc<Hub>) -> Router<AppState> {
 }
 
 fn node_routes() -> Router<AppState> {
-    let control = |action| async move |state, name, body| handlers::control(action, state, name, body);
+    let control = |action| async move |state, name, body| handlers::control(action, state, name, body).await;
     TypedRouter::default()
         .serve(endpoints::STATUS, status)
         .serve(endpoints::ATTENTION, attention::list)

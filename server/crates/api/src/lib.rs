@@ -219,8 +219,13 @@ pub trait HomeApi: HomeState {
     /// Writes or deletes the files of the participants of one of these labs.
     fn set_lab(&self, name: String, is_deployed: bool) -> BoxFuture<'_, Result<(), Rejection>>;
 
-    /// Restarts, stops or starts a handler. Returns false if no version of it could serve.
-    fn control_handler(&self, name: &HandlerName, action: HandlerAction) -> Result<bool, Rejection>;
+    /// Restarts, stops or starts a handler. A stop or start waits for the new routes. Returns false if no version of
+    /// it could serve.
+    fn control_handler(
+        &self,
+        name: HandlerName,
+        action: HandlerAction,
+    ) -> BoxFuture<'_, Result<bool, Rejection>>;
 
     /// Changes the delivery of an edge until the node restarts.
     fn set_delivery(&self, edge: &EdgePattern, delivery: Delivery) -> Result<(), Rejection>;

@@ -384,8 +384,12 @@ impl HomeApi for FakeHome {
         Box::pin(async { Ok(()) })
     }
 
-    fn control_handler(&self, wanted: &HandlerName, _: HandlerAction) -> Result<bool, Rejection> {
-        Ok(*wanted == name("till"))
+    fn control_handler(
+        &self,
+        wanted: HandlerName,
+        _: HandlerAction,
+    ) -> BoxFuture<'_, Result<bool, Rejection>> {
+        Box::pin(async move { Ok(wanted == name("till")) })
     }
 
     fn set_delivery(&self, _: &EdgePattern, _: Delivery) -> Result<(), Rejection> {

@@ -31,6 +31,7 @@ use cleave_placement::{DeployedHandler, Inventory, PlacementController, plan};
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::composition::Composition;
 use cleave_protocol::api::event_log::EventKind;
+use cleave_protocol::control::EdgeProvider;
 use cleave_protocol::control::{InstancePolicy, Limits, ServiceRoute};
 use cleave_protocol::{Grants, HandlerName, InterfaceName};
 use cleave_runtime::artifact::Artifact;
@@ -410,6 +411,10 @@ impl Handlers {
     /// Returns the provider of each import.
     pub(super) fn resolution(&self) -> Resolution {
         self.table.read().resolution.clone()
+    }
+
+    pub(super) fn edge_providers(&self) -> Vec<EdgeProvider> {
+        self.table.read().resolution.edge_providers.clone()
     }
 
     /// Returns the imports whose provider the operator has to choose.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -78,6 +78,7 @@ pub(super) struct NodeRegistry {
     next_rotation_unix_ms: AtomicU64,
     /// Notified when a fault may be the next one to expire.
     faults_changed: Notify,
+    has_had_faults: AtomicBool,
     child_states: Mutex<BTreeMap<NodeName, ChildState>>,
     instance_totals: Mutex<InstanceTotals>,
     pending_replies: PendingReplies,
@@ -118,6 +119,7 @@ impl NodeRegistry {
             arguments: cluster.config.traces.arguments,
             started_unix_ms,
             faults_changed: Notify::new(),
+            has_had_faults: AtomicBool::new(false),
             child_states: Mutex::default(),
             instance_totals: Mutex::default(),
             pending_replies: PendingReplies::default(),

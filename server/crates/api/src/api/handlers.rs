@@ -44,13 +44,13 @@ pub(super) async fn delete(
     }
 }
 
-pub(super) fn control(
+pub(super) async fn control(
     action: HandlerAction,
     app: AppState,
     PathParam(name): PathParam<HandlerName>,
     _: JsonBody<EmptyBody>,
 ) -> Result<StatusCode, ApiError> {
-    match app.home.control_handler(&name, action)? {
+    match app.home.control_handler(name.clone(), action).await? {
         true => Ok(StatusCode::NO_CONTENT),
         false if app.home.handler(&name).is_none() => Err(handler_not_found(&app, &name)),
         false => Err(ApiError::invalid(format!(

@@ -65,6 +65,7 @@ impl Home {
             let stats = &mut handler.stats;
             stats.instances_created = created.all;
             stats.instances_cold = created.cold;
+            stats.includes_faults = stats.errors > 0 && self.nodes.has_had_faults();
             let place = status.handlers.get(&handler.name);
             handler.nodes = place.map(|place| place.nodes.clone()).unwrap_or_default();
             let own: Vec<&Node> = nodes
@@ -114,6 +115,19 @@ impl Home {
         Ok(true)
     }
 
+    /// Stops or starts a handler, and waits for the new routes. Returns false if it has no version that could serve.
+    async fn set_stopped(&self, name: &HandlerName, is_stopped: bool) -> Result<bool, Rejection> {
+        if !self.handlers.set_stopped(name, is_stopped) {
+            return Ok(false);
+        }
+
+        let mut routed = self.placement.routed();
+        let has_it = |routed: &Inventory| routed.handlers.iter().any(|handler| handler.name == *name);
+        let changed = routed.wait_for(|routed| has_it(routed) != is_stopped);
+        let waited = tokio::time::timeout(DEPLOY_TIMEOUT, changed).await;
+        waited.map(|_| true).map_err(|_| not_ready())
+    }
+
     /// Replaces the instances of a handler on the home node. Active calls finish in the old ones.
     fn redeploy(&self, name: &HandlerName) -> anyhow::Result<()> {
         let runtime = &self.local_node.runtime;
@@ -141,7 +155,7 @@ impl Home {
             loop {
                 changes.borrow_and_update();
                 let terms = self.handlers.terms(&name);
-                let providers = self.handlers.resolution().edge_providers;
+                let providers = self.handlers.edge_providers();
                 let is_routed = {
                     let inventory = routed.borrow_and_update();
                     has_version(&inventory, &name, &version)
@@ -181,10 +195,7 @@ impl Home {
                 }
             }
         });
-        let deployed = outcome.await.map_err(|_| {
-            let reason = format!("the handler was not ready within {DEPLOY_TIMEOUT:?}");
-            Rejection::new(reason, "check its state with `cleave handler ls`")
-        })??;
+        let deployed = outcome.await.map_err(|_| not_ready())??;
         if let Some(cluster) = &self.cluster {
             cluster.files.store(&cluster.lease).await.map_err(|error| {
                 let reason = format!(
@@ -196,6 +207,11 @@ impl Home {
         }
         Ok(self.with_next_steps(deployed))
     }
+}
+
+fn not_ready() -> Rejection {
+    let reason = format!("the handler was not ready within {DEPLOY_TIMEOUT:?}");
+    Rejection::new(reason, "check its state with `cleave handler ls`")
 }
 
 pub(super) fn has_version(inventory: &Inventory, name: &HandlerName, version: &str) -> bool {
@@ -443,12 +459,19 @@ impl HomeApi for Home {
         .boxed()
     }
 
-    fn control_handler(&self, name: &HandlerName, action: HandlerAction) -> Result<bool, Rejection> {
-        match action {
-            HandlerAction::Restart => self.restart(name),
-            HandlerAction::Stop => Ok(self.handlers.set_stopped(name, true)),
-            HandlerAction::Start => Ok(self.handlers.set_stopped(name, false)),
+    fn control_handler(
+        &self,
+        name: HandlerName,
+        action: HandlerAction,
+    ) -> BoxFuture<'_, Result<bool, Rejection>> {
+        async move {
+            match action {
+                HandlerAction::Restart => self.restart(&name),
+                HandlerAction::Stop => self.set_stopped(&name, true).await,
+                HandlerAction::Start => self.set_stopped(&name, false).await,
+            }
         }
+        .boxed()
     }
 
     fn set_delivery(&self, edge: &EdgePattern, delivery: Delivery) -> Result<(), Rejection> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use cleave_call::faults::Faults;
@@ -30,8 +31,18 @@ impl NodeRegistry {
         self.local_node.router.faults()
     }
 
+    /// Returns true if an operator or an experiment has injected a fault since the start.
+    pub(crate) fn has_had_faults(&self) -> bool {
+        self.has_had_faults.load(Ordering::Relaxed)
+    }
+
+    fn note_fault(&self) {
+        self.has_had_faults.store(true, Ordering::Relaxed);
+    }
+
     /// Injects faults, instead of earlier ones with the same targets. Returns when all running nodes apply them.
     pub(crate) async fn set_faults(self: &Arc<Self>, new: Vec<HandlerFault>) {
+        self.note_fault();
         let replaced = self.faults().set(new.clone());
         self.log_faults(EventKind::FaultEnded, &replaced, |fault| {
             format!("{}: replaced", fault.fault)
@@ -63,6 +74,7 @@ impl NodeRegistry {
             return None;
         }
 
+        self.note_fault();
         if let Some(CoveringFault { own, covered, since }) = earlier {
             let removed = self.faults().remove(|fault, _| fault.target() == own.target());
             if let Some(mut covered) = covered.filter(|_| !removed.is_empty()) {
@@ -89,6 +101,7 @@ impl NodeRegistry {
 
     /// Kills a child for an experiment, until the guard is dropped. Returns `None` if it is not running.
     pub(crate) fn keep_down(&self, node: &NodeName) -> Option<DropGuard> {
+        self.note_fault();
         self.event_log.hide_death(node);
         self.child_states.lock().get(node)?.child.as_ref()?.keep_down()
     }
@@ -97,6 +110,7 @@ impl NodeRegistry {
     pub(crate) async fn kill_handler(&self, handler: &HandlerName) -> bool {
         let is_killed = self.kill_instances(handler).await;
         if is_killed {
+            self.note_fault();
             self.event_log
                 .record_handler(handler, EventKind::FaultStarted, "killed");
         }

@@ -356,6 +356,9 @@ pub struct HandlerStats {
     pub calls: u64,
     /// Number of failed calls since the start.
     pub errors: u64,
+    /// True if faults have been injected since the start, so that `errors` can include their failures.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub includes_faults: bool,
     /// Calls per second over the last ten seconds.
     pub rate_per_s: f64,
     /// Number of instances that wait for a call.
