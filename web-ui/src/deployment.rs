@@ -148,16 +148,6 @@ pub fn other_warnings(handler: &Handler) -> impl Iterator<Item = &String> {
     handler.warnings.iter().filter(move |warning| !is_step(warning))
 }
 
-/// Returns the next steps of a handler, and then what its file is composed of.
-pub fn steps_with_parts(handler: &Handler) -> Vec<NextStep> {
-    let file = format::shell_word(&handler.file_name());
-    let of_parts = handler
-        .composition
-        .iter()
-        .map(|parts| parts.step(&handler.name, &file));
-    handler.next_steps.iter().cloned().chain(of_parts).collect()
-}
-
 /// Returns the code of a step. A command gets the address of this page, so that it reaches the same node.
 pub fn step_code(step: &NextStep, origin: &str) -> Option<String> {
     let code = step.code.as_deref()?.trim_end();

@@ -82,6 +82,14 @@ fn composed_file_is_taken_apart_by_a_button_and_stays_so_with_a_new_version() {
         .await;
         page.click("[data-action='deploy']").await;
         page.wait_until("the new parts", is_apart).await;
+
+        let has_no_file_actions = "!document.querySelector('[data-action=delete], [data-drop]')";
+        page.click("[data-action='open-handler']").await;
+        page.click("[aria-label='Parts'] a[data-handler='shop-pricing']")
+            .await;
+        page.wait_for("[aria-label='Parts'] a[data-handler='shop']").await;
+        page.wait_until("the page of the part", has_no_file_actions).await;
+        Gallery::new().take(&mut page, "own-part").await;
     });
 
     let [stored, newest] = [home.folder().join("shop.wasm"), folder.path().join("shop.wasm")]

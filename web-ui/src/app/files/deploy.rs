@@ -226,7 +226,14 @@ impl Deploy {
             navigation.go(&Route::Map(MapUrl::default()));
         };
 
-        let is_hidden = move || pending.get() > 0 || self.is_busy.get();
+        // A composed file has nothing to split before it is taken apart.
+        let is_whole = |offer: &Offer| {
+            let composition = offer.deployed().and_then(|handler| handler.composition.as_ref());
+            composition.is_some_and(Composition::can_come_apart)
+        };
+        let is_hidden = move || {
+            pending.get() > 0 || self.is_busy.get() || self.offers.with(|offers| offers.iter().all(is_whole))
+        };
         view! {
             <button class="btn go" type="button" data-action="measure-deployed" hidden=is_hidden on:click=measure>
                 {move || if is_repetition() { "Measure again" } else { "Measure the split" }}
@@ -398,7 +405,7 @@ impl Deploy {
         let name = name.clone();
         let button = composition.can_come_apart().then(|| {
             view! {
-                <p><button class="btn" type="button" data-action="take-apart" disabled=move || self.is_busy.get()
+                <p><button class="btn go" type="button" data-action="take-apart" disabled=move || self.is_busy.get()
                     on:click=move |_| self.take_apart(id, name.clone())>"Deploy as parts"</button></p>
             }
         });

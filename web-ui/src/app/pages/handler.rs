@@ -6,6 +6,7 @@ mod contract;
 mod control;
 mod dependencies;
 mod logs;
+mod parts;
 
 use std::sync::Arc;
 
@@ -70,13 +71,18 @@ pub fn page(name: HandlerName) -> AnyView {
     .path();
     let title = badges::handler_label(&name);
     let control = control::buttons(&name);
-    let remove = delete_button(&name);
+    // A part is replaced and deleted only with its file.
+    let own = name.clone();
+    let is_file = Memo::new(move |_| live.handler(&own, |handler| handler.part_of.is_none()) != Some(false));
+    let deleted = name.clone();
+    let remove = move || is_file.get().then(|| delete_button(&deleted));
     let newer = name.clone();
+    let upload = move || is_file.get().then(|| files().card(Some(newer.clone())));
     let shown = name.clone();
     let about = move || live.handler(&name, subtitle);
     view! {
         {badges::page_header(title, about, view! { <div class="buttons"><a class="btn small" href=traces>"Traces"</a>{control}{remove}</div> })}
-        {files().card(Some(newer))}
+        {upload}
         {async_state::single(detail, read, move || body(detail, &shown))}
     }
     .into_any()
@@ -110,8 +116,9 @@ fn subtitle(handler: &Handler) -> String {
             .iter()
             .map(|whole| format!("a part of {whole} · ")),
     );
+    let faults = if handler.stats.includes_faults { " (injected faults included)" } else { "" };
     format!(
-        "{part}{place} · {} · {}, {} failed · {} created",
+        "{part}{place} · {} · {}, {} failed{faults} · {} created",
         format::rate(handler.stats.rate_per_s),
         format::plural(handler.stats.calls, "call", "calls"),
         format::count(handler.stats.errors),
@@ -126,8 +133,7 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
     let exported =
         Memo::new(move |_| detail.map(|detail| (detail.handler.exports.clone(), detail.wit.clone())));
     let imported = Memo::new(move |_| detail.map(|detail| detail.handler.imports.clone()));
-    let steps =
-        Memo::new(move |_| detail.map_or_default(|detail| deployment::steps_with_parts(&detail.handler)));
+    let steps = Memo::new(move |_| detail.map_or_default(|detail| detail.handler.next_steps.clone()));
     let called = name.clone();
     let own = name.clone();
     let canary = Canaries::poll().of(name);
@@ -135,6 +141,7 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
         {part(warnings_card)}
         {move || call::card(&called, &interfaces.get())}
         {move || steps.with(|steps| next_steps_card(steps))}
+        {parts::card(name)}
         {canary::card(canary, name)}
         {part(facts)}
         <section class="card" aria-label="Activity"><h2>"Last hour"</h2>{activity(Subject::Handler(name.clone()))}</section>

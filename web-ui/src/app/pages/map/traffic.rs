@@ -123,7 +123,10 @@ impl LastChange {
             return;
         }
         self.placements.set(Some((before, now)));
-        self.measurement.set(Measurement::Idle);
+        // An open form has its own question, and what the user has typed.
+        if !matches!(self.measurement.get_untracked(), Measurement::Choosing(_)) {
+            self.measurement.set(Measurement::Idle);
+        }
     }
 }
 
