@@ -329,6 +329,8 @@ pub fn log_parameters(query: &LogQuery) -> Vec<(&'static str, String)> {
             .map(|level| ("level", level.as_str().to_owned())),
     );
     out.extend(query.q.iter().map(|text| ("q", text.clone())));
+    out.extend(query.from.iter().map(|ms| ("from", ms.to_string())));
+    out.extend(query.to.iter().map(|ms| ("to", ms.to_string())));
     out
 }
 
@@ -339,6 +341,8 @@ fn parse_log_query(query: &str) -> LogQuery {
         trace: text("trace").and_then(|trace| trace.parse().ok()),
         level: text("level").and_then(|level| Severity::parse(&level)),
         q: text("q"),
+        from: text("from").and_then(|ms| ms.parse().ok()),
+        to: text("to").and_then(|ms| ms.parse().ok()),
         ..LogQuery::default()
     }
 }
@@ -438,6 +442,8 @@ mod tests {
                 trace: Some(id),
                 level: Some(Severity::Warn),
                 q: Some("50 % & more".to_owned()),
+                from: Some(3),
+                to: Some(7),
                 ..LogQuery::default()
             }),
             Route::Nodes,

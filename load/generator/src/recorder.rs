@@ -85,7 +85,7 @@ pub struct Sample {
     pub status: Option<u16>,
     /// Success, or the reason of the failure, of the last attempt.
     pub outcome: Result<(), Failure>,
-    /// Trace of a successful request to a Cleave. The server may not have stored it.
+    /// Trace of a request to a Cleave. That of a failed request was recorded; that of another may not have been.
     pub trace_id: Option<TraceId>,
 }
 
@@ -172,6 +172,8 @@ pub struct Recorder {
     pub statuses: BTreeMap<u16, u64>,
     /// Number of failures by reason. Each status has its own entry.
     pub failures: BTreeMap<Failure, u64>,
+    /// The trace of one request for each reason, as far as there is one.
+    pub failure_traces: BTreeMap<Failure, TraceId>,
     /// Requests that ended within the recorded time, including those of the warm-up. Only an open loop counts them.
     pub window: WindowCounts,
     /// Operations that waited for a free user because the limit was reached.
@@ -250,8 +252,9 @@ impl Recorder {
         for (step, sample) in samples.iter().enumerate() {
             self.record(sample);
             let operation = sample.operation;
+            let trace_id = sample.trace_id.filter(|_| sample.outcome.is_ok());
             self.trace_ids
-                .extend(sample.trace_id.map(|id| (id, StepIndex { operation, step })));
+                .extend(trace_id.map(|id| (id, StepIndex { operation, step })));
             if self.trace_ids.len() > TRACE_IDS_MAX {
                 self.trace_ids.pop_front();
             }
@@ -285,6 +288,8 @@ impl Recorder {
             self.errors += 1;
             operation.errors += 1;
             *self.failures.entry(failure.clone()).or_default() += 1;
+            self.failure_traces
+                .extend(sample.trace_id.map(|id| (failure.clone(), id)));
         }
         if is_timed(&sample.outcome) {
             self.response.saturating_record(response);
@@ -320,6 +325,7 @@ impl Recorder {
         for (failure, count) in &other.failures {
             *self.failures.entry(failure.clone()).or_default() += count;
         }
+        self.failure_traces.extend(other.failure_traces.clone());
         self.response.merge(&other.response);
         self.service.merge(&other.service);
         self.unloaded_service.merge(&other.unloaded_service);

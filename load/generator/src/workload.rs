@@ -89,7 +89,7 @@ impl Workload {
                 trace_id: session
                     .response
                     .as_ref()
-                    .filter(|_| !has_failed)
+                    .filter(|response| !has_failed || response.is_trace_recorded())
                     .and_then(Response::trace_id),
                 outcome,
             });

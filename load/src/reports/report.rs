@@ -28,8 +28,10 @@ pub mod warnings;
 
 use std::collections::BTreeMap;
 
+use cleave_load_generator::client::Failure;
 use cleave_load_generator::recorder::OperationRecord;
 use cleave_load_model::schedule::Arrivals;
+use cleave_protocol::TraceId;
 use cleave_protocol::api::Build;
 use cleave_protocol::api::experiments::OutsideChange;
 use hdrhistogram::Histogram;
@@ -199,6 +201,9 @@ pub struct PlacementResult {
     pub statuses: BTreeMap<String, u64>,
     /// Failures by kind: `status 500`, `timeout`, `unsent`, `connect`, `broken`, `body`.
     pub errors_by_kind: BTreeMap<String, u64>,
+    /// The trace of one failed request of each kind, as far as the node has recorded one. Absent if there is none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub error_traces: BTreeMap<String, TraceId>,
     /// Requests per second that were due in the open loop.
     pub offered_per_s: f64,
     /// Successful responses per second within the recorded time, whenever their requests were due.
@@ -335,14 +340,10 @@ impl PlacementResult {
         let recorder = &totals.recorder;
         let served = recorder.served();
         let each = |sum: Option<f64>| sum.filter(|_| served > 0).map(|sum| sum / served as f64);
-        let mut errors_by_kind = BTreeMap::new();
-        for (failure, count) in &recorder.failures {
-            let kind = match failure {
-                cleave_load_generator::client::Failure::Status(_) => failure.to_string(),
-                other => other.kind().to_owned(),
-            };
-            errors_by_kind.insert(kind, *count);
-        }
+        let kind = |failure: &Failure| match failure {
+            Failure::Status(_) => failure.to_string(),
+            other => other.kind().to_owned(),
+        };
         let calls = totals.calls.as_ref().filter(|calls| calls.requests > 0);
         Self {
             name: totals.name.clone(),
@@ -354,7 +355,16 @@ impl PlacementResult {
             statuses: (recorder.statuses.iter())
                 .map(|(status, count)| (cleave_load_generator::client::status_name(*status), *count))
                 .collect(),
-            errors_by_kind,
+            errors_by_kind: recorder
+                .failures
+                .iter()
+                .map(|(failure, count)| (kind(failure), *count))
+                .collect(),
+            error_traces: recorder
+                .failure_traces
+                .iter()
+                .map(|(failure, id)| (kind(failure), *id))
+                .collect(),
             offered_per_s: totals.per_second(totals.due.requests),
             answered_per_s: totals.per_second(recorder.window.answered),
             overloaded: totals.is_overloaded(),
@@ -413,6 +423,13 @@ impl PlacementResult {
     /// Lists the failures by kind: `status 500 × 3, timeout × 1`.
     fn errors_text(&self) -> String {
         format::counts(&self.errors_by_kind)
+    }
+
+    /// Returns a sentence with the command that shows an example of each kind of failure.
+    fn error_traces_text(&self) -> Option<String> {
+        let traces = self.error_traces.iter();
+        let examples = Vec::from_iter(traces.map(|(kind, id)| format!("`cleave trace {id}` for {kind}")));
+        (!examples.is_empty()).then(|| format!("See {}.", format::list(&examples)))
     }
 
     /// Returns a sentence with the number of each status, if there were responses.

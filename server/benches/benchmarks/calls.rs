@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher};
-use cleave_call::telemetry::{OpenSpan, Recorder, new_span_id, new_trace_id};
+use cleave_call::telemetry::{OpenSpan, Propagated, Recorder, new_span_id, new_trace_id};
 use cleave_common::clock::Clock;
 use cleave_protocol::control::{HandlerRoute, InterfaceRoute, Limits, NodeRoute, Routes};
 use cleave_protocol::span::Value;
@@ -193,6 +193,7 @@ pub fn unsampled_call(
             span_id: new_span_id(),
             sampled: false,
         },
+        propagated: Propagated::default(),
         hop: 0,
         lift_ns: 0,
         body: None,

@@ -422,6 +422,15 @@ async fn send(
 
     let began = Clock::system().unix_ms();
     let mut report = interruptible(async |stop| Box::pin(measure(args, scenario, stop)).await).await?;
+    // The traces of a temporary node end with it.
+    let keeps_traces = !args.shop.demo && !args.has_own_node;
+    if !keeps_traces {
+        report
+            .placements
+            .iter_mut()
+            .for_each(|placement| placement.error_traces.clear());
+    }
+
     let compared = baseline
         .map(|baseline| RunDiff::new(&baseline, &report))
         .transpose()
@@ -430,8 +439,7 @@ async fn send(
     let junit = args.results.checks.write_junit(&report);
     write_document(args, &report.to_document(), &report.to_json()).and(junit)?;
     let is_saved = describe_saving(args, &report, saved);
-    // The traces of a temporary node end with it.
-    let has_traces = report.has_traces() && !args.shop.demo && !args.has_own_node;
+    let has_traces = report.has_traces() && keeps_traces;
     if args.results.details && !args.is_json_shown() && !args.results.progress.is_json() && has_traces {
         let [from, to] = [began, Clock::system().unix_ms()].map(output::time);
         let server = client::option_for(&args.server);

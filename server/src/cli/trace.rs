@@ -1,5 +1,6 @@
 //! `cleave trace`: lists the newest traces, shows one as a tree with its log lines, or prints traces as they end.
 
+pub(super) mod causes;
 mod export;
 mod import;
 mod log_lines;

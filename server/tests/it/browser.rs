@@ -11,6 +11,7 @@
 mod axe;
 mod benchmark_probe;
 mod canary;
+mod causes;
 mod chat;
 mod cleave;
 mod dropped_files;

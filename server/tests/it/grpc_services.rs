@@ -325,7 +325,14 @@ fn services_replace_handlers_in_every_placement() {
     let before = server.requests().len();
     visitor.get("/");
     assert_eq!(server.requests().len(), before);
+    assert_baggage_arrives(&home, &server);
     assert_policy_applies(&home);
+}
+
+fn assert_baggage_arrives(home: &Home, server: &Server) {
+    home.ingress.send(Req::get("/").header("baggage", "user=ada"));
+    let (headers, _) = server.requests().pop().expect("it was called");
+    assert_eq!(headers["baggage"], "user=ada");
 }
 
 /// Adds the service's own span to its last call.

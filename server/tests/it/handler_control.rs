@@ -47,7 +47,7 @@ fn counts_say_that_they_include_injected_faults() {
         let stats = detail(&home, "ad").handler.stats;
         (stats.errors == 1 && stats.includes_faults)
             .then_some(())
-            .ok_or(format!("{stats:?}"))
+            .ok_or_else(|| format!("{stats:?}"))
     });
 }
 

@@ -92,6 +92,8 @@ mod static_files;
 mod storage_faults;
 mod stored_runs;
 mod support;
+mod trace_causes;
+mod trace_context;
 mod traces;
 mod transports;
 mod upgrade;

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, Reply, ReplyFuture};
+use cleave_call::telemetry::Propagated;
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
@@ -136,6 +137,7 @@ impl Impostor {
                 span_id: SpanId(2),
                 sampled: false,
             },
+            propagated: Propagated::default(),
             hop: 0,
             lift_ns: 0,
             body: None,

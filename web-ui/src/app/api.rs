@@ -208,6 +208,7 @@ fn own_problem(code: &str, title: &str, detail: &str) -> Problem {
         detail: detail.to_owned(),
         pointer: None,
         trace_id: None,
+        stack: None,
     }
 }
 

@@ -8,6 +8,7 @@ use std::mem::MaybeUninit;
 use bytes::Bytes;
 use cleave_grpc::{Code, status};
 use cleave_protocol::TraceId;
+use cleave_protocol::http_call::TRACE_RECORDED;
 use http::header::{CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING};
 use http::{Method, StatusCode};
 use httparse::{ParserConfig, Status};
@@ -58,6 +59,11 @@ impl Response {
     /// Returns the id of the request's trace, if the target is a Cleave.
     pub fn trace_id(&self) -> Option<TraceId> {
         self.headers.get(TRACE_ID)?.to_str().ok()?.parse().ok()
+    }
+
+    /// Returns true if that trace was recorded.
+    pub fn is_trace_recorded(&self) -> bool {
+        self.headers.contains_key(TRACE_RECORDED)
     }
 }
 

@@ -120,7 +120,7 @@ impl Request {
                 Err(Unusable::Fault)
             } else if has(|span| matches!(span.status, SpanStatus::Failed { .. })) {
                 Err(Unusable::Failed)
-            } else if is_incomplete || lacks_callee(rows) {
+            } else if is_incomplete || lacks_callee(rows) || has(Span::is_unsampled) {
                 Err(Unusable::Incomplete)
             } else if has(|span| span.cold == Some(true) || span.connect_ns() > 0) {
                 Err(Unusable::ColdStart)

@@ -41,10 +41,14 @@ impl Api {
     /// Waits for the trace of a request, whose spans arrive a moment after the response. Returns `None` after `deadline`,
     /// for example if the request was not sampled.
     pub async fn complete_trace(&self, id: TraceId, deadline: Instant) -> Option<TraceDetail> {
-        // A trace that was not sampled can have single spans of slow or failed calls, but none of its request.
-        let is_ready =
-            |trace: &TraceDetail| is_complete(trace) && trace.spans.iter().any(|row| row.span.is_request());
-        self.wait_for_trace(id, deadline, is_ready).await.filter(is_ready)
+        // A request that was not sampled can have a few spans, because it has failed or was slow.
+        let has_request = |trace: &TraceDetail| trace.spans.iter().any(|row| row.span.is_request());
+        let is_ready = |trace: &TraceDetail| is_complete(trace) && has_request(trace);
+        let is_unsampled = |trace: &TraceDetail| trace.spans.iter().any(|row| row.span.is_unsampled());
+        let trace = self
+            .wait_for_trace(id, deadline, |trace| is_ready(trace) || is_unsampled(trace))
+            .await;
+        trace.filter(|trace| is_ready(trace) && !is_unsampled(trace))
     }
 
     /// Returns the traces of the messages that a trace sent, and of those that their consumers sent. Waits for the

@@ -68,6 +68,11 @@ impl Report {
             title,
             warnings,
             answers: answers::all(self),
+            error_traces: self
+                .placements
+                .iter()
+                .flat_map(|placement| placement.error_traces.clone())
+                .collect(),
             sentences: (self.baseline.iter().map(RunDiff::summary))
                 .chain(held)
                 .chain(changed)

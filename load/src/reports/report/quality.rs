@@ -16,6 +16,9 @@ pub(super) fn section(report: &Report) -> Section {
             format!("{}: {}", placement.name, placement.errors_text()),
             Tone::Bad,
         );
+        if let Some(text) = placement.error_traces_text() {
+            row("their traces", text, Tone::Plain);
+        }
     }
     for threshold in &report.thresholds {
         let text = format!(

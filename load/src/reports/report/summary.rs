@@ -344,5 +344,9 @@ fn single(report: &Report, placement: &PlacementResult) -> Vec<String> {
             .memory_bytes
             .map(|bytes| format!("Memory: {}.", format::size(bytes))),
     ];
-    vec![answered, Vec::from_iter(facts.into_iter().flatten()).join(" ")]
+    let facts = Vec::from_iter(facts.into_iter().flatten()).join(" ");
+    [answered, facts]
+        .into_iter()
+        .chain(placement.error_traces_text())
+        .collect()
 }

@@ -67,6 +67,7 @@ pub(crate) fn placement(name: &str) -> PlacementResult {
         logins: 0,
         statuses: BTreeMap::new(),
         errors_by_kind: BTreeMap::from([("status 500".to_owned(), 1)]),
+        error_traces: BTreeMap::new(),
         offered_per_s: 100.0,
         answered_per_s: 99.9,
         overloaded: false,

@@ -242,8 +242,12 @@ pub(crate) fn errors(placement: &PlacementResult) -> Option<String> {
         } else {
             ""
         };
+        let traces = placement
+            .error_traces_text()
+            .map(|text| format!(" {text}"))
+            .unwrap_or_default();
         format!(
-            "In {name}, {percent} of the requests failed: {}.{remedy}",
+            "In {name}, {percent} of the requests failed: {}.{remedy}{traces}",
             placement.errors_text()
         )
     })

@@ -100,6 +100,12 @@ impl ApiError {
         Self(self.0.with_trace_id(trace_id))
     }
 
+    /// Adds the stack of a crash.
+    #[must_use]
+    pub fn with_stack_of(self, error: &CallError) -> Self {
+        Self(self.0.with_stack_of(error))
+    }
+
     /// Adapts the status for OTLP senders. They retry only after 429, 502, 503 and 504, and drop their spans after any
     /// other error.
     #[must_use]

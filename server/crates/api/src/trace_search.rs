@@ -207,7 +207,7 @@ pub(super) async fn operations(
             .is_none_or(|handler| is_of(span, handler.as_str()))
     });
     Ok(own
-        .map(|span| (span_name(span).to_owned(), KINDS[span.kind as usize]))
+        .map(|span| (span_name(span).into_owned(), KINDS[span.kind as usize]))
         .collect())
 }
 

@@ -24,7 +24,7 @@ use cleave_protocol::{
     TraceContext, TypeHash,
 };
 
-use crate::telemetry::OpenSpan;
+use crate::telemetry::{OpenSpan, Propagated};
 
 pub use body_stream::{BodyError, BodyStream, BoxedBody};
 pub use progress::{EXCHANGE_MAX, PROGRESS_BYTES, Progress};
@@ -52,6 +52,8 @@ pub struct Call {
     pub deadline: Instant,
     /// The position in the trace: `span_id` is the parent of the span that the next dispatcher opens.
     pub trace: TraceContext,
+    /// What the request that has led to the call carries for other tracing systems.
+    pub propagated: Propagated,
     /// The number of calls above this one in its chain.
     pub hop: u8,
     /// The duration of step 1 in ns: the caller's arguments are lifted from its memory.

@@ -5,10 +5,12 @@
 //! take the same way to the log store.
 
 pub mod fields;
+pub mod guest_spans;
 pub mod http_status;
 mod log_queue;
 mod open_span;
 pub mod percentiles;
+mod problem_budget;
 pub mod propagation;
 mod sampler;
 mod secrets;
@@ -28,6 +30,8 @@ use cleave_common::clock::Clock;
 pub use cleave_common::secrets::Secrets;
 use log_queue::LogQueue;
 pub use open_span::OpenSpan;
+pub use problem_budget::{ALWAYS_SLOW, ProblemBudget};
+pub use propagation::Propagated;
 pub use sampler::{Sampler, Sampling};
 pub use secrets::{redact_error, redact_json};
 

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use cleave_common::connector::TlsError;
+use cleave_common::text::escape;
 use cleave_protocol::api::problem::Problem;
 use hyper_util::client::legacy;
 
@@ -64,6 +65,9 @@ fn format_problem(problem: &Problem) -> String {
         text.push_str(&format!(" (at `{pointer}`)"));
     }
     text.push_str(&format!(" [{}]", problem.code));
+    for line in problem.stack.iter().flat_map(|stack| stack.lines()) {
+        text.push_str(&format!("\n  {}", escape(&line.replace('\t', "    "))));
+    }
     if let Some(trace) = problem.trace_id {
         text.push_str(&format!("\n  see `cleave trace {trace}`"));
     }

@@ -18,7 +18,7 @@ use cleave_protocol::span::Value;
 use cleave_protocol::{
     CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, InvalidInput, Span, TypeHash,
 };
-use http::{HeaderMap, HeaderValue};
+use http::HeaderMap;
 use parking_lot::RwLock;
 use prost_reflect::{DescriptorPool, ServiceDescriptor};
 use serde::{Deserialize, Serialize};
@@ -380,9 +380,7 @@ impl Service {
         };
         let body =
             frame::encode(|out| binding.encode_request(&args, out)).map_err(|error| invalid(&error))?;
-        let parent =
-            HeaderValue::try_from(call.trace.to_header()).expect("the header has digits and hyphens");
-        headers.insert("traceparent", parent);
+        call.propagated.inject(call.trace, &mut headers);
         match channel.unary(binding.path(), &headers, body, call.deadline).await {
             Ok(response) => {
                 let value = binding.decode_response(&response.message).map_err(|error| {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, Reply, ReplyFuture};
-use cleave_call::telemetry::new_span_id;
+use cleave_call::telemetry::{Propagated, new_span_id};
 use cleave_common::clock::Clock;
 use cleave_protocol::value::put_leb;
 use cleave_protocol::{FunctionPath, HandlerName, InterfaceName, NodeName, Span, TraceContext, TraceId};
@@ -124,6 +124,7 @@ fn call(handler: &str, interface: &str, function: &str, x: u64) -> Call {
             span_id: new_span_id(),
             sampled: false,
         },
+        propagated: Propagated::default(),
         hop: 0,
         lift_ns: 0,
         body: None,

@@ -97,6 +97,7 @@ impl Failure {
             detail,
             pointer: None,
             trace_id: None,
+            stack: None,
         };
         Self {
             status,
@@ -216,6 +217,13 @@ impl Failure {
         if self.problem.code == ErrorCode::Trapped.as_str() {
             HIDDEN_EXCEPTION.clone_into(&mut self.problem.detail);
         }
+        self
+    }
+
+    /// Adds the stack of a crash, which only users of the API may see.
+    #[must_use]
+    pub fn with_stack_of(mut self, error: &CallError) -> Self {
+        self.problem.stack = error.stack().map(str::to_owned);
         self
     }
 

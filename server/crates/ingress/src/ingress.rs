@@ -15,6 +15,7 @@ mod functions;
 mod guard;
 mod origins;
 mod request;
+mod request_span;
 mod response;
 mod route_limits;
 mod routes;
@@ -26,19 +27,20 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cleave_call::dispatch::{Call, Dispatch, Reply, boxed_in_place};
-use cleave_call::telemetry::{OpenSpan, fields, http_status, propagation, redact_error};
+use cleave_call::telemetry::propagation::TRACESTATE;
+use cleave_call::telemetry::{http_status, redact_error};
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::START_ID_HEADER;
 use cleave_protocol::http_call::{self, FORWARDED_PREFIX, HEADERS_MAX, KEPT_PREFIX};
-use cleave_protocol::span::Value;
-use cleave_protocol::{CallError, ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext, TraceId};
+use cleave_protocol::{CallError, ErrorCode, HandlerName, SpanStatus, TraceContext, TraceId};
 use functions::{Exchange, Protocol};
 use http::header::{AUTHORIZATION, COOKIE, LOCATION};
-use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use request::{
     ClientState, RequestBody, TRACEPARENT, check_transfer_coding, forwarded_headers, request_authority,
 };
+use request_span::RequestSpan;
 use response::{HandlerResponse, ResponseBody};
 use routes::{Target, outer_prefix};
 use upgrade::Upgrade;
@@ -55,12 +57,6 @@ pub use route_limits::RouteLimits;
 pub use routes::{DEFAULT_ROOT, IngressRoutes, RoutePattern};
 pub(super) use shutdown_responder::{duplicate_listener, refuse_connections};
 
-/// Response header with the trace id.
-const X_TRACE_ID: HeaderName = HeaderName::from_static("x-trace-id");
-/// Maximum length of the path in a span's name, in bytes. The attributes have the longer form.
-const SPAN_NAME_BYTES_MAX: usize = 128;
-/// Maximum length of the path in a span's attributes, in bytes.
-const SPAN_PATH_BYTES_MAX: usize = 1_024;
 /// Reason why a request without a route is not served. It names no handler, because anybody can read it.
 const NO_ROOT: &str = "no handler serves this path. After `cleave deploy FILE.wasm`, a web handler is at `/~NAME/`; \
     `root` under `[ingress]` in cleave.toml chooses the one for `/`";
@@ -91,21 +87,17 @@ pub(super) async fn respond(
     request: Request<Incoming>,
 ) -> Response<ResponseBody> {
     let began = Instant::now();
-    let inbound = propagation::extract(request.headers());
-    // Calls with the trace of a queue's attempt belong to that attempt. A request must not, so it starts a trace of its
-    // own.
-    let inbound = inbound.filter(|inbound| !context.queues.transactions().contains(inbound.trace_id));
-    let head = context.sampler.sample(inbound);
-    let span = open_span(context, &head, inbound.is_some(), &request);
-    let trace = span.as_ref().map_or(head, OpenSpan::context);
     let (parts, body) = request.into_parts();
     let request = Request::from_parts(parts, ());
+    let span = RequestSpan::begin(context, &request, began);
+    let (trace, propagated) = (span.trace, span.propagated());
     let is_head = *request.method() == Method::HEAD;
     let exchange = Exchange {
         context,
         tasks,
         request: &request,
         trace,
+        propagated: &propagated,
         began,
     };
     // The first two are boxed, so that they do not enlarge the future of every request.
@@ -114,7 +106,7 @@ pub(super) async fn respond(
     } else if let Some(upgrade) = Upgrade::find(context, &request) {
         Box::pin(upgrade.respond(exchange)).await
     } else {
-        forward_to_handler(context, tasks, (&request, body), trace, began).await
+        forward_to_handler(exchange, body).await
     };
     let (mut response, failed) = match outcome {
         RequestOutcome::Answered(answer) => match answer.build(is_head, tasks) {
@@ -126,7 +118,7 @@ pub(super) async fn respond(
         RequestOutcome::Redirected(to) => (redirect(StatusCode::PERMANENT_REDIRECT, &to), None),
         RequestOutcome::Trace(id) => (redirect_to_trace(context, is_local(&request), id), None),
         RequestOutcome::Failed(failure, error) => {
-            let stack = error.as_ref().and_then(|error| error.detail.as_deref());
+            let stack = error.as_ref().and_then(CallError::stack);
             let response = error_response(context, &request, &failure, stack, trace);
             (response, Some(failed_status(&failure, error)))
         }
@@ -140,18 +132,8 @@ pub(super) async fn respond(
     };
     context.router.edges().count_request(began.elapsed(), has_failed);
     note_outcome(context, &request, response.status(), trace);
-    if let Some(mut span) = span {
-        let code = response.status().as_u16();
-        let record = span.span_mut();
-        record.attributes.push((
-            fields::HTTP_RESPONSE_STATUS_CODE.into(),
-            Value::Int(i64::from(code)),
-        ));
-        record.status = failed.unwrap_or_else(|| http_status::of_handler(code));
-        response.body_mut().end_span(span);
-    }
-    let id = HeaderValue::try_from(trace.trace_id.to_string()).expect("hexadecimal digits");
-    response.headers_mut().insert(X_TRACE_ID, id);
+    let status = failed.unwrap_or_else(|| http_status::of_handler(response.status().as_u16()));
+    span.end(&mut response, status, has_failed);
     response
 }
 
@@ -184,49 +166,10 @@ fn has_credentials(request: &Request<()>) -> bool {
     headers.contains_key(AUTHORIZATION) || (headers.contains_key(COOKIE) && !is_local(request))
 }
 
-fn open_span(
-    context: &Context,
-    head: &TraceContext,
-    is_inbound: bool,
-    request: &Request<Incoming>,
-) -> Option<OpenSpan> {
-    if !head.sampled {
-        return None;
-    }
-    let method = request.method().as_str();
-    let path = request.uri().path();
-    let start = |bytes_max| context.recorder.secrets().redact_and_cut(path, bytes_max);
-    // An encoded letter is three times as long.
-    let encoded = start(3 * SPAN_NAME_BYTES_MAX);
-    let route = cleave_protocol::readable::decode_letters(&encoded);
-    let route = &route[..route.floor_char_boundary(SPAN_NAME_BYTES_MAX)];
-    let name = Arc::from(format!("{method} {route}"));
-    let ingress = HandlerName::ingress();
-    let recorder = &context.recorder;
-    let mut span = if is_inbound {
-        OpenSpan::begin(recorder, head, SpanKind::Server, &ingress, &name)?
-    } else {
-        OpenSpan::begin_root(recorder, head, SpanKind::Server, &ingress, &name)?
-    };
-    // A closed connection drops the request with its span. Every response replaces this status.
-    span.span_mut().status = SpanStatus::Failed {
-        code: ErrorCode::Cancelled,
-        message: "the client gave up before the response".to_owned(),
-    };
-
-    let attributes = &mut span.span_mut().attributes;
-    attributes.push((fields::HTTP_REQUEST_METHOD.into(), Value::Text(method.into())));
-    attributes.push((
-        fields::URL_PATH.into(),
-        Value::Text(start(SPAN_PATH_BYTES_MAX).into()),
-    ));
-    Some(span)
-}
-
 /// Returns the status of a request without a response of its handler.
 fn failed_status(failure: &Failure, error: Option<CallError>) -> SpanStatus {
     match error {
-        Some(CallError { code, message, .. }) => SpanStatus::Failed { code, message },
+        Some(error) => (&error).into(),
         None => SpanStatus::Failed {
             code: ErrorCode::Rejected,
             message: failure.problem().detail.clone(),
@@ -234,13 +177,15 @@ fn failed_status(failure: &Failure, error: Option<CallError>) -> SpanStatus {
     }
 }
 
-async fn forward_to_handler(
-    context: &Context,
-    tasks: &Tasks,
-    (request, incoming): (&Request<()>, Incoming),
-    trace: TraceContext,
-    began: Instant,
-) -> RequestOutcome {
+async fn forward_to_handler(exchange: Exchange<'_>, incoming: Incoming) -> RequestOutcome {
+    let Exchange {
+        context,
+        tasks,
+        request,
+        trace,
+        propagated,
+        began,
+    } = exchange;
     let authority = match check_transfer_coding(request.headers()).and_then(|()| request_authority(request)) {
         Ok(authority) => authority,
         Err(failure) => return failure.into(),
@@ -271,7 +216,7 @@ async fn forward_to_handler(
         Some(own) if context.ingress_routes.keeps_prefix(&handler) => own.to_owned(),
         _ => String::new(),
     };
-    let headers = match handler_headers(request, trace, prefix, kept_prefix) {
+    let headers = match handler_headers(&exchange, prefix, kept_prefix) {
         Ok(headers) => headers,
         Err(failure) => return failure.into(),
     };
@@ -297,6 +242,7 @@ async fn forward_to_handler(
         args: exchange.encode(),
         deadline,
         trace,
+        propagated: propagated.clone(),
         hop: 0,
         lift_ns: 0,
         body: stream,
@@ -315,14 +261,17 @@ async fn forward_to_handler(
 
 /// Returns the headers that the handler gets.
 fn handler_headers(
-    request: &Request<()>,
-    trace: TraceContext,
+    exchange: &Exchange<'_>,
     prefix: String,
     kept_prefix: String,
 ) -> Result<http_call::Headers, Failure> {
-    let mut headers = forwarded_headers(request.headers());
+    let propagated = exchange.propagated;
+    let mut headers = forwarded_headers(exchange.request.headers());
+    // A handler that forwards its headers must not pass on the state of a trace that was not continued.
+    headers.retain(|(name, _)| name != TRACESTATE);
     let own = [
-        (TRACEPARENT, trace.to_header()),
+        (TRACEPARENT, propagated.traceparent(exchange.trace)),
+        (TRACESTATE, propagated.tracestate().to_owned()),
         (FORWARDED_PREFIX, prefix),
         (KEPT_PREFIX, kept_prefix),
     ];

@@ -10,7 +10,7 @@ use cleave_common::shutdown::Tasks;
 use cleave_protocol::api;
 use cleave_traces::ExportSubscription;
 use cleave_traces::otlp::SpanConverter;
-use cleave_traces::otlp::export::{ExportStats, Exporter};
+use cleave_traces::otlp::export::{Environment, ExportStats, Exporter};
 use http::Uri;
 use tokio::net::TcpListener;
 
@@ -18,11 +18,12 @@ use super::listen::bind_on_loopback;
 use super::stores::Stores;
 use crate::config::{Config, Otlp};
 
-/// Open sockets of the enabled listeners.
+/// Open sockets of the enabled listeners, and the variables of the export. Both can prevent the start.
 #[derive(Debug, Default)]
 pub(super) struct OtlpListeners {
     http: Option<TcpListener>,
     grpc: Option<TcpListener>,
+    environment: Environment,
 }
 
 impl OtlpListeners {
@@ -33,6 +34,9 @@ impl OtlpListeners {
         }
         if let Some(address) = otlp.grpc {
             listeners.grpc = Some(bind_on_loopback(address, "`grpc` of [otlp]").await?);
+        }
+        if otlp.export.is_some() {
+            listeners.environment = read_environment()?;
         }
         Ok(listeners)
     }
@@ -50,6 +54,18 @@ impl OtlpListeners {
     }
 }
 
+fn read_environment() -> anyhow::Result<Environment> {
+    let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+    let environment = Environment::read(std::env::vars_os().map(|(name, value)| (text(name), text(value))))?;
+    if !environment.ignored.is_empty() {
+        tracing::warn!(
+            "the export of spans ignores {}: each handler is its own service, and cleave.toml has the other settings",
+            environment.ignored.join(", ")
+        );
+    }
+    Ok(environment)
+}
+
 /// Export to a collector.
 #[derive(Debug)]
 struct Export {
@@ -60,12 +76,12 @@ struct Export {
 
 impl Export {
     /// Exports stored spans until the databases are closed, if there is a collector.
-    fn start(stores: &Stores, config: &Config) -> Option<Self> {
+    fn start(stores: &Stores, config: &Config, environment: Environment) -> Option<Self> {
         let to = config.otlp.export.clone()?;
         // A file that cannot be read fails the start elsewhere, in `Config::read_settings`.
         let roots = config.read_roots(&mut Vec::new());
         let (span_stream, spans) = stores.traces.subscribe_export()?;
-        let exporter = Exporter::new(to.clone(), TlsClient::new(roots));
+        let exporter = Exporter::new(to.clone(), TlsClient::new(roots)).with_environment(environment);
         let stats = exporter.stats();
         let counter = Arc::clone(&span_stream);
         let run = exporter.run(
@@ -101,7 +117,7 @@ impl OtlpEndpoints {
             receiver: Arc::new(OtlpReceiver::new(stores.traces.clone(), intake)),
             http: address(&listeners.http),
             grpc: address(&listeners.grpc),
-            export: Export::start(stores, config),
+            export: Export::start(stores, config, listeners.environment.clone()),
         }
     }
 

@@ -69,7 +69,7 @@ pub struct CallError {
     pub code: ErrorCode,
     /// Object, reason and, if there is one, remedy.
     pub message: String,
-    /// Additional details, such as the backtrace of a trap.
+    /// Additional details, such as the stack of a trap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
     /// True if the call never left this process. It is not sent, because it does not apply to the receiver's call.
@@ -101,6 +101,14 @@ impl CallError {
     /// Returns true if [`shed`](Self::shed) has created the error, on any node.
     pub fn is_shed(&self) -> bool {
         self.code == ErrorCode::Overloaded && self.detail.as_deref() == Some(SHED)
+    }
+
+    /// Returns the stack of the guest that trapped or was interrupted, as lines for people.
+    pub fn stack(&self) -> Option<&str> {
+        let has_run = matches!(self.code, ErrorCode::Trapped | ErrorCode::Deadline);
+        self.detail
+            .as_deref()
+            .filter(|stack| has_run && !stack.is_empty())
     }
 
     /// Adds details, truncated to four times [`MESSAGE_BYTES_MAX`].

@@ -5,7 +5,8 @@
 //! has arrived. Reading and writing streams is part of the server's `transport`.
 //!
 //! ```text
-//! call     flags u8 · caller LEB · function LEB · remaining_us LEB · hop u8 · traceparent 26 B · len LEB · args
+//! call     flags u8 · caller LEB · function LEB · remaining_us LEB · hop u8 · traceparent 26 B · len LEB ·
+//!          propagated fields, as LEB and bytes (if flagged) · args
 //! reply    status u8 · stages {total, decode, wait, run, outgoing, encode} ns LEB (if asked) · len LEB · value | error
 //! body     len LEB · data, or 0 · end u8; only if the call or the reply announces it
 //! error    code LEB · message text · detail option<text>
@@ -32,7 +33,9 @@ pub mod v5;
 
 pub use body::Body;
 pub use body_frame::{BodyFrame, decode_body_frame, encode_body_frame};
-pub use call::{CALL_HEAD_BYTES_MAX, CallHead, SHARED_STREAM, decode_call, encode_call};
+pub use call::{
+    CALL_HEAD_BYTES_MAX, CallHead, PROPAGATED_BYTES_MAX, SHARED_STREAM, decode_call, encode_call,
+};
 pub use control::{
     ControlKind, Envelope, Hello, SOCKET_PATH_BYTES_MAX, decode_control, decode_envelope, decode_hello,
     decode_number, encode_control, encode_frame, encode_hello, encode_number,
@@ -58,17 +61,20 @@ pub enum Version {
     V5 = 5,
     /// They have names, so new ones need no new version.
     V6 = 6,
+    /// A call can have the `tracestate` and `baggage` of its request.
+    V7 = 7,
 }
 
 impl Version {
     /// Versions that this build can use, highest first. Two nodes use the highest one that both know.
-    pub const SUPPORTED: [Self; 2] = [Self::V6, Self::V5];
+    pub const SUPPORTED: [Self; 3] = [Self::V7, Self::V6, Self::V5];
 
     /// Returns the ALPN protocol of TLS, by which two nodes agree on the version of their connection.
     pub fn alpn(self) -> &'static [u8] {
         match self {
             Self::V5 => b"cleave/5",
             Self::V6 => b"cleave/6",
+            Self::V7 => b"cleave/7",
         }
     }
 
@@ -81,7 +87,7 @@ impl Version {
 }
 
 /// Highest version of this build.
-pub const VERSION: Version = Version::V6;
+pub const VERSION: Version = Version::V7;
 
 /// ALPN protocol of additional connections that carry only calls. Their version is that of the peer connection, which
 /// their first bytes repeat.

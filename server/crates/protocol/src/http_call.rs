@@ -53,6 +53,8 @@ pub const FORWARDED_PREFIX: &str = "x-forwarded-prefix";
 /// The last header of a request whose path still begins with the prefix of its route. It has that prefix. The ingress
 /// sets it for the runtime, and no handler gets it.
 pub const KEPT_PREFIX: &str = "cleave-kept-prefix";
+/// Header of a response of the ingress whose trace was recorded. Every response has the id in `x-trace-id`.
+pub const TRACE_RECORDED: &str = "x-trace-recorded";
 
 /// Returns the path of the function.
 pub fn function() -> FunctionPath {

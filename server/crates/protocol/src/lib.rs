@@ -26,6 +26,7 @@ pub mod log_record;
 pub mod machine;
 pub mod name;
 pub mod policy;
+pub mod profile;
 pub mod readable;
 pub mod span;
 pub mod steps;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::ErrorCode;
+use crate::error::{CallError, ErrorCode};
 use crate::name::{HandlerName, NodeName};
 use crate::trace::{SpanId, TraceId};
 use crate::transport::Transport;
@@ -23,6 +23,11 @@ pub const CONNECT_NS: &str = "cleave.stage.connect_ns";
 /// Attribute of a span that an injected fault held up, with that time in ns. It is a part of `travel` in the caller's
 /// span, and of `wait` in the callee's.
 pub const FAULT_NS: &str = "cleave.stage.fault_ns";
+
+/// Attribute of a span that was recorded only because it failed or was slow. The rest of its trace is mostly missing.
+pub const UNSAMPLED: &str = "cleave.unsampled";
+/// Attribute of a failed span with the stack of the guest.
+pub const STACKTRACE: &str = "exception.stacktrace";
 
 /// Span kind of OpenTelemetry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -51,6 +56,15 @@ pub enum SpanStatus {
     Err,
     /// The call failed.
     Failed { code: ErrorCode, message: String },
+}
+
+impl From<&CallError> for SpanStatus {
+    fn from(error: &CallError) -> Self {
+        Self::Failed {
+            code: error.code,
+            message: error.message.clone(),
+        }
+    }
 }
 
 /// Stages of a call on the callee's side, in ns. They are sent back with the reply.
@@ -189,6 +203,19 @@ impl Span {
     /// Returns true for the first span of an HTTP request. It has a parent if the client sent a `traceparent`.
     pub fn is_request(&self) -> bool {
         self.kind == SpanKind::Server && self.handler == HandlerName::ingress()
+    }
+
+    /// Returns true if it was recorded only because it failed or was slow. It then says nothing about usual requests.
+    pub fn is_unsampled(&self) -> bool {
+        self.attributes.iter().any(|(name, _)| name.as_ref() == UNSAMPLED)
+    }
+
+    /// Sets the status of a failed call, and keeps the stack of its error.
+    pub fn fail(&mut self, error: &CallError) {
+        self.status = error.into();
+        let stack = error.stack().map(|stack| Value::Text(stack.into()));
+        self.attributes
+            .extend(stack.map(|stack| (STACKTRACE.into(), stack)));
     }
 
     /// Returns true for a statement of a database, a call to a gRPC service, and for the spans of a TCP connection.

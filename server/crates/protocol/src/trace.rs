@@ -135,29 +135,40 @@ impl TraceContext {
 
     /// Returns the W3C `traceparent` header.
     pub fn to_header(&self) -> String {
+        self.to_header_with_flags(0)
+    }
+
+    /// Like [`Self::to_header`], but also sets these flags.
+    pub fn to_header_with_flags(&self, flags: u8) -> String {
         let mut header = *b"00-00000000000000000000000000000000-0000000000000000-00";
         put_hex(&mut header[3..35], &self.trace_id.0.to_be_bytes());
         put_hex(&mut header[36..52], &self.span_id.0.to_be_bytes());
-        put_hex(&mut header[53..], &[u8::from(self.sampled)]);
+        put_hex(&mut header[53..], &[flags | u8::from(self.sampled)]);
         String::from_utf8(header.into()).expect("digits are ASCII")
     }
 
     /// Parses a W3C `traceparent` header. Returns `None` if it is malformed, as the standard requires.
     pub fn from_header(header: &str) -> Option<Self> {
+        Self::with_flags_from_header(header).map(|(context, _)| context)
+    }
+
+    /// Like [`Self::from_header`], but also returns all flags.
+    pub fn with_flags_from_header(header: &str) -> Option<(Self, u8)> {
         let mut parts = header.trim().split('-');
-        let version = parts.next().filter(|v| v.len() == 2 && *v != "ff")?;
+        let [version] = parse_hex(parts.next()?)?;
         let trace_id = parts.next()?.parse().ok()?;
         let span_id = parts.next()?.parse().ok()?;
-        let flags = parts.next().filter(|f| f.len() == 2)?;
-        if version == "00" && parts.next().is_some() {
+        let [flags] = parse_hex(parts.next()?)?;
+        if version == 0xff || (version == 0 && parts.next().is_some()) {
             return None;
         }
-        let flags = u8::from_str_radix(flags, 16).ok()?;
-        Some(Self {
+
+        let context = Self {
             trace_id,
             span_id,
             sampled: flags & 1 == 1,
-        })
+        };
+        Some((context, flags))
     }
 }
 
@@ -212,6 +223,8 @@ mod tests {
         for bad in [
             "",
             "00",
+            ".0-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01",
+            "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-+1",
             "ff-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01",
             "00-00000000000000000000000000000000-00f067aa0ba902b7-01",
             "00-4bf92f3577b34da6a3ce929d0e0e4736-0000000000000000-01",

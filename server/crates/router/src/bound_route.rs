@@ -11,7 +11,7 @@ use cleave_call::dispatch::{Call, Dispatch, ReplyFuture, boxed_in_place};
 use cleave_protocol::{FunctionPath, HandlerName, SpanStatus};
 
 use super::open_call::OpenCall;
-use super::spans::{SpanFields, failed_status};
+use super::spans::SpanFields;
 use super::table::{Route, RouteTable};
 use super::{PolicyStage, Router, validate};
 
@@ -92,11 +92,11 @@ impl BoundRoute {
             let outcome = reply.await;
             let latency = entered.elapsed();
             open.finish(&outcome, latency, bytes_in);
-            let status = match &outcome {
-                Ok(_) if !route.counters.is_slow(latency.as_nanos() as u64) => return outcome,
-                Ok(_) => SpanStatus::Ok,
-                Err(error) => failed_status(error),
-            };
+            if !route.counters.keeps_span(outcome.is_err(), latency) {
+                return outcome;
+            }
+
+            let status = outcome.as_ref().map(|_| SpanStatus::Ok);
             let span_fields = SpanFields {
                 caller: &self.caller,
                 function: &self.function,

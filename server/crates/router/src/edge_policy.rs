@@ -4,7 +4,7 @@
 //! refuses counts as a failed one. `cleave_call::policy` makes the decisions.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::{Call, Reply, ReplyFuture, boxed_in_place};
 use cleave_call::policy::{Admission, EdgeState, FailedAttempt, NextStep, Refusal, with_retry_after};
@@ -15,7 +15,7 @@ use cleave_protocol::{CallError, ErrorCode, HandlerName, SpanKind, http_call};
 
 use super::Router;
 use super::bound_route::BoundRoute;
-use super::spans::{SpanFields, add_decision, failed_status};
+use super::spans::{SpanFields, add_decision};
 use super::table::Route;
 
 /// Tells if a call has passed the policy of its edge.
@@ -206,7 +206,7 @@ impl Router {
 
     fn record_refusal(&self, call: &Call, route: &Route, error: &CallError, decision: &str) {
         let transport = route.count_unsent();
-        if !call.trace.sampled && !route.counters.may_trace_refusal() {
+        if !call.trace.sampled && !route.counters.keeps_span(true, Duration::ZERO) {
             return;
         }
         let decision = Arc::from(decision);
@@ -214,12 +214,7 @@ impl Router {
             decision: Some(&decision),
             ..SpanFields::from_call(call)
         };
-        self.record_standalone_span(
-            fields,
-            Some((route, transport)),
-            Instant::now(),
-            failed_status(error),
-        );
+        self.record_standalone_span(fields, Some((route, transport)), Instant::now(), Err(error));
     }
 }
 

@@ -241,6 +241,11 @@ impl Edges {
         self.requests.record_empty(Transport::Direct, outcome, latency);
     }
 
+    /// Returns true if a request gets a span although its trace is not sampled: it has failed, or was slow.
+    pub fn keeps_request_span(&self, has_failed: bool, latency: Duration) -> bool {
+        self.requests.keeps_span(has_failed, latency)
+    }
+
     /// Notes that a counted request got a status from 400 to 499.
     pub fn count_refusal(&self) {
         self.refusals.fetch_add(1, Ordering::Relaxed);

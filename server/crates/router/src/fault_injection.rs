@@ -16,7 +16,6 @@ use cleave_protocol::{CallError, ErrorCode};
 
 use super::bound_route::BoundRoute;
 use super::open_call::OpenCall;
-use super::spans::failed_status;
 use super::{Attempt, AttemptResult, History, Router};
 
 /// Share of the calls that are late if a fault reorders them.
@@ -118,7 +117,7 @@ impl Router {
         self.copies.spawn("copied call", async move {
             let outcome = dispatcher.dispatch(prepared).await;
             if let (Err(error), Some(span)) = (&outcome, &mut span) {
-                span.span_mut().status = failed_status(error);
+                span.span_mut().status = error.into();
             }
         });
     }

@@ -35,7 +35,7 @@ use cleave_call::dispatch::{
 };
 use cleave_call::faults::Faults;
 use cleave_call::policy::{Shedding, did_not_run};
-use cleave_call::telemetry::{Recorder, http_status};
+use cleave_call::telemetry::{ProblemBudget, Recorder, http_status};
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::placement::REPLICAS_MAX;
 use cleave_protocol::http_call::IngressRoute;
@@ -51,7 +51,7 @@ use decisions::NodeDecisions;
 use edge_policy::PolicyStage;
 use open_call::OpenCall;
 pub use replica::Target;
-use spans::{SpanFields, add_decision, close_span, failed_status};
+use spans::{SpanFields, add_decision, close_span};
 use table::Route;
 pub use table::RouteTable;
 
@@ -76,6 +76,8 @@ pub struct Router {
     node_decisions: Mutex<NodeDecisions>,
     /// Copies of calls that a fault duplicates. They end by the deadlines of the calls.
     copies: Tasks,
+    /// For the calls that fail before they have an edge.
+    unrouted_spans: ProblemBudget,
 }
 
 impl Router {
@@ -90,6 +92,7 @@ impl Router {
             shedding: Arc::default(),
             node_decisions: Mutex::default(),
             copies: Tasks::new(),
+            unrouted_spans: ProblemBudget::default(),
         }
     }
 
@@ -267,7 +270,9 @@ impl Router {
 
     /// Records the span of a call that has failed before it had a target.
     fn unrouted(&self, call: &Call, entered: Instant, error: CallError) -> CallError {
-        self.record_standalone_span(SpanFields::from_call(call), None, entered, failed_status(&error));
+        if call.trace.sampled || self.unrouted_spans.admits_failure() {
+            self.record_standalone_span(SpanFields::from_call(call), None, entered, Err(&error));
+        }
         error
     }
 
@@ -365,10 +370,8 @@ impl Router {
                     if let Some(failure) = failure {
                         span.span_mut().status = failure;
                     }
-                } else if counters.is_slow(latency.as_nanos() as u64)
-                    || (failure.is_some() && counters.may_trace_refusal())
-                {
-                    let status = failure.unwrap_or(SpanStatus::Ok);
+                } else if counters.keeps_span(failure.is_some(), latency) {
+                    let status = Ok(failure.unwrap_or(SpanStatus::Ok));
                     self.record_standalone_span(span_fields, route_and_transport, entered, status);
                 }
                 reply.span = span;
@@ -377,14 +380,11 @@ impl Router {
             }
             Err(error) => {
                 match &mut span {
-                    Some(span) => span.span_mut().status = failed_status(&error),
-                    None if error.is_shed() && !counters.may_trace_refusal() => {}
-                    None => self.record_standalone_span(
-                        span_fields,
-                        route_and_transport,
-                        entered,
-                        failed_status(&error),
-                    ),
+                    Some(span) => span.span_mut().status = (&error).into(),
+                    None if counters.keeps_span(true, latency) => {
+                        self.record_standalone_span(span_fields, route_and_transport, entered, Err(&error));
+                    }
+                    None => {}
                 }
                 Err(error)
             }

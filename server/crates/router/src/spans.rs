@@ -61,13 +61,14 @@ impl Router {
         Some(span)
     }
 
-    /// Records the only span of a call that failed or was slow in an unsampled trace, or that no handler serves.
+    /// Records the only span of a call that failed or was slow in an unsampled trace, or that no handler serves. In
+    /// an unsampled trace, its parent is the root, which is recorded too if the whole request fails or is slow.
     pub(super) fn record_standalone_span(
         &self,
         span_fields: SpanFields<'_>,
         route_and_transport: Option<(&Route, Transport)>,
         entered: Instant,
-        status: SpanStatus,
+        outcome: Result<SpanStatus, &CallError>,
     ) {
         let SpanFields {
             caller,
@@ -79,9 +80,6 @@ impl Router {
         let name = Arc::from(function.to_string());
         let mut span = OpenSpan::begin_at(&self.recorder, trace, SpanKind::Client, caller, &name, entered);
         let record = span.span_mut();
-        if !trace.sampled {
-            record.parent_id = None;
-        }
         record.peer = route_and_transport.map(|(route, _)| route.callee.clone());
         record.transport = Some(route_and_transport.map_or(Transport::Direct, |(_, transport)| transport));
         let edge = match route_and_transport {
@@ -93,7 +91,10 @@ impl Router {
             let fault = Value::Text(Arc::clone(fault));
             record.attributes.push((fields::FAULT.into(), fault));
         }
-        record.status = status;
+        match outcome {
+            Ok(status) => record.status = status,
+            Err(error) => record.fail(error),
+        }
         add_decision(&mut span, decision);
     }
 }
@@ -168,11 +169,4 @@ pub(super) fn close_span(
         lower: ns(entered.elapsed().saturating_sub(latency)),
         callee,
     }));
-}
-
-pub(super) fn failed_status(error: &CallError) -> SpanStatus {
-    SpanStatus::Failed {
-        code: error.code,
-        message: error.message.clone(),
-    }
 }

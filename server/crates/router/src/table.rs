@@ -497,6 +497,7 @@ mod tests {
             args: Bytes::new(),
             deadline: Instant::now(),
             trace: Sampler::new(Sampling::Off).sample(None),
+            propagated: Default::default(),
             hop: 0,
             lift_ns: 0,
             body: None,

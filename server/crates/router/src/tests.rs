@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cleave_call::dispatch::Dispatcher;
-use cleave_call::telemetry::fields;
+use cleave_call::telemetry::{Propagated, fields};
 use cleave_common::clock::Clock;
 use cleave_protocol::api::faults::{Fault, HandlerFault};
 use cleave_protocol::control::{EdgeTimeout, HandlerRoute, InterfaceRoute, Limits, Routes};
@@ -144,6 +144,7 @@ fn call(sampled: bool) -> Call {
             span_id: cleave_call::telemetry::new_span_id(),
             sampled,
         },
+        propagated: Propagated::default(),
         hop: 0,
         lift_ns: 1_000,
         body: None,
@@ -277,7 +278,11 @@ async fn unsampled_call_records_span_only_on_failure() {
         .await
         .unwrap_err();
     let span = harness.spans.try_recv().unwrap();
-    assert_eq!((span.parent_id, span.stages), (None, None));
+    assert_eq!(
+        (span.parent_id, span.stages),
+        (Some(call(false).trace.span_id), None)
+    );
+    assert!(span.is_unsampled());
     assert!(matches!(
         span.status,
         SpanStatus::Failed {

@@ -30,6 +30,8 @@ pub const MEMORY_BYTES_MAX: u64 = 512 << 20;
 pub const TABLE_ELEMENTS_MAX: u32 = 400_000;
 /// The stack size of a guest in bytes. The engine has one size for all guests.
 pub const STACK_BYTES: usize = 512 << 10;
+/// The most frames of a captured stack, from the innermost one. A panic in Rust needs about ten for itself.
+const FRAMES_MAX: usize = 64;
 /// The address space in bytes that the trial reservation requests. Small containers refuse it.
 const RESERVATION_PROBE_BYTES: usize = 1 << 42;
 
@@ -129,7 +131,7 @@ fn engine_config(kind: EngineKind, pooling: bool) -> Config {
         .wasm_component_model_async(concurrent)
         .epoch_interruption(true)
         .wasm_backtrace_details(WasmBacktraceDetails::Disable)
-        .wasm_backtrace_max_frames(NonZeroUsize::new(16))
+        .wasm_backtrace_max_frames(NonZeroUsize::new(FRAMES_MAX))
         .max_wasm_stack(STACK_BYTES)
         .async_stack_size(2 << 20);
     if pooling {

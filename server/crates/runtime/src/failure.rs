@@ -2,20 +2,21 @@
 //!
 //! This is the only place that converts wasmtime's errors to a `CallError`. A trap is explained by the most specific
 //! known cause of this call: an exceeded limit, the exception of the guest's language, its last logged error, or else
-//! the trap's name. The detail contains the guest's stack, but nothing of the host.
+//! the trap's name. The detail is the guest's stack.
 
 use std::time::Instant;
 
 use cleave_call::telemetry::redact_error;
 use cleave_protocol::http_call::HEADERS_MAX;
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
+use cleave_stacks::GuestException;
 use wasmtime::{PoolConcurrencyLimitError, Trap};
 use wasmtime_wasi::I32Exit;
 
 use super::codec::TypeMismatch;
 use super::deployed::HandlerContext;
 use super::engine::STACK_BYTES;
-use super::guest_exception::GuestException;
+use super::guest_stack;
 use super::host::filesystem::FolderTaken;
 use super::imports::FailedCall;
 use super::instance_stats::TerminationReason;
@@ -62,45 +63,42 @@ fn explain_call_error(
     }
     let trap = error.downcast_ref::<Trap>();
     if trap == Some(&Trap::Interrupt) {
-        return interrupted(context, what);
+        return interrupted(context, what).with_detail(guest_stack::describe(error.downcast_ref(), None));
     }
     let cause = match trap {
         Some(trap) => trap.to_string(),
         None => error.root_cause().to_string(),
     };
-    let (reason, detail) = match exceeded_limit(context, guest, error) {
-        Some(exceeded) => (format!("{exceeded} ({cause})"), describe(error)),
-        None => explain_abort(guest, error).unwrap_or_else(|| (cause, describe(error))),
+    let exceeded = exceeded_limit(context, guest, error);
+    let (own_reason, stack) = explain_abort(guest, error);
+    let reason = match exceeded {
+        Some(exceeded) => format!("{exceeded} ({cause})"),
+        None => own_reason.unwrap_or(cause),
     };
     CallError::new(
         ErrorCode::Trapped,
         format!("`{handler}` trapped in `{what}`: {reason}"),
     )
-    .with_detail(detail)
+    .with_detail(stack)
 }
 
-/// Returns reason and detail if the guest itself gave up. It then has printed or logged the reason.
-fn explain_abort(guest: &mut StoreState, error: &wasmtime::Error) -> Option<(String, String)> {
+/// Returns the reason if the guest itself gave up, because it has then printed or logged that. Also returns its stack.
+fn explain_abort(guest: &mut StoreState, error: &wasmtime::Error) -> (Option<String>, String) {
+    let backtrace = error.downcast_ref();
     let is_abort = error.downcast_ref::<Trap>() == Some(&Trap::UnreachableCodeReached)
         || error.downcast_ref::<I32Exit>().is_some();
     if !is_abort {
-        return None;
+        return (None, guest_stack::describe(backtrace, None));
     }
-    let exception = GuestException::find(guest.call.error_lines.make_contiguous());
-    match (exception, &guest.call.last_error) {
-        (Some(exception), _) if !exception.stack.is_empty() => Some((
-            exception.message,
-            format!("{}\n\n{}", exception.stack, describe(error)),
-        )),
-        (_, Some(logged)) => Some((logged.clone(), describe(error))),
-        (exception, None) => Some((exception?.message, describe(error))),
-    }
-}
 
-/// Describes an error with the guest's backtrace.
-fn describe(error: &wasmtime::Error) -> String {
-    // Not `{:?}`, which would include the host's backtrace if RUST_BACKTRACE is set.
-    format!("{error:#}")
+    let exception = GuestException::find(guest.call.error_lines.make_contiguous());
+    let stack = guest_stack::describe(backtrace, exception.as_ref());
+    let reason = match (exception, &guest.call.last_error) {
+        (Some(exception), _) if !exception.stack.is_empty() => Some(exception.message),
+        (_, Some(logged)) => Some(logged.clone()),
+        (exception, None) => exception.map(|exception| exception.message),
+    };
+    (reason, stack)
 }
 
 /// Returns the error for a guest that trapped because one of its own calls failed and its type could not report that.
@@ -113,7 +111,7 @@ pub(super) fn callee_error(
 ) -> CallError {
     if Instant::now() >= guest.call.current_deadline() {
         let message = format!("`{handler}` did not finish `{what}` by its deadline: {failed}");
-        return CallError::new(ErrorCode::Deadline, guest.settings.redact(&message));
+        return with_cause(ErrorCode::Deadline, &message, guest, failed);
     }
     guest.call.termination_reason = Some(TerminationReason::CalleeFailed);
 
@@ -126,7 +124,16 @@ pub(super) fn callee_error(
     } else {
         format!("`{handler}` trapped in `{what}` (no case `call-failed` to report the error): {failed}")
     };
-    CallError::new(ErrorCode::Trapped, guest.settings.redact(&message))
+    with_cause(ErrorCode::Trapped, &message, guest, failed)
+}
+
+/// Returns an error with the stack of the callee, which is where the failure began.
+fn with_cause(code: ErrorCode, message: &str, guest: &StoreState, failed: &FailedCall) -> CallError {
+    let error = CallError::new(code, guest.settings.redact(message));
+    match failed.error.stack() {
+        Some(stack) => error.with_detail(guest.settings.redact(stack)),
+        None => error,
+    }
 }
 
 /// Returns the error for a guest that called an async function that Cleave does not have, and logs it.
@@ -201,13 +208,13 @@ pub(super) fn start_error(
             ),
         );
     }
-    let (reason, detail) =
-        explain_abort(guest, error).unwrap_or_else(|| (error.root_cause().to_string(), describe(error)));
+    let (reason, stack) = explain_abort(guest, error);
+    let reason = reason.unwrap_or_else(|| error.root_cause().to_string());
     let error = CallError::new(
         ErrorCode::Trapped,
         format!("`{handler}` could not start: {reason}"),
     );
-    redact_error(guest.settings.secrets(), error.with_detail(detail))
+    redact_error(guest.settings.secrets(), error.with_detail(stack))
 }
 
 /// Returns the error for a call that was interrupted: its handler was killed, or the call did not end by its deadline.

@@ -14,6 +14,7 @@ mod logging;
 mod messaging;
 pub mod names;
 pub(crate) mod open_files;
+mod otel;
 mod outgoing_http;
 mod queue;
 pub mod settings;
@@ -53,6 +54,7 @@ pub(super) const CAPABILITIES: &[&dyn Capability] = &[
     &messaging::Messaging,
     &websocket::WebSocket,
     &logging::Logging,
+    &otel::Otel,
     &names::Names,
     &unsupported::Unsupported,
 ];

@@ -27,6 +27,7 @@ use super::instance_stats::TerminationReason;
 use super::line_recorder::SpanLogs;
 use super::program;
 use super::scheduling::{self, CpuPermit, FIRST_TICKS};
+use super::span_details;
 use super::store_state::{CallContext, MovingDeadline, StoreState};
 use super::wait_queue::Place;
 
@@ -137,7 +138,8 @@ impl Instance {
         store.limiter(|guest| &mut guest.limiter);
         store.set_hostcall_fuel(deployed.policy.limits.host_call_bytes_max as usize);
         store.set_epoch_deadline(FIRST_TICKS);
-        store.epoch_deadline_callback(move |store| {
+        store.epoch_deadline_callback(move |mut store| {
+            span_details::sample(&mut store);
             if Instant::now() >= store.data().call.current_deadline() || kill_switch.is_killed() {
                 Ok(UpdateDeadline::Interrupt)
             } else {
@@ -301,10 +303,17 @@ impl Instance {
                 let guest = self.store.data_mut();
                 Err(failure::call_error(deployed.context(), &what, guest, &error))
             }
-            None => Err(failure::interrupted(
-                deployed.context(),
-                &function.path.to_string(),
-            )),
+            None => Err(self.interrupted(deployed, &function.path.to_string())),
+        }
+    }
+
+    /// Returns the error of a call that was ended while it waited, perhaps for its next slice of CPU time.
+    fn interrupted(&self, deployed: &Deployed, what: &str) -> CallError {
+        let guest = self.store.data();
+        let error = failure::interrupted(deployed.context(), what);
+        match guest.call.details.last_stack() {
+            Some(stack) => error.with_detail(guest.settings.redact(&stack)),
+            None => error,
         }
     }
 
@@ -380,7 +389,7 @@ impl Instance {
                     &error,
                 ))
             }
-            None => Err(failure::interrupted(deployed.context(), &active.name)),
+            None => Err(self.interrupted(deployed, &active.name)),
         }
     }
 

@@ -19,6 +19,7 @@ use super::Runtime;
 use super::deployed::{Deployed, FunctionIndex};
 use super::instance_stats::TerminationReason;
 use super::serve::{Completed, add_logs, admit, begin_call, handler_unloaded, wait_for_cpu};
+use super::span_details::SpanDetails;
 use super::store_state::CallContext;
 
 /// The function of a program, and the input for one run.
@@ -79,7 +80,7 @@ impl Runtime {
         }
         let context = CallContext {
             program: Some(program.input),
-            ..CallContext::from_call(&call)
+            ..CallContext::from_call(&call, SpanDetails::of(span.as_deref_mut()))
         };
         let cold = begin_call(&mut checkout, context).await?;
         wait_for_cpu(&mut checkout, turn, &call).await?;

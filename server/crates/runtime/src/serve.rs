@@ -25,6 +25,7 @@ use super::invocation::Invocation;
 use super::line_recorder::SpanLogs;
 use super::pool::{Checkout, InstancePool};
 use super::shared;
+use super::span_details::SpanDetails;
 use super::store_state::{CallContext, CallName};
 use super::wait_queue::Place;
 use exchange::HttpExchange;
@@ -127,7 +128,9 @@ fn try_warm_instance(deployed: &Arc<Deployed>, call: Call) -> Result<(Checkout, 
         return Err(call);
     };
     let name = CallName::Function(call.function);
-    instance.begin_call(CallContext::new(name, call.deadline, call.trace, call.hop));
+    let mut context = CallContext::new(name, call.deadline, call.trace, call.hop);
+    context.propagated = call.propagated;
+    instance.begin_call(context);
     Ok((checkout, call.args))
 }
 
@@ -201,6 +204,7 @@ impl Runtime {
                     call,
                     arrived: None,
                     span: None,
+                    details: SpanDetails::default(),
                 };
                 boxed_in_place(|| self.serve_http(exchange, request))
             }
@@ -245,6 +249,7 @@ impl Runtime {
                     deployed,
                     call,
                     arrived: Some(arrived),
+                    details: SpanDetails::of(span.as_mut()),
                     span,
                 };
                 return boxed_in_place(|| self.serve_http(exchange, request)).await;
@@ -271,10 +276,7 @@ impl Runtime {
             }
             Err(error) => {
                 if let Some(span) = &mut span {
-                    span.span_mut().status = SpanStatus::Failed {
-                        code: error.code,
-                        message: error.message.clone(),
-                    };
+                    span.span_mut().fail(&error);
                 }
                 Err(error)
             }
@@ -314,7 +316,7 @@ impl Runtime {
             return Box::pin(self.run_program(deployed, program, call, arrived, span)).await;
         }
         let parsed = arrived.map(|arrived| arrived.elapsed());
-        let context = CallContext::from_call(&call);
+        let context = CallContext::from_call(&call, SpanDetails::of(span.as_deref_mut()));
         let (mut checkout, turn) = admit(deployed, &call, span.as_deref_mut()).await?;
         let cold = begin_call(&mut checkout, context).await?;
         wait_for_cpu(&mut checkout, turn, &call).await?;

@@ -233,7 +233,7 @@ impl SharedPool {
         let deadline = job.call.deadline;
         let mut job = match self.inner.try_assign(job) {
             Ok(()) => return Ok(()),
-            Err(job) => job,
+            Err(job) => *job,
         };
         let inner = &self.inner;
         let handler = &inner.spec.handler;
@@ -256,7 +256,7 @@ impl SharedPool {
             room.as_mut().enable();
             job = match inner.try_assign(job) {
                 Ok(()) => return Ok(()),
-                Err(job) => job,
+                Err(job) => *job,
             };
             if tokio::time::timeout_at(deadline.into(), room).await.is_err() {
                 return Err(too_late());
@@ -408,14 +408,14 @@ impl PoolState {
     }
 
     /// Assigns a job to an instance with free capacity, or returns it.
-    fn try_assign(self: &Arc<Self>, job: Job) -> Result<(), Job> {
+    fn try_assign(self: &Arc<Self>, job: Job) -> Result<(), Box<Job>> {
         let mut slots = self.slots();
         let (chosen, uses_max) = match job.call.program {
             Some(_) => (self.choose_unused_slot(&mut slots, job.call.deadline), 1),
             None => (self.choose_slot(&mut slots, job.call.deadline), self.uses_max),
         };
         let Some(at) = chosen else {
-            return Err(job);
+            return Err(Box::new(job));
         };
         let slot = &mut slots.serving[at];
         if slot.idle_since.take().is_some() || slot.load() == 0 {
@@ -449,7 +449,7 @@ impl PoolState {
         drop(slots);
         match refused {
             None => Ok(()),
-            Some(AssignedJob { job, .. }) => Err(job),
+            Some(AssignedJob { job, .. }) => Err(Box::new(job)),
         }
     }
 

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatcher, Progress};
-use cleave_call::telemetry::{Recorder, Secrets, unsampled_context};
+use cleave_call::telemetry::{OpenSpan, Propagated, Recorder, Secrets, unsampled_context};
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::builtin::program::ProgramInput;
 use cleave_protocol::http_call::Request;
@@ -34,6 +34,7 @@ use super::program;
 use super::scheduling::CpuPermit;
 use super::settings::Settings;
 use super::shared::active_calls::{self, ActiveCalls};
+use super::span_details::SpanDetails;
 
 /// The maximum number of handles to host resources (streams, buckets, pollables) in an instance. Opening more traps.
 const HANDLES_MAX: usize = 10_000;
@@ -139,6 +140,10 @@ pub(super) struct CallContext {
     /// The progress of an HTTP exchange.
     pub(super) progress: Option<Arc<Progress>>,
     pub(super) trace: TraceContext,
+    pub(super) propagated: Propagated,
+    pub(super) details: SpanDetails,
+    /// The span of an unsampled call that has computed for long.
+    pub(super) late_span: Option<Box<OpenSpan>>,
     pub(super) hop: u8,
     pub(super) outgoing_time: OutgoingTime,
     pub(super) logs: SpanLogs,
@@ -166,9 +171,13 @@ impl CallContext {
     }
 
     /// Creates the context of a function call.
-    pub(super) fn from_call(call: &Call) -> Self {
+    pub(super) fn from_call(call: &Call, details: SpanDetails) -> Self {
         let name = CallName::Function(Arc::clone(&call.function));
-        Self::new(name, call.deadline, call.trace, call.hop)
+        Self {
+            propagated: call.propagated.clone(),
+            details,
+            ..Self::new(name, call.deadline, call.trace, call.hop)
+        }
     }
 
     pub(super) fn new(name: CallName, deadline: Instant, trace: TraceContext, hop: u8) -> Self {
@@ -177,6 +186,9 @@ impl CallContext {
             deadline,
             progress: None,
             trace,
+            propagated: Propagated::default(),
+            details: SpanDetails::default(),
+            late_span: None,
             hop,
             outgoing_time: OutgoingTime::new(&trace),
             logs: SpanLogs::default(),
@@ -288,6 +300,7 @@ impl StoreState {
             args,
             deadline: self.call.current_deadline(),
             trace: self.call.trace,
+            propagated: self.call.propagated.clone(),
             hop: self.call.hop.saturating_add(1),
             lift_ns: began.map_or(0, |began| began.elapsed().as_nanos() as u64),
             body: None,
@@ -385,6 +398,7 @@ impl StoreState {
     /// Ends the current call: closes its SQL sessions, records its use of files and sockets, and adds its output to it.
     pub(super) fn end_call(&mut self) {
         self.call.has_called = self.has_called();
+        self.call.late_span = None;
         Sessions::end_call(self);
         filesystem::end_call(self);
         self.sockets.end_call();

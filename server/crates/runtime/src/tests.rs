@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, Reply, ReplyFuture};
-use cleave_call::telemetry::fields;
+use cleave_call::telemetry::{Propagated, fields};
 use cleave_protocol::control::{InstanceEnds, InstancePolicy, Limits};
 use cleave_protocol::span::Value;
 use cleave_protocol::value::put_leb;
@@ -149,6 +149,7 @@ pub(crate) fn call(handler: &str, interface: &str, function: &str, x: u64) -> Ca
             span_id: cleave_call::telemetry::new_span_id(),
             sampled: false,
         },
+        propagated: Propagated::default(),
         hop: 3,
         lift_ns: 0,
         body: None,
@@ -276,10 +277,7 @@ async fn trap_fails_only_its_call() {
         "{error}"
     );
     let detail = error.detail.unwrap();
-    assert!(
-        detail.contains("wasm backtrace") && !detail.contains(".rs"),
-        "{detail}"
-    );
+    assert!(detail.starts_with("at ") && !detail.contains(".rs"), "{detail}");
     assert_eq!(neighbour.unwrap().value, encode_u64(8));
     assert_eq!(harness.value(math("double", 5)).await, encode_u64(10));
     let stats = harness.instance_stats();

@@ -10,6 +10,7 @@ use std::time::Instant;
 use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
 use cleave_call::dispatch::{BodyStream, Call, Dispatch, Dispatcher, Reply, ReplyFuture, check_result};
+use cleave_call::telemetry::Propagated;
 use cleave_protocol::frame::{self, CALL_HEAD_BYTES_MAX, CallHead, FrameError, Status, TABLE_ENTRIES_MAX};
 use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TypeHash};
 use parking_lot::Mutex;
@@ -82,6 +83,7 @@ impl CodecLoopback {
             type_hash: call.type_hash,
         };
         let (caller, function) = self.ids(&call.caller, &function)?;
+        let propagated = call.propagated.encode();
         let head = CallHead {
             stages: call.trace.sampled,
             caller,
@@ -91,9 +93,11 @@ impl CodecLoopback {
             trace: call.trace,
             len: call.args.len(),
             has_body: call.body.is_some(),
+            propagated_len: propagated.len(),
         };
         let mut bytes = BytesMut::with_capacity(CALL_HEAD_BYTES_MAX + call.args.len());
         frame::encode_call(&head, &mut bytes);
+        bytes.extend_from_slice(&propagated);
         bytes.extend_from_slice(&call.args);
         Ok(bytes)
     }
@@ -137,7 +141,8 @@ impl CodecLoopback {
     ) -> Result<(Bytes, Option<BodyStream>), FrameError> {
         let arrived = Instant::now();
         let (head, taken) = frame::decode_call(&bytes)?.ok_or(FrameError::CutShort)?;
-        let args = bytes.split_off(taken);
+        let args = bytes.split_off(taken + head.propagated_len);
+        let propagated = Propagated::decode(bytes.get(taken..).unwrap_or_default());
         let call = {
             let tables = self.tables.load();
             let function = tables.functions.get(head.function as usize);
@@ -153,6 +158,7 @@ impl CodecLoopback {
                 args,
                 deadline: arrived + head.remaining,
                 trace: head.trace,
+                propagated,
                 hop: head.hop,
                 lift_ns: 0,
                 body,

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use cleave_call::dispatch::{BodyStream, Call, Reply, check_result};
+use cleave_call::telemetry::Propagated;
 use cleave_protocol::frame::{
     self, CallHead, FrameError, REPLY_HEAD_BYTES_MAX, ReplyHead, SHARED_STREAM, Status,
 };
@@ -93,7 +94,7 @@ impl IncomingCall {
         };
         let deadline = arrived + head.remaining;
         let mut permit = None;
-        let is_whole = rest.len() >= head.len;
+        let is_whole = rest.len() >= head.propagated_len + head.len;
         let call = {
             let call = pin!(self.read_call(&head, &mut recv, &mut rest, deadline, &mut permit));
             with_deadline(|| deadline, call).await
@@ -246,6 +247,10 @@ impl IncomingCall {
             Ok(taken) => *permit = taken,
             Err(error) => return Ok(Err(error)),
         }
+        let propagated = match head.propagated_len {
+            0 => Propagated::default(),
+            len => Propagated::decode(&Box::pin(read_exact(recv, rest, len)).await?),
+        };
         let args = if head.has_body {
             read_exact(recv, rest, head.len).await?
         } else {
@@ -259,6 +264,7 @@ impl IncomingCall {
             args,
             deadline,
             trace: head.trace,
+            propagated,
             hop: head.hop,
             lift_ns: 0,
             body: None,

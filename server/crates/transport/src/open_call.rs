@@ -57,7 +57,7 @@ impl OpenCall {
         CallStart { began, connecting }: CallStart,
     ) -> Result<Result<Reply, CallError>, FrameIoError> {
         let head = std::mem::take(&mut self.head);
-        let call_head_bytes = head.len() as u8;
+        let call_head_bytes = u8::try_from(head.len()).unwrap_or(u8::MAX);
         if call.body.is_some() {
             self.connection.check_liveness();
         }

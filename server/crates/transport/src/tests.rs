@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
+use cleave_call::telemetry::Propagated;
 use cleave_common::clock::Clock;
 use cleave_common::polling::eventually;
 use cleave_common::shutdown::Tasks;
@@ -271,6 +272,7 @@ fn call(function: &str, args: impl Into<Bytes>) -> Call {
             span_id: SpanId(2),
             sampled: false,
         },
+        propagated: Propagated::default(),
         hop: 3,
         lift_ns: 0,
         body: None,

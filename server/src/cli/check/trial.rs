@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, ReplyFuture};
 use cleave_call::rejection::Rejection;
-use cleave_call::telemetry::unsampled_context;
+use cleave_call::telemetry::{Propagated, unsampled_context};
 use cleave_node::config::Config;
 use cleave_protocol::builtin::settings;
 use cleave_protocol::{CallError, ErrorCode, Grants, HandlerName, InterfaceName, http_call};
@@ -160,6 +160,7 @@ fn request(handler: &HandlerName) -> Call {
         args: request.encode(),
         deadline: Instant::now() + RESPONSE_TIMEOUT,
         trace: unsampled_context(),
+        propagated: Propagated::default(),
         hop: 0,
         lift_ns: 0,
         body: None,

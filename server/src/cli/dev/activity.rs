@@ -10,6 +10,7 @@ use crate::cli::client::Client;
 use crate::cli::error::{Error, failed};
 use crate::cli::logs::Tail;
 use crate::cli::output::{duration, log_text, prefixed, print};
+use crate::cli::trace::causes;
 
 /// Maximum number of traces that are printed at once. Under load, the newest ones are sufficient.
 const TRACES_MAX: usize = 3;
@@ -61,12 +62,27 @@ impl Activity<'_> {
             for trace in &own[own.len().saturating_sub(TRACES_MAX)..] {
                 let rejection = self.rejection(trace).await;
                 text.push_str(&self.line(trace, rejection.as_deref()));
+                text.push_str(&self.stack_traces(trace).await);
             }
             if !text.is_empty() {
                 print(&text)?;
             }
         }
         Ok(())
+    }
+
+    /// Returns the stacks of the failed calls of a trace.
+    async fn stack_traces(&self, trace: &TraceSummary) -> String {
+        if trace.errors == 0 {
+            return String::new();
+        }
+
+        let detail = self.client.fetch(&endpoints::TRACE.at(trace.trace_id)).await;
+        let stacks = detail
+            .map(|detail| causes::stack_traces(&detail.spans))
+            .unwrap_or_default();
+        let lines = stacks.lines().filter(|line| !line.is_empty());
+        lines.map(|line| format!("    {line}\n")).collect()
     }
 
     /// Returns the error with which a consumer has rejected the message of a trace. The summary lacks it, because a

@@ -70,6 +70,7 @@ impl Language {
         match self {
             Self::Js | Self::Ts => &["wasi:cli/environment", "wasi:filesystem/preopens"],
             Self::Python => &["wasi:http/outgoing-handler"],
+            Self::Rust => &["wasi:logging/logging"],
             _ => &[],
         }
     }
@@ -77,8 +78,8 @@ impl Language {
     /// Returns the interfaces that the template of a function uses itself.
     pub(super) fn function_imports(self) -> &'static [&'static str] {
         match self {
-            // For `console`.
-            Self::Js | Self::Ts => &["wasi:logging/logging"],
+            // For `console`, and for panics.
+            Self::Js | Self::Ts | Self::Rust => &["wasi:logging/logging"],
             _ => &[],
         }
     }

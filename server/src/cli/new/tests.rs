@@ -130,7 +130,10 @@ fn projects_contain_only_the_wit_they_need() {
     };
     assert_eq!(
         packages(&project(Language::Rust, false, &[])),
-        ["cleave-call-0.1.0/package.wit"]
+        [
+            "cleave-call-0.1.0/package.wit",
+            "wasi-logging-0.1.0-draft/package.wit"
+        ]
     );
     let files = project(Language::Rust, false, &["shop:catalog/catalog"]);
     assert_eq!(
@@ -139,6 +142,7 @@ fn projects_contain_only_the_wit_they_need() {
             "cleave-call-0.1.0/package.wit",
             "shop-catalog-0.1.0/package.wit",
             "shop-currency-0.1.0/package.wit",
+            "wasi-logging-0.1.0-draft/package.wit",
         ]
     );
     // The project can also export interfaces of these packages.

@@ -1,22 +1,19 @@
 //! A trace as text: a tree of its spans, and the nine steps of its slowest call. Pure.
 
-use std::collections::BTreeSet;
-
 use cleave_call::telemetry::fields;
 use cleave_common::text::escape;
 use cleave_protocol::api::traces::{SpanRow, TraceDetail};
 use cleave_protocol::external::DB_QUERY_TEXT;
 use cleave_protocol::format::{duration_f64, plural};
-use cleave_protocol::span::{CallerStages, Span, Stages, Value};
+use cleave_protocol::span::{CallerStages, Span, Stages};
 use cleave_protocol::steps::{FaultDelays, steps_with_faults};
 use cleave_protocol::{SpanKind, SpanStatus, Transport};
 
+use super::causes::{profiles, stack_traces};
 use crate::cli::output::{Table, duration, enum_name, log_text};
 
 /// Maximum indentation in levels.
 const INDENT_MAX: u32 = 12;
-/// Maximum number of stack traces.
-const STACK_TRACES_MAX: usize = 5;
 
 /// Renders a trace.
 pub(super) fn render(detail: &TraceDetail) -> String {
@@ -32,9 +29,13 @@ pub(super) fn render(detail: &TraceDetail) -> String {
         summary.placement
     );
     text.push_str(&tree(&detail.spans));
+    let is_unsampled = detail.spans.iter().any(|row| row.span.is_unsampled());
     for (count, what) in [
         (detail.truncated, "more spans are stored but not shown"),
-        (detail.orphans, "spans have no parent"),
+        (
+            if is_unsampled { 0 } else { detail.orphans },
+            "spans have no parent",
+        ),
     ] {
         if count > 0 {
             text.push_str(&format!("{count} {what}\n"));
@@ -50,7 +51,11 @@ pub(super) fn render(detail: &TraceDetail) -> String {
             linked.trace_id
         ));
     }
+    if is_unsampled {
+        text.push_str("The trace was not sampled, so it has only what failed or was slow.\n");
+    }
     text.push_str(&stack_traces(&detail.spans));
+    text.push_str(&profiles(&detail.spans));
     if let Some((span, stages)) = slowest_call(&detail.spans) {
         text.push_str(&steps(span, stages, &detail.spans));
         let has_no_steps =
@@ -116,33 +121,6 @@ fn annotation(row: &SpanRow) -> String {
     remarks.join(" · ")
 }
 
-/// Renders the stack traces of exceptions. One that passed through several spans is shown once.
-fn stack_traces(rows: &[SpanRow]) -> String {
-    let mut known = BTreeSet::new();
-    let mut text = String::new();
-    for span in rows.iter().map(|row| &row.span) {
-        for (name, value) in &span.attributes {
-            if let Value::Text(stack) = value
-                && name.ends_with(".stacktrace")
-                && known.len() < STACK_TRACES_MAX
-                && known.insert(stack)
-            {
-                text.push_str(&format!(
-                    "\nStack trace of {} {}\n",
-                    span.handler,
-                    escape(&span.name)
-                ));
-                text.extend(
-                    stack
-                        .lines()
-                        .map(|line| format!("  {}\n", log_text(&line.replace('\t', "    ")))),
-                );
-            }
-        }
-    }
-    text
-}
-
 /// Returns the call that took longest without the calls that it made.
 fn slowest_call(rows: &[SpanRow]) -> Option<(&Span, &CallerStages)> {
     let calls = rows.iter().filter_map(|row| match &row.span.stages {
@@ -184,6 +162,7 @@ mod tests {
     use std::sync::Arc;
 
     use cleave_protocol::api::traces::TraceSummary;
+    use cleave_protocol::span::Value;
     use cleave_protocol::{CalleeStages, HandlerName, NodeName, SpanId, TraceId};
 
     use super::*;

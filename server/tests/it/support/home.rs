@@ -444,9 +444,13 @@ impl HomeBuilder {
     }
 
     /// Offers no higher version of the wire protocol, like another release of Cleave.
-    pub(crate) fn with_wire_version(mut self, version: u32) -> Self {
-        let variable = ("CLEAVE_WIRE_VERSION", version.to_string());
-        self.options.variables.push(variable);
+    pub(crate) fn with_wire_version(self, version: u32) -> Self {
+        self.with_variable("CLEAVE_WIRE_VERSION", &version.to_string())
+    }
+
+    /// Sets an environment variable of the node.
+    pub(crate) fn with_variable(mut self, name: &'static str, value: &str) -> Self {
+        self.options.variables.push((name, value.to_owned()));
         self
     }
 

@@ -14,13 +14,14 @@ use leptos::task::spawn_local;
 
 use crate::app::components::hold::Hold;
 use crate::app::components::prose::with_code;
-use crate::app::components::{async_state, badges, log_lines};
+use crate::app::components::{async_state, badges, log_lines, period_fields};
 use crate::app::live::{FetchState, fetch_on_connect, follow, live, store_result};
 use crate::app::navigation::navigation;
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::while_shown;
 use crate::app::{api, shell};
 use crate::format;
+use crate::period::Period;
 use crate::route::Route;
 
 /// Number of lines that are fetched at once.
@@ -249,6 +250,7 @@ fn filters(state: LogState) -> AnyView {
                 <option value="" selected=move || state.query.with(|query| query.level.is_none())>"All levels"</option>
                 {levels.collect_view()}
             </select>
+            {period(state)}
             {move || state.query.with(|query| query.trace).map(|trace| view! {
                 <button class="chip closable" title="Show lines of all traces" on:click=move |_| state.filter(|query| query.trace = None)>
                     {format!("trace {trace} ✕")}
@@ -257,6 +259,27 @@ fn filters(state: LogState) -> AnyView {
         </div>
     }
     .into_any()
+}
+
+/// Returns the fields for the time. The address has the two ends, so that a link shows the same lines later.
+fn period(state: LogState) -> AnyView {
+    // The last choice, with the ends that it had at that moment.
+    let chosen = StoredValue::new((Period::Newest, (None, None)));
+    let shown = Memo::new(move |_| {
+        match (
+            state.query.with(|query| (query.from, query.to)),
+            chosen.get_value(),
+        ) {
+            (ends, (period, of_choice)) if ends == of_choice => period,
+            ((None, None), _) => Period::Newest,
+            ((from, to), _) => Period::Between(from, to),
+        }
+    });
+    period_fields::fields(shown, "At any time", move |period| {
+        let ends = period.range(js_sys::Date::now() as u64);
+        chosen.set_value((period, ends));
+        state.filter(|query| (query.from, query.to) = ends);
+    })
 }
 
 fn empty(state: LogState) -> AnyView {

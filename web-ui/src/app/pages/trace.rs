@@ -4,6 +4,7 @@
 //! added without moving the visible rows.
 //! Not here: rows (`chart`), other views (`flame`, `sequence`), the selected call (`details`).
 
+mod causes;
 mod chart;
 mod cross_trace_path;
 mod details;
@@ -190,6 +191,7 @@ fn body(state: TraceState) -> AnyView {
         {badges::page_header(move || title.get(), move || read_head(state, subtitle), toolbar::header_actions(state))}
         {time_shares(state)}
         {failure}
+        {causes::of_failure(state)}
         {gone}
         {move || linked.with(|linked| linked_traces("Linked traces", linked))}
         <div class="trace-layout" class:external=is_external on:mousedown=press on:dblclick=zoom_to_bar>

@@ -58,6 +58,7 @@ impl<M: Multiplexer> EchoTransport for StreamCalls<M> {
             },
             len: body.len(),
             has_body: false,
+            propagated_len: 0,
         };
         let mut head = BytesMut::with_capacity(CALL_HEAD_BYTES_MAX + body.len().min(INLINE_BYTES_MAX));
         encode_call(&call, &mut head);

@@ -14,7 +14,7 @@ use axum::Json;
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch};
 use cleave_call::json;
-use cleave_call::telemetry::{redact_error, unsampled_context};
+use cleave_call::telemetry::{Propagated, redact_error, unsampled_context};
 use cleave_common::{api_cpu, statistics};
 use cleave_ingress::CallableFunction;
 use cleave_load_generator::worker_thread::WorkerThread;
@@ -124,6 +124,7 @@ async fn repeat_rpc(
             args: args.clone(),
             deadline,
             trace: unsampled_context(),
+            propagated: Propagated::default(),
             hop: 0,
             lift_ns: 0,
             body: None,

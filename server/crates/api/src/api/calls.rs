@@ -11,14 +11,14 @@ use axum::extract::Request;
 use axum::{Extension, Json};
 use cleave_call::dispatch::{Call, Dispatch};
 use cleave_call::json;
-use cleave_call::telemetry::{OpenSpan, redact_error, redact_json};
+use cleave_call::telemetry::{OpenSpan, Propagated, redact_error, redact_json};
 use cleave_common::api_cpu;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::calls::{CallReply, CallRequest, ProtoFile};
 use cleave_protocol::api::handlers::{Export, Handler, HandlerState};
 use cleave_protocol::api::load_requests::CalledFunction;
 use cleave_protocol::{
-    CallError, HandlerName, InterfaceName, SpanKind, SpanStatus, TraceContext, TraceId, did_you_mean,
+    HandlerName, InterfaceName, SpanKind, SpanStatus, TraceContext, TraceId, did_you_mean,
 };
 use serde_json::Value;
 
@@ -64,6 +64,7 @@ pub(super) async fn call(
         args: args.clone(),
         deadline: began + timeout,
         trace: head,
+        propagated: Propagated::default(),
         hop: 0,
         lift_ns: 0,
         body: None,
@@ -134,11 +135,14 @@ async fn dispatch_call(
         span.span_mut().status = match &reply {
             Ok(reply) if reply.is_err => SpanStatus::Err,
             Ok(_) => SpanStatus::Ok,
-            Err(error) => failed_status(error),
+            Err(error) => error.into(),
         };
     }
     let secrets = context.recorder.secrets();
-    let mut reply = reply.map_err(|error| ApiError::from_call_error(&redact_error(secrets, error)))?;
+    let mut reply = reply.map_err(|error| {
+        let error = redact_error(secrets, error);
+        ApiError::from_call_error(&error).with_stack_of(&error)
+    })?;
     // The span of the call must end before the root span.
     drop(reply.span.take());
     drop(span);
@@ -153,13 +157,6 @@ async fn dispatch_call(
         redact_json(secrets, &mut result);
     }
     Ok(result)
-}
-
-fn failed_status(error: &CallError) -> SpanStatus {
-    SpanStatus::Failed {
-        code: error.code,
-        message: error.message.clone(),
-    }
 }
 
 fn open_span(context: &Context, head: &TraceContext, function: &CallableFunction) -> Option<OpenSpan> {

@@ -96,10 +96,13 @@ fn http_status_equals(op: Op, text: &str) -> Condition {
 }
 
 /// Returns the condition for the exported name of a span or of a trace's root. The exported name of an HTTP request is
-/// its method.
+/// its method, with its route if that is known.
 pub(crate) fn name_compares(column: Column, op: Op, text: &str) -> Condition {
     let name = |op, text: String| Condition::Compare(Field::Builtin(column), op, Literal::Text(text));
     let plain = name(op, text.to_owned());
+    let (text, route) = text
+        .split_once(" /")
+        .map_or((text, None), |(method, rest)| (method, Some(format!("/{rest}"))));
     let is_method = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_uppercase());
     if !is_method || !matches!(op, Op::Equal | Op::Unequal) {
         return plain;
@@ -107,12 +110,20 @@ pub(crate) fn name_compares(column: Column, op: Op, text: &str) -> Condition {
     let request = match column {
         Column::RootName => {
             let ingress = equals(Column::RootHandler, HandlerName::ingress().as_str());
-            ingress.and(name(Op::Like, format!("{text} *")))
+            ingress.and(name(
+                Op::Like,
+                format!("{text} {}", route.as_deref().unwrap_or("*")),
+            ))
         }
         _ => {
             let method = Field::Attribute(fields::HTTP_REQUEST_METHOD.to_owned());
             let method = Condition::Compare(method, Op::Equal, Literal::Text(text.to_owned()));
-            recorded_by_cleave().and(is_client_or_server()).and(method)
+            let route = route.map_or(Literal::Nil, Literal::Text);
+            let route = Condition::Compare(Field::Attribute(fields::HTTP_ROUTE.to_owned()), Op::Equal, route);
+            recorded_by_cleave()
+                .and(is_client_or_server())
+                .and(method)
+                .and(route)
         }
     };
     match op {

@@ -17,8 +17,8 @@ use cleave_queue_engines::{BODY_BYTES_MAX, Error, NewMessage, RejectReason};
 use parking_lot::RwLock;
 use tokio::time::timeout_at;
 
-use super::Queues;
 use super::edge::call_error;
+use super::{Queues, propagation};
 
 /// The outer error fails the call, and the inner one is the result for the guest.
 type Outcome<T> = Result<Result<T, QueueFault>, CallError>;
@@ -126,10 +126,9 @@ impl QueueDispatch {
         let settings = self.queues.options(&destination);
         let options = request.options;
         let headers = request.headers.into_iter();
+        let headers = headers.filter(|(name, _)| !name.starts_with(RESERVED_HEADER_PREFIX));
         Ok(NewMessage {
-            headers: headers
-                .filter(|(name, _)| !name.starts_with(RESERVED_HEADER_PREFIX))
-                .collect(),
+            headers: propagation::add_to_message(headers.collect(), &call.propagated),
             delay: Duration::from_millis(options.delay_ms.unwrap_or(0)),
             priority: options.priority.unwrap_or(0),
             dedupe_key: options.dedupe_key,

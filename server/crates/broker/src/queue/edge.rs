@@ -15,7 +15,7 @@ use cleave_protocol::span::Value;
 use cleave_protocol::{CallError, ErrorCode, HandlerName, InterfaceName, QueueName, SpanKind, Transport};
 use cleave_queue_engines::{Backoff, Error, NewMessage, RejectReason};
 
-use super::Queues;
+use super::{Queues, propagation};
 
 /// Reply to the caller of a queued function once its message is durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,6 +108,7 @@ impl QueueEdge {
             backoff: Backoff::exponential(edge.backoff),
             timeout: edge.timeout,
             trace: Some(serving.context(call)),
+            headers: propagation::add_to_message(Vec::new(), &call.propagated),
             ..NewMessage::plain(
                 edge.queue.clone(),
                 call.caller.clone(),

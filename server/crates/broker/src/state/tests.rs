@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch};
-use cleave_call::telemetry::Recorder;
+use cleave_call::telemetry::{Propagated, Recorder};
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::builtin::state::{CasResult, Function, StateFault, decode_reply};
@@ -288,6 +288,7 @@ async fn calls_use_caller_state_and_record_span() {
             span_id: SpanId(8),
             sampled: true,
         },
+        propagated: Propagated::default(),
         hop: 1,
         lift_ns: 0,
         body: None,

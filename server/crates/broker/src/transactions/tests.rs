@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use cleave_call::telemetry::Propagated;
 use cleave_protocol::{FunctionPath, InterfaceName, QueueName, SpanId, TraceContext};
 use cleave_queue_engines::QueueOptions;
 
@@ -28,6 +29,7 @@ fn call(caller: &str, hop: u8) -> Call {
             span_id: SpanId(8),
             sampled: false,
         },
+        propagated: Propagated::default(),
         hop,
         lift_ns: 0,
         body: None,

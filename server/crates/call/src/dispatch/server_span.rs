@@ -73,10 +73,7 @@ impl ServerSpan {
             span.status = match &outcome {
                 Ok((_, false)) => SpanStatus::Ok,
                 Ok((_, true)) => SpanStatus::Err,
-                Err(error) => SpanStatus::Failed {
-                    code: error.code,
-                    message: error.message.clone(),
-                },
+                Err(error) => error.into(),
             };
             stages
         });

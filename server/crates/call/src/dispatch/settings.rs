@@ -8,7 +8,7 @@ use cleave_protocol::builtin::settings::{HandlerSettings, load_function};
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
 
 use super::{Call, Dispatcher};
-use crate::telemetry::unsampled_context;
+use crate::telemetry::{Propagated, unsampled_context};
 
 /// Pause before home is asked again. It can be unreachable while a node joins.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -30,6 +30,7 @@ pub async fn load_settings(
             deadline,
             // Never sampled, because the reply has secrets.
             trace: unsampled_context(),
+            propagated: Propagated::default(),
             hop: 0,
             lift_ns: 0,
             body: None,

@@ -8,6 +8,8 @@ pub const RPC_SYSTEM_NAME: &str = "rpc.system.name";
 pub const RPC_METHOD: &str = "rpc.method";
 /// The method of the request.
 pub const HTTP_REQUEST_METHOD: &str = "http.request.method";
+/// The route of the ingress that a request has matched: `/api/*`.
+pub const HTTP_ROUTE: &str = "http.route";
 /// The status of the response.
 pub const HTTP_RESPONSE_STATUS_CODE: &str = "http.response.status_code";
 /// The URL of an outgoing request without its query.
@@ -62,6 +64,10 @@ pub const VALUE_BYTES: &str = "cleave.value.bytes";
 pub const ATTRIBUTES_DROPPED: &str = "cleave.attributes.dropped";
 /// The number of log lines that exceeded the limit of a span.
 pub const LOGS_DROPPED: &str = "cleave.logs.dropped";
+/// The number of a guest's own spans that exceeded the limit of its call.
+pub const SPANS_DROPPED: &str = "cleave.spans.dropped";
+/// The kind that a guest has given to a span of its own.
+pub const GUEST_KIND: &str = "cleave.guest.kind";
 /// The node that recorded the span, which is OpenTelemetry's service instance.
 pub const SERVICE_INSTANCE_ID: &str = "service.instance.id";
 /// The node, in exported spans that are imported again.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cleave_protocol::span::{FAULT_NS, Stages, Value};
+use cleave_protocol::span::{FAULT_NS, Stages, UNSAMPLED, Value};
 use cleave_protocol::{HandlerName, Span, SpanKind, SpanStatus, TraceContext};
 
 use super::{Recorder, new_span_id};
@@ -14,7 +14,11 @@ pub struct OpenSpan {
     span: Option<Box<Span>>,
     started_at: Instant,
     recorder: Arc<Recorder>,
+    on_end: Option<Completion>,
 }
+
+/// Adds to a span that has its duration and its status.
+type Completion = Box<dyn FnOnce(&mut Span, &Recorder) + Send + Sync>;
 
 impl OpenSpan {
     /// Starts a child span of `parent`. Returns `None` if the trace is not sampled.
@@ -66,13 +70,14 @@ impl OpenSpan {
             cold: None,
             stages: None,
             link: None,
-            attributes: Vec::new(),
+            attributes: Vec::from_iter((!parent.sampled).then(|| (UNSAMPLED.into(), Value::Bool(true)))),
             logs: Vec::new(),
         };
         Self {
             span: Some(Box::new(span)),
             started_at: began,
             recorder: Arc::clone(recorder),
+            on_end: None,
         }
     }
 
@@ -85,10 +90,20 @@ impl OpenSpan {
         name: &Arc<str>,
     ) -> Option<Self> {
         let mut open = Self::begin(recorder, context, kind, handler, name)?;
-        let span = open.span_mut();
+        open.make_root(context);
+        Some(open)
+    }
+
+    /// Gives the span the ID of a context, and no parent.
+    pub fn make_root(&mut self, context: &TraceContext) {
+        let span = self.span_mut();
         span.span_id = context.span_id;
         span.parent_id = None;
-        Some(open)
+    }
+
+    /// Sets a function that completes the span when it ends, also if its operation is cancelled.
+    pub fn on_end(&mut self, complete: impl FnOnce(&mut Span, &Recorder) + Send + Sync + 'static) {
+        self.on_end = Some(Box::new(complete));
     }
 
     /// Returns the span's fields, which can be changed until it ends.
@@ -140,6 +155,9 @@ impl Drop for OpenSpan {
     fn drop(&mut self) {
         if let Some(mut span) = self.span.take() {
             span.duration_ns = self.started_at.elapsed().as_nanos() as u64;
+            if let Some(complete) = self.on_end.take() {
+                complete(&mut span, &self.recorder);
+            }
             self.recorder.record(span);
         }
     }

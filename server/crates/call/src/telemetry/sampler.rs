@@ -81,12 +81,18 @@ impl Sampler {
     }
 
     /// Returns the context of a new trace, or of one that continues `inbound`. The span ID of a new trace is that of
-    /// its root span. The span ID of an inbound trace remains the parent of the first span here.
+    /// its root span. So is that of an unsampled one, whose root is recorded if it fails or is slow. The span ID of a
+    /// sampled inbound trace remains the parent of the first span here.
     pub fn sample(&self, inbound: Option<TraceContext>) -> TraceContext {
         let wanted = inbound.is_none_or(|context| context.sampled);
         let sampled = wanted && self.admit();
         match inbound {
-            Some(context) => TraceContext { sampled, ..context },
+            Some(context) if sampled => context,
+            Some(context) => TraceContext {
+                span_id: new_span_id(),
+                sampled,
+                ..context
+            },
             None => TraceContext {
                 trace_id: new_trace_id(),
                 span_id: new_span_id(),

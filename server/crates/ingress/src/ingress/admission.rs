@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use cleave_call::dispatch::Call;
 use cleave_call::policy::{OverloadDetector, with_retry_after};
+use cleave_call::telemetry::Propagated;
 use cleave_protocol::{CallError, HandlerName, TraceContext, format, http_call};
 use cleave_router::Router;
 use http::Request;
@@ -50,6 +51,7 @@ impl Admission {
             args: Default::default(),
             deadline: Instant::now(),
             trace,
+            propagated: Propagated::default(),
             hop: 0,
             lift_ns: 0,
             body: None,

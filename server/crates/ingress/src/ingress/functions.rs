@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, Reply};
-use cleave_call::telemetry::redact_error;
+use cleave_call::telemetry::{Propagated, redact_error};
 use cleave_common::shutdown::Tasks;
 use cleave_grpc::access::Gate;
 use cleave_grpc::public::{PublicApi, PublicFunction};
@@ -54,6 +54,7 @@ pub(super) struct Exchange<'c> {
     pub(super) tasks: &'c Tasks,
     pub(super) request: &'c Request<()>,
     pub(super) trace: TraceContext,
+    pub(super) propagated: &'c Propagated,
     pub(super) began: Instant,
 }
 
@@ -138,6 +139,7 @@ impl Exchange<'_> {
             args,
             deadline,
             trace: self.trace,
+            propagated: self.propagated.clone(),
             hop: 0,
             lift_ns: 0,
             body: None,

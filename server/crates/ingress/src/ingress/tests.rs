@@ -53,7 +53,10 @@ fn strips_hop_by_hop_headers_and_the_session_of_the_ui() {
             "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01",
         ),
     ] {
-        headers.append(HeaderName::from_static(name), HeaderValue::from_static(value));
+        headers.append(
+            http::HeaderName::from_static(name),
+            HeaderValue::from_static(value),
+        );
     }
     let mut forwarded = forwarded_headers(&headers);
     forwarded.sort();

@@ -99,9 +99,12 @@ impl Upgrade {
         if context.origins.is_from_any_site(request) {
             headers.retain(|(name, _)| name != "cookie" && name != "authorization");
         }
-        let own = [(TRACEPARENT, trace.to_header()), (FORWARDED_PREFIX, self.prefix)]
-            .into_iter()
-            .filter(|(_, value)| !value.is_empty());
+        let own = [
+            (TRACEPARENT, exchange.propagated.traceparent(trace)),
+            (FORWARDED_PREFIX, self.prefix),
+        ]
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty());
         headers.extend(own.map(|(name, value)| (name.to_owned(), value.into())));
         let mut open = OpenRequest {
             path: self.path,

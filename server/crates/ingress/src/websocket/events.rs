@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch as _, Reply};
 use cleave_call::policy::did_not_run;
-use cleave_call::telemetry::{OpenSpan, redact_error};
+use cleave_call::telemetry::{OpenSpan, Propagated, redact_error};
 use cleave_common::backoff::Backoff;
 use cleave_protocol::builtin::websocket::EVENTS;
 use cleave_protocol::http_call::Headers;
@@ -142,6 +142,7 @@ impl Events {
                 args: args.clone(),
                 deadline,
                 trace,
+                propagated: Propagated::default(),
                 hop: 0,
                 lift_ns: 0,
                 body: None,

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Instant;
 
-use cleave_call::telemetry::unsampled_context;
+use cleave_call::telemetry::{Propagated, unsampled_context};
 use cleave_placement::cluster::{ClusterStore, FileStorage, NewToken, Role};
 use cleave_protocol::control::Credentials;
 use cleave_protocol::{HandlerName, MachineName};
@@ -104,6 +104,7 @@ async fn ask(client: &PeerClient, request: MachineRequest) -> Result<MachineRepl
         args: serde_json::to_vec(&request).unwrap().into(),
         deadline: Instant::now() + Duration::from_secs(60),
         trace: unsampled_context(),
+        propagated: Propagated::default(),
         hop: 0,
         lift_ns: 0,
         body: None,

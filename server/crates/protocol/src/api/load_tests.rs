@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::placement::{Mode, Placement};
 use crate::format::shell_word;
 use crate::name::HandlerName;
+use crate::trace::TraceId;
 
 /// Highest rate that can be requested, per second. `cleave load` on another machine has no such limit.
 pub const RATE_MAX: f64 = 20_000.0;
@@ -189,6 +190,9 @@ pub struct LoadSummary {
     pub answers: Vec<OperationAnswer>,
     /// The rest of the result.
     pub sentences: Vec<String>,
+    /// The trace of one failed request for each kind of error, such as `status 502`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub error_traces: BTreeMap<String, TraceId>,
 }
 
 /// A reason to distrust a run, or a check that it failed.

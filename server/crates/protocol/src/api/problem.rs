@@ -19,4 +19,7 @@ pub struct Problem {
     /// Trace of the failed call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace_id: Option<crate::trace::TraceId>,
+    /// Stack of the handler that has crashed. Only the API has it; the ingress never sends it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stack: Option<String>,
 }

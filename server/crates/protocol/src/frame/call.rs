@@ -13,14 +13,19 @@ use super::head::put_head;
 use super::{BODY_BYTES_MAX, FrameError};
 use crate::trace::TraceContext;
 
-/// Maximum length: flags, two ids, remaining time, hop, trace context, length.
-pub const CALL_HEAD_BYTES_MAX: usize = 1 + 5 + 5 + 10 + 1 + 26 + 5;
+/// Maximum length: flags, two ids, remaining time, hop, trace context, two lengths.
+pub const CALL_HEAD_BYTES_MAX: usize = 1 + 5 + 5 + 10 + 1 + 26 + 5 + 2;
+
+/// Maximum length of the propagated fields of a call.
+pub const PROPAGATED_BYTES_MAX: usize = 12 << 10;
 
 /// Maximum remaining time, so that a received number cannot overflow a clock.
 pub const REMAINING_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 const FLAG_STAGES: u8 = 1;
 const FLAG_BODY: u8 = 2;
+/// Since version 7.
+const FLAG_PROPAGATED: u8 = 8;
 
 /// First byte of a QUIC stream that calls share, where the stream of a single call has its flags. The frames of a
 /// multiplexed connection follow, without a hello. Since version 5.
@@ -45,19 +50,29 @@ pub struct CallHead {
     /// True if a streamed body follows the arguments. The caller sends it after [`super::CONTINUE`], or after the head
     /// of a reply that has a body itself.
     pub has_body: bool,
+    /// Length of the propagated fields, such as `baggage`, which come between the head and the arguments. Mostly 0.
+    pub propagated_len: usize,
 }
 
-/// Writes the head. The arguments must follow.
+/// Writes the head. The propagated fields and the arguments must follow.
 pub fn encode_call(call: &CallHead, out: &mut BytesMut) {
     let flag = |is_set, flag| if is_set { flag } else { 0 };
     put_head(out, |out| {
-        out.put_u8(flag(call.stages, FLAG_STAGES) | flag(call.has_body, FLAG_BODY));
+        let has_propagated = call.propagated_len > 0;
+        out.put_u8(
+            flag(call.stages, FLAG_STAGES)
+                | flag(call.has_body, FLAG_BODY)
+                | flag(has_propagated, FLAG_PROPAGATED),
+        );
         put_leb(out, u64::from(call.caller));
         put_leb(out, u64::from(call.function));
         put_leb(out, call.remaining.min(REMAINING_MAX).as_micros() as u64);
         out.put_u8(call.hop);
         out.put_slice(&call.trace.to_bytes());
         put_leb(out, call.len as u64);
+        if has_propagated {
+            put_leb(out, call.propagated_len as u64);
+        }
     });
 }
 
@@ -69,7 +84,7 @@ pub fn decode_call(bytes: &[u8]) -> Result<Option<(CallHead, usize)>, FrameError
 fn read(bytes: &[u8]) -> Result<(CallHead, usize), FrameError> {
     let mut cursor = Cursor::new(bytes);
     let flags = cursor.u8()?;
-    if flags & !(FLAG_STAGES | FLAG_BODY) != 0 {
+    if flags & !(FLAG_STAGES | FLAG_BODY | FLAG_PROPAGATED) != 0 {
         return Err(FrameError::Unknown {
             what: "flags",
             value: flags,
@@ -84,6 +99,11 @@ fn read(bytes: &[u8]) -> Result<(CallHead, usize), FrameError> {
         trace: TraceContext::from_bytes(&cursor.array()?).ok_or(FrameError::Malformed("trace context"))?,
         len: cursor.len(BODY_BYTES_MAX)?,
         has_body: flags & FLAG_BODY != 0,
+        propagated_len: if flags & FLAG_PROPAGATED == 0 { 0 } else { cursor.len(PROPAGATED_BYTES_MAX)? },
     };
+    // Each head has only one encoding.
+    if flags & FLAG_PROPAGATED != 0 && call.propagated_len == 0 {
+        return Err(FrameError::Malformed("propagated fields"));
+    }
     Ok((call, cursor.position()))
 }

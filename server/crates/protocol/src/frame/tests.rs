@@ -39,6 +39,7 @@ const CALL: CallHead = CallHead {
     trace: TRACE,
     len: 200,
     has_body: false,
+    propagated_len: 0,
 };
 
 const STAGES: CalleeStages = CalleeStages {
@@ -84,6 +85,14 @@ fn golden_call() {
     let bytes = encode_to_vec(|out| encode_call(&streamed, out));
     assert_eq!(bytes[0], 2);
     assert_eq!(decode_call(&bytes), Ok(Some((streamed, bytes.len()))));
+
+    let with_baggage = CallHead {
+        propagated_len: 300,
+        ..CALL
+    };
+    let bytes = encode_to_vec(|out| encode_call(&with_baggage, out));
+    assert!(hex(&bytes).starts_with("09") && hex(&bytes).ends_with("c801ac02"));
+    assert_eq!(decode_call(&bytes), Ok(Some((with_baggage, bytes.len()))));
 }
 
 #[test]
@@ -238,7 +247,7 @@ fn golden_control() {
         uds_path: "/run/a.sock".to_owned(),
     };
     let bytes = encode_to_vec(|out| encode_hello(&hello, out));
-    assert_eq!(hex(&bytes), "011106ac02a01f0b2f72756e2f612e736f636b");
+    assert_eq!(hex(&bytes), "011107ac02a01f0b2f72756e2f612e736f636b");
     assert_eq!(decode_hello(&bytes[2..]), Ok(hello));
     assert_eq!(
         hex(&encode_to_vec(|out| encode_frame(ControlKind::Drain, &[], out))),
@@ -639,7 +648,7 @@ prop_compose! {
         trace_id in 1u128.., span_id in 1u64.., len in 0..=BODY_BYTES_MAX,
     ) -> CallHead {
         let trace = TraceContext { trace_id: TraceId(trace_id), span_id: SpanId(span_id), sampled };
-        CallHead { stages, caller, function, remaining: Duration::from_micros(us), hop, trace, len, has_body }
+        CallHead { stages, caller, function, remaining: Duration::from_micros(us), hop, trace, len, has_body, propagated_len: len % 300 }
     }
 }
 

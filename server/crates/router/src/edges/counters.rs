@@ -5,13 +5,13 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use cleave_call::policy::{EdgeState, RateLimiter};
+use cleave_call::policy::EdgeState;
+use cleave_call::telemetry::{ALWAYS_SLOW, ProblemBudget};
 use cleave_common::histogram::{BUCKETS, Histogram, bucket, upper};
 use cleave_protocol::Transport;
 use cleave_protocol::control::EdgeMetrics;
-use cleave_protocol::policy::RateLimit;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{CallStatus, CompletedCall};
@@ -23,25 +23,20 @@ const STRIPES: usize = 4;
 /// a change of placement within that many calls.
 const SLOW_THRESHOLD_CALLS: u64 = 1_000;
 
-/// Limit of the spans for refused calls in traces that are not sampled. Storing one costs more than the refusal.
-const REFUSAL_SPANS: RateLimit = RateLimit {
-    calls: 20,
-    period_ms: 1_000,
-    burst: 100,
-};
+const SLOW_NS_MAX: u64 = ALWAYS_SLOW.as_nanos() as u64;
 
 /// Counters of one edge.
 #[derive(Debug)]
 pub struct EdgeCounters {
     stripes: [OnceLock<Box<Stripe>>; STRIPES],
     transport: AtomicU8,
-    /// Threshold for slow calls: the p99 before the last update, `u64::MAX` before the first one.
+    /// Threshold for slow calls: the p99 before the last update, but at most [`ALWAYS_SLOW`].
     slow_ns: AtomicU64,
     /// Histogram buckets at the last update of the threshold.
     previous_buckets: Mutex<Vec<u64>>,
     /// It is here because it must outlast route tables, as the counters do.
     policy_state: Mutex<EdgeState>,
-    refusal_spans: Mutex<RateLimiter>,
+    problem_budget: ProblemBudget,
 }
 
 #[derive(Debug)]
@@ -89,10 +84,10 @@ impl EdgeCounters {
         Self {
             stripes: [const { OnceLock::new() }; STRIPES],
             transport: AtomicU8::new(Transport::Direct as u8),
-            slow_ns: AtomicU64::new(u64::MAX),
+            slow_ns: AtomicU64::new(SLOW_NS_MAX),
             previous_buckets: Mutex::new(Vec::new()),
             policy_state: Mutex::default(),
-            refusal_spans: Mutex::default(),
+            problem_budget: ProblemBudget::default(),
         }
     }
 
@@ -136,7 +131,7 @@ impl EdgeCounters {
         self.stripe().bytes_out.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Returns true if a call took longer than 99 % of recent ones. Always false before the first thousand calls.
+    /// Returns true if a call took longer than 99 % of recent ones, or than [`ALWAYS_SLOW`].
     pub fn is_slow(&self, latency_ns: u64) -> bool {
         latency_ns > self.slow_ns.load(Ordering::Relaxed)
     }
@@ -151,13 +146,12 @@ impl EdgeCounters {
         self.policy_state.lock()
     }
 
-    /// Returns true if a call gets a span although its trace is not sampled: one that was shed, refused by a policy, or
-    /// answered with a failure such as 503.
-    pub(crate) fn may_trace_refusal(&self) -> bool {
-        self.refusal_spans
-            .lock()
-            .try_take(REFUSAL_SPANS, Instant::now())
-            .is_ok()
+    /// Returns true if a call gets a span although its trace is not sampled.
+    pub(crate) fn keeps_span(&self, has_failed: bool, latency: Duration) -> bool {
+        if has_failed {
+            return self.problem_budget.admits_failure();
+        }
+        self.is_slow(latency.as_nanos() as u64) && self.problem_budget.admits_slow()
     }
 
     /// Returns the number of calls that were answered.
@@ -224,7 +218,8 @@ impl EdgeCounters {
             return;
         }
         if let Some(bucket) = since.bucket_at(990) {
-            self.slow_ns.store(upper(bucket), Ordering::Relaxed);
+            self.slow_ns
+                .store(upper(bucket).min(SLOW_NS_MAX), Ordering::Relaxed);
         }
         *previous = current.buckets;
     }

@@ -249,7 +249,8 @@ fn slow_means_above_recent_p99() {
     for _ in 0..999 {
         counters.record(completed(10_000));
     }
-    assert!(!counters.is_slow(u64::MAX - 1), "too few calls to tell");
+    assert!(!counters.is_slow(250_000_000), "too few calls to tell");
+    assert!(counters.is_slow(250_000_001), "that is always slow");
     counters.record(completed(10_000));
     assert!(counters.is_slow(20_000));
     assert!(!counters.is_slow(10_000), "as slow as all others is not slow");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use cleave_call::dispatch::{Dispatch, Reply, ReplyFuture};
-use cleave_call::telemetry::{Sampler, Sampling};
+use cleave_call::telemetry::{Propagated, Sampler, Sampling};
 use cleave_protocol::encoding_layout::EncodingLayout;
 use cleave_protocol::value::{put_leb, put_str};
 use cleave_protocol::{FunctionPath, HandlerName};
@@ -51,6 +51,7 @@ fn call(user: &str) -> Call {
         args: args.freeze(),
         deadline: Instant::now(),
         trace: Sampler::new(Sampling::Off).sample(None),
+        propagated: Propagated::default(),
         hop: 0,
         lift_ns: 0,
         body: None,

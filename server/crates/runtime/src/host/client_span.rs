@@ -1,19 +1,17 @@
-//! `ClientSpan`: the span of an outgoing HTTP request, and the header that continues its trace.
+//! `ClientSpan`: the span of an outgoing HTTP request, and the headers that continue its trace.
 //!
 //! The span ends with the head of the response, because a guest may not read the body. Its URL has no query, which can
 //! contain secrets.
 
 use std::sync::Arc;
 
-use cleave_call::telemetry::{OpenSpan, Recorder, fields, http_status};
+use cleave_call::telemetry::{OpenSpan, Propagated, Recorder, fields, http_status};
 use cleave_protocol::span::{Attribute, Value};
 use cleave_protocol::{ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext};
-use http::{HeaderMap, HeaderValue, Request, StatusCode, Uri};
+use http::{Request, StatusCode, Uri};
 use wasmtime_wasi_http::Error;
 
 use super::outgoing_http::{RequestError, is_https, port};
-
-const TRACEPARENT: &str = "traceparent";
 
 /// The span of a request, or `None` if its trace is not sampled.
 #[derive(Debug)]
@@ -24,6 +22,7 @@ impl ClientSpan {
     pub(super) fn begin<B>(
         recorder: &Arc<Recorder>,
         call: &TraceContext,
+        propagated: &Propagated,
         handler: &HandlerName,
         request: &mut Request<B>,
     ) -> Self {
@@ -39,7 +38,7 @@ impl ClientSpan {
             };
         }
         let context = span.as_ref().map_or(*call, OpenSpan::context);
-        continue_trace(request.headers_mut(), context);
+        propagated.inject(context, request.headers_mut());
         Self(span)
     }
 
@@ -60,21 +59,6 @@ impl ClientSpan {
                 message: error.to_string(),
             },
         };
-    }
-}
-
-/// Sets the `traceparent` header. A guest that has its own trace keeps it; one that only forwards the header of its
-/// caller does not.
-pub(super) fn continue_trace(headers: &mut HeaderMap, context: TraceContext) {
-    let sent = headers
-        .get(TRACEPARENT)
-        .and_then(|header| header.to_str().ok())
-        .and_then(TraceContext::from_header);
-    if sent.is_some_and(|sent| sent.trace_id != context.trace_id) {
-        return;
-    }
-    if let Ok(header) = HeaderValue::from_str(&context.to_header()) {
-        headers.insert(TRACEPARENT, header);
     }
 }
 

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_call::dispatch::Dispatcher;
-use cleave_call::telemetry::Recorder;
+use cleave_call::telemetry::{Propagated, Recorder};
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::{FunctionPath, Grants, HandlerName, TraceContext, http_call};
 use futures_util::future::BoxFuture;
@@ -34,7 +34,7 @@ use wasmtime_wasi_http::p2::bindings::http::{outgoing_handler, types};
 use wasmtime_wasi_http::p2::types::HostOutgoingRequest;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttp, WasiHttpHooks, WasiHttpView};
 
-use super::client_span::{ClientSpan, continue_trace};
+use super::client_span::ClientSpan;
 use super::{Capability, Denials, host_call_hook};
 use crate::artifact::Artifact;
 use crate::deployed::HandlerContext;
@@ -150,6 +150,7 @@ pub(crate) struct OutgoingHttp {
     deadline: MovingDeadline,
     /// The trace of the active call, and its depth.
     trace: TraceContext,
+    propagated: Propagated,
     hop: u8,
     outgoing_time: OutgoingTime,
     /// True if the active call sent a request.
@@ -183,6 +184,7 @@ impl OutgoingHttp {
             denial_logs: Vec::new(),
             deadline: call.moving_deadline(),
             trace: call.trace,
+            propagated: call.propagated.clone(),
             hop: call.hop,
             outgoing_time: call.outgoing_time.clone(),
             has_sent: false,
@@ -204,6 +206,7 @@ impl OutgoingHttp {
     pub(crate) fn select_call(&mut self, call: &CallContext) {
         self.deadline = call.moving_deadline();
         self.trace = call.trace;
+        self.propagated.clone_from(&call.propagated);
         self.hop = call.hop;
         self.outgoing_time = call.outgoing_time.clone();
     }
@@ -241,7 +244,13 @@ impl OutgoingHttp {
             tasks: self.tasks.clone(),
             limits: self.admit(options)?,
         };
-        let span = ClientSpan::begin(&self.recorder, &self.trace, &self.handler, &mut request);
+        let span = ClientSpan::begin(
+            &self.recorder,
+            &self.trace,
+            &self.propagated,
+            &self.handler,
+            &mut request,
+        );
         Ok(Box::pin(async move {
             let outcome = Box::pin(prepared.send(request)).await;
             span.end(outcome.as_ref().map(|(response, _)| response.status()));
@@ -256,12 +265,13 @@ impl OutgoingHttp {
         mut request: http::Request<WasiBody>,
         options: RequestOptions,
     ) -> Result<Sending, Error> {
-        continue_trace(request.headers_mut(), self.trace);
+        self.propagated.inject(self.trace, request.headers_mut());
         let prepared = HandlerRequest {
             router: Arc::clone(&self.router),
             caller: self.handler.clone(),
             callee,
             trace: self.trace,
+            propagated: self.propagated.of_inner_request(request.headers()),
             hop: self.hop,
             limits: self.admit(options)?,
         };

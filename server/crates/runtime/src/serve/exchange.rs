@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::{Call, Progress, Reply, boxed_in_place, check_result};
 use cleave_call::telemetry::OpenSpan;
+use cleave_protocol::CallError;
 use cleave_protocol::http_call::Request;
-use cleave_protocol::{CallError, SpanStatus};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Completed, Runtime, add_logs, admit, begin_call, handler_unloaded, wait_for_cpu};
@@ -26,6 +26,7 @@ use crate::instance::FinishedCall;
 use crate::instance_stats::TerminationReason;
 use crate::pool::Checkout;
 use crate::shared::{EndedCall, HttpAnswer, HttpJob, JobWork, SharedPool, run_job};
+use crate::span_details::SpanDetails;
 use crate::spin_headers;
 use crate::store_state::{CallContext, CallName};
 use crate::wait_queue::Place;
@@ -44,6 +45,7 @@ pub(super) struct HttpExchange {
     /// The arrival time, if the call is sampled.
     pub(super) arrived: Option<Instant>,
     pub(super) span: Option<OpenSpan>,
+    pub(super) details: SpanDetails,
 }
 
 /// The result of a request in one instance.
@@ -100,10 +102,7 @@ impl HttpExchange {
             None => self.run(request, early).await,
         };
         if let (Err(error), Some(span)) = (&outcome, &mut self.span) {
-            span.span_mut().status = SpanStatus::Failed {
-                code: error.code,
-                message: error.message.clone(),
-            };
+            span.span_mut().fail(error);
         }
         outcome
     }
@@ -310,6 +309,8 @@ impl HttpExchange {
         let name = CallName::from_request(request, self.deployed.settings.secrets());
         CallContext {
             progress: Some(Arc::clone(progress)),
+            propagated: call.propagated.clone(),
+            details: self.details.clone(),
             ..CallContext::new(name, call.deadline, call.trace, call.hop)
         }
     }

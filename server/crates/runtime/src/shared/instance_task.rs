@@ -26,6 +26,7 @@ use crate::failure;
 use crate::instance::{FinishedCall, stages};
 use crate::instance_stats::TerminationReason;
 use crate::program;
+use crate::span_details;
 use crate::store_state::{CallContext, CallName, StoreState};
 
 /// The number of ticks for which a guest may run after its call has ended. Returning takes much less.
@@ -111,7 +112,10 @@ impl InstanceTask {
             Ok(Ok(instance)) => {
                 store.data_mut().limiter.mark_started();
                 store.epoch_deadline_callback(|mut store| {
-                    let id = active_calls::running_call(&mut store)?;
+                    let id = active_calls::enter_current_call(&mut store)?;
+                    if id.is_some() {
+                        span_details::sample(&mut store);
+                    }
                     Ok(tick(store.data_mut(), id))
                 });
                 self.pool.stats.record_start_time(began.elapsed());

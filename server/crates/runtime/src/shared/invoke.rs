@@ -19,6 +19,7 @@ use crate::failure;
 use crate::invocation::Invocation;
 use crate::program;
 use crate::serve::{Completed, add_logs, handler_unloaded};
+use crate::span_details::SpanDetails;
 use crate::store_state::CallContext;
 
 /// The additional time after the deadline to wait for the instance's own error, which contains the call's log lines.
@@ -47,6 +48,7 @@ pub(crate) async fn call(
     };
     let parsed = arrived.map(|arrived| arrived.elapsed());
     deployed.inject_fault(&call, span.as_deref_mut()).await?;
+    let details = SpanDetails::of(span.as_deref_mut());
     let start = || {
         let work = JobWork::Function {
             index: function.index,
@@ -56,7 +58,7 @@ pub(crate) async fn call(
         };
         let context = CallContext {
             program: input.clone(),
-            ..CallContext::from_call(&call)
+            ..CallContext::from_call(&call, details.clone())
         };
         (context, work)
     };

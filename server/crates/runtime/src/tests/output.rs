@@ -33,10 +33,7 @@ async fn exception_explains_the_trap() {
     let error = harness.call(sampled(get("web"))).await.unwrap_err();
     assert_eq!(error.message, "`web` trapped in `GET /`: ValueError: no name");
     let detail = error.detail.unwrap();
-    assert!(
-        detail.contains("app.py") && detail.contains("wasm backtrace"),
-        "{detail}"
-    );
+    assert!(detail.contains("app.py") && !detail.contains("\nat "), "{detail}");
     let span = harness.spans.recv().await.unwrap();
     assert_eq!(span.logs.len(), 3, "{span:?}");
     let mut levels = Vec::new();

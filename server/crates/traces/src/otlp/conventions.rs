@@ -18,6 +18,9 @@ pub const EVENT_LEVEL: &str = "event";
 
 #[cfg(test)]
 mod tests {
+    use cleave_protocol::profile::PROFILE;
+    use cleave_protocol::span::{CONNECT_NS, FAULT_NS, STACKTRACE, UNSAMPLED};
+
     use super::SCHEMA_URL;
 
     const FIELDS: &str = include_str!("../../../call/src/telemetry/fields.rs");
@@ -32,7 +35,7 @@ mod tests {
             .lines()
             .chain(external)
             .filter_map(|line| line.strip_prefix("pub const ")?.split('"').nth(1))
-            .chain([cleave_protocol::span::CONNECT_NS, cleave_protocol::span::FAULT_NS]);
+            .chain([CONNECT_NS, FAULT_NS, PROFILE, STACKTRACE, UNSAMPLED]);
         let rows = DOCS
             .lines()
             .filter_map(|line| line.strip_prefix("| `")?.split('|').next())

@@ -8,6 +8,7 @@
 //! `opentelemetry-otlp` is not used: it sends what its own SDK recorded, for one resource and from its own queue. Here
 //! every span has its own resource and has already been recorded, sampled and stored.
 
+mod environment;
 mod recent_span_ids;
 
 use std::sync::Arc;
@@ -34,6 +35,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{Encoding, encode, traces_data};
+pub use environment::Environment;
 use recent_span_ids::RecentSpanIds;
 
 /// Maximum number of spans per request, well below the limits of collectors.
@@ -68,6 +70,7 @@ pub struct ExportStats {
 pub struct Exporter {
     endpoint: Uri,
     client: Client<Connector, Full<Bytes>>,
+    environment: Environment,
     stats: Arc<ExportStats>,
     exported_ids: RecentSpanIds,
     /// End of the pause that the collector requested.
@@ -124,10 +127,17 @@ impl Exporter {
         Self {
             endpoint,
             client: Client::builder(TokioExecutor::new()).build(connector),
+            environment: Environment::default(),
             stats: Arc::default(),
             exported_ids: RecentSpanIds::default(),
             paused_until: Instant::now(),
         }
+    }
+
+    /// Adds the headers and resource attributes of the environment to each request.
+    #[must_use]
+    pub fn with_environment(self, environment: Environment) -> Self {
+        Self { environment, ..self }
     }
 
     /// Returns the counters.
@@ -164,7 +174,9 @@ impl Exporter {
     async fn export_batch(&mut self, mut batch: Vec<Span>, cancelled: &CancellationToken) {
         batch.retain(|span| self.exported_ids.insert(span));
         for chunk in batch.chunks(BATCH_SPANS_MAX) {
-            let body = Bytes::from(encode(&traces_data(chunk), Encoding::Protobuf));
+            let mut data = traces_data(chunk);
+            self.environment.add_resource(&mut data);
+            let body = Bytes::from(encode(&data, Encoding::Protobuf));
             let count = chunk.len() as u64;
             let rejected = match self.send_with_retry(body, cancelled).await {
                 Ok(rejected) => rejected.min(count),
@@ -225,13 +237,14 @@ impl Exporter {
 
     async fn send(&self, body: Bytes) -> Result<u64, ExportError> {
         let transient = |reason: String| ExportError::Transient { reason, after: None };
-        let request = Request::builder()
+        let mut request = Request::builder()
             .method(Method::POST)
             .uri(self.endpoint.clone())
             .header(CONTENT_TYPE, "application/x-protobuf")
             .header(USER_AGENT, EXPORTER_USER_AGENT)
             .body(Full::new(body))
             .map_err(|error| ExportError::Permanent(error.to_string()))?;
+        request.headers_mut().extend(self.environment.headers.clone());
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let timed_out = |_| transient(format!("no response within {} s", REQUEST_TIMEOUT.as_secs()));
         let response = tokio::time::timeout_at(deadline, self.client.request(request))

@@ -12,7 +12,7 @@ use cleave_common::characters::is_unsafe;
 use cleave_common::clock::Clock;
 use cleave_protocol::name::traced::TRACED_NAME_BYTES_MAX;
 use cleave_protocol::readable::decode_letters;
-use cleave_protocol::span::{Attribute, Link, Stages, Value};
+use cleave_protocol::span::{Attribute, Link, STACKTRACE, Stages, Value};
 use cleave_protocol::{
     EdgeName, ErrorCode, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId, Transport,
 };
@@ -235,8 +235,17 @@ impl SpanConverter {
             .filter(|pair| self.is_storable_name(pair));
         let mut attributes = BoundedAttributes::new(ATTRIBUTES_MAX);
         pairs.for_each(|pair| attributes.add("", pair));
+
+        // The status has the rest of the exception, which is the last event.
+        let mut events = span.events.as_slice();
+        if let Some((last, others)) = events.split_last()
+            && let Some(stack) = last.attributes.iter().find(|pair| pair.key == STACKTRACE)
+        {
+            attributes.add("", stack);
+            events = others;
+        }
         out.attributes = attributes.all;
-        out.logs = logs::events_to_logs(&span.events, out.start_unix_ns);
+        out.logs = logs::events_to_logs(events, out.start_unix_ns);
     }
 
     /// Returns false for an edge or placement that cannot be added to the names of the store.

@@ -1,12 +1,13 @@
 //! Converts stored spans to OTLP: Cleave's own follow the conventions, foreign ones are restored as they were received.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use cleave_call::telemetry::fields;
-use cleave_protocol::span::{Log, Value};
+use cleave_protocol::span::{Log, STACKTRACE, Value};
 use cleave_protocol::{ErrorCode, Span, SpanKind, SpanStatus};
 
-use super::conventions::{EVENT_LEVEL, LOG_EVENT, SCHEMA_URL, SCOPE, SYSTEM};
+use super::conventions::{EVENT_LEVEL, EXCEPTION, LOG_EVENT, SCHEMA_URL, SCOPE, SYSTEM};
 use super::model::{
     self, Event, InstrumentationScope, KeyValue, Link, ResourceSpans, Status, StatusCode, TracesData,
 };
@@ -41,10 +42,13 @@ pub fn traces_data(spans: &[Span]) -> TracesData {
     }
 }
 
-/// Returns the name of a span for other tools. An HTTP request is named by its method alone: paths are unlimited in
-/// number, and only its server knows which of them are the same route.
-pub fn span_name(span: &Span) -> &str {
-    method(span).unwrap_or(&span.name)
+/// Returns the name of a span for other tools. An HTTP request is named by its method, and by its route if that is known.
+/// Paths are unlimited in number.
+pub fn span_name(span: &Span) -> Cow<'_, str> {
+    match (method(span), find_text(span, fields::HTTP_ROUTE)) {
+        (Some(method), Some(route)) => format!("{method} {route}").into(),
+        (method, _) => method.unwrap_or(&span.name).into(),
+    }
 }
 
 /// Returns the HTTP method if the span is a request to the ingress, or one from a handler to another host.
@@ -115,7 +119,7 @@ fn to_otlp_span(span: &Span) -> model::Span {
         parent_span_id: parent.unwrap_or_default(),
         // Flag 1 means sampled, which is true for every stored span.
         flags: 1,
-        name: span_name(span).to_owned(),
+        name: span_name(span).into_owned(),
         kind: kind as i32,
         start_time_unix_nano: span.start_unix_ns,
         end_time_unix_nano: span.start_unix_ns.saturating_add(span.duration_ns),
@@ -131,12 +135,32 @@ fn to_otlp_span(span: &Span) -> model::Span {
     if is_foreign(span) {
         PreservedAttributes::from_span(span).restore(&mut out);
     } else {
+        let exception = exception_event(span);
         let attributes = span.attributes.iter();
+        let attributes = attributes.filter(|(name, _)| exception.is_none() || name != STACKTRACE);
         out.attributes
             .extend(attributes.map(|(name, value)| model::attribute(name, to_otlp_value(value))));
         push_derived_attributes(&mut out.attributes, span);
+        out.events.extend(exception);
     }
     out
+}
+
+/// Returns the event of a failure that has a stack.
+fn exception_event(span: &Span) -> Option<Event> {
+    let SpanStatus::Failed { code, message } = &span.status else {
+        return None;
+    };
+    Some(Event {
+        time_unix_nano: span.start_unix_ns.saturating_add(span.duration_ns),
+        name: EXCEPTION.to_owned(),
+        attributes: vec![
+            model::text_attribute(STACKTRACE, find_text(span, STACKTRACE)?),
+            model::text_attribute(fields::EXCEPTION_TYPE, code.as_str()),
+            model::text_attribute(fields::EXCEPTION_MESSAGE, message.as_str()),
+        ],
+        ..Event::default()
+    })
 }
 
 fn status(span: &Span) -> Status {

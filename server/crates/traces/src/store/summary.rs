@@ -149,6 +149,16 @@ impl<'a> SpanFacts<'a> {
         self.root_rank() == RootRank::Child
     }
 
+    /// Returns true for the only span of a call whose trace is not sampled. It counts for its callee too.
+    fn stands_for_callee(&self) -> bool {
+        let ids = self.string_ids;
+        self.kind == SpanKind::Client
+            && !self.is_sampled
+            && ids.edge != 0
+            && ids.peer != 0
+            && ids.placement == 0
+    }
+
     fn root_rank(&self) -> RootRank {
         let is_call = matches!(self.kind, SpanKind::Client | SpanKind::Server);
         if self.parent == 0 {
@@ -208,6 +218,9 @@ impl Summary {
         self.has_returned_error |= facts.has_returned_error;
         insert_sorted(&mut self.nodes, facts.string_ids.node);
         insert_sorted(&mut self.handlers, facts.string_ids.handler);
+        if facts.stands_for_callee() {
+            insert_sorted(&mut self.handlers, facts.string_ids.peer);
+        }
         if facts.string_ids.edge != 0 {
             insert_sorted(&mut self.edges, facts.string_ids.edge);
         }

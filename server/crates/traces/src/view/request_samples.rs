@@ -195,7 +195,7 @@ impl OpenSample {
     }
 }
 
-/// The columns of a trace, and its complete client and consumer spans by their index in the columns.
+/// The columns of a trace, and its complete spans of requests, calls and attempts by their index in the columns.
 struct DecodedTrace {
     columns: SpanColumns,
     spans: HashMap<usize, Span>,
@@ -211,13 +211,18 @@ fn decode(
     let mut columns = SpanColumnsBuilder::extend(SpanColumns::new(trace.trace_id), &resolve);
     let mut spans = HashMap::with_capacity(trace.spans / 2);
     let mut first = 0;
+    let ingress = strings.id(INGRESS);
 
     for block in blocks {
         let head = block.head()?;
         let details = block.details(head.len())?;
         columns.add_block(block.number(), &head, 0);
-        for at in (0..head.len()).filter(|at| matches!(head.kind(*at), SpanKind::Client | SpanKind::Consumer))
-        {
+        let is_needed = |at: &usize| match head.kind(*at) {
+            SpanKind::Client | SpanKind::Consumer => true,
+            SpanKind::Server => Some(head.handler[*at]) == ingress,
+            _ => false,
+        };
+        for at in (0..head.len()).filter(is_needed) {
             let span = details.read_span(&head, at, &mut resolver);
             spans.insert(first + at, span.map_err(|damage| block.corrupt_error(&damage))?);
         }
@@ -236,6 +241,11 @@ fn samples(
     strings: &StringTable,
 ) -> Result<Vec<RequestSample>, sqlx::Error> {
     let DecodedTrace { columns, mut spans } = decode(trace, blocks, strings)?;
+    // Its requests were kept for being slow or failed, and lack most of their calls.
+    if spans.values().any(Span::is_unsampled) {
+        return Ok(Vec::new());
+    }
+
     let tree = Tree::build(&columns, Some(trace.root.0));
     let is_request =
         |at| columns.kind(at) == SpanKind::Server && columns.text(columns.handler[at]) == INGRESS;

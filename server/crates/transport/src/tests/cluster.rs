@@ -44,9 +44,11 @@ fn long_routes() -> Control {
 #[tokio::test]
 async fn neighbouring_versions_exchange_calls_and_messages() {
     for (versions, expected) in [
-        ([Version::V6, Version::V6], Version::V6),
-        ([Version::V6, Version::V5], Version::V5),
-        ([Version::V5, Version::V6], Version::V5),
+        ([Version::V7, Version::V7], Version::V7),
+        ([Version::V7, Version::V6], Version::V6),
+        ([Version::V6, Version::V7], Version::V6),
+        ([Version::V7, Version::V5], Version::V5),
+        ([Version::V5, Version::V7], Version::V5),
     ] {
         let harness = Harness::new();
         let start = |node, last_octet, wire_version| {

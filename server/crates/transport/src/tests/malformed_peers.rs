@@ -127,6 +127,7 @@ fn call_head(args: &[u8]) -> CallHead {
         trace: call("echo", "").trace,
         len: args.len(),
         has_body: false,
+        propagated_len: 0,
     }
 }
 

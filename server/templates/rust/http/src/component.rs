@@ -1,5 +1,7 @@
 //! The component: converts between `wasi:http` and the types of `lib.rs`.
 
+mod panic;
+
 wit_bindgen::generate!({ path: "wit", world: "handler", generate_all });
 
 use exports::wasi::http::incoming_handler::Guest;
@@ -17,6 +19,7 @@ struct Component;
 
 impl Guest for Component {
     fn handle(request: IncomingRequest, out: ResponseOutparam) {
+        panic::log_panics();
         let response = match read(&request) {
             Ok(request) => respond(&request),
             Err(reason) => Response::text(400, reason),

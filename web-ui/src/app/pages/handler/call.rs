@@ -12,6 +12,7 @@ use cleave_protocol::api::load_requests::RequestLine;
 use cleave_protocol::api::problem::Problem;
 use cleave_protocol::api::queues::{Message, MessageState};
 use cleave_protocol::api::wit::{Interface, Side};
+use cleave_protocol::readable::readable;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use serde_json::Value;
@@ -250,6 +251,7 @@ impl CallForm {
                 view! {
                     <div class="answer-head"><b class="bad">{problem.title}</b>{trace}</div>
                     <p class="soft">{prose::with_code(&problem.detail)}</p>
+                    {problem.stack.map(|stack| view! { <pre class="code" tabindex="0" translate="no">{readable(&stack)}</pre> })}
                 }
                 .into_any()
             }

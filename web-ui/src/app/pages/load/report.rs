@@ -1,5 +1,8 @@
 //! Report of a stored run or of the last test.
 
+use std::collections::BTreeMap;
+
+use cleave_protocol::TraceId;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::load_runs::LoadReportQuery;
 use leptos::prelude::*;
@@ -31,13 +34,16 @@ pub fn page(run: u32, baseline: Option<u32>) -> AnyView {
 
     // The frame would show an error as JSON. These requests fail for the same reasons as the report, so they come first.
     let checked: RwSignal<FetchState<()>> = RwSignal::new(FetchState::Loading);
+    let error_traces = RwSignal::new(BTreeMap::new());
     let read = move || {
         spawn_local(async move {
             let outcome = match baseline {
                 Some(baseline) => api::fetch(&endpoints::LOAD_RUN_DIFF.at(run).with("baseline", baseline))
                     .await
                     .map(drop),
-                None => api::fetch(&endpoints::LOAD_RUN_SUMMARY.at(run)).await.map(drop),
+                None => api::fetch(&endpoints::LOAD_RUN_SUMMARY.at(run))
+                    .await
+                    .map(|summary| _ = error_traces.try_set(summary.error_traces)),
             };
             store_result(checked, outcome);
         });
@@ -85,6 +91,7 @@ pub fn page(run: u32, baseline: Option<u32>) -> AnyView {
         {again.follow(run, test)}
         {move || is_incomplete.get().then(|| benefits_follow(test))}
         {move || error().map(|error| view! { <p class="bad small" role="alert">{error}</p> })}
+        {move || trace_links(error_traces.get())}
         {async_state::single(checked, read, move || frame.clone().into_any())}
     }
     .into_any()
@@ -115,4 +122,13 @@ pub fn of_last_test(test: CurrentTest) -> AnyView {
         report_frame("Report of the last load test".to_owned(), source)
     };
     (move || reported.get().map(frame)).into_any()
+}
+
+/// Links each kind of error to a trace. The report cannot, because it is also a file that leaves the node.
+fn trace_links(traces: BTreeMap<String, TraceId>) -> AnyView {
+    let link = |(kind, id)| view! { <a class="btn small" href=Route::Trace(id, None).path()>{kind}</a> };
+    let links = Vec::from_iter(traces.into_iter().map(link));
+    (!links.is_empty())
+        .then(|| view! { <p class="buttons" data-error-traces=""><span class="small soft">"Traces of failed requests:"</span>{links}</p> })
+        .into_any()
 }

@@ -6,12 +6,14 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::rows::CallDetail;
 use cleave_protocol::api::traces::{SpanRow, StepsQuery};
 use cleave_protocol::external::DB_QUERY_TEXT;
+use cleave_protocol::profile::PROFILE;
 use cleave_protocol::readable::readable;
 use cleave_protocol::span::Stages;
 use cleave_protocol::{CalleeStages, CallerStages, HandlerName, Span, SpanStatus, Transport};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use super::causes::{self, STACK_TRACE};
 use super::nine_steps::{self, TypicalTimes};
 use super::state::TraceState;
 use super::typical::TypicalByTransport;
@@ -24,9 +26,6 @@ use crate::comparison::signed;
 use crate::steps::{CallStep, FaultDelays, sentence, steps_with_faults, total};
 use crate::waterfall::short_name;
 use crate::{format, headlines};
-
-/// End of the names of attributes with a stack trace, such as `exception.stacktrace`.
-const STACK_TRACE: &str = ".stacktrace";
 
 /// Returns the details. The previous ones stay visible until the next are loaded, so that the layout does not jump.
 pub fn view(state: TraceState) -> AnyView {
@@ -92,7 +91,7 @@ fn details(state: TraceState, detail: &CallDetail, typical: TypicalByTransport) 
     view! {
         <div class="columns details" data-details=detail.key.span.to_string()>
             {ancestors(state, detail)}
-            {stack_traces(&spans)}
+            {causes::cards(&spans)}
             <div class="stack">{fault} {policy} {explanation} {table} {replay::card(detail)} {attributes}</div>
             <div class="stack">{links(detail)} {logs(&spans)}</div>
         </div>
@@ -228,6 +227,9 @@ fn external_card(span: &Span, callee: &HandlerName) -> AnyView {
 /// Returns a card that explains why there are no steps.
 fn no_steps_card(span: &Span, callee: &HandlerName) -> AnyView {
     let text = match (&span.status, is_caller(span.kind)) {
+        _ if span.is_unsampled() => {
+            "The trace was not sampled. It has only what failed or was slow, without step timings."
+        }
         (SpanStatus::Failed { .. }, _) => "The call failed early, so no step timings were recorded.",
         (_, true) => "Only calls between handlers in Cleave have step timings.",
         _ => "Not a call between handlers, so there are no steps.",
@@ -304,7 +306,7 @@ fn facts(title: &'static str, own: &SpanRow) -> AnyView {
 
 /// Returns the name of an attribute without the prefix under which it is stored, or `None` if it gets no row.
 fn attribute_label(key: &str) -> Option<&str> {
-    let has_own_card = key == "cleave.args" || key.ends_with(STACK_TRACE);
+    let has_own_card = key == "cleave.args" || key == PROFILE || key.ends_with(STACK_TRACE);
     if has_own_card || key == "cleave.event_lines" {
         return None;
     }
@@ -316,24 +318,6 @@ fn attribute_label(key: &str) -> Option<&str> {
             .or_else(|| key.strip_prefix("cleave.span."))
             .unwrap_or(key),
     )
-}
-
-/// Returns a card for each stack trace of the call's exceptions.
-fn stack_traces(spans: &[&SpanRow]) -> AnyView {
-    let attributes = spans.iter().flat_map(|row| &row.span.attributes);
-    let card = |text: String| {
-        view! {
-            <section class="card stack-trace">
-                <div class="card-head"><h2>"Stack trace"</h2>{badges::copy_button(text.clone(), "Copy the stack trace")}</div>
-                <pre class="code" tabindex="0" translate="no">{text}</pre>
-            </section>
-        }
-    };
-    let stacks = attributes.filter(|(name, _)| name.ends_with(STACK_TRACE));
-    stacks
-        .map(|(_, value)| card(readable(&value.to_string())))
-        .collect_view()
-        .into_any()
 }
 
 fn logs(spans: &[&SpanRow]) -> AnyView {

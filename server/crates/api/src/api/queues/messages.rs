@@ -1,6 +1,7 @@
 //! `queues/{name}/messages` and `queues/{name}/messages/{id}`: lists messages, and shows one with its content.
 
 use axum::Json;
+use cleave_broker::queue::BAGGAGE_HEADER;
 use cleave_broker::queue::PAGE_MAX;
 use cleave_call::json;
 use cleave_ingress::CallableFunction;
@@ -97,7 +98,12 @@ pub(super) fn detail(context: &Context, stored: StoredMessage) -> MessageDetail 
             ..stored.message
         },
         caller: stored.caller,
-        headers: stored.headers,
+        headers: Vec::from_iter(
+            stored
+                .headers
+                .into_iter()
+                .filter(|(name, _)| name != BAGGAGE_HEADER),
+        ),
         body,
         attempts: attempts.collect(),
     }

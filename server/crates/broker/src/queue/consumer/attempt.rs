@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Call;
-use cleave_call::telemetry::{OpenSpan, fields, new_span_id, new_trace_id};
+use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, fields, new_span_id, new_trace_id};
 use cleave_protocol::api::queues::LastError;
 use cleave_protocol::format::plural;
 use cleave_protocol::span::{Link, Value};
@@ -61,14 +61,19 @@ impl Attempt {
             sampled: lease.trace.is_some_and(|trace| trace.sampled),
         };
         let started_at = Instant::now();
-        let span = begin_span(&context, &lease, &trace);
         let (outcome, effects) = match context.to_call(&lease, trace) {
             Ok(call) => call_in_transaction(&context, &lease, call).await,
             Err(error) => (AttemptOutcome::Unavailable(error), None),
         };
-        let is_recorded = span.is_some() && !matches!(outcome, AttemptOutcome::Unavailable(_));
-        if let Some(span) = span {
-            end_span(span, &outcome);
+        let is_recorded = match outcome {
+            // Otherwise each attempt to reach a missing handler would leave an empty trace.
+            AttemptOutcome::Unavailable(_) => false,
+            _ if trace.sampled => true,
+            AttemptOutcome::Failed(..) => context.problem_budget.admits_failure(),
+            _ => started_at.elapsed() > ALWAYS_SLOW && context.problem_budget.admits_slow(),
+        };
+        if is_recorded {
+            end_span(begin_span(&context, &lease, &trace, started_at), &outcome);
         }
         Self {
             fence: Fence {
@@ -230,10 +235,18 @@ impl Attempt {
     }
 }
 
-fn begin_span(context: &AttemptContext, lease: &Lease, trace: &TraceContext) -> Option<OpenSpan> {
+fn begin_span(context: &AttemptContext, lease: &Lease, trace: &TraceContext, began: Instant) -> OpenSpan {
     let recorder = &context.config.recorder;
     let handler = HandlerName::queue();
-    let mut open = OpenSpan::begin_root(recorder, trace, SpanKind::Consumer, &handler, &context.span_name)?;
+    let mut open = OpenSpan::begin_at(
+        recorder,
+        trace,
+        SpanKind::Consumer,
+        &handler,
+        &context.span_name,
+        began,
+    );
+    open.make_root(trace);
     let span = open.span_mut();
     span.transport = Some(Transport::Queue);
     span.peer = match lease.function {
@@ -247,18 +260,18 @@ fn begin_span(context: &AttemptContext, lease: &Lease, trace: &TraceContext) -> 
     let id = Value::Text(lease.id.to_string().into());
     let attempt = Value::Int(i64::from(lease.attempt));
     let queue = Value::Text(context.queue.as_str().into());
-    span.attributes = vec![
+    span.attributes.extend([
         (fields::MESSAGING_DESTINATION_NAME.into(), queue),
         (fields::MESSAGING_MESSAGE_ID.into(), id),
         (fields::MESSAGE_ATTEMPT.into(), attempt),
-    ];
-    Some(open)
+    ]);
+    open
 }
 
 fn end_span(mut span: OpenSpan, outcome: &AttemptOutcome) {
     match outcome {
         // A conflict is known only after the end of the span.
-        AttemptOutcome::Done | AttemptOutcome::Conflict(..) => {}
+        AttemptOutcome::Done | AttemptOutcome::Conflict(..) | AttemptOutcome::Unavailable(_) => {}
         AttemptOutcome::Failed(_, status) => span.span_mut().status = status.clone(),
         AttemptOutcome::LeaseLost => {
             span.span_mut().status = SpanStatus::Failed {
@@ -272,8 +285,6 @@ fn end_span(mut span: OpenSpan, outcome: &AttemptOutcome) {
                 message: "the node is stopping".into(),
             };
         }
-        // Otherwise each attempt to reach a missing handler would leave an empty trace.
-        AttemptOutcome::Unavailable(_) => span.discard(),
     }
 }
 

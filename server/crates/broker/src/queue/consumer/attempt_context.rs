@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_call::dispatch::Call;
+use cleave_call::telemetry::ProblemBudget;
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::queues::LastError;
 use cleave_protocol::builtin::messaging as wasi_messaging;
@@ -17,7 +18,7 @@ use cleave_queue_engines::{Lease, MessageId, Settlement, TOPIC_HEADER};
 use parking_lot::Mutex;
 
 use super::ConsumerConfig;
-use crate::queue::{Queues, Receiver};
+use crate::queue::{Queues, Receiver, propagation};
 
 /// Maximum number of messages of a queue whose conflicts are counted. Then counting starts again.
 const CONFLICTING_MAX: usize = 10_000;
@@ -34,6 +35,7 @@ pub(in crate::queue) struct AttemptContext {
     pub handler: Option<HandlerName>,
     pub overrides: Overrides,
     pub(super) span_name: Arc<str>,
+    pub(super) problem_budget: ProblemBudget,
     /// Functions that receive messages.
     on_message: Arc<FunctionPath>,
     handle: Arc<FunctionPath>,
@@ -68,6 +70,7 @@ impl AttemptContext {
             run: Arc::new(program::run()),
             async_run: Arc::new(program::async_run()),
             overrides: Overrides::default(),
+            problem_budget: ProblemBudget::default(),
             conflicts: Mutex::default(),
             queues,
             config,
@@ -126,6 +129,7 @@ impl AttemptContext {
             args,
             deadline: Instant::now() + self.overrides.timeout.unwrap_or(lease.timeout),
             trace,
+            propagated: propagation::of_message(&lease.headers),
             hop: 0,
             lift_ns: 0,
             body: None,

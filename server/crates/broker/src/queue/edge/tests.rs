@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use cleave_call::telemetry::Propagated;
 use cleave_common::clock::Clock;
 use cleave_protocol::api::queues::MessageState;
 use cleave_protocol::builtin::queue::{INTERFACE, Options, QueueFault, Request, decode_reply};
@@ -46,6 +47,7 @@ fn call(caller: &str, function: &str) -> Call {
             span_id: SpanId(6),
             sampled: true,
         },
+        propagated: Propagated::default(),
         hop: 1,
         lift_ns: 0,
         body: None,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatcher};
-use cleave_call::telemetry::unsampled_context;
+use cleave_call::telemetry::{Propagated, unsampled_context};
 use cleave_common::clock::Clock;
 use cleave_protocol::api::event_log::EventKind;
 use cleave_protocol::api::machines::{Machine, MachineState};
@@ -167,6 +167,7 @@ impl MachineLink {
             args,
             deadline: std::time::Instant::now() + within,
             trace: unsampled_context(),
+            propagated: Propagated::default(),
             hop: 0,
             lift_ns: 0,
             body: None,

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_call::dispatch::{BodyError, BodyStream, Call, Dispatcher, Progress, Reply};
-use cleave_call::telemetry::OpenSpan;
+use cleave_call::telemetry::{OpenSpan, Propagated};
 use cleave_protocol::http_call::{self, HEADERS_MAX, HOST_SUFFIX, IngressRoute, KEPT_PREFIX};
 use cleave_protocol::{CallError, ErrorCode, Grants, HandlerName, TraceContext};
 use futures_util::{StreamExt as _, stream};
@@ -110,6 +110,7 @@ pub(super) struct HandlerRequest {
     pub(super) callee: Callee,
     /// Trace and depth of the call that sends the request.
     pub(super) trace: TraceContext,
+    pub(super) propagated: Propagated,
     pub(super) hop: u8,
     pub(super) limits: RequestLimits,
 }
@@ -192,6 +193,7 @@ impl HandlerRequest {
             args: exchange.encode(),
             deadline,
             trace: self.trace,
+            propagated: self.propagated.clone(),
             hop: self.hop.saturating_add(1),
             lift_ns: began.elapsed().as_nanos() as u64,
             body: rest,

@@ -100,6 +100,7 @@ mod tests {
                 args: Bytes::new(),
                 deadline: Instant::now() + Duration::from_secs(60),
                 trace: unsampled_context(),
+                propagated: Default::default(),
                 hop: 0,
                 lift_ns: 0,
                 body: None,

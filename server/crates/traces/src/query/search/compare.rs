@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use cleave_call::telemetry::fields::{RESOURCE, SPAN_ATTRIBUTE};
 use cleave_protocol::readable::decode_letters;
-use cleave_protocol::{ErrorCode, Transport};
+use cleave_protocol::{ErrorCode, SpanKind, Transport};
 
 use super::TraceFacts;
 use super::pattern::Pattern;
@@ -100,6 +100,8 @@ pub(super) fn compare_trace(
 pub(super) enum ColumnTest {
     /// Result for each string index. The last entry is for a missing string.
     Strings(fn(&SpanColumns) -> &[u32], Vec<bool>),
+    /// Result for each string index. The only span of an unsampled call counts for its callee too.
+    HandlerOrCallee(Vec<bool>),
     Duration(Op, u64),
     /// Result for each status.
     Status([bool; 3]),
@@ -131,7 +133,12 @@ impl ColumnTest {
         };
         Some(match column {
             Column::Name => compare_strings(|columns| &columns.name),
-            Column::Handler => compare_strings(|columns| &columns.handler),
+            Column::Handler => match compare_strings(|columns| &columns.handler) {
+                Self::Strings(_, hits) if !op.is_negative() && *value != Literal::Nil => {
+                    Self::HandlerOrCallee(hits)
+                }
+                test => test,
+            },
             Column::Node => compare_strings(|columns| &columns.node),
             Column::Peer => compare_strings(|columns| &columns.peer),
             Column::Edge => compare_strings(|columns| &columns.edge),
@@ -168,6 +175,16 @@ impl ColumnTest {
                 let string = column(columns).get(at).copied().unwrap_or(NONE);
                 let hit = hits.get(string as usize).or_else(|| hits.last());
                 hit.copied().unwrap_or_default()
+            }
+            Self::HandlerOrCallee(hits) => {
+                let is_hit = |string: u32| hits.get(string as usize) == Some(&true);
+                let is_only_span = || {
+                    columns.kind(at) == SpanKind::Client
+                        && columns.edge[at] != NONE
+                        && columns.placement[at] == NONE
+                        && columns.transport(at) != Some(Transport::External)
+                };
+                is_hit(columns.handler[at]) || (is_hit(columns.peer[at]) && is_only_span())
             }
             Self::Duration(op, ns) => op.holds(Some(columns.duration_ns[at].cmp(ns))),
             Self::Status(hits) => hits[usize::from(columns.status(at)).min(2)],

@@ -7,6 +7,7 @@ use cleave_protocol::api::diff::{Diff, DiffQuery, SPANS_MAX, TRACES_MAX};
 use cleave_protocol::api::traces::{TraceQuery, TraceSummary};
 
 use super::{Side, TraceSample, diff};
+use crate::store::summary::INGRESS;
 use crate::view::rows::TraceLayout;
 use crate::{Error, Traces, run_blocking};
 
@@ -33,13 +34,20 @@ impl Traces {
             return Ok(side);
         }
         let query = read(text).ok_or_else(|| fault("trace id or a trace query such as `min_ms=5`"))?;
-        let page = self
+        let mut page = self
             .list(&TraceQuery {
                 limit: Some(TRACES_MAX),
                 ..query
             })
             .await?;
         side.is_cut = page.next.is_some();
+        // A request without a placement was kept only for being slow or failed, and would distort the usual ones.
+        if page.items.iter().any(|summary| !summary.placement.is_empty()) {
+            let is_usual =
+                |summary: &TraceSummary| !summary.placement.is_empty() || summary.handler.as_str() != INGRESS;
+            page.items.retain(is_usual);
+        }
+
         let mut spans = 0;
         for summary in &page.items {
             spans += summary.spans as usize;

@@ -1,7 +1,7 @@
 //! Makes the calls that the path of a request describes, so copies of it form an application with any call graph.
 //!
-//! A plan is a sequence of steps: `http.NAME(PLAN)`, `call.NAME(PLAN)`, `job.(PLAN)` and `sleep.MS()`. The callee gets
-//! the inner plan. The response is `ok`, or 599 with the error of a request.
+//! A plan is a sequence of steps: `http.NAME(PLAN)`, `call.NAME(PLAN)`, `job.(PLAN)`, `sleep.MS()` and
+//! `get.HOST(PATH)`. The callee gets the inner plan. The response is `ok`, or 599 with the error of a request.
 //!
 //! `/forward/SCHEME/HOST/PATH` passes the request on, and returns the response. `/bytes/N` returns so many bytes.
 
@@ -64,8 +64,9 @@ mod component {
         while let Some((step, rest)) = plan.split_once('(') {
             let (inner, rest) = until_closing_parenthesis(rest);
             match step.split_once('.').expect("a step has a dot") {
-                ("http", name) => {
-                    let request = new_request("http", &format!("{name}.cleave.internal"), inner);
+                (kind @ ("http" | "get"), name) => {
+                    let suffix = if kind == "http" { ".cleave.internal" } else { "" };
+                    let request = new_request("http", &format!("{name}{suffix}"), inner);
                     let response = send(request, |_| {})?;
                     assert_eq!(response.status(), 200);
                     let body = response.consume().expect("it is read once");

@@ -3,7 +3,7 @@
 use crate::host::blobstore::messages::{INTERFACE, NamePage, ObjectInfo};
 use crate::host::blobstore::tests::decode_reply;
 use bytes::Bytes;
-use cleave_call::telemetry::unsampled_context;
+use cleave_call::telemetry::{Propagated, unsampled_context};
 use cleave_common::clock::Clock;
 use cleave_protocol::{FunctionPath, InterfaceName, NodeName};
 use futures_util::stream;
@@ -42,6 +42,7 @@ impl BlobDispatch {
             args: request.encode(),
             deadline: Instant::now() + Duration::from_secs(60),
             trace: unsampled_context(),
+            propagated: Propagated::default(),
             hop: 0,
             lift_ns: 0,
             body: content,

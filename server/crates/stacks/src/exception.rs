@@ -5,19 +5,22 @@
 
 /// An exception that ended a guest.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct GuestException {
+pub struct GuestException {
     /// The exception in one line, such as `ValueError: no such product`.
-    pub(super) message: String,
+    pub message: String,
     /// Everything that was printed about it, with the stack.
-    pub(super) stack: String,
+    pub stack: String,
+    /// True if that names the functions of the guest. The frames of WebAssembly then add nothing.
+    pub has_frames: bool,
 }
 
 impl GuestException {
     /// Finds the exception in the lines that a guest printed on stderr. Without one, the last line is the reason.
-    pub(super) fn find(lines: &[String]) -> Option<Self> {
+    pub fn find(lines: &[String]) -> Option<Self> {
         let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
         python(&lines)
             .or_else(|| javascript(&lines))
+            .map(Self::with_frames)
             .or_else(|| rust(&lines))
             .or_else(|| go(&lines))
             .or_else(|| c(&lines))
@@ -31,6 +34,14 @@ impl GuestException {
         Self {
             message: message.trim().to_owned(),
             stack: stack.join("\n"),
+            has_frames: false,
+        }
+    }
+
+    fn with_frames(self) -> Self {
+        Self {
+            has_frames: self.stack.contains('\n'),
+            ..self
         }
     }
 }
@@ -96,7 +107,7 @@ fn quickjs(panic: &str) -> Option<GuestException> {
         .and_then(|(_, stack)| debug_string(stack))
         .map(|(stack, _)| stack)
         .unwrap_or_default();
-    Some(GuestException::new(&message, &[&message, stack.trim_end()]))
+    Some(GuestException::new(&message, &[&message, stack.trim_end()]).with_frames())
 }
 
 /// Reads a string in Rust's debug format up to its closing quote. Returns it with the text behind the quote.
@@ -125,7 +136,13 @@ fn go(lines: &[&str]) -> Option<GuestException> {
             .map(str::to_owned)
     };
     let start = lines.iter().position(|line| reason(line).is_some())?;
-    Some(GuestException::new(&reason(lines[start])?, &lines[start..]))
+    let exception = GuestException::new(&reason(lines[start])?, &lines[start..]);
+    // TinyGo prints no stack.
+    Some(if exception.stack.contains("goroutine ") {
+        exception.with_frames()
+    } else {
+        exception
+    })
 }
 
 /// A failed `assert` prints one line. Its form depends on the C library.

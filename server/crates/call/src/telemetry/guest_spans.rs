@@ -1,0 +1,255 @@
+//! `GuestSpans`: the spans that a guest makes itself during one call.
+//!
+//! They are recorded when the call ends. Whatever the guest reports, they lie below its call and within its time, have
+//! ids of their own, and cannot pass for calls between handlers.
+
+use cleave_protocol::span::{Attribute, Log, Value};
+use cleave_protocol::{ErrorCode, Span, SpanId, SpanKind, SpanStatus};
+
+use super::{Recorder, fields, new_span_id};
+
+/// Further spans of a call are counted.
+const SPANS_MAX: usize = 256;
+/// Further attributes and events of a span are counted.
+pub const ITEMS_MAX: usize = 32;
+/// Longest name, key or value.
+pub const TEXT_BYTES_MAX: usize = 1_024;
+
+/// Attributes with these beginnings tell Cleave what a span is.
+const RESERVED_PREFIXES: [&str; 4] = ["cleave.", "otel.", "resource.", "service."];
+
+/// A span as its guest has reported it. Its texts and lists are within the limits.
+#[derive(Debug, Default)]
+pub struct ReportedSpan {
+    pub id: String,
+    pub parent_id: String,
+    /// `client`, `internal` and so on.
+    pub kind: String,
+    pub name: String,
+    pub start_unix_ns: u64,
+    pub end_unix_ns: u64,
+    pub attributes: Vec<Attribute>,
+    pub dropped_attributes: usize,
+    pub events: Vec<Log>,
+    pub dropped_events: usize,
+    pub error: Option<String>,
+}
+
+/// A span that has started or ended.
+#[derive(Debug)]
+struct Entry {
+    id: SpanId,
+    reported: ReportedSpan,
+    is_open: bool,
+}
+
+/// The spans of one call.
+#[derive(Debug, Default)]
+pub struct GuestSpans {
+    entries: Vec<Entry>,
+    dropped: i64,
+}
+
+impl GuestSpans {
+    /// Notes that a span has started. Until it ends, it is the parent of the guest's calls.
+    pub fn start(&mut self, id: String, unix_ns: u64) {
+        let parent_id = self.innermost().map(|(id, _)| id.to_owned());
+        self.add(
+            ReportedSpan {
+                id,
+                parent_id: parent_id.unwrap_or_default(),
+                kind: "internal".to_owned(),
+                name: "a span that did not end".to_owned(),
+                start_unix_ns: unix_ns,
+                end_unix_ns: u64::MAX,
+                ..ReportedSpan::default()
+            },
+            true,
+        );
+    }
+
+    /// Completes a span. Some libraries never report its start.
+    pub fn end(&mut self, reported: ReportedSpan) {
+        let mut entries = self.entries.iter_mut().rev();
+        match entries.find(|entry| entry.is_open && entry.reported.id == reported.id) {
+            Some(entry) => (entry.reported, entry.is_open) = (reported, false),
+            None => self.dropped += i64::from(!self.add(reported, false)),
+        }
+    }
+
+    fn add(&mut self, reported: ReportedSpan, is_open: bool) -> bool {
+        let has_room = self.entries.len() < SPANS_MAX;
+        if has_room {
+            let id = new_span_id();
+            self.entries.push(Entry {
+                id,
+                reported,
+                is_open,
+            });
+        }
+        has_room
+    }
+
+    /// Returns the latest span that has not ended: its id in the guest, and its id in the trace.
+    pub fn innermost(&self) -> Option<(&str, SpanId)> {
+        let entry = self.entries.iter().rfind(|entry| entry.is_open)?;
+        Some((&entry.reported.id, entry.id))
+    }
+
+    /// Records them below the span of their call, which has ended.
+    pub fn record(self, call: &mut Span, recorder: &Recorder) {
+        let parents = Vec::from_iter(self.entries.iter().map(|child| {
+            let mut others = self.entries.iter().filter(|other| other.id != child.id);
+            let parent = others.find(|other| other.reported.id == child.reported.parent_id);
+            parent.map_or(call.span_id, |parent| parent.id)
+        }));
+        for (entry, parent) in self.entries.into_iter().zip(parents) {
+            recorder.record(entry.into_span(parent, call));
+        }
+
+        if self.dropped > 0 {
+            call.attributes
+                .push((fields::SPANS_DROPPED.into(), Value::Int(self.dropped)));
+        }
+    }
+}
+
+impl Entry {
+    fn into_span(self, parent: SpanId, call: &Span) -> Span {
+        let reported = self.reported;
+        let call_end = call.start_unix_ns.saturating_add(call.duration_ns);
+        let start = reported.start_unix_ns.clamp(call.start_unix_ns, call_end);
+        let end = reported.end_unix_ns.clamp(start, call_end);
+
+        let mut attributes = reported.attributes;
+        let count = attributes.len();
+        attributes.retain(|(key, _)| !RESERVED_PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
+        let dropped = [
+            (
+                fields::ATTRIBUTES_DROPPED,
+                reported.dropped_attributes + count - attributes.len(),
+            ),
+            (fields::LOGS_DROPPED, reported.dropped_events),
+        ];
+        for (key, count) in dropped.into_iter().filter(|(_, count)| *count > 0) {
+            attributes.push((key.into(), Value::Int(count as i64)));
+        }
+        attributes.push((fields::GUEST_KIND.into(), Value::Text(reported.kind.into())));
+
+        let mut logs = reported.events;
+        logs.iter_mut()
+            .for_each(|log| log.unix_ns = log.unix_ns.clamp(start, end));
+        Span {
+            trace_id: call.trace_id,
+            span_id: self.id,
+            parent_id: Some(parent),
+            kind: SpanKind::Internal,
+            handler: call.handler.clone(),
+            node: call.node.clone(),
+            name: reported.name.into(),
+            start_unix_ns: start,
+            duration_ns: end - start,
+            status: reported
+                .error
+                .map_or(SpanStatus::Ok, |message| SpanStatus::Failed {
+                    code: ErrorCode::Application,
+                    message,
+                }),
+            peer: None,
+            transport: None,
+            cold: None,
+            stages: None,
+            link: None,
+            attributes,
+            logs,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cleave_common::clock::Clock;
+    use cleave_protocol::{HandlerName, NodeName};
+
+    use super::*;
+    use crate::telemetry::{OpenSpan, unsampled_context};
+
+    /// Returns the span of a call from 100 to 200 ns, and those of its guest.
+    fn record(spans: GuestSpans) -> (Span, Vec<Span>) {
+        let (recorder, mut recorded) = Recorder::channel(NodeName::home(), Clock::system());
+        let handler = HandlerName::parse("orders").unwrap();
+        let mut open = OpenSpan::begin_always(
+            &recorder,
+            &unsampled_context(),
+            SpanKind::Server,
+            &handler,
+            &"f".into(),
+        );
+        let mut call = Span {
+            start_unix_ns: 100,
+            duration_ns: 100,
+            ..open.span_mut().clone()
+        };
+        open.discard();
+
+        spans.record(&mut call, &recorder);
+        (
+            call,
+            std::iter::from_fn(|| recorded.try_recv().ok().map(|span| *span)).collect(),
+        )
+    }
+
+    fn reported(id: &str, parent_id: &str) -> ReportedSpan {
+        ReportedSpan {
+            id: id.to_owned(),
+            parent_id: parent_id.to_owned(),
+            name: id.to_owned(),
+            start_unix_ns: 120,
+            end_unix_ns: 150,
+            ..ReportedSpan::default()
+        }
+    }
+
+    #[test]
+    fn spans_keep_their_nesting_below_the_call() {
+        let mut spans = GuestSpans::default();
+        spans.start("outer".to_owned(), 110);
+        spans.start("inner".to_owned(), 120);
+        let (_, inner) = spans.innermost().unwrap();
+        spans.end(reported("inner", "outer"));
+        assert_eq!(spans.innermost().unwrap().0, "outer");
+        spans.end(reported("stray", "a span of another system"));
+
+        let (call, spans) = record(spans);
+        let parents = Vec::from_iter(spans.iter().map(|span| span.parent_id.unwrap()));
+        assert_eq!(parents, [call.span_id, spans[0].span_id, call.span_id]);
+        assert_eq!((spans[1].span_id, spans[1].duration_ns), (inner, 30));
+        assert_eq!(
+            (&*spans[0].name, spans[0].duration_ns),
+            ("a span that did not end", 90)
+        );
+    }
+
+    #[test]
+    fn guest_cannot_leave_its_call_or_its_limits() {
+        let mut spans = GuestSpans::default();
+        for _ in 0..SPANS_MAX + 3 {
+            spans.start("same".to_owned(), 0);
+            spans.end(ReportedSpan {
+                start_unix_ns: 0,
+                end_unix_ns: 900,
+                attributes: vec![(fields::EDGE.into(), Value::Int(1))],
+                ..reported("same", "none")
+            });
+        }
+
+        let (call, spans) = record(spans);
+        assert_eq!(
+            (spans.len(), call.int_attribute(fields::SPANS_DROPPED)),
+            (SPANS_MAX, Some(3))
+        );
+        assert_eq!((spans[0].start_unix_ns, spans[0].duration_ns), (100, 100));
+        assert_eq!(spans[0].int_attribute(fields::EDGE), None);
+        assert_ne!(spans[0].span_id, spans[1].span_id);
+    }
+}

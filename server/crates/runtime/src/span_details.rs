@@ -1,0 +1,157 @@
+//! `SpanDetails`: what a running guest adds to the span of its call: samples of its stack, and spans of its own.
+//!
+//! A stack is sampled at the ticks that interrupt a long call anyway, so a short call pays nothing. The span reads the
+//! details when it ends. So it also gets them if its caller gives up, or if the guest runs in another task.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use cleave_call::telemetry::guest_spans::GuestSpans;
+use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, Recorder};
+use cleave_protocol::format::duration;
+use cleave_protocol::profile::PROFILE;
+use cleave_protocol::span::{STACKTRACE, Value};
+use cleave_protocol::{ErrorCode, Span, SpanId, SpanKind, SpanStatus};
+use cleave_stacks::Samples;
+use parking_lot::Mutex;
+use wasmtime::{StoreContextMut, WasmBacktrace};
+
+use super::guest_stack;
+use super::store_state::StoreState;
+
+/// The details of one call. An unsampled call has none before its first tick.
+#[derive(Clone, Default)]
+pub(super) struct SpanDetails(Option<Arc<Mutex<Collected>>>);
+
+#[derive(Default)]
+struct Collected {
+    /// The span of a sampled call.
+    span_id: Option<SpanId>,
+    profile: Option<Box<Profiler>>,
+    guest_spans: GuestSpans,
+}
+
+struct Profiler {
+    samples: Samples,
+    first_at: Instant,
+    last_at: Instant,
+    last: WasmBacktrace,
+}
+
+impl SpanDetails {
+    /// Creates the details that complete the span of a sampled call.
+    pub(super) fn of(span: Option<&mut OpenSpan>) -> Self {
+        let Some(span) = span else { return Self::default() };
+        let collected = Arc::new(Mutex::new(Collected {
+            span_id: Some(span.context().span_id),
+            ..Collected::default()
+        }));
+
+        let shared = Arc::clone(&collected);
+        span.on_end(move |span, recorder| std::mem::take(&mut *shared.lock()).complete(span, recorder));
+        Self(Some(collected))
+    }
+
+    /// Lets a function use the guest's own spans and the id of its call's span. Returns `None` if the call has no span.
+    pub(super) fn with_guest_spans<T>(&self, using: impl FnOnce(&mut GuestSpans, SpanId) -> T) -> Option<T> {
+        let mut collected = self.0.as_ref()?.lock();
+        let call = collected.span_id?;
+        Some(using(&mut collected.guest_spans, call))
+    }
+
+    /// Describes the last sampled stack, for a call that was ended between two ticks.
+    pub(super) fn last_stack(&self) -> Option<String> {
+        Some(self.0.as_ref()?.lock().profile.as_ref()?.last_stack())
+    }
+}
+
+/// Samples the stack of the current call, at a tick.
+pub(super) fn sample(store: &mut StoreContextMut<'_, StoreState>) {
+    let backtrace = WasmBacktrace::capture(&*store);
+    let guest = store.data_mut();
+    let collected = Arc::clone(guest.call.details.0.get_or_insert_default());
+    let first_at = collected.lock().add_sample(backtrace);
+
+    // The trace keeps the request and the caller's span of so slow a call. Only this span can say why it is slow.
+    let call = &mut guest.call;
+    if !call.trace.sampled && call.late_span.is_none() && first_at.elapsed() > ALWAYS_SLOW {
+        let (recorder, name) = (&guest.recorder, call.name.to_text());
+        let mut span = OpenSpan::begin_at(
+            recorder,
+            &call.trace,
+            SpanKind::Server,
+            &guest.handler,
+            &name,
+            first_at,
+        );
+        span.on_end(move |span, _| collected.lock().add_profile(span));
+        call.late_span = Some(Box::new(span));
+    }
+}
+
+impl Collected {
+    /// Returns the time of the first sample.
+    fn add_sample(&mut self, backtrace: WasmBacktrace) -> Instant {
+        let now = Instant::now();
+        let earlier = self.profile.take();
+        let (mut samples, first_at) =
+            earlier.map_or_else(|| (Samples::default(), now), |one| (one.samples, one.first_at));
+        samples.add(guest_stack::frames(&backtrace));
+        // The search costs more than a sample.
+        if samples.interpreter.is_none() && samples.count().is_power_of_two() {
+            samples.interpreter = guest_stack::interpreter(&backtrace);
+        }
+
+        self.profile = Some(Box::new(Profiler {
+            samples,
+            first_at,
+            last_at: now,
+            last: backtrace,
+        }));
+        first_at
+    }
+
+    fn add_profile(&self, span: &mut Span) {
+        if let Some(profile) = self
+            .profile
+            .as_ref()
+            .and_then(|profiler| profiler.samples.profile())
+        {
+            span.attributes
+                .push((PROFILE.into(), Value::Text(profile.to_json().into())));
+        }
+    }
+
+    fn complete(self, span: &mut Span, recorder: &Recorder) {
+        self.add_profile(span);
+        if let Some(profiler) = &self.profile {
+            // Only a call that has returned says if it was cold. Apart, the caller can notice a deadline first.
+            if span.status == SpanStatus::Ok && span.cold.is_none() {
+                span.status = SpanStatus::Failed {
+                    code: ErrorCode::Cancelled,
+                    message: format!("the caller stopped waiting for `{}`", span.handler),
+                };
+            }
+            let is_interrupted = matches!(
+                span.status,
+                SpanStatus::Failed {
+                    code: ErrorCode::Cancelled | ErrorCode::Deadline,
+                    ..
+                }
+            );
+            if is_interrupted && span.text_attribute(STACKTRACE).is_none() {
+                span.attributes
+                    .push((STACKTRACE.into(), Value::Text(profiler.last_stack().into())));
+            }
+        }
+        self.guest_spans.record(span, recorder);
+    }
+}
+
+impl Profiler {
+    fn last_stack(&self) -> String {
+        let age = duration(self.last_at.elapsed().as_nanos() as u64);
+        let stack = guest_stack::describe(Some(&self.last), None);
+        format!("last seen running {age} before the end\n{stack}")
+    }
+}

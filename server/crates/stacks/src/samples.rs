@@ -1,0 +1,186 @@
+//! `Samples`: counts the functions in the sampled stacks of one call, and selects the costliest.
+
+use std::cmp::Reverse;
+
+use cleave_protocol::profile::{Profile, SampledFunction};
+use rustc_hash::FxHashMap;
+
+use crate::names::{NO_NAMES, SYMBOL_BYTES_MAX};
+use crate::{Frame, Interpreter};
+
+/// Fewer samples say nothing about shares.
+const SAMPLES_MIN: u32 = 5;
+/// Most functions that are counted. Those that take much time are among the first.
+const COUNTED_MAX: usize = 2_000;
+/// Most functions that are listed for their own time, and most for that of their callees.
+const LISTED_MAX: usize = 8;
+/// The longest value of an attribute.
+const JSON_BYTES_MAX: usize = 4_096;
+
+/// The samples of one call.
+#[derive(Debug, Default)]
+pub struct Samples {
+    count: u32,
+    /// By the index of a function. Several modules of a component can have the same one.
+    functions: FxHashMap<u32, Vec<Counts>>,
+    pub interpreter: Option<Interpreter>,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    symbol: Option<Box<str>>,
+    own: u32,
+    total: u32,
+    /// The last sample that had the function, so that recursion counts once.
+    last_sample: u32,
+}
+
+impl Samples {
+    pub fn count(&self) -> u32 {
+        self.count
+    }
+
+    /// Adds a stack, whose innermost frame comes first.
+    pub fn add<'n>(&mut self, frames: impl IntoIterator<Item = Frame<'n>>) {
+        self.count += 1;
+        let sample = self.count;
+        for (depth, frame) in frames.into_iter().enumerate() {
+            let Some(counts) = self.counts_of(frame) else {
+                continue;
+            };
+            counts.own += u32::from(depth == 0);
+            counts.total += u32::from(counts.last_sample != sample);
+            counts.last_sample = sample;
+        }
+    }
+
+    fn counts_of(&mut self, frame: Frame<'_>) -> Option<&mut Counts> {
+        if self.functions.len() >= COUNTED_MAX && !self.functions.contains_key(&frame.index) {
+            return None;
+        }
+
+        let symbol = frame
+            .symbol
+            .map(|symbol| &symbol[..symbol.floor_char_boundary(SYMBOL_BYTES_MAX)]);
+        let same_index = self.functions.entry(frame.index).or_default();
+        let known = same_index
+            .iter()
+            .position(|counts| counts.symbol.as_deref() == symbol);
+        let at = known.unwrap_or_else(|| {
+            same_index.push(Counts {
+                symbol: symbol.map(Box::from),
+                ..Counts::default()
+            });
+            same_index.len() - 1
+        });
+        same_index.get_mut(at)
+    }
+
+    /// Returns the functions with the most time of their own, and the callers that divide the time. `None` if there are
+    /// too few samples.
+    pub fn profile(&self) -> Option<Profile> {
+        if self.count < SAMPLES_MIN {
+            return None;
+        }
+
+        let by_index = self.functions.iter();
+        let mut all =
+            Vec::from_iter(by_index.flat_map(|(index, all)| all.iter().map(move |counts| (*index, counts))));
+        all.sort_by_key(|(index, counts)| (Reverse(counts.own), *index));
+        let is_costly =
+            |samples: u32, percent: u64| 100 * u64::from(samples) >= percent * u64::from(self.count);
+        let running = all
+            .iter()
+            .take(LISTED_MAX)
+            .filter(|(_, counts)| is_costly(counts.own, 1));
+        let mut callers = all.split_off(running.count());
+        // A caller that is in nearly all samples says nothing.
+        callers.retain(|(_, counts)| is_costly(counts.total, 5) && !is_costly(counts.total, 95));
+        callers.sort_by_key(|(index, counts)| (Reverse(counts.total), *index));
+        all.extend(callers.into_iter().take(LISTED_MAX));
+
+        let unnamed = all.iter().filter(|(_, counts)| counts.symbol.is_none());
+        let lacks_names = is_costly(unnamed.map(|(_, counts)| counts.own).sum(), 50);
+        let function = |(index, counts): &(u32, &Counts)| {
+            let (index, symbol) = (*index, counts.symbol.as_deref());
+            SampledFunction {
+                name: Frame { index, symbol }.name(),
+                own: counts.own,
+                total: counts.total,
+            }
+        };
+        let mut profile = Profile {
+            samples: self.count,
+            functions: all.iter().map(function).collect(),
+            note: (self.interpreter.map(Interpreter::note))
+                .or_else(|| lacks_names.then(|| NO_NAMES.to_owned())),
+        };
+
+        // The store would cut a longer text, which is then no JSON.
+        while profile.to_json().len() > JSON_BYTES_MAX {
+            profile.functions.pop();
+        }
+        Some(profile)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Adds a stack so many times. All its functions have the same index, as if each had a module of its own.
+    fn add(samples: &mut Samples, times: u32, symbols: &[&str]) {
+        for _ in 0..times {
+            samples.add(symbols.iter().map(|symbol| Frame {
+                index: 1,
+                symbol: Some(symbol),
+            }));
+        }
+    }
+
+    #[test]
+    fn callers_of_a_shared_function_get_their_shares() {
+        let mut samples = Samples::default();
+        add(&mut samples, 70, &["hash", "sign", "sign", "handle"]);
+        add(&mut samples, 20, &["hash", "verify", "handle"]);
+        add(&mut samples, 10, &["verify", "handle"]);
+
+        let profile = samples.profile().unwrap();
+        let rows = Vec::from_iter(
+            profile
+                .functions
+                .iter()
+                .map(|one| (one.name.as_str(), one.own, one.total)),
+        );
+        assert_eq!(rows, [("hash", 90, 90), ("verify", 10, 30), ("sign", 0, 70)]);
+        assert_eq!((profile.samples, profile.note), (100, None));
+    }
+
+    #[test]
+    fn short_call_has_no_profile_and_a_stripped_one_a_note() {
+        let mut samples = Samples::default();
+        for _ in 0..SAMPLES_MIN {
+            assert_eq!(samples.profile(), None);
+            samples.add([Frame {
+                index: 3,
+                symbol: None,
+            }]);
+        }
+
+        let profile = samples.profile().unwrap();
+        assert_eq!(profile.functions[0].name, "function 3");
+        assert_eq!(profile.note.as_deref(), Some(NO_NAMES));
+    }
+
+    #[test]
+    fn profile_with_the_longest_names_fits_an_attribute() {
+        let mut samples = Samples::default();
+        for number in 0..LISTED_MAX {
+            let name = |role| format!("{role}{number}{}", "\"".repeat(5_000));
+            add(&mut samples, 10, &[&name("leaf"), &name("caller")]);
+        }
+
+        let profile = samples.profile().unwrap();
+        assert!(profile.functions.len() >= LISTED_MAX && profile.to_json().len() <= JSON_BYTES_MAX);
+    }
+}

@@ -1,0 +1,284 @@
+//! A trace says why a call has crashed and why it was slow, also if its request was not sampled.
+
+mod guest_spans;
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::profile::Profile;
+use cleave_protocol::{Span, TraceId};
+use serde_json::{Value, json};
+
+use crate::support::{CommandOutput, Home, Req, UserModules, cleave, componentize, wait_for};
+
+/// Sends requests that the node does not sample, without a race for its limit.
+const UNSAMPLED: &str = "[traces]\nsampling = \"off\"\n";
+
+/// The functions of `pricing`, whose export calls one of them. The first two have names as Rust writes them.
+const FUNCTIONS: &str = r#"
+    (memory 1)
+    (func $_ZN7pricing13price_of_item17h0123456789abcdefE unreachable)
+    (func $_RNvCs1234_7pricing4spin (loop (br 0)))
+    (func $hoard (loop (br_if 0 (i32.ne (memory.grow (i32.const 256)) (i32.const -1)))) unreachable)
+    (func $count (param i32) (loop (br_if 0 (local.tee 0 (i32.sub (local.get 0) (i32.const 1))))))
+    (func $sign (call $count (i32.const 14000000)))
+    (func $verify (call $count (i32.const 6000000)))
+    (func $work (param i32) (loop (call $sign) (call $verify) (br_if 0 (local.tee 0 (i32.sub (local.get 0) (i32.const 1))))))"#;
+pub(crate) const CRASH: &str = "(call $_ZN7pricing13price_of_item17h0123456789abcdefE)";
+const WORK: &str = "(call $work (local.get 0))";
+
+/// Starts the web handler `kiosk`, and a `pricing` that runs this code for each request.
+pub(crate) fn start(rules: &str, code: &str) -> Home {
+    let home = Home::with(&[]).rules(rules).start();
+    let folder = tempfile::tempdir().expect("a folder");
+    let [kiosk, _] = UserModules::Web.write(folder.path(), 1);
+    deploy_pricing(&home, code);
+    run(&home, &["deploy", &kiosk.display().to_string()]).ok();
+    home
+}
+
+pub(crate) fn deploy_pricing(home: &Home, code: &str) {
+    let export = format!(
+        r#"(func $times_ten (export "user:kiosk/pricing#times-ten") (param i32) (result i32) {code} (i32.const 0))"#
+    );
+    let world = "package user:kiosk; interface pricing { times-ten: func(n: u32) -> u32; } world module { export pricing; }";
+    let component = componentize(
+        &format!("(module {FUNCTIONS} {export})"),
+        wit_parser::Resolve::default(),
+        world,
+    );
+    deploy(home, "pricing", &component);
+}
+
+fn deploy(home: &Home, name: &str, component: &[u8]) -> CommandOutput {
+    let file = home.rules_file().with_file_name(format!("{name}.wasm"));
+    fs::write(&file, component).expect("the folder takes a file");
+    run(home, &["deploy", &file.display().to_string()]).ok()
+}
+
+fn run(home: &Home, arguments: &[&str]) -> CommandOutput {
+    cleave(&[arguments, &["--server", &home.url()]].concat())
+}
+
+/// Waits until `cleave trace show` prints a text, and returns all that it prints.
+#[track_caller]
+fn wait_shown(home: &Home, id: &str, text: &str) -> String {
+    wait_for(text, || {
+        let shown = run(home, &["trace", "show", id]).stdout;
+        if shown.contains(text) { Ok(shown) } else { Err(shown) }
+    })
+}
+
+fn spans(home: &Home, id: &str) -> Vec<Span> {
+    let detail: TraceDetail = home.api.get(&format!("/api/v1/traces/{id}"));
+    detail.spans.into_iter().map(|row| row.span).collect()
+}
+
+fn trace_of(reply: &str) -> String {
+    let reply: Value = serde_json::from_str(reply).expect("a result or a problem");
+    reply["trace_id"]
+        .as_str()
+        .expect("every call has a trace")
+        .to_owned()
+}
+
+#[test]
+fn trap_deadline_and_memory_limit_name_their_function_together_and_apart() {
+    let home = start("[traces]\nsampling = \"all\"\n", CRASH);
+    for (code, timeout_ms, function) in [
+        (CRASH, None, "at pricing::price_of_item\n  at times_ten"),
+        ("(call $hoard)", None, "at hoard\n  at times_ten"),
+        (
+            "(call $_RNvCs1234_7pricing4spin)",
+            Some(1_500),
+            "at pricing::spin\n  at times_ten",
+        ),
+    ] {
+        deploy_pricing(&home, code);
+        for mode in ["together", "apart"] {
+            home.place(&json!({ "mode": mode }));
+            let reply = home
+                .call_within("pricing", "times-ten", &json!([1]), timeout_ms)
+                .text();
+            let shown = wait_shown(&home, &trace_of(&reply), function);
+            assert!(shown.contains("Stack trace of pricing "), "{shown}");
+        }
+    }
+}
+
+#[test]
+fn stack_reaches_the_operator_and_the_export_but_no_client() {
+    let home = start("[traces]\nsampling = \"all\"\n", CRASH);
+    home.place_apart();
+    let failure = run(&home, &["call", "pricing", "times-ten", "1"])
+        .failed(1)
+        .stderr;
+    assert!(failure.contains("\n  at pricing::price_of_item\n"), "{failure}");
+
+    let mut id = String::new();
+    for accept in ["text/html", "application/json"] {
+        let response = home.ingress.send(Req::get("/~kiosk/a").header("accept", accept));
+        assert_eq!(response.status, 502);
+        assert!(!response.text().contains("price_of_item"), "{}", response.text());
+        response.header("x-trace-id").clone_into(&mut id);
+    }
+
+    wait_shown(&home, &id, "Stack trace of pricing ");
+    wait_shown(&home, &id, "5 spans");
+    let exported = run(&home, &["trace", "show", &id, "--export", "/dev/stdout"])
+        .ok()
+        .stdout;
+    for text in [
+        r#""name":"exception""#,
+        "exception.stacktrace",
+        r#""name":"GET /~kiosk/*""#,
+    ] {
+        assert!(exported.contains(text), "no {text}: {exported}");
+    }
+
+    let other = Home::with(&[]).beside(&home).start();
+    let file = other.rules_file().with_file_name("crash.jsonl");
+    fs::write(&file, exported).unwrap();
+    run(&other, &["trace", "--import", &file.display().to_string()]).ok();
+    wait_shown(&other, &id, "at pricing::price_of_item");
+}
+
+#[test]
+fn two_functions_get_their_shares_of_a_slow_call() {
+    let home = start("[traces]\nsampling = \"all\"\n", WORK);
+    for mode in ["together", "apart"] {
+        home.place(&json!({ "mode": mode }));
+        let id = trace_of(
+            &home
+                .call_within("pricing", "times-ten", &json!([100]), Some(60_000))
+                .text(),
+        );
+        wait_shown(&home, &id, "Costliest functions of pricing");
+
+        let profile = spans(&home, &id).iter().find_map(Profile::of).unwrap();
+        let share = |name: &str| {
+            let function = profile.functions.iter().find(|function| function.name == name);
+            function.map_or(0.0, |function| {
+                f64::from(function.total) / f64::from(profile.samples)
+            })
+        };
+        assert_eq!(profile.functions[0].name, "count");
+        assert!(
+            (share("sign") - 0.7).abs() < 0.1 && (share("verify") - 0.3).abs() < 0.1,
+            "{profile:?}"
+        );
+    }
+}
+
+#[test]
+fn every_filter_finds_each_crash_that_was_not_sampled() {
+    let home = start("[traces]\nsampling = \"2/s\"\n", CRASH);
+    for mode in ["together", "apart"] {
+        home.place(&json!({ "mode": mode }));
+        let crash = |_| {
+            let response = home.ingress.send(Req::get("/quote"));
+            assert_eq!(response.header("x-trace-recorded"), "true");
+            response.header("x-trace-id").parse::<TraceId>().unwrap()
+        };
+        // Both placements together stay within the burst that the ingress keeps.
+        let crashed = BTreeSet::from_iter((0..if mode == "together" { 60 } else { 30 }).map(crash));
+
+        for filter in [
+            ["--status", "error"],
+            ["--handler", "pricing"],
+            ["--handler", "kiosk"],
+            ["--edge", "kiosk -> pricing"],
+            ["--query", r#"{ handler = "pricing" && status = error }"#],
+            ["--query", "{ .http.response.status_code >= 500 }"],
+            [
+                "--query",
+                r#"{ name = "GET /quote" } >> { .exception.stacktrace =~ "price_of_item" }"#,
+            ],
+        ] {
+            wait_for(filter[1], || {
+                let found = run(
+                    &home,
+                    &[&["trace", "ls", "-n", "200", "--json"], &filter[..]].concat(),
+                )
+                .ok()
+                .json();
+                let items = found["items"].as_array().unwrap().iter();
+                let whole =
+                    items.filter(|trace| trace["name"] == "GET /quote" && trace["http_status"] == 502);
+                let ids = BTreeSet::from_iter(
+                    whole.map(|trace| trace["trace_id"].as_str().unwrap().parse().unwrap()),
+                );
+                let missing = crashed.difference(&ids).count();
+                if missing == 0 { Ok(()) } else { Err(format!("{missing} are missing")) }
+            });
+        }
+    }
+}
+
+#[test]
+fn flood_of_crashes_keeps_only_the_stated_rate() {
+    let home = start(UNSAMPLED, CRASH);
+    let began = std::time::Instant::now();
+    let is_recorded = |_: &u32| {
+        home.ingress
+            .send(Req::get("/"))
+            .headers
+            .contains_key("x-trace-recorded")
+    };
+    let recorded = (0..400).filter(is_recorded).count() as f64;
+    assert!(
+        (100.0..=101.0 + 20.0 * began.elapsed().as_secs_f64()).contains(&recorded),
+        "{recorded}"
+    );
+}
+
+#[test]
+fn first_slow_request_keeps_its_root_and_its_profile_without_being_sampled() {
+    let home = start(
+        &format!("{UNSAMPLED}[ingress]\ntimeout = \"60s\"\n"),
+        "(call $work (i32.const 300))",
+    );
+    home.place_apart();
+    let response = home.ingress.send(Req::get("/report"));
+    assert_eq!(response.status, 200);
+
+    let id = response.header("x-trace-id");
+    wait_shown(&home, id, "Costliest functions of pricing");
+    let shown = wait_shown(&home, id, "ingress GET /report");
+    assert!(
+        shown.starts_with("GET /report") && shown.contains("was not sampled"),
+        "{shown}"
+    );
+    let spans = spans(&home, id);
+    assert!(
+        spans[1..]
+            .iter()
+            .all(|span| span.parent_id == Some(spans[0].span_id)),
+        "{shown}"
+    );
+}
+
+#[test]
+fn load_report_names_a_trace_for_each_kind_of_error() {
+    let home = start(UNSAMPLED, "");
+    run(&home, &["fault", "set", "pricing", "--errors", "50%"]).ok();
+    let arguments = [
+        "load",
+        "--target",
+        "/",
+        "--rate",
+        "20",
+        "--duration",
+        "2s",
+        "--json",
+        "-",
+        "--no-save",
+    ];
+    let report = run(&home, &arguments).json();
+
+    let traces = report["placements"].as_object().unwrap().values().next().unwrap()["error_traces"].clone();
+    let (kind, id) = traces.as_object().unwrap().iter().next().unwrap();
+    assert!(kind.contains("502"), "{traces}");
+    wait_shown(&home, id.as_str().unwrap(), "fault: errors 50%");
+}
