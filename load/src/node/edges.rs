@@ -59,8 +59,9 @@ pub async fn read(
     for period in periods {
         let times = unix_ms(period.times.start)..unix_ms(period.times.end);
         let wanted = READ_MAX.div_ceil(periods.len());
-        let limit = if period.has_other_traffic { usize::MAX } else { wanted };
-        let mut listed = api.request_traces(&times, limit, None).await?.items;
+        let mut listed = api.request_traces(&times, usize::MAX, None).await?.items;
+        // Calls without a placement were kept only for being slow or failed.
+        listed.retain(|summary| !summary.placement.is_empty() || summary.handlers.len() == 1);
         listed.retain(|summary| !period.has_other_traffic || period.steps.contains_key(&summary.trace_id));
         listed.truncate(wanted);
 

@@ -172,6 +172,24 @@ fn two_functions_get_their_shares_of_a_slow_call() {
 }
 
 #[test]
+fn caller_gets_no_samples_for_the_time_of_its_callee() {
+    let home = start(
+        "[traces]\nsampling = \"all\"\n[ingress]\ntimeout = \"60s\"\n",
+        "(call $work (i32.const 1))",
+    );
+    let folder = tempfile::tempdir().unwrap();
+    let [kiosk, _] = UserModules::Web.write(folder.path(), 20);
+    run(&home, &["deploy", &kiosk.display().to_string()]).ok();
+
+    let response = home.ingress.send(Req::get("/"));
+    let id = response.header("x-trace-id");
+    wait_shown(&home, id, "43 spans");
+    let spans = spans(&home, id);
+    let mut of_caller = spans.iter().filter(|span| span.handler.as_str() == "kiosk");
+    assert_eq!(of_caller.find_map(Profile::of), None);
+}
+
+#[test]
 fn every_filter_finds_each_crash_that_was_not_sampled() {
     let home = start("[traces]\nsampling = \"2/s\"\n", CRASH);
     for mode in ["together", "apart"] {

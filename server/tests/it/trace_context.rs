@@ -1,11 +1,12 @@
 //! Cleave as a link in a chain of traced services: what arrives in the W3C headers reaches the next one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::mpsc;
 
-use serde_json::json;
+use cleave_protocol::url::encode;
+use serde_json::{Value, json};
 
 use crate::support::{Home, Req, WATCHDOG, cleave, wait_for};
 
@@ -109,6 +110,34 @@ fn next_service_gets_the_decision_of_the_caller_if_cleave_records_nothing() {
             format!("00-{TRACE}-00f067aa0ba902b7-{flags}")
         );
     }
+}
+
+#[test]
+#[ignore = "needs components"]
+fn other_tools_see_a_request_named_by_its_route_and_never_by_its_path() {
+    let home = start("all", next_service().0);
+    home.ingress.send(Req::get("/~api/"));
+    home.ingress.send(Req::get("/~nobody/42"));
+
+    let root_names = |query: &str| {
+        let found: Value = home.api.get(&format!("/tempo/api/search?q={}", encode(query)));
+        let traces = found["traces"].as_array().unwrap().iter();
+        BTreeSet::from_iter(traces.map(|trace| trace["rootTraceName"].as_str().unwrap().to_owned()))
+    };
+    let all = wait_for("both traces", || {
+        let names = root_names("{}");
+        if names.len() == 2 { Ok(names) } else { Err(format!("{names:?}")) }
+    });
+    assert_eq!(Vec::from_iter(all), ["GET", "GET /~api/*"]);
+
+    for query in [
+        r#"{ name = "GET /~api/*" }"#,
+        r#"{ span.http.route = "/~api/*" }"#,
+    ] {
+        assert_eq!(Vec::from_iter(root_names(query)), ["GET /~api/*"], "{query}");
+    }
+    let offered: Value = home.api.get("/tempo/api/search/tag/rootName/values");
+    assert_eq!(offered["tagValues"], json!(["GET", "GET /~api/*"]));
 }
 
 #[test]

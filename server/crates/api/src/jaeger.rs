@@ -115,13 +115,14 @@ async fn summaries(app: AppState, Query(parameters): Query<QueryPairs>) -> Jaege
     for found in trace_search::find(traces, &parse_v3_search(&parameters)?).await? {
         // The trace may have been deleted since the search.
         if let Some(columns) = traces.span_columns(found.trace_id).await? {
-            summaries.push(summary(&found, &columns));
+            let root_name = trace_search::root_name(traces, &found, &columns).await?;
+            summaries.push(summary(&found, &root_name, &columns));
         }
     }
     Ok(Json(json!({ "summaries": summaries })))
 }
 
-fn summary(of: &TraceSummary, columns: &SpanColumns) -> Value {
+fn summary(of: &TraceSummary, root_name: &str, columns: &SpanColumns) -> Value {
     let ids: BTreeSet<u64> = columns.id.iter().copied().collect();
     let parents = columns.parent.iter().filter(|parent| **parent != 0);
     let orphans = parents.filter(|parent| !ids.contains(parent)).count();
@@ -132,7 +133,7 @@ fn summary(of: &TraceSummary, columns: &SpanColumns) -> Value {
     json!({
         "traceId": of.trace_id,
         "rootServiceName": of.handler,
-        "rootOperationName": trace_search::root_name(of),
+        "rootOperationName": root_name,
         "minStartTimeUnixNano": of.start_unix_ns.to_string(),
         "maxEndTimeUnixNano": of.start_unix_ns.saturating_add(of.duration_ns).to_string(),
         "spanCount": of.spans,

@@ -191,7 +191,8 @@ async fn search(app: AppState, Query(parameters): Query<Parameters>) -> TempoRes
         if let Some((columns, matched)) = store.find(of.trace_id, &query_text).await? {
             let first: Vec<usize> = matched.iter().take(shown).map(|at| *at as usize).collect();
             let spans = store.spans_at(&columns, &first).await?;
-            rows.push(summary(of, &columns, matched.len(), &spans));
+            let root_name = trace_search::root_name(store, of, &columns).await?;
+            rows.push(summary(of, &root_name, &columns, matched.len(), &spans));
         }
     }
     Ok(Json(
@@ -212,7 +213,13 @@ fn parse_logfmt_tags(tags: &str) -> Condition {
     })
 }
 
-fn summary(of: &TraceSummary, columns: &SpanColumns, matched: usize, spans: &[Span]) -> Value {
+fn summary(
+    of: &TraceSummary,
+    root_name: &str,
+    columns: &SpanColumns,
+    matched: usize,
+    spans: &[Span],
+) -> Value {
     let spans: Vec<Value> = spans
         .iter()
         .map(|span| {
@@ -236,7 +243,7 @@ fn summary(of: &TraceSummary, columns: &SpanColumns, matched: usize, spans: &[Sp
     json!({
         "traceID": of.trace_id,
         "rootServiceName": of.handler,
-        "rootTraceName": trace_search::root_name(of),
+        "rootTraceName": root_name,
         "startTimeUnixNano": of.start_unix_ns.to_string(),
         "durationMs": of.duration_ns / 1_000_000,
         "spanSet": set,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::api::traces::{TraceQuery, TraceSummary};
-use cleave_protocol::{HandlerName, Span, TraceId};
+use cleave_protocol::{HandlerName, Span, SpanKind, TraceId};
 use cleave_traces::otlp::model::{self, KeyValue, Value};
 use cleave_traces::otlp::{self, TracesData, span_name, traces_data};
 use cleave_traces::service_calls::service_name;
@@ -123,13 +123,21 @@ pub(super) fn parse_trace_id(id: &str) -> Result<TraceId, ApiError> {
     read.map_err(|error| ApiError::invalid(format!("`{id}`: {error}")))
 }
 
-/// Returns the name of a trace's root span in exported traces.
-pub(super) fn root_name(summary: &TraceSummary) -> &str {
-    if summary.handler == HandlerName::ingress() {
-        summary.name.split(' ').next().unwrap_or_default()
-    } else {
-        &summary.name
+/// Returns the name of a trace's root span in exported traces. That of a request has the route, which only the span knows.
+pub(super) async fn root_name(
+    traces: &Traces,
+    summary: &TraceSummary,
+    columns: &SpanColumns,
+) -> Result<String, ApiError> {
+    if summary.handler != HandlerName::ingress() {
+        return Ok(summary.name.clone());
     }
+
+    let requests =
+        (0..columns.len()).filter(|at| columns.text(columns.handler[*at]) == summary.handler.as_str());
+    let first = Vec::from_iter(requests.min_by_key(|at| columns.start_ns[*at]));
+    let root = traces.spans_at(columns, &first).await?.pop();
+    Ok(root.map_or_else(|| summary.name.clone(), |span| span_name(&span).into_owned()))
 }
 
 /// Returns the number of spans and of failed spans of each handler in a trace.
@@ -158,7 +166,16 @@ pub(super) async fn services(traces: &Traces) -> Result<BTreeSet<String>, ApiErr
 
 /// Returns the root names of the newest traces.
 pub(super) async fn root_names(traces: &Traces) -> Result<BTreeSet<String>, ApiError> {
-    collect_from_traces(traces, |summary| vec![root_name(summary).to_owned()]).await
+    let ingress = HandlerName::ingress();
+    let mut names = collect_from_traces(traces, |summary| {
+        Vec::from_iter((summary.handler != ingress).then(|| summary.name.clone()))
+    })
+    .await?;
+
+    let requests = operations(traces, Some(ingress)).await?.into_iter();
+    let server = KINDS[SpanKind::Server as usize];
+    names.extend(requests.filter_map(|(name, kind)| (kind == server).then_some(name)));
+    Ok(names)
 }
 
 /// Returns the root handlers of the newest traces.

@@ -322,7 +322,7 @@ impl Home {
             Control::Spans(mut spans) => {
                 let recorder = &self.stores.recorder;
                 for span in &mut spans {
-                    http_status::from_wire(&mut span.status);
+                    http_status::from_wire(span);
                     recorder.redact_span(span);
                 }
                 self.stores.traces.ingest(spans);

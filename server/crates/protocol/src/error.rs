@@ -106,9 +106,10 @@ impl CallError {
     /// Returns the stack of the guest that trapped or was interrupted, as lines for people.
     pub fn stack(&self) -> Option<&str> {
         let has_run = matches!(self.code, ErrorCode::Trapped | ErrorCode::Deadline);
+        // The detail of a gRPC service is one word, the name of its status.
         self.detail
             .as_deref()
-            .filter(|stack| has_run && !stack.is_empty())
+            .filter(|stack| has_run && stack.contains(' '))
     }
 
     /// Adds details, truncated to four times [`MESSAGE_BYTES_MAX`].

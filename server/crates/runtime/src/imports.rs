@@ -229,6 +229,8 @@ async fn call<const R: usize>(
         Ok((call, Some(router))) => router.dispatch(call).await,
         Err(error) => Err(error),
     };
+    // A callee in this process runs on the same thread, perhaps without any wait.
+    store.data().cpu_permit.resumption.note();
     Ok(outgoing.lower(outcome)?)
 }
 

@@ -278,7 +278,7 @@ impl Instance {
         deployed.load_score.record_call(&self.cpu_permit);
         let end = since.map(|_| Instant::now());
         self.store.data_mut().end_call();
-        match outcome {
+        let finished = match outcome {
             Some(Ok(lifted)) => {
                 self.cpu_permit.release();
                 let outgoing = self.store.data().call.outgoing_time.total();
@@ -294,17 +294,21 @@ impl Instance {
                     body: None,
                 })
             }
-            Some(Err(error)) => {
-                if let Some(value) = program::exit_result(&error, &self.store.data().call) {
-                    let logs = since.map(|_| self.take_logs());
-                    return Ok(FinishedCall::without_stages(value, logs));
+            Some(Err(error)) => match program::exit_result(&error, &self.store.data().call) {
+                Some(value) => Ok(FinishedCall::without_stages(
+                    value,
+                    since.map(|_| self.take_logs()),
+                )),
+                None => {
+                    let what = function.path.to_string();
+                    let guest = self.store.data_mut();
+                    Err(failure::call_error(deployed.context(), &what, guest, &error))
                 }
-                let what = function.path.to_string();
-                let guest = self.store.data_mut();
-                Err(failure::call_error(deployed.context(), &what, guest, &error))
-            }
+            },
             None => Err(self.interrupted(deployed, &function.path.to_string())),
-        }
+        };
+        self.store.data_mut().call.end_late_span(finished.as_ref().err());
+        finished
     }
 
     /// Returns the error of a call that was ended while it waited, perhaps for its next slice of CPU time.
@@ -368,7 +372,7 @@ impl Instance {
         deployed.load_score.record_call(&self.cpu_permit);
         let ran = since.map(|_| Instant::now());
         self.store.data_mut().end_call();
-        match outcome {
+        let answered = match outcome {
             Some(Ok(mut handled)) => {
                 self.cpu_permit.release();
                 let context = since.map(|_| self.take_call());
@@ -390,7 +394,9 @@ impl Instance {
                 ))
             }
             None => Err(self.interrupted(deployed, &active.name)),
-        }
+        };
+        self.store.data_mut().call.end_late_span(answered.as_ref().err());
+        answered
     }
 
     /// Waits for a CPU permit before a call that is likely to be long. Returns false if the deadline passes first.
@@ -440,6 +446,7 @@ async fn run_until_deadline<T, F: Future<Output = wasmtime::Result<T>>>(
         if cpu_permit.is_preempted() && Instant::now() >= deadline.time() {
             return Poll::Ready(None);
         }
+        cpu_permit.resumption.note();
         let running = executor.enter_guest();
         let polled = timing::with_timing(is_timed, || future.as_mut().poll(context));
         drop(running);

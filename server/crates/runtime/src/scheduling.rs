@@ -21,6 +21,7 @@ use cleave_protocol::{CallError, HandlerName};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::ticker::Resumption;
 use super::wait_queue::{NoPlace, Place, WaitQueue};
 
 /// The number of ticks before a running guest first checks its deadline. A short call may see one tick.
@@ -139,6 +140,7 @@ pub(super) struct CpuPermit {
     permit: Mutex<Option<OwnedSemaphorePermit>>,
     /// It is set only together with a permit.
     turn: Mutex<Option<Place>>,
+    pub(super) resumption: Resumption,
 }
 
 impl CpuPermit {

@@ -11,13 +11,16 @@ use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, Recorder};
 use cleave_protocol::format::duration;
 use cleave_protocol::profile::PROFILE;
 use cleave_protocol::span::{STACKTRACE, Value};
-use cleave_protocol::{ErrorCode, Span, SpanId, SpanKind, SpanStatus};
+use cleave_protocol::{ErrorCode, HandlerName, Span, SpanId, SpanKind, SpanStatus};
 use cleave_stacks::Samples;
 use parking_lot::Mutex;
 use wasmtime::{StoreContextMut, WasmBacktrace};
 
 use super::guest_stack;
 use super::store_state::StoreState;
+
+/// An unsampled call needs so many samples for a span. That limits those spans to ten in each second of a core.
+const LATE_SPAN_SAMPLES_MIN: u32 = 100;
 
 /// The details of one call. An unsampled call has none before its first tick.
 #[derive(Clone, Default)]
@@ -67,14 +70,19 @@ impl SpanDetails {
 
 /// Samples the stack of the current call, at a tick.
 pub(super) fn sample(store: &mut StoreContextMut<'_, StoreState>) {
+    if !store.data().cpu_permit.resumption.is_before_tick() {
+        return;
+    }
+
     let backtrace = WasmBacktrace::capture(&*store);
     let guest = store.data_mut();
     let collected = Arc::clone(guest.call.details.0.get_or_insert_default());
-    let first_at = collected.lock().add_sample(backtrace);
+    let (count, first_at) = collected.lock().add_sample(backtrace);
 
     // The trace keeps the request and the caller's span of so slow a call. Only this span can say why it is slow.
     let call = &mut guest.call;
-    if !call.trace.sampled && call.late_span.is_none() && first_at.elapsed() > ALWAYS_SLOW {
+    let is_slow = count >= LATE_SPAN_SAMPLES_MIN && first_at.elapsed() > ALWAYS_SLOW;
+    if is_slow && !call.trace.sampled && call.late_span.is_none() {
         let (recorder, name) = (&guest.recorder, call.name.to_text());
         let mut span = OpenSpan::begin_at(
             recorder,
@@ -84,14 +92,22 @@ pub(super) fn sample(store: &mut StoreContextMut<'_, StoreState>) {
             &name,
             first_at,
         );
+        span.span_mut().status = abandoned(&guest.handler);
         span.on_end(move |span, _| collected.lock().add_profile(span));
         call.late_span = Some(Box::new(span));
     }
 }
 
+fn abandoned(handler: &HandlerName) -> SpanStatus {
+    SpanStatus::Failed {
+        code: ErrorCode::Cancelled,
+        message: format!("the caller stopped waiting for `{handler}`"),
+    }
+}
+
 impl Collected {
-    /// Returns the time of the first sample.
-    fn add_sample(&mut self, backtrace: WasmBacktrace) -> Instant {
+    /// Returns the number of samples, and the time of the first.
+    fn add_sample(&mut self, backtrace: WasmBacktrace) -> (u32, Instant) {
         let now = Instant::now();
         let earlier = self.profile.take();
         let (mut samples, first_at) =
@@ -102,13 +118,14 @@ impl Collected {
             samples.interpreter = guest_stack::interpreter(&backtrace);
         }
 
+        let count = samples.count();
         self.profile = Some(Box::new(Profiler {
             samples,
             first_at,
             last_at: now,
             last: backtrace,
         }));
-        first_at
+        (count, first_at)
     }
 
     fn add_profile(&self, span: &mut Span) {
@@ -127,10 +144,7 @@ impl Collected {
         if let Some(profiler) = &self.profile {
             // Only a call that has returned says if it was cold. Apart, the caller can notice a deadline first.
             if span.status == SpanStatus::Ok && span.cold.is_none() {
-                span.status = SpanStatus::Failed {
-                    code: ErrorCode::Cancelled,
-                    message: format!("the caller stopped waiting for `{}`", span.handler),
-                };
+                span.status = abandoned(&span.handler);
             }
             let is_interrupted = matches!(
                 span.status,

@@ -16,7 +16,9 @@ use cleave_protocol::builtin::program::ProgramInput;
 use cleave_protocol::http_call::Request;
 use cleave_protocol::log_record::REQUEST_NAME_BYTES_MAX;
 use cleave_protocol::span::LOG_BYTES_MAX;
-use cleave_protocol::{CallError, FunctionPath, HandlerName, InterfaceName, TraceContext, TypeHash};
+use cleave_protocol::{
+    CallError, FunctionPath, HandlerName, InterfaceName, SpanStatus, TraceContext, TypeHash,
+};
 use wasmtime::component::ResourceTable;
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
@@ -200,6 +202,13 @@ impl CallContext {
             is_unanswered: false,
             program: None,
             sessions: Sessions::default(),
+        }
+    }
+
+    /// Records the span of an unsampled call that has computed for long.
+    pub(super) fn end_late_span(&mut self, error: Option<&CallError>) {
+        if let Some(mut span) = self.late_span.take() {
+            span.span_mut().status = error.map_or(SpanStatus::Ok, SpanStatus::from);
         }
     }
 
@@ -398,7 +407,6 @@ impl StoreState {
     /// Ends the current call: closes its SQL sessions, records its use of files and sockets, and adds its output to it.
     pub(super) fn end_call(&mut self) {
         self.call.has_called = self.has_called();
-        self.call.late_span = None;
         Sessions::end_call(self);
         filesystem::end_call(self);
         self.sockets.end_call();

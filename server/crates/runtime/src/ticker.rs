@@ -6,7 +6,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,26 @@ pub const TICK: Duration = Duration::from_millis(1);
 /// The CPU time of the process after which the thread looks whether a guest runs. The kernel checks this clock only at
 /// its own ticks, so a guest can run for up to 10 ms longer before its first tick (4 ms on most systems).
 const WATCH_CPU_TIME: Duration = Duration::from_millis(2);
+
+/// The number of ticks of all engines.
+static TICKS: AtomicU64 = AtomicU64::new(0);
+
+/// The tick at which a guest last continued after a wait.
+///
+/// A guest notices a tick at its next check. If the tick fell into a wait, that is no place where it has spent time.
+#[derive(Debug, Default)]
+pub(super) struct Resumption(AtomicU64);
+
+impl Resumption {
+    pub(super) fn note(&self) {
+        self.0.store(TICKS.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    /// Returns true if a tick has come since.
+    pub(super) fn is_before_tick(&self) -> bool {
+        self.0.load(Ordering::Relaxed) < TICKS.load(Ordering::Acquire)
+    }
+}
 
 /// The ticker of one engine. Its thread ends when it finds that the engine was dropped.
 #[derive(Debug)]
@@ -60,6 +80,7 @@ fn run(engine: &EngineWeak, running: &AtomicUsize) {
         let mut due = Instant::now();
         // Checked before each tick. Right after one, a long call has yielded and does not count.
         while running.load(Ordering::Relaxed) > 0 {
+            TICKS.fetch_add(1, Ordering::Release);
             engine.increment_epoch();
             // Add to the previous due time, so that delays do not add up. Missed ticks are not repeated.
             let now = Instant::now();

@@ -29,13 +29,9 @@ pub(super) fn render(detail: &TraceDetail) -> String {
         summary.placement
     );
     text.push_str(&tree(&detail.spans));
-    let is_unsampled = detail.spans.iter().any(|row| row.span.is_unsampled());
     for (count, what) in [
         (detail.truncated, "more spans are stored but not shown"),
-        (
-            if is_unsampled { 0 } else { detail.orphans },
-            "spans have no parent",
-        ),
+        (detail.orphans, "spans have no parent"),
     ] {
         if count > 0 {
             text.push_str(&format!("{count} {what}\n"));
@@ -51,7 +47,7 @@ pub(super) fn render(detail: &TraceDetail) -> String {
             linked.trace_id
         ));
     }
-    if is_unsampled {
+    if detail.spans.iter().any(|row| row.span.is_unsampled()) {
         text.push_str("The trace was not sampled, so it has only what failed or was slow.\n");
     }
     text.push_str(&stack_traces(&detail.spans));

@@ -15,6 +15,9 @@ pub const ITEMS_MAX: usize = 32;
 /// Longest name, key or value.
 pub const TEXT_BYTES_MAX: usize = 1_024;
 
+/// The attributes and events of all spans of a call. Further spans lose theirs.
+const DETAIL_BYTES_MAX: usize = 256 << 10;
+
 /// Attributes with these beginnings tell Cleave what a span is.
 const RESERVED_PREFIXES: [&str; 4] = ["cleave.", "otel.", "resource.", "service."];
 
@@ -48,6 +51,19 @@ struct Entry {
 pub struct GuestSpans {
     entries: Vec<Entry>,
     dropped: i64,
+    detail_bytes: usize,
+}
+
+impl ReportedSpan {
+    fn detail_bytes(&self) -> usize {
+        let attributes = self.attributes.iter().map(|(key, value)| match value {
+            Value::Text(text) => key.len() + text.len(),
+            _ => key.len(),
+        });
+        attributes
+            .chain(self.events.iter().map(|event| event.message.len()))
+            .sum()
+    }
 }
 
 impl GuestSpans {
@@ -69,7 +85,13 @@ impl GuestSpans {
     }
 
     /// Completes a span. Some libraries never report its start.
-    pub fn end(&mut self, reported: ReportedSpan) {
+    pub fn end(&mut self, mut reported: ReportedSpan) {
+        self.detail_bytes = self.detail_bytes.saturating_add(reported.detail_bytes());
+        if self.detail_bytes > DETAIL_BYTES_MAX {
+            reported.dropped_attributes += std::mem::take(&mut reported.attributes).len();
+            reported.dropped_events += std::mem::take(&mut reported.events).len();
+        }
+
         let mut entries = self.entries.iter_mut().rev();
         match entries.find(|entry| entry.is_open && entry.reported.id == reported.id) {
             Some(entry) => (entry.reported, entry.is_open) = (reported, false),
@@ -228,6 +250,26 @@ mod tests {
             (&*spans[0].name, spans[0].duration_ns),
             ("a span that did not end", 90)
         );
+    }
+
+    #[test]
+    fn later_spans_of_a_large_call_lose_their_attributes() {
+        let mut spans = GuestSpans::default();
+        for _ in 0..3 {
+            let large = Value::Text("x".repeat(DETAIL_BYTES_MAX / 2 - 1).into());
+            spans.end(ReportedSpan {
+                attributes: vec![("k".into(), large)],
+                ..reported("large", "")
+            });
+        }
+
+        let (_, spans) = record(spans);
+        let dropped = Vec::from_iter(
+            spans
+                .iter()
+                .map(|span| span.int_attribute(fields::ATTRIBUTES_DROPPED)),
+        );
+        assert_eq!(dropped, [None, None, Some(1)]);
     }
 
     #[test]

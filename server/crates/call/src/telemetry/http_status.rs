@@ -3,7 +3,9 @@
 //! The wire protocol has no such code, and a node of an earlier build could not decode a batch of spans with it. So it
 //! travels as `internal`, and the home node recognizes it by its message. That also corrects the spans of earlier builds.
 
-use cleave_protocol::{ErrorCode, SpanStatus, http_call};
+use cleave_protocol::{ErrorCode, Span, SpanStatus, http_call};
+
+use super::fields;
 
 /// Beginnings of the messages. They are part of the wire protocol.
 const HANDLER_ANSWERED: &str = "the handler answered with ";
@@ -42,7 +44,12 @@ pub fn to_wire(status: &mut SpanStatus) {
 }
 
 /// Reverses [`to_wire`].
-pub fn from_wire(status: &mut SpanStatus) {
+pub fn from_wire(span: &mut Span) {
+    let is_of_guest = span.text_attribute(fields::GUEST_KIND).is_some();
+    restore_code(&mut span.status, is_of_guest);
+}
+
+fn restore_code(status: &mut SpanStatus, is_of_guest: bool) {
     let SpanStatus::Failed {
         code: code @ ErrorCode::Internal,
         message,
@@ -54,7 +61,7 @@ pub fn from_wire(status: &mut SpanStatus) {
     let rest = [HANDLER_ANSWERED, SERVER_ANSWERED]
         .iter()
         .find_map(|beginning| message.strip_prefix(beginning));
-    if rest.is_some_and(|status| status.parse::<u16>().is_ok()) {
+    if is_of_guest || rest.is_some_and(|status| status.parse::<u16>().is_ok()) {
         *code = ErrorCode::Application;
     }
 }
@@ -82,7 +89,7 @@ mod tests {
                 }
             ));
 
-            from_wire(&mut status);
+            restore_code(&mut status, false);
             assert_eq!(status, sent);
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cleave_call::telemetry::http_status;
 use cleave_protocol::Span;
+use cleave_protocol::SpanStatus;
 use cleave_protocol::control::{CONTROL_BYTES_MAX, Control};
 use cleave_protocol::log_record::LogRecord;
 use cleave_protocol::span::Value;
@@ -115,12 +116,16 @@ impl<T> Waiting<T> {
 
 /// Returns the size of the texts of a span. They can contain long paths and log lines.
 fn text_bytes(span: &Span) -> usize {
-    let attributes = span.attributes.iter().map(|(_, value)| match value {
-        Value::Text(text) => text.len(),
-        Value::Int(_) | Value::Float(_) | Value::Bool(_) => 0,
+    let attributes = span.attributes.iter().map(|(key, value)| match value {
+        Value::Text(text) => key.len() + text.len(),
+        Value::Int(_) | Value::Float(_) | Value::Bool(_) => key.len(),
     });
+    let failure = match &span.status {
+        SpanStatus::Failed { message, .. } => message.len(),
+        SpanStatus::Ok | SpanStatus::Err => 0,
+    };
     let logs = span.logs.iter().map(|log| log.message.len());
-    span.name.len() + attributes.chain(logs).sum::<usize>()
+    span.name.len() + failure + attributes.chain(logs).sum::<usize>()
 }
 
 #[cfg(test)]

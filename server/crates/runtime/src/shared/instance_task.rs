@@ -26,6 +26,7 @@ use crate::failure;
 use crate::instance::{FinishedCall, stages};
 use crate::instance_stats::TerminationReason;
 use crate::program;
+use crate::scheduling::CpuPermit;
 use crate::span_details;
 use crate::store_state::{CallContext, CallName, StoreState};
 
@@ -106,8 +107,10 @@ impl InstanceTask {
         store.set_hostcall_fuel(spec.policy.limits.host_call_bytes_max as usize);
         store.set_epoch_deadline(1);
         store.epoch_deadline_callback(|store| Ok(start_tick(store.data())));
+        let cpu_permit = Arc::clone(&store.data().cpu_permit);
         let making = spec.pre.instantiate_async(&mut store);
-        let made = tokio::time::timeout_at(deadline.into(), with_ticker(&self.pool, making)).await;
+        let made =
+            tokio::time::timeout_at(deadline.into(), with_ticker(&self.pool, &cpu_permit, making)).await;
         match made {
             Ok(Ok(instance)) => {
                 store.data_mut().limiter.mark_started();
@@ -151,6 +154,7 @@ impl InstanceTask {
         let id = self.id;
         let jobs = &mut self.jobs;
         let kill_switch = &pool.spec.kill_switch;
+        let cpu_permit = Arc::clone(&store.data().cpu_permit);
         let serving = store.run_concurrent(async |accessor| {
             let mut calls = FuturesUnordered::new();
             let mut is_open = true;
@@ -180,7 +184,7 @@ impl InstanceTask {
         // Outside of the store, which a function of WASI 0.2 can block.
         let outcome = tokio::select! {
             biased;
-            outcome = with_ticker(&pool, serving) => outcome.map(|()| None),
+            outcome = with_ticker(&pool, &cpu_permit, serving) => outcome.map(|()| None),
             Some(taken) = OptionFuture::from(pool.spec.folders.taken()) => Ok(Some(wasmtime::Error::from(taken))),
         };
         match outcome {
@@ -223,9 +227,10 @@ fn tick(guest: &mut StoreState, id: Option<active_calls::CallId>) -> UpdateDeadl
 }
 
 /// Polls a store's future with the ticker and the codec's timing enabled.
-async fn with_ticker<F: Future>(pool: &PoolState, future: F) -> F::Output {
+async fn with_ticker<F: Future>(pool: &PoolState, cpu_permit: &CpuPermit, future: F) -> F::Output {
     let mut future = pin!(future);
     std::future::poll_fn(|context| {
+        cpu_permit.resumption.note();
         let _running = pool.spec.executor.enter_guest();
         timing::with_timing(true, || future.as_mut().poll(context))
     })
@@ -421,6 +426,7 @@ fn send_result(
     since: Option<Instant>,
     cold: bool,
 ) {
+    active_call.call.end_late_span(outcome.as_ref().err());
     let Some(sender) = active_call.answer.take() else {
         return;
     };

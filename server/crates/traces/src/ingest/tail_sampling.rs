@@ -76,6 +76,8 @@ impl TailSampler {
         let mut kept = Vec::new();
         for span in batch {
             match self.decided.get(&span.trace_id) {
+                // It was recorded for being a problem, and its root can follow much later.
+                _ if span.is_unsampled() => kept.push(span),
                 Some(true) => kept.push(span),
                 Some(false) => self.sampled_out.spans += 1,
                 None => self.buffer_span(span, now),

@@ -6,13 +6,21 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use cleave_protocol::TraceId;
+use cleave_protocol::{SpanKind, TraceId, Transport};
 use rustc_hash::FxHashMap;
 
 use super::block::{Columns, Head};
 
 /// Index of a missing string, span or row.
 pub(crate) const NONE: u32 = u32::MAX;
+
+/// Returns true for the only span of a call whose trace is not sampled.
+pub(crate) fn is_unsampled_call(columns: &Columns, at: usize) -> bool {
+    columns.kind(at) == SpanKind::Client
+        && columns.edge[at] != NONE
+        && columns.placement[at] == NONE
+        && columns.transport(at) != Some(Transport::External)
+}
 
 /// Columns of a trace. Names and other strings are indices in `strings`, or [`NONE`].
 #[derive(Debug, Clone)]

@@ -241,11 +241,6 @@ fn samples(
     strings: &StringTable,
 ) -> Result<Vec<RequestSample>, sqlx::Error> {
     let DecodedTrace { columns, mut spans } = decode(trace, blocks, strings)?;
-    // Its requests were kept for being slow or failed, and lack most of their calls.
-    if spans.values().any(Span::is_unsampled) {
-        return Ok(Vec::new());
-    }
-
     let tree = Tree::build(&columns, Some(trace.root.0));
     let is_request =
         |at| columns.kind(at) == SpanKind::Server && columns.text(columns.handler[at]) == INGRESS;
@@ -265,6 +260,10 @@ fn samples(
     for at in tree.order.iter().map(|at| *at as usize) {
         let depth = tree.depth[at];
         request_depth = request_depth.filter(|of_request| depth > *of_request);
+        // Such a request was kept for being slow or failed. Its calls have no stages.
+        if spans.get(&at).is_some_and(Span::is_unsampled) {
+            continue;
+        }
         if request_depth.is_none() && is_request(at) {
             request_depth = Some(depth);
             samples.push(OpenSample {

@@ -16,7 +16,7 @@ use cleave_protocol::SpanKind;
 pub(crate) use self::span_index::SpanIndex;
 use crate::numbers::{saturating_i64, saturating_u32};
 use crate::store::block::Columns;
-use crate::store::span_columns::NONE;
+use crate::store::span_columns::{NONE, is_unsampled_call};
 
 /// A tree of spans. Indices are those of the input.
 #[derive(Debug, Default)]
@@ -98,6 +98,8 @@ impl Tree {
         let orphans = roots
             .iter()
             .filter(|at| Some(**at as usize) != tree.root && spans.parent[**at as usize] != 0)
+            // The root of an unsampled trace is recorded only if the whole request fails or is slow.
+            .filter(|at| !is_unsampled_call(spans, **at as usize))
             .count();
         tree.orphans = saturating_u32(orphans + cut);
         tree

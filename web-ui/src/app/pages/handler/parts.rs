@@ -61,9 +61,10 @@ fn body(name: &HandlerName, file: &ComposedFile) -> AnyView {
     }
 
     let links = Vec::from_iter(file.inner_parts.iter().map(badges::handler_link));
+    let is_empty = links.is_empty();
     view! {
         <p>{prose::with_code(&format!("{}.", headlines::sentence_case(&step.text)))}</p>
-        <p class="buttons" hidden=links.is_empty()>{links}</p>
+        <p class="buttons" hidden=is_empty>{links}</p>
     }
     .into_any()
 }

@@ -4,14 +4,14 @@ use std::cmp::Ordering;
 
 use cleave_call::telemetry::fields::{RESOURCE, SPAN_ATTRIBUTE};
 use cleave_protocol::readable::decode_letters;
-use cleave_protocol::{ErrorCode, SpanKind, Transport};
+use cleave_protocol::{ErrorCode, Transport};
 
 use super::TraceFacts;
 use super::pattern::Pattern;
 use crate::query::field::{KINDS, STATUSES};
 use crate::query::{Column, Field, Literal, Op};
 use crate::store::block::{Details, PackedValue, Record, flag};
-use crate::store::span_columns::{NONE, SpanColumns};
+use crate::store::span_columns::{NONE, SpanColumns, is_unsampled_call};
 
 /// A prepared text comparison. A letter matches its percent-encoded form.
 #[derive(Debug, Clone)]
@@ -178,13 +178,7 @@ impl ColumnTest {
             }
             Self::HandlerOrCallee(hits) => {
                 let is_hit = |string: u32| hits.get(string as usize) == Some(&true);
-                let is_only_span = || {
-                    columns.kind(at) == SpanKind::Client
-                        && columns.edge[at] != NONE
-                        && columns.placement[at] == NONE
-                        && columns.transport(at) != Some(Transport::External)
-                };
-                is_hit(columns.handler[at]) || (is_hit(columns.peer[at]) && is_only_span())
+                is_hit(columns.handler[at]) || (is_hit(columns.peer[at]) && is_unsampled_call(columns, at))
             }
             Self::Duration(op, ns) => op.holds(Some(columns.duration_ns[at].cmp(ns))),
             Self::Status(hits) => hits[usize::from(columns.status(at)).min(2)],
