@@ -298,5 +298,5 @@ fn load_report_names_a_trace_for_each_kind_of_error() {
     let traces = report["placements"].as_object().unwrap().values().next().unwrap()["error_traces"].clone();
     let (kind, id) = traces.as_object().unwrap().iter().next().unwrap();
     assert!(kind.contains("502"), "{traces}");
-    wait_shown(&home, id.as_str().unwrap(), "fault: errors 50%");
+    wait_shown(&home, id.as_str().unwrap(), "injected fault (errors 50%)");
 }
