@@ -120,6 +120,9 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     environment: release
+    permissions:
+      # npm trusts this workflow too. Its tokens would expire within 90 days.
+      id-token: write
     steps:
       - uses: actions/download-artifact@v7
         with:
@@ -129,11 +132,7 @@ jobs:
         with:
           node-version: 24
       - name: Publish the binaries, and then the launcher that depends on them
-        env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
         run: |
-          registry=$(npm config get registry)
-          npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
           for package in cleave-cli-linux-*.tgz "cleave-cli-${GITHUB_REF_NAME#v}.tgz"; do
             npm publish "./$package"
           done

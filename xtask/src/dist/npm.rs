@@ -73,6 +73,11 @@ fn pack(tree: &Tree, mut manifest: Value, content: &Content, folder: &Path) -> R
     manifest["license"] = json!(LICENSE);
     manifest["os"] = json!(["linux"]);
     manifest["libc"] = json!(["glibc"]);
+    // npm accepts a package from a workflow only if it names the repository of that workflow.
+    if let Ok(repository) = std::env::var("GITHUB_REPOSITORY") {
+        let url = format!("git+https://github.com/{repository}.git");
+        manifest["repository"] = json!({ "type": "git", "url": url });
+    }
     tree.add("package.json", format!("{manifest:#}\n"))?;
 
     let mut npm = command::program("npm");
