@@ -105,6 +105,17 @@ pub(crate) enum Encoding {
     Fixed(Integer),
 }
 
+impl Encoding {
+    /// Returns true if a value that fits both types has the same bytes in them.
+    pub(crate) fn is_compatible_with(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Varint(_), Self::Varint(_)) | (Self::ZigZag(_), Self::ZigZag(_)) => true,
+            (Self::Fixed(one), Self::Fixed(other)) => one.bits == other.bits,
+            _ => false,
+        }
+    }
+}
+
 /// Wire types of protobuf.
 const VARINT: u8 = 0;
 const FIXED_64: u8 = 1;

@@ -2,6 +2,7 @@
 //!
 //! It accepts what protobuf's guide "Updating a message type" calls safe or compatible. No value gets another number or
 //! meaning. Only integers follow the later type, so that one which does not fit fails instead of being cut.
+//! They also follow to another encoding, with a warning.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -134,6 +135,13 @@ impl Comparison<'_> {
         match (value, &field.kind) {
             (Value::Integer(_, encoding), _) => {
                 let Some(now) = field.encoding() else { return false };
+                if !encoding.is_compatible_with(now) {
+                    self.changes.notes.push(format!(
+                        "{field} now has the type `{}`, which is encoded in another way; a peer with the former schema \
+                         gets wrong values",
+                        field.type_text()
+                    ));
+                }
                 *encoding = now;
                 true
             }
