@@ -111,6 +111,23 @@ fn run_is_stored_shown_repeated_and_deleted() {
     assert_eq!(listed.as_array().map(Vec::len), Some(1), "{listed}");
 }
 
+#[test]
+fn deleting_all_runs_keeps_other_files() {
+    let folder = tempfile::tempdir().unwrap();
+    let other = folder.path().join("1.json");
+    std::fs::write(&other, r#"{"name": "a photo"}"#).unwrap();
+
+    let arguments = [
+        "load",
+        "rm",
+        "--all",
+        "--runs-dir",
+        folder.path().to_str().unwrap(),
+    ];
+    let said = crate::support::cleave(&arguments).ok().stderr;
+    assert!(said.contains("kept `1.json`") && other.exists(), "{said}");
+}
+
 /// The baseline is the report of a run, but with one call less. So the shop seems to cause more calls than before.
 #[test]
 fn one_additional_call_is_a_regression() {

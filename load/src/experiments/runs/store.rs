@@ -249,7 +249,8 @@ impl Store {
             return Ok(());
         }
         let mut runs = self.list()?;
-        runs.retain(|run| run.id != stored);
+        // A file that is no report may belong to something else.
+        runs.retain(|run| run.id != stored && run.damaged.is_none());
         runs.sort_by_key(|run| (run.name.is_some(), run.id));
         for run in runs.iter().take(excess) {
             match self.remove(run.id) {

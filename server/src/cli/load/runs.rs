@@ -258,8 +258,15 @@ fn diff(args: &DiffArgs) -> Result<(), Error> {
 fn rm(args: &RemoveArgs) -> Result<(), Error> {
     let store = args.folder.store()?;
     let mut ids: Vec<u32> = if args.all {
-        let runs = store.list()?;
-        runs.iter().map(|run| run.id).collect()
+        let (reports, others): (Vec<_>, Vec<_>) =
+            store.list()?.into_iter().partition(|run| run.damaged.is_none());
+        for other in others {
+            let id = other.id;
+            eprint_line(&format!(
+                "kept `{id}.json`, which is not a report; `cleave load rm {id}` deletes it"
+            ));
+        }
+        reports.iter().map(|run| run.id).collect()
     } else {
         // Nothing is deleted if one of them does not exist.
         args.runs
