@@ -23,7 +23,7 @@ const EXCERPT_CHARS_MAX: usize = 80;
 const CONTEXT_TOKENS: usize = 6;
 
 /// Headers that belong to the connection or describe the moment, not the answer.
-const IGNORED_HEADERS: [&str; 8] = [
+const IGNORED_HEADERS: [&str; 9] = [
     "age",
     "connection",
     "content-length",
@@ -32,6 +32,7 @@ const IGNORED_HEADERS: [&str; 8] = [
     "server-timing",
     "transfer-encoding",
     "x-trace-id",
+    cleave_protocol::http_call::TRACE_RECORDED,
 ];
 
 /// A complete response.

@@ -96,6 +96,12 @@ fn failures_are_errors() {
 }
 
 #[test]
+fn sampling_changes_no_answer() {
+    let recorded = answer(200, &[(cleave_protocol::http_call::TRACE_RECORDED, "true")], b"");
+    assert_eq!(recorded, answer(200, &[], b""));
+}
+
+#[test]
 fn headers_are_compared_except_those_of_the_moment() {
     let with = |date: &str, location: &str| answer(303, &[("date", date), ("location", location)], b"");
     let expected = vec![with("today", "/cart"); 3];
