@@ -275,6 +275,61 @@ fn first_slow_request_keeps_its_root_and_its_profile_without_being_sampled() {
             .all(|span| span.parent_id == Some(spans[0].span_id)),
         "{shown}"
     );
+
+    // No time counts twice, and most of it is that of the handler that has computed.
+    let detail: TraceDetail = home.api.get(&format!("/api/v1/traces/{id}"));
+    let self_ns: u64 = detail.spans.iter().map(|row| row.self_ns).sum();
+    assert!(self_ns.abs_diff(spans[0].duration_ns) < self_ns / 4, "{shown}");
+    let costliest = detail.spans.iter().max_by_key(|row| row.self_ns).unwrap();
+    assert_eq!(costliest.span.handler.as_str(), "pricing", "{shown}");
+}
+
+#[test]
+fn missed_deadline_keeps_its_stack_apart_without_being_sampled() {
+    let rules = format!("{UNSAMPLED}[edge.\"kiosk -> user:kiosk/pricing\"]\ntimeout = \"3s\"\n");
+    let home = start(&rules, "(call $_RNvCs1234_7pricing4spin)");
+    home.place_apart();
+    let response = home.ingress.send(Req::get("/quote"));
+    wait_shown(&home, response.header("x-trace-id"), "at pricing::spin");
+}
+
+#[test]
+#[ignore = "needs components"]
+fn failure_without_sampling_is_found_by_its_request_to_another_host_and_by_its_log_lines() {
+    let closed = std::net::TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap();
+    let rules = format!("{UNSAMPLED}[handler.api]\nhosts = [\"{closed}\"]\n");
+    let home = Home::with(&[])
+        .copies("guests/call-graph", &["api"])
+        .rules(&rules)
+        .start();
+
+    for (host, query) in [
+        (
+            closed.to_string(),
+            format!(r#"{{ name = "GET {closed}/" && status = error }}"#),
+        ),
+        (
+            "denied.invalid".to_owned(),
+            r#"{ log =~ "denied.invalid" }"#.to_owned(),
+        ),
+    ] {
+        let response = home.ingress.send(Req::get(&format!("/~api/get.{host}()")));
+        assert_eq!(response.status, 599);
+        let id = response.header("x-trace-id");
+        wait_for(&query, || {
+            let found = run(&home, &["trace", "ls", "--json", "--query", &query])
+                .ok()
+                .stdout;
+            if found.contains(id) { Ok(()) } else { Err(found) }
+        });
+    }
+    wait_for("the lines of the last trace", || {
+        let lines = run(&home, &["logs", "--trace", "last"]).ok().stdout;
+        if lines.contains("denied.invalid") { Ok(()) } else { Err(lines) }
+    });
 }
 
 #[test]

@@ -105,10 +105,10 @@ fn next_service_gets_the_decision_of_the_caller_if_cleave_records_nothing() {
     for flags in ["01", "00"] {
         send(&home, &format!("call.worker(get.{next}())"), flags, "user=ada");
         let headers = received.recv_timeout(WATCHDOG).unwrap();
-        assert_eq!(
-            headers["traceparent"],
-            format!("00-{TRACE}-00f067aa0ba902b7-{flags}")
-        );
+        let fields = Vec::from_iter(headers["traceparent"].split('-'));
+        assert_eq!([fields[1], fields[3]], [TRACE, flags]);
+        // Only a span that is recorded can be a parent.
+        assert_eq!(fields[2] == "00f067aa0ba902b7", flags == "01");
     }
 }
 

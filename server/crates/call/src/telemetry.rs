@@ -53,6 +53,7 @@ pub struct Recorder {
     log_lines: LogQueue,
     /// The secrets of all handlers. Only home knows them.
     secrets: secrets::KnownSecrets,
+    problem_budget: ProblemBudget,
 }
 
 impl Recorder {
@@ -67,8 +68,14 @@ impl Recorder {
             dropped: AtomicU64::new(0),
             log_lines: LogQueue::default(),
             secrets: secrets::KnownSecrets::default(),
+            problem_budget: ProblemBudget::default(),
         };
         (Arc::new(recorder), out)
+    }
+
+    /// Returns the budget of this node for what belongs to no edge: requests to other hosts, and the log lines of failures.
+    pub fn problem_budget(&self) -> &ProblemBudget {
+        &self.problem_budget
     }
 
     /// Removes these secrets from all further spans and log lines, whichever handler has written them.

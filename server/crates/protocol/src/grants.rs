@@ -46,6 +46,9 @@ pub struct Grants {
     /// Folder whose files are kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_folder: Option<FolderGrant>,
+    /// The handler in whose section these grants and the limits are set, if this one is a part of it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub section: Option<crate::HandlerName>,
 }
 
 /// A folder in which a handler may write.

@@ -21,6 +21,7 @@ use super::host::filesystem::FolderTaken;
 use super::imports::FailedCall;
 use super::instance_stats::TerminationReason;
 use super::memory_limiter::DeniedGrowth;
+use super::span_details;
 use super::store_state::StoreState;
 
 /// wasmtime's message if one host call transfers more than its fuel allows. The error's type is not public.
@@ -36,6 +37,7 @@ pub(super) fn call_error(
     let error = explain_call_error(context, what, guest, error);
     let error = redact_error(guest.settings.secrets(), error);
     guest.record_log("error", &error.message);
+    span_details::keep_logs_of_failure(guest);
     error
 }
 
@@ -149,18 +151,18 @@ fn exceeded_limit(
     guest: &mut StoreState,
     error: &wasmtime::Error,
 ) -> Option<String> {
-    let handler = context.handler;
+    let section = context.policy.section(context.handler);
     let limits = &context.policy.limits;
     match guest.limiter.take_denied_growth() {
         Some(DeniedGrowth::Memory(bytes)) => {
             return Some(format!(
-                "it requested {bytes} bytes of memory, the limit is {}; raise `memory` in [handler.{handler}]",
+                "it requested {bytes} bytes of memory, the limit is {}; raise `memory` in [handler.{section}]",
                 limits.memory_bytes_max
             ));
         }
         Some(DeniedGrowth::Tables(elements)) => {
             return Some(format!(
-                "it requested {elements} elements in tables, the limit is {}; raise `tables` in [handler.{handler}]",
+                "it requested {elements} elements in tables, the limit is {}; raise `tables` in [handler.{section}]",
                 limits.table_elements_max
             ));
         }
@@ -177,7 +179,7 @@ fn exceeded_limit(
         .any(|cause| cause.to_string().contains(FUEL_EXHAUSTED));
     is_fuel.then(|| {
         format!(
-            "it passed more than {} bytes to the host at once; raise `host_call_bytes` in [handler.{handler}]",
+            "it passed more than {} bytes to the host at once; raise `host_call_bytes` in [handler.{section}]",
             limits.host_call_bytes_max
         )
     })

@@ -24,6 +24,13 @@ pub struct HandlerPolicy {
     pub grants: Grants,
 }
 
+impl HandlerPolicy {
+    /// Returns the name of the section of `cleave.toml` that sets this policy of a handler.
+    pub(crate) fn section<'n>(&'n self, handler: &'n HandlerName) -> &'n HandlerName {
+        self.grants.section.as_ref().unwrap_or(handler)
+    }
+}
+
 impl From<Limits> for HandlerPolicy {
     fn from(limits: Limits) -> Self {
         Self {

@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_call::dispatch::{BodyStream, boxed_in_place};
-use cleave_protocol::{CallError, CalleeStages, ErrorCode};
+use cleave_call::telemetry::http_status;
+use cleave_protocol::{CallError, CalleeStages, ErrorCode, http_call};
 use wasmtime::{AsContextMut as _, Store, UpdateDeadline};
 
 use super::arguments::Arguments;
@@ -395,7 +396,16 @@ impl Instance {
             }
             None => Err(self.interrupted(deployed, &active.name)),
         };
-        self.store.data_mut().call.end_late_span(answered.as_ref().err());
+
+        let guest = self.store.data_mut();
+        let response = answered.as_ref().and_then(Result::as_ref);
+        match response.map(|finished| http_call::failure_status(&finished.value)) {
+            Ok(Some(status)) => {
+                span_details::keep_logs_of_failure(guest);
+                guest.call.end_late_span_as(|| http_status::of_server(status));
+            }
+            outcome => guest.call.end_late_span(outcome.err()),
+        }
         answered
     }
 

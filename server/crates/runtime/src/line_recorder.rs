@@ -1,7 +1,7 @@
 //! `LineRecorder`: records the log lines of one instance, those that it logs and those that it prints.
 //!
-//! Each line goes to the log store at once, whether its call is sampled or not. The span of a sampled call has the first
-//! lines too. Colour codes and secrets are removed before that.
+//! Each line goes to the log store at once, whether its call is sampled or not. The call keeps the first lines too,
+//! for its span. Colour codes and secrets are removed before that.
 
 use std::sync::Arc;
 
@@ -30,14 +30,8 @@ impl LineRecorder {
         }
     }
 
-    /// Records a line, truncated to [`LOG_BYTES_MAX`]. Returns a copy for the span, if the call is sampled.
-    pub(super) fn record(
-        &self,
-        level: &str,
-        message: &str,
-        name: &CallName,
-        trace: &TraceContext,
-    ) -> Option<Log> {
+    /// Records a line, truncated to [`LOG_BYTES_MAX`]. Returns a copy for the span, which any call gets if it fails.
+    pub(super) fn record(&self, level: &str, message: &str, name: &CallName, trace: &TraceContext) -> Log {
         let message = cleave_protocol::readable::without_colours(message);
         let message = &*self.settings.secrets().redact_and_cut(&message, LOG_BYTES_MAX);
         tracing::debug!(target: "guest", handler = %self.handler, level, "{message}");
@@ -54,11 +48,11 @@ impl LineRecorder {
             span_id: trace.span_id,
             sampled: trace.sampled,
         });
-        trace.sampled.then(|| Log {
+        Log {
             unix_ns,
             level,
             message: message.to_owned(),
-        })
+        }
     }
 }
 

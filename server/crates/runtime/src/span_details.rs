@@ -4,7 +4,7 @@
 //! details when it ends. So it also gets them if its caller gives up, or if the guest runs in another task.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cleave_call::telemetry::guest_spans::GuestSpans;
 use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, Recorder};
@@ -80,22 +80,42 @@ pub(super) fn sample(store: &mut StoreContextMut<'_, StoreState>) {
     let (count, first_at) = collected.lock().add_sample(backtrace);
 
     // The trace keeps the request and the caller's span of so slow a call. Only this span can say why it is slow.
-    let call = &mut guest.call;
     let is_slow = count >= LATE_SPAN_SAMPLES_MIN && first_at.elapsed() > ALWAYS_SLOW;
-    if is_slow && !call.trace.sampled && call.late_span.is_none() {
-        let (recorder, name) = (&guest.recorder, call.name.to_text());
-        let mut span = OpenSpan::begin_at(
-            recorder,
-            &call.trace,
-            SpanKind::Server,
-            &guest.handler,
-            &name,
-            first_at,
-        );
-        span.span_mut().status = abandoned(&guest.handler);
-        span.on_end(move |span, _| collected.lock().add_profile(span));
-        call.late_span = Some(Box::new(span));
+    if is_slow && lacks_span(guest) {
+        let mut span = late_span(guest, first_at);
+        span.on_end(move |span, _| collected.lock().add_samples(span));
+        guest.call.late_span = Some(span);
     }
+}
+
+/// Gives an unsampled call that fails a span for its log lines, so that a search for them finds its trace.
+pub(super) fn keep_logs_of_failure(guest: &mut StoreState) {
+    let Some(first) = guest.call.logs.lines.first() else {
+        return;
+    };
+    if lacks_span(guest) && guest.recorder.problem_budget().admits_failure() {
+        let age = Duration::from_nanos(guest.recorder.clock().unix_ns().saturating_sub(first.unix_ns));
+        let now = Instant::now();
+        guest.call.late_span = Some(late_span(guest, now.checked_sub(age).unwrap_or(now)));
+    }
+}
+
+fn lacks_span(guest: &StoreState) -> bool {
+    !guest.call.trace.sampled && guest.call.late_span.is_none()
+}
+
+/// Opens a span for an unsampled call, from the first moment at which it was seen.
+fn late_span(guest: &StoreState, began: Instant) -> Box<OpenSpan> {
+    let StoreState {
+        recorder,
+        handler,
+        call,
+        ..
+    } = guest;
+    let name = call.name.to_text();
+    let mut span = OpenSpan::begin_at(recorder, &call.trace, SpanKind::Server, handler, &name, began);
+    span.span_mut().status = abandoned(handler);
+    Box::new(span)
 }
 
 fn abandoned(handler: &HandlerName) -> SpanStatus {
@@ -128,36 +148,33 @@ impl Collected {
         (count, first_at)
     }
 
-    fn add_profile(&self, span: &mut Span) {
-        if let Some(profile) = self
-            .profile
-            .as_ref()
-            .and_then(|profiler| profiler.samples.profile())
-        {
+    /// Adds the profile to a span, and the last stack if the call was interrupted.
+    fn add_samples(&self, span: &mut Span) {
+        let Some(profiler) = &self.profile else { return };
+        if let Some(profile) = profiler.samples.profile() {
             span.attributes
                 .push((PROFILE.into(), Value::Text(profile.to_json().into())));
+        }
+
+        let is_interrupted = matches!(
+            span.status,
+            SpanStatus::Failed {
+                code: ErrorCode::Cancelled | ErrorCode::Deadline,
+                ..
+            }
+        );
+        if is_interrupted && span.text_attribute(STACKTRACE).is_none() {
+            span.attributes
+                .push((STACKTRACE.into(), Value::Text(profiler.last_stack().into())));
         }
     }
 
     fn complete(self, span: &mut Span, recorder: &Recorder) {
-        self.add_profile(span);
-        if let Some(profiler) = &self.profile {
-            // Only a call that has returned says if it was cold. Apart, the caller can notice a deadline first.
-            if span.status == SpanStatus::Ok && span.cold.is_none() {
-                span.status = abandoned(&span.handler);
-            }
-            let is_interrupted = matches!(
-                span.status,
-                SpanStatus::Failed {
-                    code: ErrorCode::Cancelled | ErrorCode::Deadline,
-                    ..
-                }
-            );
-            if is_interrupted && span.text_attribute(STACKTRACE).is_none() {
-                span.attributes
-                    .push((STACKTRACE.into(), Value::Text(profiler.last_stack().into())));
-            }
+        // Only a call that has returned says if it was cold. Apart, the caller can notice a deadline first.
+        if self.profile.is_some() && span.status == SpanStatus::Ok && span.cold.is_none() {
+            span.status = abandoned(&span.handler);
         }
+        self.add_samples(span);
         self.guest_spans.record(span, recorder);
     }
 }

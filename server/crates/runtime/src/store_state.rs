@@ -144,7 +144,7 @@ pub(super) struct CallContext {
     pub(super) trace: TraceContext,
     pub(super) propagated: Propagated,
     pub(super) details: SpanDetails,
-    /// The span of an unsampled call that has computed for long.
+    /// The span of an unsampled call that has computed for long, or has logged and failed.
     pub(super) late_span: Option<Box<OpenSpan>>,
     pub(super) hop: u8,
     pub(super) outgoing_time: OutgoingTime,
@@ -205,10 +205,16 @@ impl CallContext {
         }
     }
 
-    /// Records the span of an unsampled call that has computed for long.
+    /// Records the span of an unsampled call, if it has got one.
     pub(super) fn end_late_span(&mut self, error: Option<&CallError>) {
+        self.end_late_span_as(|| error.map_or(SpanStatus::Ok, SpanStatus::from));
+    }
+
+    pub(super) fn end_late_span_as(&mut self, status: impl FnOnce() -> SpanStatus) {
         if let Some(mut span) = self.late_span.take() {
-            span.span_mut().status = error.map_or(SpanStatus::Ok, SpanStatus::from);
+            let record = span.span_mut();
+            record.status = status();
+            record.logs = std::mem::take(&mut self.logs).lines;
         }
     }
 
@@ -358,9 +364,8 @@ impl StoreState {
             let message = self.settings.secrets().redact_and_cut(message, LOG_BYTES_MAX);
             call.last_error = Some(message.into_owned());
         }
-        if let Some(line) = self.lines.record(level, message, &call.name, &call.trace) {
-            call.logs.push(line);
-        }
+        call.logs
+            .push(self.lines.record(level, message, &call.name, &call.trace));
     }
 
     /// Records a line for the log store only.
@@ -377,7 +382,7 @@ impl StoreState {
             .settings
             .secrets()
             .redact_and_cut(object, denials::OBJECT_BYTES_MAX);
-        let remedy = denials::remedy(&self.handler, line);
+        let remedy = denials::remedy(self.policy.section(&self.handler), line);
         self.warn_once(&format!("{object} is denied; {remedy}"));
     }
 

@@ -48,7 +48,7 @@ pub(super) fn render(detail: &TraceDetail) -> String {
         ));
     }
     if detail.spans.iter().any(|row| row.span.is_unsampled()) {
-        text.push_str("The trace was not sampled, so it has only what failed or was slow.\n");
+        text.push_str("The trace was not sampled, so it has only what failed or was slow. SELF includes all other work.\n");
     }
     text.push_str(&stack_traces(&detail.spans));
     text.push_str(&profiles(&detail.spans));

@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use cleave_protocol::SpanStatus;
 use cleave_protocol::policy::RateLimit;
 use parking_lot::Mutex;
 
@@ -29,6 +30,14 @@ impl ProblemBudget {
     /// Returns true if a failure gets a span.
     pub fn admits_failure(&self) -> bool {
         self.failed.lock().try_take(RATE, Instant::now()).is_ok()
+    }
+
+    /// Returns true if an operation that has ended gets a span.
+    pub fn admits(&self, status: &SpanStatus, duration: Duration) -> bool {
+        match status {
+            SpanStatus::Failed { .. } => self.admits_failure(),
+            SpanStatus::Ok | SpanStatus::Err => duration > ALWAYS_SLOW && self.admits_slow(),
+        }
     }
 
     /// Returns true if a slow operation gets a span.

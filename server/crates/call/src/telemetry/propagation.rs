@@ -24,6 +24,7 @@ const BAGGAGE_MEMBERS_MAX: usize = 180;
 const BAGGAGE_BYTES_MAX: usize = 8_192;
 /// The flags "sampled" and "random trace id". Unknown ones must not be passed on.
 const KNOWN_FLAGS: u8 = 0b11;
+const SAMPLED_FLAG: u8 = 0b01;
 
 /// The fields of a request. Most requests have none, which costs nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -114,12 +115,14 @@ impl Propagated {
         self.0.as_ref().map_or("", |fields| &fields.baggage)
     }
 
-    /// Returns the `traceparent` for the next service. If Cleave does not record the trace, that is the one of its own
-    /// caller. So the caller's decision holds, and the spans of the next service have a parent.
+    /// Returns the `traceparent` for the next service. If the caller records the trace and Cleave does not, that is the one
+    /// of the caller. So its decision holds, and the spans of the next service have a parent.
     pub fn traceparent(&self, trace: TraceContext) -> String {
         match self.caller() {
             None => trace.to_header(),
-            Some(Caller { flags, .. }) if trace.sampled => trace.to_header_with_flags(flags),
+            Some(Caller { flags, .. }) if trace.sampled || flags & SAMPLED_FLAG == 0 => {
+                trace.to_header_with_flags(flags)
+            }
             Some(Caller { span_id, flags }) => TraceContext { span_id, ..trace }.to_header_with_flags(flags),
         }
     }

@@ -4,6 +4,7 @@
 //! contain secrets.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use cleave_call::telemetry::{OpenSpan, Propagated, Recorder, fields, http_status};
 use cleave_protocol::span::{Attribute, Value};
@@ -13,9 +14,12 @@ use wasmtime_wasi_http::Error;
 
 use super::outgoing_http::{RequestError, is_https, port};
 
-/// The span of a request, or `None` if its trace is not sampled.
+/// The span of a request. That of an unsampled trace is recorded only if the request fails or is slow.
 #[derive(Debug)]
-pub(super) struct ClientSpan(Option<OpenSpan>);
+pub(super) struct ClientSpan {
+    span: Option<OpenSpan>,
+    unsampled: Option<(Arc<Recorder>, Instant)>,
+}
 
 impl ClientSpan {
     /// Opens the span of a request of `call`, and adds the trace context to the request.
@@ -27,24 +31,28 @@ impl ClientSpan {
         request: &mut Request<B>,
     ) -> Self {
         let name = span_name(request.method().as_str(), request.uri());
-        let mut span = OpenSpan::begin(recorder, call, SpanKind::Client, handler, &name.into());
-        if let Some(span) = &mut span {
-            let record = span.span_mut();
-            record.attributes.extend(attributes(request));
-            // Stays if the guest drops the request before the response arrives.
-            record.status = SpanStatus::Failed {
-                code: ErrorCode::Cancelled,
-                message: "the handler did not wait for the response".to_owned(),
-            };
+        let mut span = OpenSpan::begin_always(recorder, call, SpanKind::Client, handler, &name.into());
+        let record = span.span_mut();
+        record.attributes.extend(attributes(request));
+        // Stays if the guest drops the request before the response arrives.
+        record.status = SpanStatus::Failed {
+            code: ErrorCode::Cancelled,
+            message: "the handler did not wait for the response".to_owned(),
+        };
+
+        propagated.inject(
+            if call.sampled { span.context() } else { *call },
+            request.headers_mut(),
+        );
+        Self {
+            span: Some(span),
+            unsampled: (!call.sampled).then(|| (Arc::clone(recorder), Instant::now())),
         }
-        let context = span.as_ref().map_or(*call, OpenSpan::context);
-        propagated.inject(context, request.headers_mut());
-        Self(span)
     }
 
     /// Ends the span with the status of the response, or with the reason why there is none.
-    pub(super) fn end(self, outcome: Result<StatusCode, &RequestError>) {
-        let Some(mut span) = self.0 else { return };
+    pub(super) fn end(mut self, outcome: Result<StatusCode, &RequestError>) {
+        let Some(span) = &mut self.span else { return };
         let record = span.span_mut();
         record.status = match outcome {
             Ok(status) => {
@@ -59,6 +67,19 @@ impl ClientSpan {
                 message: error.to_string(),
             },
         };
+    }
+}
+
+impl Drop for ClientSpan {
+    fn drop(&mut self) {
+        if let Some((recorder, began)) = &self.unsampled
+            && let Some(mut span) = self.span.take()
+            && !recorder
+                .problem_budget()
+                .admits(&span.span_mut().status, began.elapsed())
+        {
+            span.discard();
+        }
     }
 }
 

@@ -56,6 +56,7 @@ impl ExternalCaller {
             paused_at: None,
             caller: self,
             callee: callee.clone(),
+            name: Arc::clone(name),
             began,
             bytes_sent: 0,
             bytes_received: 0,
@@ -68,6 +69,7 @@ impl ExternalCaller {
 pub(crate) struct ActiveExternalCall {
     caller: ExternalCaller,
     callee: ExternalCallee,
+    name: Arc<str>,
     span: Option<OpenSpan>,
     waiting: Option<OutgoingCall>,
     paused_at: Option<Instant>,
@@ -110,6 +112,17 @@ impl Drop for ActiveExternalCall {
             message: "the handler's call ended before the response".to_owned(),
         });
         let latency = self.paused_at.unwrap_or_else(Instant::now) - self.began;
+        let ExternalCaller {
+            recorder,
+            trace,
+            handler,
+            ..
+        } = &self.caller;
+        if self.span.is_none() && recorder.problem_budget().admits(&status, latency) {
+            let late = OpenSpan::begin_at(recorder, trace, SpanKind::Client, handler, &self.name, self.began);
+            self.span = Some(late);
+        }
+
         self.caller.router.record_external(ExternalCall {
             caller: &self.caller.handler,
             callee: &self.callee.name,

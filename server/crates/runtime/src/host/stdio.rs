@@ -183,9 +183,8 @@ impl OutputState {
             "the output of this program is changed, because a log line is text of at most {LOG_BYTES_MAX} bytes; let it \
              write to a file in its `data_folder`"
         );
-        if let Some(log) = self.recorder.record("warn", &message, &self.name, &self.trace) {
-            self.printed.logs.push(log);
-        }
+        let log = self.recorder.record("warn", &message, &self.name, &self.trace);
+        self.printed.logs.push(log);
     }
 
     /// Records a line. A blank one is recorded only for a program.
@@ -206,9 +205,8 @@ impl OutputState {
             StreamKind::Stdout => "stdout",
             StreamKind::Stderr => "stderr",
         };
-        if let Some(log) = self.recorder.record(level, text, &self.name, &self.trace) {
-            self.printed.logs.push(log);
-        }
+        let log = self.recorder.record(level, text, &self.name, &self.trace);
+        self.printed.logs.push(log);
         if level == "stderr" {
             let errors = &mut self.printed.errors;
             if errors.len() == ERROR_LINES_MAX {

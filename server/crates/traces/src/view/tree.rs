@@ -62,11 +62,12 @@ impl Tree {
     /// Builds the tree. `root` is the id of the span that represents the trace.
     pub(crate) fn build(spans: &Columns, root: Option<u64>) -> Self {
         let ids = SpanIndex::new(&spans.id);
-        let parents: Vec<u32> = spans
+        let mut parents: Vec<u32> = spans
             .parent
             .iter()
             .map(|parent| ids.find(&spans.id, *parent))
             .collect();
+        super::unsampled::nest(spans, &mut parents);
         let root = root
             .map(|id| ids.find(&spans.id, id))
             .filter(|at| *at != NONE)
