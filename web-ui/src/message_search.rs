@@ -71,6 +71,7 @@ impl MessageSearch {
             all: false,
             ids: None,
             state: self.state,
+            delayed: None,
             key: self.key.clone(),
             error: self.error.clone(),
             since_unix_ms: time(since),
@@ -83,6 +84,7 @@ impl MessageSearch {
 pub fn query(selection: MessageSelector) -> MessageQuery {
     MessageQuery {
         state: selection.state,
+        delayed: selection.delayed,
         key: selection.key,
         error: selection.error,
         since_unix_ms: selection.since_unix_ms,

@@ -21,6 +21,21 @@ fn as_powershell(text: &str) -> Vec<u8> {
 }
 
 #[test]
+fn state_selects_the_messages_that_a_list_shows_with_it() {
+    let home = Home::with(&[]).start();
+    let run = |arguments: &[&str]| cleave(&[&["queue"], arguments, &["--server", &home.url()]].concat()).ok();
+    run(&["publish", "jobs", "now"]);
+    run(&["publish", "jobs", "later", "--delay", "1h"]);
+
+    for (state, text) in [("ready", "now"), ("delayed", "later")] {
+        let listed = run(&["show", "jobs", "--state", state]).stdout;
+        assert!(listed.contains(state) && listed.contains(text), "{listed}");
+        let deleted = run(&["rm", "jobs", "--state", state, "--yes", "--json"]).json();
+        assert_eq!(deleted["messages"], 1, "{state}");
+    }
+}
+
+#[test]
 fn sends_shows_and_deletes_messages() {
     let rules = format!("{SCHEDULE}\n[topic.news]\n");
     let home = Home::with(&["currency"]).rules(&rules).start();

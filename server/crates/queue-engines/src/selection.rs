@@ -27,6 +27,9 @@ pub struct Selection {
     /// Start and end of the period in which the messages were sent, in ms since the Unix epoch. The end is exclusive.
     pub since_ms: Option<i64>,
     pub until_ms: Option<i64>,
+    /// Limits for the time from which the messages can be leased. The second one is inclusive.
+    pub due_after_ms: Option<i64>,
+    pub due_by_ms: Option<i64>,
 }
 
 impl Selection {
@@ -40,6 +43,8 @@ impl Selection {
             error: None,
             since_ms: None,
             until_ms: None,
+            due_after_ms: None,
+            due_by_ms: None,
         }
     }
 

@@ -17,6 +17,9 @@ pub struct MessageSelector {
     pub ids: Option<Vec<i64>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<MessageState>,
+    /// With the state `ready`: true selects the messages that are not due yet, and false the others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delayed: Option<bool>,
     /// Order key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
@@ -81,6 +84,7 @@ impl From<MessageSelection> for MessageSelector {
             all: false,
             ids: Some(selection.ids).filter(|ids| !ids.is_empty()),
             state: selection.state,
+            delayed: None,
             key: selection.key,
             error: selection.error,
             since_unix_ms: selection.since_unix_ms,

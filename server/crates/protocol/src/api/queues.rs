@@ -250,6 +250,8 @@ pub struct LastError {
 #[serde(deny_unknown_fields)]
 pub struct MessageQuery {
     pub state: Option<MessageState>,
+    /// With the state `ready`: true selects the messages that are not due yet, and false the others.
+    pub delayed: Option<bool>,
     /// Order key.
     pub key: Option<String>,
     /// Text that the last error contains.

@@ -64,6 +64,17 @@ async fn selection_by_ids_and_state(context: &Context) -> CaseResult {
     finds(context, in_state(MessageState::Leased), &[leased]).await?;
     finds(context, in_state(MessageState::Ready), &[ready, delayed]).await?;
     finds(context, in_state(MessageState::Done), &[]).await?;
+
+    let due_ms = context.stored(delayed).await?.message.due_unix_ms;
+    let due = |due_after_ms, due_by_ms| Selection {
+        due_after_ms,
+        due_by_ms,
+        ..in_state(MessageState::Ready)
+    };
+    finds(context, due(Some(due_ms - 1), None), &[delayed]).await?;
+    finds(context, due(None, Some(due_ms - 1)), &[ready]).await?;
+    finds(context, due(Some(due_ms), None), &[]).await?;
+
     finds(context, in_state(MessageState::Ready).with_id(dead), &[]).await?;
     deletion_leaves(context, in_state(MessageState::Ready), &[dead, leased]).await
 }

@@ -444,6 +444,8 @@ impl Entry {
             && error.is_none_or(|error| code_and_message.any(|text| text.contains(error)))
             && selection.since_ms.is_none_or(|since| self.enqueued_ms >= since)
             && selection.until_ms.is_none_or(|until| self.enqueued_ms < until)
+            && selection.due_after_ms.is_none_or(|after| self.at_ms > after)
+            && selection.due_by_ms.is_none_or(|by| self.at_ms <= by)
     }
 }
 

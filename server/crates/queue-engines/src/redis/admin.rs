@@ -38,6 +38,10 @@ struct Conditions<'a> {
     since_ms: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     until_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_after_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_by_ms: Option<i64>,
 }
 
 impl<'a> Conditions<'a> {
@@ -48,6 +52,8 @@ impl<'a> Conditions<'a> {
             error: selection.error(),
             since_ms: selection.since_ms,
             until_ms: selection.until_ms,
+            due_after_ms: selection.due_after_ms,
+            due_by_ms: selection.due_by_ms,
         }
     }
 }

@@ -33,6 +33,7 @@ pub(in crate::api) async fn list(
         all: false,
         ids: None,
         state: query.state,
+        delayed: query.delayed,
         key: query.key,
         error: query.error,
         since_unix_ms: query.since_unix_ms,

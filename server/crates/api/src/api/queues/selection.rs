@@ -3,8 +3,9 @@
 //! The deprecated paths differ only in the type `B` of their body.
 
 use axum::Json;
+use cleave_common::clock::Clock;
 use cleave_protocol::QueueName;
-use cleave_protocol::api::queues::{MessageCount, MessageSelector, RetryResult};
+use cleave_protocol::api::queues::{MessageCount, MessageSelector, MessageState, RetryResult};
 use cleave_queue_engines::{KEY_BYTES_MAX, Selection};
 
 use crate::ApiError;
@@ -54,7 +55,16 @@ pub(super) async fn selection(
     super::require_queue(context, &queue).await?;
     check(&request)?;
 
+    if request.delayed.is_some() && request.state != Some(MessageState::Ready) {
+        return Err(ApiError::invalid(
+            "`delayed` applies only to the state `ready`; add that",
+        ));
+    }
+
+    let now_ms = Clock::system().unix_ms();
     let mut selection = Selection {
+        due_after_ms: (request.delayed == Some(true)).then_some(now_ms),
+        due_by_ms: (request.delayed == Some(false)).then_some(now_ms),
         state: request.state,
         since_ms: request.since_unix_ms,
         until_ms: request.until_unix_ms,

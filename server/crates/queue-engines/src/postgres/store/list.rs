@@ -68,6 +68,12 @@ fn push_conditions(query: &mut QueryBuilder<Postgres>, selection: &Selection) {
     if let Some(until_ms) = selection.until_ms {
         query.push(" AND m.enqueued_ms < ").push_bind(until_ms);
     }
+    if let Some(after_ms) = selection.due_after_ms {
+        query.push(" AND m.due_ms > ").push_bind(after_ms);
+    }
+    if let Some(by_ms) = selection.due_by_ms {
+        query.push(" AND m.due_ms <= ").push_bind(by_ms);
+    }
 }
 
 /// Returns a statement for the selected messages with ids below `before`, newest first. It reads each state in the

@@ -16,5 +16,7 @@ local function is_selected(m)
     and (not filter.error or has_error(m[ERROR_CODE]) or has_error(m[ERROR_TEXT]))
     and (not filter.since_ms or m[SENT] >= filter.since_ms)
     and (not filter.until_ms or m[SENT] < filter.until_ms)
+    and (not filter.due_after_ms or m[DUE] > filter.due_after_ms)
+    and (not filter.due_by_ms or m[DUE] <= filter.due_by_ms)
 end
 

@@ -77,6 +77,8 @@ impl<'a> Scope<'a> {
             (selection.key.is_some(), " AND m.order_key = ?6"),
             (selection.since_ms.is_some(), " AND m.enqueued_at >= ?7"),
             (selection.until_ms.is_some(), " AND m.enqueued_at < ?8"),
+            (selection.due_after_ms.is_some(), " AND m.due_at > ?11"),
+            (selection.due_by_ms.is_some(), " AND m.due_at <= ?12"),
         ] {
             if is_used {
                 sql.push_str(condition);
@@ -128,6 +130,8 @@ impl<'a> Scope<'a> {
             .bind(selection.until_ms)
             .bind(selection.ids().map(json))
             .bind(selection.error().map(|search| search.text))
+            .bind(selection.due_after_ms)
+            .bind(selection.due_by_ms)
     }
 }
 
