@@ -31,6 +31,7 @@ mod ls;
 mod machine;
 mod man;
 mod mcp;
+mod moment;
 mod new;
 mod node;
 mod output;

@@ -320,6 +320,8 @@ mod tests {
             composition: None,
             part_of: None,
             next_steps: Vec::new(),
+            applied_migrations: Vec::new(),
+            pending_migrations: Vec::new(),
         }
     }
 

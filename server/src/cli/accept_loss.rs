@@ -11,9 +11,9 @@ use super::error::Error;
 /// Arguments of `cleave accept-loss`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-When a store, such as a database or a queue server, is missing, emptied or replaced, `cleave status` reports it and
-`cleave backup` fails. If you cannot recover the store, accept the loss with this command. The node then remembers the
-store that is there now. Nothing is deleted, but later backups do not have the lost data, so keep an earlier one.
+When a store, such as a database or a queue server, is missing, emptied or replaced, `cleave status` reports it.
+If you cannot recover the store, accept the loss with this command. The node then remembers the store that is there now.
+Nothing is deleted, but later backups can then replace one that has the lost data, so keep a copy of that.
 
 EXAMPLES:
   cleave accept-loss queue.db             state and messages of this node

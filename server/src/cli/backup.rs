@@ -29,8 +29,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 #[command(after_help = "\
 The backup contains handlers, state, queues, objects, the key of the cluster, machines and tokens, as a consistent
 snapshot. It does not contain cleave.toml or data in external servers; the command lists those servers. Run the command
-on the node's machine, as the node's user or as root. The node continues to serve. A backup fails while a queue is being
-moved, and while a store is lost; see `cleave accept-loss --help`.
+on the node's machine, as the node's user or as root. The node continues to serve. If a store is lost or damaged, or a
+queue is moving, the backup warns about what it lacks, and does not replace a more complete one.
 
 EXAMPLES:
   cleave backup shop.tar.gz                           of the running node
@@ -48,7 +48,7 @@ pub(super) struct BackupArgs {
     #[arg(long)]
     traces: bool,
 
-    /// Replace the file if it exists
+    /// Replace an earlier backup in that file
     #[arg(long)]
     force: bool,
 
@@ -97,6 +97,7 @@ pub(super) async fn backup(args: &BackupArgs) -> Result<(), Error> {
     let traces = args.traces;
     let create = move |progress: &mut dyn Progress| backup::create(&data, &destination, traces, progress);
     let manifest = run_until_interrupted(args.remote.json, create).await?;
+    warn_about_gaps(&manifest);
     if args.remote.json {
         return print_json(&manifest);
     }
@@ -127,6 +128,7 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Error> {
             Error::Failed(reason) => failed(reason),
             error => error,
         })?;
+    warn_about_gaps(&restored.manifest);
     if args.json {
         return print_json(&restored);
     }
@@ -143,6 +145,12 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Error> {
         eprint_line(&format!("warning: {warning}"));
     }
     print(&format!("start it with `{}`\n", start_command(&args.data)))
+}
+
+fn warn_about_gaps(manifest: &Manifest) {
+    for gap in &manifest.gaps {
+        eprint_line(&format!("warning: the backup lacks {gap}"));
+    }
 }
 
 fn start_command(data: &Path) -> String {

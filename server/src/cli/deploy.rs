@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use cleave_common::text::escape;
 use cleave_node::folder::handler_name;
 use cleave_node::quoted;
 use cleave_protocol::HandlerName;
@@ -18,7 +19,7 @@ use super::Remote;
 use super::client::{Client, option_for};
 use super::error::{ApiError, Error, failed, usage};
 use super::ls::warnings;
-use super::output::{eprint_line, prefixed, print, print_json};
+use super::output::{eprint_line, list, prefixed, print, print_json};
 
 /// Time in which the node must have compiled a component.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -49,6 +50,10 @@ pub(super) struct DeployArgs {
     #[arg(long)]
     parts: bool,
 
+    /// Apply pending migrations also in a rollback, or after a refusal or a restore
+    #[arg(long)]
+    migrate: bool,
+
     #[command(flatten)]
     remote: Remote,
 }
@@ -67,9 +72,14 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
     }
 
     let client = args.remote.client();
+    let query = DeployQuery {
+        migrate: args.migrate.then_some(true),
+        ..DeployQuery::new(args.parts)
+    };
     let mut deployed = BTreeMap::new();
+    let mut responses = BTreeMap::new();
     for (file, (name, component)) in args.files.iter().zip(components) {
-        let handler = upload(&client, &name, component, args.parts)
+        let handler = upload(&client, &name, component, &query)
             .await
             .map_err(|error| match error {
                 Error::Api(error @ ApiError::Refused(_)) => {
@@ -78,9 +88,16 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
                 other => other,
             })?;
         if !args.remote.json {
+            print(&applied_migrations(&handler))?;
             let is_renamed = !file.ends_with(name.default_file_name());
             let source = prefixed(" from ", is_renamed.then(|| file.display()));
             print(&format!("{name} serves version {}{source}\n", handler.version))?;
+        }
+        if !handler.pending_migrations.is_empty() {
+            eprint_line(&format!(
+                "warning: this may be a rollback, so it has applied no migrations; pending: {}; add --migrate to apply them",
+                list(&handler.pending_migrations)
+            ));
         }
         if args.parts && handler.composition.is_none() {
             eprint_line(&format!(
@@ -88,14 +105,20 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
                 file.display()
             ));
         }
-        deployed.insert(name, file);
+        deployed.insert(name.clone(), file);
+        responses.insert(name, handler);
     }
 
     // Only now it is known which imports stay missing.
     let mut handlers = Vec::new();
     for handler in client.fetch(&endpoints::HANDLERS).await?.items {
         if deployed.contains_key(handler.part_of.as_ref().unwrap_or(&handler.name)) {
-            handlers.push(client.fetch(&endpoints::HANDLER.at(&handler.name)).await?.handler);
+            let mut current = client.fetch(&endpoints::HANDLER.at(&handler.name)).await?.handler;
+            if let Some(response) = responses.remove(&handler.name) {
+                current.applied_migrations = response.applied_migrations;
+                current.pending_migrations = response.pending_migrations;
+            }
+            handlers.push(current);
         }
     }
 
@@ -120,6 +143,12 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
     Ok(())
 }
 
+/// Returns one line for each migration that the deployment of a handler has applied.
+pub(super) fn applied_migrations(handler: &Handler) -> String {
+    let line = |file: &String| format!("applied the migration {}\n", escape(file));
+    String::from_iter(handler.applied_migrations.iter().map(line))
+}
+
 /// Returns the next steps of a handler, without those that its warnings have.
 fn steps_text(handler: &Handler, file: Option<&PathBuf>, server: &str) -> String {
     let composition = handler.composition.as_ref().zip(file);
@@ -141,12 +170,10 @@ pub(super) async fn upload(
     client: &Client,
     name: &HandlerName,
     component: Vec<u8>,
-    as_parts: bool,
+    query: &DeployQuery,
 ) -> Result<Handler, Error> {
     let client = client.waiting(COMPILE_TIMEOUT);
-    let endpoint = endpoints::DEPLOY_HANDLER
-        .at(name)
-        .query(&DeployQuery::new(as_parts));
+    let endpoint = endpoints::DEPLOY_HANDLER.at(name).query(query);
     Ok(client
         .upload(&endpoint, "application/wasm", component.into())
         .await?)

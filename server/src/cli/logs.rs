@@ -11,8 +11,9 @@ use cleave_protocol::{HandlerName, NodeName, TraceId};
 
 use super::client::Client;
 use super::error::Error;
+use super::moment::parse_time;
 use super::output::{eprint_line, print, print_json_line, stdout_closed, time};
-use super::trace::parse_time;
+use super::trace::Selector;
 use super::{Remote, handler, one_of, show};
 
 /// Time between two requests for new lines.
@@ -50,9 +51,9 @@ pub(super) struct LogsArgs {
     #[arg(long)]
     node: Option<NodeName>,
 
-    /// Only lines of this trace
-    #[arg(long, value_name = "ID")]
-    trace: Option<TraceId>,
+    /// Only lines of this trace: its id, the first digits of that, or `last`
+    #[arg(long, value_name = "ID", value_parser = Selector::parse)]
+    trace: Option<Selector>,
 
     /// Only lines after this: an age such as `10m`, or a time such as `2026-11-22T09:30:00Z`
     #[arg(long, value_name = "WHEN", value_parser = parse_time)]
@@ -72,7 +73,12 @@ pub(super) struct LogsArgs {
 
 pub(super) async fn run(args: &LogsArgs) -> Result<(), Error> {
     let client = args.remote.client();
-    let (lines, last) = newest(&client, args).await?;
+    let trace = match &args.trace {
+        Some(selector) => Some(selector.find(&client).await?),
+        None => None,
+    };
+    let logs = args.endpoint(trace);
+    let (lines, last) = newest(&client, &logs, args.limit).await?;
     let has_lines = !lines.is_empty();
     if !has_lines {
         args.check_names(&client).await?;
@@ -81,7 +87,7 @@ pub(super) async fn run(args: &LogsArgs) -> Result<(), Error> {
     if args.follow {
         let tail = Tail {
             client: &client,
-            logs: args.endpoint(),
+            logs,
             after: last.to_string(),
         };
         return tokio::select! {
@@ -96,18 +102,22 @@ pub(super) async fn run(args: &LogsArgs) -> Result<(), Error> {
 }
 
 /// Returns the newest lines in the order of arrival, and the number after which later lines follow.
-async fn newest(client: &Client, args: &LogsArgs) -> Result<(Vec<LogLine>, u64), Error> {
+async fn newest(
+    client: &Client,
+    filtered: &Endpoint<LogQuery, (), LogPage>,
+    count: u32,
+) -> Result<(Vec<LogLine>, u64), Error> {
     let mut lines: Vec<LogLine> = Vec::new();
     let mut last = None;
-    let mut logs = args.endpoint();
-    while lines.len() < args.limit as usize {
-        let limit = (args.limit - lines.len() as u32).min(LINES_MAX);
+    let mut logs = filtered.clone();
+    while lines.len() < count as usize {
+        let limit = (count - lines.len() as u32).min(LINES_MAX);
         let page = client.fetch(&logs.with("limit", limit)).await?;
         // Lines that arrive after the first page are not on the others, so they follow later.
         last.get_or_insert(page.newest);
         lines.extend(page.items);
         let Some(next) = page.next else { break };
-        logs = args.endpoint().with("before", next);
+        logs = filtered.with("before", next);
     }
     lines.reverse();
     Ok((lines, last.unwrap_or_default()))
@@ -195,11 +205,11 @@ impl LogsArgs {
     }
 
     /// Returns the list with its filters, but without a limit.
-    fn endpoint(&self) -> Endpoint<LogQuery, (), LogPage> {
+    fn endpoint(&self, trace: Option<TraceId>) -> Endpoint<LogQuery, (), LogPage> {
         endpoints::LOGS.query(&LogQuery {
             handler: self.handler.clone(),
             node: self.node.clone(),
-            trace: self.trace,
+            trace,
             level: self.level,
             q: self.grep.clone(),
             from: self.since,

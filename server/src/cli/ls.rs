@@ -17,8 +17,8 @@ use cleave_protocol::{Transport, TransportChoice, TransportOptions, TransportSet
 
 use super::Remote;
 use super::error::{ApiError, Error, usage};
+use super::moment::parse_time;
 use super::output::{Table, duration, enum_name, eprint_line, list, or_dash, prefixed, size};
-use super::trace::parse_time;
 
 /// Arguments of `cleave handler ls`.
 #[derive(Debug, Args)]
@@ -151,7 +151,7 @@ fn handler_notes(handler: &Handler) -> Vec<String> {
         }
     }
     notes.extend(handler.composition.iter().map(|composition| {
-        let step = composition.step(&handler.name, &handler.file_name());
+        let step = composition.step(&handler.name, "FILE");
         step.code.map_or_else(
             || composition.describe(),
             |command| format!("{}: {command}", step.text),

@@ -34,9 +34,9 @@ use super::load::{
     Requests, TargetArg, default_target, document_text, interruptible, measured_time, progress_sink, rate,
     time,
 };
+use super::moment::parse_time;
 use super::output::{print, print_json_text, write_file};
 use super::split::{Deployment, is_alone};
-use super::trace::parse_time;
 
 /// Default age of the stored requests of handlers.
 const AGE_DEFAULT: Duration = Duration::from_secs(10 * 60);
@@ -277,7 +277,7 @@ fn show(
 }
 
 /// Parses an age, or a time as its age.
-fn age(text: &str) -> Result<Duration, String> {
+fn age(text: &str) -> Result<Duration, cleave_protocol::InvalidInput> {
     let age = |unix_ms| Duration::from_millis(Clock::system().now_ms().saturating_sub(unix_ms));
     humantime::parse_duration(text).or_else(|_| parse_time(text).map(age))
 }

@@ -14,7 +14,7 @@ use cleave_protocol::format::plural;
 
 use super::Remote;
 use super::error::Error;
-use super::trace::parse_time;
+use super::moment::parse_time;
 use super::{ls, work};
 
 pub(super) use publish::{MessageArgs, send};
@@ -141,15 +141,16 @@ async fn replay(args: &ReplayArgs) -> Result<(), Error> {
     args.remote.print(&count, &text)
 }
 
-fn replay_start(text: &str) -> Result<ReplayRequest, &'static str> {
+fn replay_start(text: &str) -> anyhow::Result<ReplayRequest> {
     match (text, text.parse::<i64>()) {
         ("earliest", _) => Ok(ReplayRequest::Earliest),
         ("latest", _) => Ok(ReplayRequest::Latest),
         (_, Ok(offset @ 1..)) => Ok(ReplayRequest::Offset(offset)),
-        (_, Ok(_)) => Err("offsets count from 1"),
-        _ => parse_time(text).map(|ms| ReplayRequest::TimeUnixMs(ms.cast_signed())).or(Err(
-            "write `earliest`, `latest`, an offset, an age such as `10m`, or a time such as `2026-11-22T09:30:00Z`",
-        )),
+        (_, Ok(_)) => anyhow::bail!("offsets count from 1"),
+        _ => match parse_time(text) {
+            Ok(ms) => Ok(ReplayRequest::TimeUnixMs(ms.cast_signed())),
+            Err(error) => anyhow::bail!("{error}; or write `earliest`, `latest` or an offset"),
+        },
     }
 }
 
@@ -159,11 +160,11 @@ mod tests {
 
     #[test]
     fn parses_start_of_replay() {
-        assert_eq!(replay_start("latest"), Ok(ReplayRequest::Latest));
-        assert_eq!(replay_start("12"), Ok(ReplayRequest::Offset(12)));
+        assert_eq!(replay_start("latest").unwrap(), ReplayRequest::Latest);
+        assert_eq!(replay_start("12").unwrap(), ReplayRequest::Offset(12));
         assert_eq!(
-            replay_start("2026-11-22T09:30:00Z"),
-            Ok(ReplayRequest::TimeUnixMs(1_795_339_800_000))
+            replay_start("2026-11-22T09:30:00Z").unwrap(),
+            ReplayRequest::TimeUnixMs(1_795_339_800_000)
         );
         for text in ["", "0", "-1", "oldest"] {
             assert!(replay_start(text).is_err(), "{text}");

@@ -24,10 +24,10 @@ use cleave_traces::otlp::service_slug;
 
 use export::export;
 pub(super) use import::import_for_map;
-pub(super) use pagination::parse_time;
-use selector::Selector;
+pub(super) use selector::Selector;
 
 use super::error::{ApiError, Error, failed};
+use super::moment::parse_time;
 use super::output::{
     Table, duration, eprint_footer, eprint_line, list, or_dash, print, print_json, print_json_line,
     stdout_closed, time,
@@ -137,11 +137,11 @@ struct ListArgs {
     query: Option<String>,
 
     /// Only traces that started after this: an age such as `10m`, or a time such as `2026-11-22T09:30:00Z`
-    #[arg(long, value_name = "WHEN", value_parser = pagination::parse_time, conflicts_with = "follow")]
+    #[arg(long, value_name = "WHEN", value_parser = parse_time, conflicts_with = "follow")]
     since: Option<u64>,
 
     /// Only traces that started before this
-    #[arg(long, value_name = "WHEN", value_parser = pagination::parse_time, conflicts_with = "follow")]
+    #[arg(long, value_name = "WHEN", value_parser = parse_time, conflicts_with = "follow")]
     until: Option<u64>,
 
     /// Order of the list, highest first: `newest`, `duration`, `errors` or `spans`

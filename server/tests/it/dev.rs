@@ -2,6 +2,7 @@
 //!
 //! The builds only copy prebuilt components, so these tests need no tools of other languages.
 
+mod databases;
 mod install;
 mod queues;
 

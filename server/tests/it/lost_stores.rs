@@ -1,15 +1,25 @@
-//! Stores that are missing, emptied or exchanged: they need attention and stop backups, until the loss is accepted.
+//! Stores that are missing, emptied or exchanged: they need attention and protect the last backup, until the loss is accepted.
 
 use std::fs;
 
 use cleave_protocol::api::endpoints;
 use cleave_queue_engines::conformance::servers::{self, Server};
 use serde_json::json;
+use tempfile::TempDir;
 
 use crate::attention::wait_concern;
+use crate::migrations::run_by_hand;
 use crate::support::{CommandOutput, Home, Req, cleave, wait_for};
 
 const DATABASE: &str = "[database.app]\n[handler.ad]\ndatabases = ['app']";
+
+/// Starts a node whose database `app` has got a migration.
+fn start_migrated() -> (Home, TempDir) {
+    let folder = tempfile::tempdir().expect("there is a temporary folder");
+    fs::write(folder.path().join("1.sql"), "CREATE TABLE items (id bigint)").expect("it is writable");
+    let rules = DATABASE.replacen('\n', &format!("\nmigrations = {:?}\n", folder.path()), 1);
+    (Home::with(&["ad"]).rules(&rules).start(), folder)
+}
 
 fn run(home: &Home, arguments: &[&str]) -> CommandOutput {
     cleave(&[arguments, &["--server", &home.url()]].concat())
@@ -40,8 +50,11 @@ fn restart_with_engine(home: &mut Home, url: &str) {
 }
 
 #[test]
-fn lost_files_stop_backups_until_each_loss_is_accepted() {
-    let mut home = Home::with(&[]).rules(DATABASE).start();
+fn lost_files_keep_the_last_backup_until_each_loss_is_accepted() {
+    let (mut home, _migrations) = start_migrated();
+    let pictures = home.data().join("blobs/ad/pictures");
+    fs::create_dir_all(&pictures).unwrap();
+    fs::write(pictures.join("a"), "picture").unwrap();
     let archive = home.data().with_extension("tgz");
     back_up(&home).ok();
     let good = fs::read(&archive).unwrap();
@@ -55,6 +68,17 @@ fn lost_files_stop_backups_until_each_loss_is_accepted() {
     let names = ["blobs", "database.app", "queue.db"];
     let refusal = back_up(&home).failed(1).stderr;
     assert!(names.iter().all(|name| refusal.contains(name)), "{refusal}");
+    let data = home.data().display().to_string();
+    for _ in 0..2 {
+        let said = cleave(&["backup", &format!("{data}.new"), "--force", "--data", &data])
+            .ok()
+            .stderr;
+        assert!(
+            names.iter().all(|name| said.contains(&format!("lacks {name}"))),
+            "{said}"
+        );
+    }
+
     home.restart();
     home.kill();
     home.restart();
@@ -69,7 +93,6 @@ fn lost_files_stop_backups_until_each_loss_is_accepted() {
     back_up(&home).ok();
 
     fs::write(&archive, good).unwrap();
-    let data = home.data().display().to_string();
     for options in [&["--force"][..], &["--force", "--as-copy"]] {
         home.kill();
         cleave(&[&["restore", archive.to_str().unwrap(), "--data", &data], options].concat()).ok();
@@ -81,6 +104,7 @@ fn lost_files_stop_backups_until_each_loss_is_accepted() {
 /// Checks that a JSON file of a running node is missed, although the next start writes a new one.
 pub(crate) fn check_deleted_document(home: &mut Home, name: &str) {
     let file = home.data().join(name);
+    back_up(home).ok();
     home.interrupt();
     let content = fs::read(&file).expect("the node has written the file");
     fs::remove_file(&file).expect("the file exists");
@@ -105,7 +129,8 @@ fn deleted_record_of_migrations_needs_attention() {
 
 #[test]
 fn renamed_database_needs_attention_until_its_file_follows() {
-    let mut home = Home::with(&[]).rules(DATABASE).start();
+    let (mut home, _migrations) = start_migrated();
+    let rules = fs::read_to_string(home.rules_file()).unwrap();
     let folder = home.data().join("databases");
     for (name, moved, losses) in [
         ("b", None, &["database.app"][..]),
@@ -114,7 +139,13 @@ fn renamed_database_needs_attention_until_its_file_follows() {
         ("c", Some("b.db"), &[][..]),
     ] {
         home.interrupt();
-        fs::write(home.rules_file(), DATABASE.replace("app", name)).unwrap();
+        fs::write(
+            home.rules_file(),
+            rules
+                .replace(".app]", &format!(".{name}]"))
+                .replace("'app'", &format!("'{name}'")),
+        )
+        .unwrap();
         if let Some(moved) = moved {
             fs::rename(folder.join(moved), folder.join(format!("{name}.db"))).unwrap();
         }
@@ -129,6 +160,7 @@ fn node_that_has_lost_its_file_confirms_nothing() {
     let file = home.data().join("queue.db");
     let former = fs::read(&file).unwrap();
     assert!(send(&home));
+    back_up(&home).ok();
 
     fs::remove_file(&file).unwrap();
     assert!(!send(&home));
@@ -191,11 +223,12 @@ fn check_emptied(mut server: Server, more_rules: &str, stores: usize) {
         let names = lost(&home);
         if names.len() == stores { Ok(names) } else { Err(format!("{names:?}")) }
     });
+    // No archive has the data of a server.
+    back_up(&home).ok();
     for name in names {
-        back_up(&home).failed(1);
         run(&home, &["accept-loss", &name]).ok();
     }
-    back_up(&home).ok();
+    assert_eq!(lost(&home), [""; 0]);
 }
 
 #[test]
@@ -214,5 +247,97 @@ fn emptied_redis_needs_attention() {
 #[ignore = "needs postgres"]
 fn emptied_postgres_needs_attention_for_queues_and_for_handlers() {
     let rules = "[database.app]\nurl = 'URL'\nprivileged = true\n[handler.ad]\ndatabases = ['app']";
-    check_emptied(servers::postgres(&[]), rules, 2);
+    let server = servers::postgres(&[]);
+    assert!(run_by_hand(&server.url(), "CREATE TABLE items (id bigint)"));
+    check_emptied(server, rules, 2);
+}
+
+#[test]
+#[ignore = "needs redis"]
+fn redis_without_persistence_loses_nothing_that_it_has_promised() {
+    let mut server = servers::redis(&[("appendonly", "no")]);
+    let mut home = Home::with(&[]).start();
+    restart_with_engine(&mut home, &server.url());
+    assert!(send(&home));
+
+    server.kill();
+    server.restart_empty();
+    restart_with_engine(&mut home, &server.url());
+    assert!(send(&home));
+    assert_eq!(lost(&home), [""; 0]);
+}
+
+#[test]
+fn unused_stores_can_be_deleted() {
+    let mut home = Home::with(&["ad"]).rules(DATABASE).start();
+    back_up(&home).ok();
+    home.interrupt();
+    for folder in ["blobs", "databases"] {
+        fs::remove_dir_all(home.data().join(folder)).unwrap();
+    }
+
+    back_up(&home).ok();
+    home.restart();
+    assert_eq!(lost(&home), [""; 0]);
+}
+
+/// Checks a database that another application owns, and into which an earlier release has written its id.
+fn check_shared_database(mut home: Home, address: &str) {
+    let has_id = || run_by_hand(address, "SELECT 1 FROM _cleave_store");
+    assert!(run_by_hand(address, "CREATE TABLE items (id bigint)"));
+    assert_eq!(lost(&home), [""; 0]);
+    assert!(!has_id());
+
+    home.interrupt();
+    let registry = home.data().join("identity/stores.json");
+    let earlier = fs::read_to_string(&registry).expect("the node has written it");
+    assert!(earlier.contains("with-tables"), "{earlier}");
+    fs::write(&registry, earlier.replace("with-tables", "0123abcd")).expect("it is writable");
+    home.restart();
+    assert_eq!(lost(&home), [""; 0], "the table of the id is gone");
+    assert!(!has_id());
+
+    assert!(run_by_hand(address, "DROP TABLE items"));
+    assert_eq!(lost(&home), ["database.app"]);
+    assert!(run_by_hand(address, "CREATE TABLE items (id bigint)"));
+    assert_eq!(lost(&home), ["database.app"], "the rows are still lost");
+    run(&home, &["accept-loss", "database.app"]).ok();
+    assert_eq!((lost(&home).len(), has_id()), (0, false));
+}
+
+#[test]
+fn sqlite_without_migrations_gets_no_table_and_is_lost_with_its_own() {
+    let home = Home::with(&["ad"]).rules(DATABASE).start();
+    let file = home.data().join("databases/app.db").display().to_string();
+    check_shared_database(home, &file);
+}
+
+#[test]
+#[ignore = "needs postgres"]
+fn postgres_without_migrations_gets_no_table_and_is_lost_with_its_own() {
+    let server = servers::postgres(&[]);
+    let rules = DATABASE.replacen(
+        '\n',
+        &format!("\nurl = '{}'\nprivileged = true\n", server.url()),
+        1,
+    );
+    check_shared_database(Home::with(&["ad"]).rules(&rules).start(), &server.url());
+}
+
+#[test]
+fn backup_replaces_no_other_file_and_leaves_out_a_damaged_database() {
+    let (mut home, _migrations) = start_migrated();
+    home.interrupt();
+    let data = home.data().display().to_string();
+    let live = format!("{data}/queue.db");
+    let before = fs::read(&live).unwrap();
+    let refusal = cleave(&["backup", &live, "--force", "--data", &data])
+        .failed(1)
+        .stderr;
+    assert!(refusal.contains("is not a backup"), "{refusal}");
+    assert_eq!(fs::read(&live).unwrap(), before);
+
+    fs::write(home.data().join("databases/app.db"), [7; 8_192]).unwrap();
+    let said = back_up(&home).ok().stderr;
+    assert!(said.contains("lacks databases/app.db: it is damaged"), "{said}");
 }

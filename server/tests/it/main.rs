@@ -28,6 +28,7 @@ mod databases;
 mod demo;
 mod deploy;
 mod dev;
+mod documents;
 mod edge_costs;
 mod edge_spellings;
 mod empty_selectors;

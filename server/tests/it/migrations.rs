@@ -1,10 +1,12 @@
 //! Deployments with migrations: all checks, then the migrations, then the switch.
 
+mod sequences;
+
 use std::path::PathBuf;
 
-use cleave_common::splitmix64::mix;
 use cleave_queue_engines::conformance::servers;
 use http::Method;
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection, SqliteConnection};
 use tempfile::TempDir;
 
 use crate::canaries::{Files, ask, canary};
@@ -12,12 +14,30 @@ use crate::support::{CommandOutput, Home, Req, cleave};
 
 const FIRST: &str = "CREATE TABLE applied (number bigint); INSERT INTO applied VALUES (1);";
 
+/// Runs statements as an operator would, in a Postgres server or a SQLite file. Returns true if they succeed.
+pub(crate) fn run_by_hand(address: &str, statements: &str) -> bool {
+    let statements = AssertSqlSafe(statements.to_owned());
+    let run = async {
+        if address.starts_with("postgres") {
+            let mut connection = PgConnection::connect(address).await.expect("the server runs");
+            connection.execute(statements).await.is_ok()
+        } else {
+            let mut connection = SqliteConnection::connect(address).await.expect("the file exists");
+            let is_done = connection.execute(statements).await.is_ok();
+            connection.close().await.expect("the file can be closed");
+            is_done
+        }
+    };
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(run)
+}
+
 /// The application of [`Files`], whose `price` has a database. `reader` shows which migrations have taken effect.
 struct Application {
     home: Home,
     files: Files,
     migrations: TempDir,
-    open: &'static str,
+    /// The Postgres server, if the database is no file.
+    url: Option<String>,
 }
 
 impl Application {
@@ -42,7 +62,7 @@ impl Application {
             home: home.more_rules(&rules).start(),
             files,
             migrations,
-            open: if url.is_some() { "postgres app" } else { "sqlite app" },
+            url,
         }
     }
 
@@ -56,7 +76,8 @@ impl Application {
 
     /// Returns the numbers that migrations have inserted.
     fn applied(&self) -> Vec<u64> {
-        let lines = format!("{}\nSELECT number FROM applied ORDER BY 1", self.open);
+        let system = if self.url.is_some() { "postgres" } else { "sqlite" };
+        let lines = format!("{system} app\nSELECT number FROM applied ORDER BY 1");
         let request = Req::new(Method::POST, "/~reader/").body("text/plain", lines);
         let text = self.home.ingress.send(request).text();
         let numbers = text.split('(').skip(1);
@@ -103,73 +124,6 @@ impl Application {
         cleave_common::atomic_file::write(&self.home.folder().join("price.wasm"), &component)
             .expect("the folder is writable");
     }
-}
-
-/// Runs good and bad deployments and canaries, restarts and kills in a random order.
-fn check_sequence(mut app: Application) {
-    let versions = [("first/price", 1), ("two", 2), ("three", 3)];
-    let mut serving = 0;
-    let mut applied = vec![1];
-    let mut kinds = std::collections::BTreeSet::new();
-    for number in 2..26 {
-        let random = mix(number);
-        let is_canary = random.is_multiple_of(2);
-        let fault = random / 2 % 3;
-        kinds.insert((is_canary, fault));
-        let next = (serving + 1) % versions.len();
-        let migration = app.write_migration(number, if fault == 1 { "DROP TABLE missing;" } else { "" });
-        let file = if fault == 2 { "signed" } else { versions[next].0 };
-        let is_accepted = if is_canary { app.start_canary(file) } else { app.deploy(file) };
-        assert_eq!(is_accepted, fault == 0, "step {number}");
-        if is_accepted {
-            if is_canary {
-                canary(&app.home, &["promote", "price"]).ok();
-            }
-            serving = next;
-            applied.push(number);
-        }
-        assert_eq!(app.applied(), applied, "step {number}");
-        match random / 6 % 3 {
-            0 => drop(app.home.kill()),
-            1 => drop(app.home.interrupt()),
-            _ => {}
-        }
-        if random / 6 % 3 < 2 {
-            app.home.restart();
-            let status = app.status();
-            assert_eq!(
-                status.contains("migration app:"),
-                fault != 0,
-                "step {number}: {status}"
-            );
-        }
-        assert_eq!(ask(&app.home, 1), versions[serving].1, "step {number}");
-        assert_eq!(app.applied(), applied, "step {number}");
-        if fault != 0 {
-            std::fs::remove_file(&migration).expect("the file was written");
-            assert!(app.deploy(versions[serving].0), "step {number}");
-            assert!(
-                app.home
-                    .handlers()
-                    .iter()
-                    .all(|handler| handler.refused.is_none())
-            );
-        }
-    }
-    assert_eq!(kinds.len(), 6, "the sequence has each kind of step");
-}
-
-#[test]
-#[ignore = "needs components"]
-fn each_migration_takes_effect_once_and_the_accepted_version_serves_with_sqlite() {
-    check_sequence(Application::start(None));
-}
-
-#[test]
-#[ignore = "needs postgres"]
-fn each_migration_takes_effect_once_and_the_accepted_version_serves_with_postgres() {
-    let server = servers::postgres(&[]);
-    check_sequence(Application::start(Some(server.url())));
 }
 
 #[test]
@@ -273,8 +227,7 @@ fn start_applies_new_files_only_for_a_new_component() {
     app.home.kill();
     std::fs::remove_dir_all(app.home.data().join("databases")).unwrap();
     app.home.restart();
-    assert_eq!(app.applied(), [1]);
-    cleave(&["accept-loss", "database.app", "--server", &app.home.url()]).ok();
+    assert!(app.status().contains("`1.sql`, `2.sql` are pending"));
 
     app.home.kill();
     app.copy("three");
@@ -302,23 +255,11 @@ fn record_of_an_earlier_release_tells_a_start_from_a_deployment() {
 
 #[test]
 #[ignore = "needs components"]
-fn files_of_a_refused_version_wait_for_its_handler() {
+fn copied_file_that_was_refused_migrates_at_no_start() {
     let mut app = Application::start(None);
     app.write_migration(2, "");
     app.copy("signed");
     app.home.wait_logged("cannot replace the running version");
-    app.copy("first/price");
-    app.home
-        .wait_handler("price", "its former file", |price| price.refused.is_none());
-
-    let reader = app.home.folder().join("reader.wasm").display().to_string();
-    let deploy_reader = || cleave(&["deploy", &reader, "--server", &app.home.url()]);
-    assert!(deploy_reader().ok().stderr.contains("`2.sql` waits for `price`"));
-    app.write_migration(3, "");
-    assert!(deploy_reader().stderr.contains("follows `2.sql`"));
-    assert_eq!(app.applied(), [1]);
-
-    app.copy("signed");
     app.crash();
     app.home.wait_serving("price");
     assert_eq!(app.applied(), [1]);
@@ -328,47 +269,32 @@ fn files_of_a_refused_version_wait_for_its_handler() {
     app.home.restart();
     assert_eq!(app.applied(), [1]);
     assert!(app.deploy("three"));
-    assert_eq!((ask(&app.home, 1), app.applied()), (3, vec![1, 2, 3]));
+    assert_eq!((ask(&app.home, 1), app.applied()), (3, vec![1, 2]));
 }
 
 #[test]
 #[ignore = "needs components"]
-fn going_back_applies_no_file_of_a_refused_version() {
-    let mut app = Application::start(None);
-    app.archive("backup");
-    assert!(app.deploy("three"));
+fn going_back_after_a_refusal_names_the_files_and_applies_them_only_on_request() {
+    let app = Application::start(None);
     app.write_migration(2, "");
     assert!(!app.deploy("signed"));
-    assert!(app.deploy("three") && app.deploy("first/price"));
+    let reader = app.home.folder().join("reader.wasm").display().to_string();
+    cleave(&["deploy", &reader, "--server", &app.home.url()]).ok();
+    let said = app.run_deploy("first/price").ok().stderr;
+    assert!(said.contains("pending: 2.sql; add --migrate"), "{said}");
     assert_eq!(app.applied(), [1]);
 
-    app.home.kill();
-    app.archive("restore");
-    app.home.restart();
-    assert!(app.deploy("first/price") && app.deploy("three"));
-    assert_eq!(app.applied(), [1]);
-
-    app.write_migration(2, "/* fits the former version */");
-    assert!(app.deploy("three"));
+    let status = app.status();
+    let command = status
+        .split('`')
+        .find_map(|part| part.strip_prefix("cleave deploy "));
+    let url = app.home.url();
+    let words = ["deploy", "--server", &url]
+        .into_iter()
+        .chain(command.unwrap().split(' '));
+    let said = cleave(&Vec::from_iter(words)).ok().stdout;
+    assert!(said.starts_with("applied the migration 2.sql\n"), "{said}");
     assert_eq!(app.applied(), [1, 2]);
-}
-
-#[test]
-#[ignore = "needs components"]
-fn refusal_at_a_start_holds_files_against_other_handlers() {
-    let mut app = Application::start(None);
-    let reader = app.home.folder().join("reader.wasm");
-    app.home.kill();
-    app.write_migration(2, "");
-    cleave_common::atomic_file::write(&reader, b"damaged").unwrap();
-    app.copy("three");
-    app.home.restart();
-    assert_eq!(ask(&app.home, 1), 3);
-
-    app.home.install_component("reader", "guests/sql-client");
-    app.home.wait_serving("reader");
-    assert!(!app.deploy("two"), "a new version may need the file");
-    assert_eq!(app.applied(), [1]);
 }
 
 #[test]
@@ -382,22 +308,6 @@ fn handler_that_an_earlier_release_rejected_migrates_when_it_is_corrected() {
     app.write_migration(2, "");
     app.copy("three");
     app.home.wait_serving("price");
-    assert_eq!(app.applied(), [1, 2]);
-}
-
-#[test]
-#[ignore = "needs components"]
-fn new_database_gets_what_was_accepted_during_a_canary() {
-    let mut app = Application::start(None);
-    assert!(app.start_canary("three"));
-    app.write_migration(2, "");
-    let reader = app.home.folder().join("reader.wasm").display().to_string();
-    cleave(&["deploy", &reader, "--server", &app.home.url()]).ok();
-    canary(&app.home, &["promote", "price"]).ok();
-
-    app.home.kill();
-    std::fs::remove_dir_all(app.home.data().join("databases")).unwrap();
-    app.home.restart();
     assert_eq!(app.applied(), [1, 2]);
 }
 
@@ -440,7 +350,7 @@ fn standby_knows_the_accepted_and_the_refused_migrations() {
     app.home.wait_serving("price");
     assert_eq!(app.applied(), [1]);
     assert_eq!(crate::lost_stores::lost(&app.home), [""; 0]);
-    assert!(app.status().contains("a version of `price` was refused"));
+    assert!(app.status().contains("after a refusal"));
 }
 
 #[test]
@@ -479,94 +389,33 @@ fn status_knows_renumbered_files() {
         status.contains("renumbered") && !status.contains("pending"),
         "{status}"
     );
-    app.rename_migration("9.sql", "1.sql");
-
-    app.write_migration(2, "");
-    assert!(!app.deploy("signed"));
-    app.rename_migration("2.sql", "3.sql");
-    assert!(app.status().contains("a version of `price` was refused"));
-    assert!(
-        app.run_deploy("first/price")
-            .ok()
-            .stderr
-            .contains("`3.sql` waits")
-    );
-    assert_eq!(app.applied(), [1]);
 }
 
 #[test]
 #[ignore = "needs components"]
-fn refusal_holds_the_files_of_an_invalid_folder() {
+fn going_back_after_a_refusal_for_an_invalid_folder_applies_nothing() {
     let app = Application::start(None);
-    for (number, invalid) in [(2, "1_same_number.sql"), (3, "no_number.sql")] {
-        let name = format!("{number}.sql");
-        app.write_migration(number, "");
-        app.rename_migration(&name, invalid);
-        assert!(!app.deploy("three"));
-        app.rename_migration(invalid, &name);
-        assert!(app.deploy("first/price"));
-        assert_eq!(app.applied(), [1]);
-    }
+    app.write_migration(2, "");
+    app.rename_migration("2.sql", "no_number.sql");
+    assert!(!app.deploy("three"));
+    app.rename_migration("no_number.sql", "2.sql");
+    assert!(app.deploy("first/price"));
+    assert_eq!(app.applied(), [1]);
     assert!(app.deploy("three"));
-    assert_eq!(app.applied(), [1, 2, 3]);
+    assert_eq!(app.applied(), [1, 2]);
 }
 
 #[test]
 #[ignore = "needs postgres"]
-fn files_of_a_database_that_does_not_answer_are_not_known() {
+fn start_leaves_an_emptied_server_to_the_dump() {
     let mut server = servers::postgres(&[]);
-    let app = Application::start(Some(server.url()));
-    app.write_migration(2, "");
-    app.write_migration(3, "DROP TABLE missing;");
-    assert!(!app.deploy("three"));
+    let mut app = Application::start(Some(server.url()));
+    app.home.interrupt();
     server.kill();
-    let error = app.run_deploy("signed").failed(1).stderr;
-    assert!(
-        error.contains("not known whether the database has `2.sql`"),
-        "{error}"
-    );
-}
-
-#[test]
-#[ignore = "needs components"]
-fn exchanged_database_is_migrated_only_after_its_loss_is_accepted() {
-    let mut app = Application::start(None);
-    app.home.interrupt();
-    let file = app.home.data().join("databases/app.db");
-    for end in ["", "-wal", "-shm"] {
-        let _ = std::fs::remove_file(format!("{}{end}", file.display()));
-    }
-    std::fs::copy(app.home.data().join("logs.db"), &file).unwrap();
+    server.restart_empty();
 
     app.home.restart();
-    let is_migrated = || {
-        let lines = format!("{}\nSELECT 'has ' || count(*) FROM applied", app.open);
-        let request = Req::new(Method::POST, "/~reader/").body("text/plain", lines);
-        app.home.ingress.send(request).text().contains("has 1")
-    };
-    assert!(app.run_deploy("two").stderr.contains("accept-loss database.app"));
-    assert!(!is_migrated());
-
-    cleave(&["accept-loss", "database.app", "--server", &app.home.url()]).ok();
-    crate::support::wait_for("the migrations", || {
-        is_migrated().then_some(()).ok_or_else(String::new)
-    });
-}
-
-#[test]
-#[ignore = "needs components"]
-fn pending_files_wait_while_the_record_of_refusals_is_lost() {
-    let mut app = Application::start(None);
-    app.write_migration(2, "");
-    assert!(!app.deploy("signed"));
-    app.home.interrupt();
-    std::fs::remove_file(app.home.data().join("migrations.json")).unwrap();
-
-    app.home.restart();
-    assert!(
-        app.run_deploy("first/price")
-            .stderr
-            .contains("accept-loss migrations.json")
-    );
-    assert_eq!(app.applied(), [1]);
+    assert_eq!(crate::lost_stores::lost(&app.home), ["database.app"]);
+    let dump = "CREATE TABLE applied (number bigint); CREATE TABLE _sqlx_migrations (); CREATE TABLE _cleave_store ()";
+    assert!(run_by_hand(&server.url(), dump), "none of its tables exists");
 }

@@ -286,7 +286,7 @@ fn run_on_data(home: &Home, command: &str) -> CommandOutput {
 
 #[test]
 #[ignore = "needs redis"]
-fn backup_is_refused_during_a_move_and_restore_names_a_later_one() {
+fn backup_during_a_move_replaces_no_other_and_restore_names_a_later_one() {
     let mut server = servers::redis(&[]);
     let url = format!("redis://default:hunter2@{}", server.host());
     let mut home = Home::with(&[]).start();
@@ -295,11 +295,11 @@ fn backup_is_refused_during_a_move_and_restore_names_a_later_one() {
 
     server.kill();
     restart_in_move(&mut home, ["sqlite", &url]);
-    let online = run(&home, &["backup", "-"]);
+    let new_file = home.data().with_extension("new").display().to_string();
+    let online = run(&home, &["backup", &new_file]).ok();
     home.interrupt();
-    for output in [online, run_on_data(&home, "backup")] {
-        let refused = output.failed(1).stderr;
-        assert!(refused.contains("`orders` moves"), "{refused}");
+    for output in [online, run_on_data(&home, "backup").failed(1)] {
+        assert!(output.stderr.contains("`orders` moves"), "{}", output.stderr);
     }
 
     server.restart();

@@ -287,7 +287,7 @@ impl Operator {
         });
     }
 
-    /// Tries a backup, which must fail during a move, and only then. The move can end meanwhile.
+    /// Makes a backup, which must warn during a move, and only then. The move can end meanwhile.
     fn try_backup(&self) {
         let is_moving = || {
             let response = self.home.api.send(Req::get("/api/v1/queues/jobs/move"));
@@ -298,15 +298,11 @@ impl Operator {
 
         let was_moving = is_moving();
         let output = cleave(&["backup", &file.to_string_lossy(), "--server", &self.home.url()]);
-        if output.code == Some(0) {
-            assert!(!is_moving(), "a backup was made during a move");
+        let said = output.ok().stderr;
+        if said.contains("`jobs` moves") {
+            assert!(was_moving, "{said}");
         } else {
-            assert!(
-                was_moving && output.stderr.contains("`jobs` moves"),
-                "{}",
-                output.stderr
-            );
-            assert!(!file.exists());
+            assert!(!is_moving(), "a backup during a move has no warning");
         }
     }
 

@@ -66,6 +66,7 @@ use cleave_placement::cluster;
 use cleave_placement::cluster::access::Access;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::canaries::{Canary, CanarySettings};
+use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::doctor::TestedConnection;
 use cleave_protocol::api::edges::{Delivery, Edge};
 use cleave_protocol::api::event_log::{EventLogQuery, LifecycleEvent};
@@ -197,7 +198,7 @@ pub trait HomeApi: HomeState {
         &self,
         name: HandlerName,
         file: Bytes,
-        as_parts: bool,
+        query: DeployQuery,
     ) -> BoxFuture<'_, Result<Handler, Rejection>>;
 
     /// Returns the running or the last canary of each handler.

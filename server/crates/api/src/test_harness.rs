@@ -14,6 +14,7 @@ use cleave_grpc::public::PublicApi;
 use cleave_ingress::{CallableFunction, IngressRoutes, serve_ingress};
 use cleave_placement::cluster::{ClusterStore, FileStorage};
 use cleave_placement::{Inventory, ReconcilerInput};
+use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::edges::Delivery;
 use cleave_protocol::api::event_log::EventKind;
 use cleave_protocol::api::handlers::{Export, Function, HandlerAction, HandlerState, Remotability};
@@ -176,6 +177,8 @@ impl FakeHome {
             composition: None,
             part_of: None,
             next_steps: Vec::new(),
+            applied_migrations: Vec::new(),
+            pending_migrations: Vec::new(),
         }
     }
 }
@@ -366,7 +369,7 @@ impl HomeApi for FakeHome {
         &self,
         _: HandlerName,
         bytes: Bytes,
-        _: bool,
+        _: DeployQuery,
     ) -> BoxFuture<'_, Result<Handler, Rejection>> {
         let outcome = if bytes.starts_with(b"\0asm") {
             Ok(self.till_handler())

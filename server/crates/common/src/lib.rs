@@ -7,6 +7,7 @@
 //! - [`api_cpu`]: the CPU time of the web UI and the API never decreases, and nothing counts twice.
 //! - [`console`]: writing to standard error never waits and never fails.
 //! - [`atomic_file`]: a reader sees either the old or the new content.
+//! - [`document`]: a damaged file is refused or reported, never passed over.
 //! - [`text`]: an ambiguous encoding is refused, never guessed.
 
 #![forbid(unsafe_code)]
@@ -19,6 +20,7 @@ pub mod characters;
 pub mod clock;
 pub mod connector;
 pub mod console;
+pub mod document;
 pub mod error_chain;
 pub mod file_head;
 pub mod histogram;

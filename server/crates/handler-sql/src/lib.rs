@@ -25,7 +25,7 @@ pub use pool::{Database, Pools, Probe};
 pub use session::Session;
 pub use sqlite::math::register_math_functions;
 pub use statement::{Description, Statement};
-pub use store_id::{Identity, Inspector};
+pub use store_id::{Contents, Identity, Inspector};
 pub use value::{Bound, Column, DataType, Date, Rows, Time, Value};
 
 /// The kind of a database.

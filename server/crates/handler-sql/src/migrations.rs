@@ -4,6 +4,7 @@
 
 mod folder;
 mod history;
+mod plan;
 mod run;
 mod store;
 
@@ -25,10 +26,10 @@ use sqlx::{
 
 use crate::connection::Connector;
 use crate::postgres::PostgresConnection;
-use crate::{Error, System, sqlite};
-pub use folder::list;
-use history::{History, Row};
-use run::{Mode, Run};
+use crate::{Contents, Error, System, sqlite};
+use history::{History, Tables};
+use plan::Plan;
+use run::Run;
 
 /// The table in which sqlx records the applied migrations.
 pub(crate) const MIGRATIONS_TABLE: &str = "_sqlx_migrations";
@@ -39,23 +40,34 @@ const NO_TRANSACTION: &str = "-- no-transaction";
 /// Time for which a migration waits for the transactions of handlers in SQLite.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// The checksums of migrations in hexadecimal digits, by their numbers.
-pub type Checksums = BTreeMap<i64, String>;
-
-/// The files of a folder, by their numbers.
+/// The files of a folder.
 #[derive(Default)]
-pub struct Migrations(BTreeMap<i64, MigrationFile>);
+pub struct Migrations {
+    by_number: BTreeMap<i64, MigrationFile>,
+    /// The last file that a database with tables but without records has got in another way.
+    baseline: Option<String>,
+}
 
-pub struct MigrationFile {
+/// What the migrations would do to a database.
+#[derive(Debug, Default)]
+pub struct Pending {
+    /// The names of the files that would run, in their order.
+    pub files: Vec<String>,
+    /// True if the database has records of migrations.
+    pub has_history: bool,
+}
+
+struct MigrationFile {
     /// Its path within the folder.
-    pub name: String,
-    pub checksum: String,
+    name: String,
+    /// In hexadecimal digits.
+    checksum: String,
     /// The whole file, with Unix line ends.
     migration: Migration,
 }
 
 impl MigrationFile {
-    pub fn number(&self) -> i64 {
+    fn number(&self) -> i64 {
         self.migration.version
     }
 
@@ -74,65 +86,34 @@ impl MigrationFile {
 }
 
 impl Migrations {
-    /// Reads the files that [`list`] finds. The error is a sentence. Blocks.
-    pub fn read(folder: &Path) -> Result<Self, InvalidInput> {
-        let mut migrations = BTreeMap::new();
-        for (number, name) in list(folder)? {
+    /// Reads the files of a folder. The error is a sentence. Blocks.
+    pub fn read(folder: &Path, baseline: Option<String>) -> Result<Self, InvalidInput> {
+        let mut by_number = BTreeMap::new();
+        for (number, name) in folder::list(folder)? {
             let migration = read_file(&folder.join(&name), number, folder::description(&name))?;
             let file = MigrationFile {
                 name,
                 checksum: to_hex(&migration.checksum),
                 migration,
             };
-            migrations.insert(number, file);
+            by_number.insert(number, file);
         }
-        Ok(Self(migrations))
+        Ok(Self { by_number, baseline })
     }
 
     /// Returns the files in the order in which they run.
-    pub fn files(&self) -> impl Iterator<Item = &MigrationFile> {
-        let mut files = Vec::from_iter(self.0.values());
+    fn files(&self) -> impl Iterator<Item = &MigrationFile> {
+        let mut files = Vec::from_iter(self.by_number.values());
         files.sort_by_cached_key(|file| file.order());
         files.into_iter()
     }
 
-    pub fn checksums(&self) -> Checksums {
-        self.files()
-            .map(|file| (file.number(), file.checksum.clone()))
-            .collect()
-    }
-
-    /// Checks that handlers can use the database, and applies the new migrations. Creates a missing SQLite file.
-    pub async fn apply(&self, settings: &DatabaseSettings) -> Result<(), Error> {
-        self.apply_only(settings, &self.checksums(), &|_| {}).await
-    }
-
-    /// Like [`Self::apply`], but only for some files. Fails if one of them is neither applied nor in the folder.
-    pub async fn apply_only(
+    /// Checks that handlers can use the database, and applies the pending files. `on_applied` gets the name of each. Creates
+    /// a missing SQLite file.
+    pub async fn apply(
         &self,
         settings: &DatabaseSettings,
-        wanted: &Checksums,
         on_applied: &(dyn Fn(&str) + Sync),
-    ) -> Result<(), Error> {
-        self.run(settings, wanted, Mode::Apply(on_applied)).await
-    }
-
-    /// Does all that [`Self::apply_only`] does before its first file.
-    pub async fn check(&self, settings: &DatabaseSettings, wanted: &Checksums) -> Result<(), Error> {
-        self.run(settings, wanted, Mode::Check).await
-    }
-
-    /// Fails if a database with these records would refuse the folder.
-    pub fn compare(&self, applied: &Applied) -> Result<(), Error> {
-        let history = History::new(&applied.database, applied.rows.clone());
-        run::plan(&history, self, &self.checksums(), applied.system).map(drop)
-    }
-
-    async fn run(
-        &self,
-        settings: &DatabaseSettings,
-        wanted: &Checksums,
-        mode: Mode<'_>,
     ) -> Result<(), Error> {
         match Connector::new(settings) {
             Connector::Sqlite => {
@@ -143,56 +124,40 @@ impl Migrations {
                 let script = AssertSqlSafe(sqlite::store::migration_settings(settings));
                 let prepared = run.connection.execute(script).await;
                 prepared.map_err(|error| explain_sqlite(settings, &error))?;
-                run.apply(self, wanted, mode).await
+                run.apply(self, on_applied).await
             }
             Connector::Postgres(server) => {
                 let connection = PostgresConnection::open(&server, settings).await?;
-                postgres_run(connection, settings).apply(self, wanted, mode).await
+                postgres_run(connection, settings).apply(self, on_applied).await
             }
         }
     }
-}
 
-/// The records of a database's migrations.
-pub struct Applied {
-    database: String,
-    system: System,
-    rows: Vec<Row>,
-}
-
-impl Applied {
-    pub fn checksums(&self) -> Checksums {
-        self.rows
-            .iter()
-            .map(|(number, _, checksum, _)| (*number, to_hex(checksum)))
-            .collect()
+    /// Fails where [`Self::apply`] would before its first file. Changes nothing, and waits for no migration.
+    pub async fn pending(&self, settings: &DatabaseSettings) -> Result<Pending, Error> {
+        let connector = Connector::new(settings);
+        let history = read_history(settings, &connector).await?;
+        let plan = Plan::new(&history, self, connector.system());
+        let plan = plan.map_err(|reason| Error::Misconfigured(reason.into()))?;
+        Ok(Pending {
+            files: plan.pending.iter().map(|(file, _)| file.name.clone()).collect(),
+            has_history: history.contents() == Contents::History,
+        })
     }
 }
 
-/// Returns the checksums of the readable files by their names, even in a folder that [`list`] refuses. Blocks.
-pub fn readable_files(folder: &Path) -> BTreeMap<String, String> {
-    let with_checksum = |name: String| {
-        let migration = read_file(&folder.join(&name), 0, "").ok()?;
-        Some((name, to_hex(&migration.checksum)))
-    };
-    folder::candidates(folder)
-        .into_iter()
-        .filter_map(with_checksum)
-        .collect()
-}
-
-/// Returns the migrations that a database has. Changes nothing, and waits for no migration.
-pub async fn applied(settings: &DatabaseSettings) -> Result<Applied, Error> {
-    match Connector::new(settings) {
-        Connector::Sqlite if !Path::new(&settings.address).exists() => Ok(Applied {
-            database: settings.name.clone(),
-            system: System::Sqlite,
-            rows: Vec::new(),
-        }),
-        Connector::Sqlite => sqlite_run(settings).await?.applied().await,
+pub(crate) async fn read_history<'s>(
+    settings: &'s DatabaseSettings,
+    connector: &Connector,
+) -> Result<History<'s>, Error> {
+    match connector {
+        Connector::Sqlite if !Path::new(&settings.address).exists() => {
+            Ok(History::new(&settings.name, Tables::default()))
+        }
+        Connector::Sqlite => sqlite_run(settings).await?.history().await,
         Connector::Postgres(server) => {
-            let connection = PostgresConnection::open(&server, settings).await?;
-            postgres_run(connection, settings).applied().await
+            let connection = PostgresConnection::open(server, settings).await?;
+            postgres_run(connection, settings).history().await
         }
     }
 }
@@ -240,6 +205,11 @@ fn read_file(path: &Path, number: i64, description: &str) -> Result<Migration, I
         .map_err(cleave_common::text::Error::Read)
         .and_then(|file| cleave_common::text::read(file, FILE_BYTES_MAX))
         .map_err(|error| invalid!("`{}` cannot be read: {error}", path.display()))?;
+    // SQLite takes it for the end of the text, and its driver then reads the rest again and again.
+    if text.contains('\0') {
+        return Err(invalid!("`{}` has a NUL character; remove that", path.display()));
+    }
+
     // Git can change the line ends of a file, which must not change its checksum.
     let unix_text = AssertSqlSafe(text.replace("\r\n", "\n")).into_sql_str();
     let has_no_transaction = text.starts_with(NO_TRANSACTION);

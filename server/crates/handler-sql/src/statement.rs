@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use cleave_protocol::limits::format_size;
 
-pub(crate) use commits::Commits;
+pub(crate) use commits::{Commits, split_script};
 pub use description::Description;
 use lexer::{Lexer, Token};
 pub(crate) use sections::UpSection;

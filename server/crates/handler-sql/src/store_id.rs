@@ -4,9 +4,9 @@
 
 mod store;
 
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
 use cleave_protocol::builtin::settings::DatabaseSettings;
 use rusqlite::{Connection, OpenFlags};
@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use crate::connection::Connector;
-use crate::migrations::create_file;
+use crate::migrations::{create_file, read_history};
 use crate::postgres::{self, PostgresConnection};
 use crate::{Error, System, sqlite};
 
@@ -31,6 +31,22 @@ pub enum Identity {
     NoFile,
     NoId,
     Id(String),
+}
+
+impl Identity {
+    /// Returns true if an id consists of the numbers of a server and its database, and comes from no table.
+    pub fn is_of_server(id: &str) -> bool {
+        id.contains('/')
+    }
+}
+
+/// What a database has, besides the table with its id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Contents {
+    NoTables,
+    Tables,
+    /// Records of migrations.
+    History,
 }
 
 /// Looks at a database with connections of its own.
@@ -78,34 +94,41 @@ impl Inspector {
             let id = id.map_err(|error| postgres::explain(&settings, &error))?;
             Ok(id.map_or(Identity::NoId, Identity::Id))
         };
-        timeout(within, Box::pin(ask)).await.unwrap_or_else(|_| {
-            if let Ok(server) = server {
-                server.skip_host(begun);
-            }
-            Err(Error::Unreachable(format!(
-                "it has not responded within {within:?}"
-            )))
-        })
+        let answer = timeout(within, Box::pin(ask)).await;
+        answer.map_err(|_| self.give_up(begun, within))?
     }
 
-    /// Returns true if the database is known to have no table besides that of its id. A server has the time `within`.
-    pub async fn is_empty(&self, within: Duration) -> bool {
-        let settings = self.settings.clone();
-        let Connector::Postgres(server) = &self.connector else {
-            let read = spawn_blocking(move || store::sqlite_has_tables(&connect(&settings)?)).await;
-            return matches!(read, Ok(Ok(false)));
-        };
+    /// Looks at the tables, and changes nothing. A server has the time `within`.
+    pub async fn contents(&self, within: Duration) -> Result<Contents, Error> {
+        let begun = Instant::now();
+        let history = timeout(within, Box::pin(read_history(&self.settings, &self.connector))).await;
+        Ok(history.map_err(|_| self.give_up(begun, within))??.contents())
+    }
 
-        let ask = async {
-            let mut connection = PostgresConnection::open(server, &settings)
-                .await
-                .ok()?
-                .into_driver();
-            let has_tables = store::postgres_has_tables(&mut connection).await;
-            let _ = connection.close().await;
-            has_tables.ok()
+    /// Puts an empty database in the place of a missing SQLite file. Call it before handlers have that open.
+    pub async fn create_missing_file(&self) -> Result<(), Error> {
+        if self.system() != System::Sqlite {
+            return Ok(());
+        }
+
+        let settings = self.settings.clone();
+        let create = move || {
+            if is_missing(&settings)? {
+                create_file(Path::new(&settings.address)).map_err(|error| unusable(&settings, &error))?;
+                let begun = connect(&settings).and_then(|connection| store::sqlite_begin(&connection));
+                begun.map_err(|error| sqlite::explain(&settings, &error))?;
+            }
+            Ok(())
         };
-        timeout(within, Box::pin(ask)).await == Ok(Some(false))
+        spawn_blocking(create).await.map_err(|_| sqlite::stopped())?
+    }
+
+    /// Lets the next question go to another host, if the server has several.
+    fn give_up(&self, begun: Instant, within: Duration) -> Error {
+        if let Connector::Postgres(Ok(server)) = &self.connector {
+            server.skip_host(begun);
+        }
+        Error::Unreachable(format!("it has not responded within {within:?}"))
     }
 
     /// Returns why the write-ahead log of a file keeps growing. SQLite does not report that to the writers.
@@ -124,12 +147,21 @@ fn connect(settings: &DatabaseSettings) -> rusqlite::Result<Connection> {
     Ok(connection)
 }
 
+fn unusable(settings: &DatabaseSettings, error: &io::Error) -> Error {
+    Error::Misconfigured(format!("`{}` cannot be used: {error}", settings.address))
+}
+
+/// Returns true if there is no file, or one without bytes.
+fn is_missing(settings: &DatabaseSettings) -> Result<bool, Error> {
+    match fs::metadata(&settings.address) {
+        Ok(file) => Ok(file.len() == 0),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+        Err(error) => Err(unusable(settings, &error)),
+    }
+}
+
 fn identify_file(settings: &DatabaseSettings, new_id: Option<&str>) -> Result<Identity, Error> {
-    let path = Path::new(&settings.address);
-    let unusable = |error| Error::Misconfigured(format!("`{}` cannot be used: {error}", path.display()));
-    if new_id.is_some() {
-        create_file(path).map_err(unusable)?;
-    } else if !path.try_exists().map_err(unusable)? || path.metadata().map_err(unusable)?.len() == 0 {
+    if is_missing(settings)? {
         return Ok(Identity::NoFile);
     }
 

@@ -25,13 +25,22 @@ fn settings(address: String) -> DatabaseSettings {
 }
 
 async fn migrate(settings: &DatabaseSettings, files: &[(&str, &[u8])]) -> Result<(), String> {
+    migrate_from(None, settings, files).await
+}
+
+async fn migrate_from(
+    baseline: Option<&str>,
+    settings: &DatabaseSettings,
+    files: &[(&str, &[u8])],
+) -> Result<(), String> {
     let folder = tempfile::tempdir().expect("there is a temporary folder");
     for (name, text) in files {
         let path = folder.path().join(name);
         std::fs::create_dir_all(path.with_file_name("")).expect("the folder is writable");
         std::fs::write(path, text).expect("the folder is writable");
     }
-    let applied = Migrations::read(folder.path())?.apply(settings).await;
+    let migrations = Migrations::read(folder.path(), baseline.map(str::to_owned))?;
+    let applied = migrations.apply(settings, &|_| {}).await;
     applied.map_err(|error| error.to_string())
 }
 

@@ -8,7 +8,7 @@
 mod archive;
 mod create;
 mod data_folders;
-mod lost_stores;
+mod gaps;
 mod queue_moves;
 mod restore;
 
@@ -18,15 +18,14 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use cleave_common::document::Backup;
 use cleave_protocol::format::size;
 
-use crate::bindings_file::{PUBLIC_BINDINGS, SERVICE_BINDINGS};
 use crate::config::{DATA_FOLDERS, DATABASES_FOLDER};
-use crate::databases::{MIGRATED_FOLDER, MIGRATIONS_FILE};
-use crate::handler_files::HANDLER_FILES;
-use crate::protos_file::PROTOS_FILE;
+use crate::databases::MIGRATED_FOLDER;
+use crate::documents;
 
-pub use archive::{Content, Manifest};
+pub use archive::{Content, Gap, Manifest};
 pub use create::{Destination, create};
 pub(crate) use restore::RESTORING;
 pub use restore::{RestoreOptions, Restored, restore};
@@ -35,32 +34,27 @@ pub use restore::{RestoreOptions, Restored, restore};
 const DATABASES: [&str; 2] = ["queue.db", "state.db"];
 /// Databases that a backup has only on request.
 const TRACE_DATABASES: [&str; 2] = ["traces.db", "logs.db"];
-/// Files that must not be newer than the database of the queues, or messages would be skipped.
-const QUEUE_FILES: [&str; 2] = ["schedules.sent", "queue-moves.json"];
 /// Folders whose files are copied one by one.
 const FOLDERS: [&str; 2] = ["handlers", "identity"];
 pub(crate) const OBJECTS: &str = "blobs";
 
+/// Returns the names of the documents that a backup copies at the same step. Those in [`FOLDERS`] come with them.
+fn document_names(backup: Backup) -> impl Iterator<Item = &'static str> {
+    let declarations = documents::all().map(|document| document.declaration());
+    declarations
+        .filter(move |one| one.backup == backup)
+        .map(|one| one.name)
+}
+
 /// Returns true for the names of other files in a backup.
 fn is_plain_file(name: &str) -> bool {
-    matches!(
-        name,
-        "handlers.seen"
-            | "demo.b3sums"
-            | "root-handler"
-            | HANDLER_FILES
-            | MIGRATIONS_FILE
-            | PROTOS_FILE
-            | PUBLIC_BINDINGS
-            | SERVICE_BINDINGS
-    ) || name.starts_with("audit.log")
+    document_names(Backup::Always).any(|known| known == name) || name.starts_with("audit.log")
 }
 
 /// Returns true for all names in a data directory that a backup can have, or replaces.
 fn is_backed_up(name: &str) -> bool {
-    let mut names = [DATABASES, TRACE_DATABASES, QUEUE_FILES, FOLDERS]
-        .into_iter()
-        .flatten();
+    let others = [DATABASES, TRACE_DATABASES, FOLDERS].into_iter().flatten();
+    let mut names = others.chain(document_names(Backup::BeforeQueues));
     [OBJECTS, MIGRATED_FOLDER, DATA_FOLDERS, DATABASES_FOLDER].contains(&name)
         || is_plain_file(name)
         || names.any(|known| known == name)

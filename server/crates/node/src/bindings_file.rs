@@ -2,48 +2,54 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
-use cleave_common::atomic_file;
+use cleave_common::document::{Backup, Declaration, Document, RefuseStart};
 use cleave_grpc::history::Histories;
-use cleave_queue_engines::StoreId;
-use serde_json::{Map, Value};
 
-use crate::stores::document_id;
+use crate::stores::document_id::Identified;
+
+type Bindings = Document<Identified<Histories>, RefuseStart>;
 
 /// The file for gRPC services that handlers call.
-pub(crate) const SERVICE_BINDINGS: &str = "service-bindings.json";
+pub(crate) const SERVICE_BINDINGS: Bindings = declare("service-bindings.json");
 /// The file for public interfaces with a configured `.proto` file.
-pub(crate) const PUBLIC_BINDINGS: &str = "public-bindings.json";
+pub(crate) const PUBLIC_BINDINGS: Bindings = declare("public-bindings.json");
+
+const fn declare(name: &'static str) -> Bindings {
+    Document {
+        declaration: Declaration {
+            name,
+            backup: Backup::Always,
+            is_replicated: true,
+            has_id: true,
+            risk: "gRPC fields are bound by their present names, and can get other numbers",
+        },
+        format: Identified::FORMAT,
+        on_damage: RefuseStart,
+    }
+}
 
 /// A file of the data directory, with its content.
 pub(crate) struct BindingsFile {
-    path: PathBuf,
-    id: StoreId,
-    stored: Histories,
+    document: Bindings,
+    data: PathBuf,
+    stored: Identified<Histories>,
     /// The reason why the last change is not stored.
     problem: Option<String>,
 }
 
 impl BindingsFile {
     /// Reads the file, if it exists.
-    pub(crate) fn open(path: PathBuf) -> anyhow::Result<Self> {
-        let content = path.exists().then(|| read(&path)).transpose().with_context(|| {
-            format!(
-                "cannot read `{}`; restore it, or delete it to bind all gRPC fields by their present names",
-                path.display()
-            )
-        })?;
-        let (id, stored) = content.unwrap_or_default();
+    pub(crate) fn open(document: Bindings, data: &Path) -> anyhow::Result<Self> {
         Ok(Self {
-            path,
-            id: id.unwrap_or_else(StoreId::random),
-            stored,
+            stored: document.read(data)?.unwrap_or_default().with_id(),
+            document,
+            data: data.to_owned(),
             problem: None,
         })
     }
 
     pub(crate) fn stored(&self) -> &Histories {
-        &self.stored
+        &self.stored.content
     }
 
     pub(crate) fn problem(&self) -> Option<&String> {
@@ -53,34 +59,22 @@ impl BindingsFile {
     /// Writes the file if its content differs, and waits for the disk.
     pub(crate) fn store(&mut self, histories: &Histories) {
         let earlier_problem = self.problem.take();
-        if self.stored == *histories {
+        if self.stored.content == *histories {
             return;
         }
 
-        let mut document = serde_json::to_value(histories).expect("the keys of all maps are texts");
-        document[document_id::KEY] = self.id.as_str().into();
-        let text = format!("{document:#}");
-        let Err(error) = atomic_file::write_private(&self.path, text.as_bytes()) else {
-            self.stored.clone_from(histories);
+        let changed = Identified {
+            id: self.stored.id.clone(),
+            content: histories.clone(),
+        };
+        let Err(error) = self.document.write(&self.data, &changed) else {
+            self.stored = changed;
             return;
         };
 
-        let path = self.path.display();
-        let problem = format!(
-            "cannot write `{path}`: {error}; the numbers of gRPC fields may change at the next start"
-        );
         if earlier_problem.is_none() {
-            tracing::error!("{problem}");
+            tracing::error!("{error}");
         }
-        self.problem = Some(problem);
+        self.problem = Some(error.to_string());
     }
-}
-
-fn read(path: &Path) -> anyhow::Result<(Option<StoreId>, Histories)> {
-    let mut document: Map<String, Value> = serde_json::from_slice(&std::fs::read(path)?)?;
-    let id = document.remove(document_id::KEY).unwrap_or_default();
-    Ok((
-        serde_json::from_value(id)?,
-        serde_json::from_value(document.into())?,
-    ))
 }

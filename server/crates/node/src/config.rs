@@ -129,6 +129,8 @@ pub struct Config {
     pub(crate) lab_handlers: BTreeSet<HandlerName>,
     /// Handlers that `cleave dev` builds and deploys after the start of the node.
     pub(crate) dev_handlers: BTreeSet<HandlerName>,
+    /// True for the node of `cleave dev`, whose data can be deleted at any time.
+    pub(crate) is_dev: bool,
     /// Handlers whose files `cleave up --parts` takes apart.
     pub(crate) given_as_parts: BTreeSet<HandlerName>,
     /// The file from which each deployment reads the section of its handler. It need not exist. `cleave dev` has none,

@@ -1,8 +1,7 @@
 //! `Databases`: prepares the databases of a handler before a version of it is deployed.
 //!
 //! The folder of the migrations is read each time. A server that is down does not keep a node from starting: the first
-//! version is deployed without it, and the migrations run as soon as it answers. The same holds for a database that is lost
-//! or exchanged, until it is back or its loss is accepted.
+//! version is deployed without it, and the migrations run as soon as it answers.
 
 mod accepted;
 mod migrations;
@@ -15,7 +14,7 @@ use std::time::Duration;
 
 use cleave_call::rejection::Rejection;
 use cleave_common::shutdown::Tasks;
-use cleave_handler_sql::{Error, Probe};
+use cleave_handler_sql::{Error, Inspector, Probe, System};
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::builtin::settings::DatabaseSettings;
 use cleave_protocol::format::shell_word;
@@ -24,19 +23,25 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-use crate::config::Config;
+use crate::config::{Config, DATABASES_FOLDER};
 use crate::handler_files::HandlerFiles;
-use crate::stores::StoreMonitor;
-use accepted::{Accepted, Component};
-pub(crate) use accepted::{
-    ComponentStatus, MIGRATED_FOLDER, MIGRATIONS_FILE, Migrated, keep_held_migrations,
-};
-pub(crate) use migrations::Deployment;
+use crate::stores::{StoreMonitor, WatchedDatabase};
+use accepted::Accepted;
+pub(crate) use accepted::{ComponentStatus, MIGRATED_FOLDER, MIGRATIONS, keep_refusals};
+pub(crate) use migrations::Cause;
 
 /// Maximum number of files that a message names.
 const NAMES_MAX: usize = 20;
 /// Pause before a server that is down is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The names of the migration files of a deployment.
+#[derive(Debug, Default)]
+pub(crate) struct Migrated {
+    pub(crate) applied: Vec<String>,
+    /// Those that it has left alone.
+    pub(crate) pending: Vec<String>,
+}
 
 /// The databases of all handlers.
 pub(crate) struct Databases {
@@ -50,13 +55,15 @@ pub(crate) struct Databases {
 struct Database {
     settings: DatabaseSettings,
     migrations: Option<PathBuf>,
+    baseline: Option<String>,
+    is_dev: bool,
     accepted: Arc<Accepted>,
     stores: Arc<StoreMonitor>,
     probe: Probe,
     /// Held during migrations, because SQLite has no lock for them.
     migrating: Mutex<()>,
-    /// True while a task waits for the server.
-    is_awaited: AtomicBool,
+    /// The step for which a task waits for the server.
+    awaited: parking_lot::Mutex<Option<Step>>,
     /// True once a handler has needed it.
     is_used: AtomicBool,
     /// Why the last migration has failed, until one succeeds.
@@ -88,7 +95,9 @@ impl Databases {
     pub(crate) async fn add(&self, config: &Config, settings: &[DatabaseSettings]) {
         for one in settings {
             if self.insert(config, one.clone()) || !self.stores.watches(&one.name) {
-                Box::pin(self.stores.watch(one)).await;
+                let name = DatabaseName::parse(&one.name);
+                let has_migrations = name.is_ok_and(|name| config.migrations_folder(&name).is_some());
+                Box::pin(self.stores.watch(WatchedDatabase::new(one, has_migrations))).await;
             }
         }
     }
@@ -101,20 +110,25 @@ impl Databases {
         self.accepted.open_once(&self.data);
 
         let migrations = config.migrations_folder(&name);
+        let baseline = config.migrations_baseline(&name);
         let mut databases = self.databases.write();
-        let known = databases.get(&name);
-        if known.is_some_and(|known| known.settings == settings && known.migrations == migrations) {
+        let is_same = |known: &Arc<Database>| {
+            known.settings == settings && known.migrations == migrations && known.baseline == baseline
+        };
+        if databases.get(&name).is_some_and(is_same) {
             return false;
         }
 
         let database = Database {
             migrations,
+            baseline,
+            is_dev: config.is_dev,
             accepted: Arc::clone(&self.accepted),
             stores: Arc::clone(&self.stores),
             probe: Probe::new(&settings),
             settings,
             migrating: Mutex::default(),
-            is_awaited: AtomicBool::new(false),
+            awaited: Default::default(),
             is_used: AtomicBool::new(false),
             failure: Default::default(),
         };
@@ -126,36 +140,36 @@ impl Databases {
         self.databases.read().is_empty()
     }
 
-    /// Checks databases, and applies the migrations of a deployment. Returns these.
-    pub(crate) async fn deploy(
+    /// Checks and migrates the databases of a version. `is_replacement` is true if another version can go on serving.
+    pub(crate) async fn prepare(
         &self,
         names: &[DatabaseName],
-        deployment: &Deployment,
+        cause: Cause,
+        is_replacement: bool,
     ) -> Result<Migrated, Rejection> {
-        let databases = self.named(names);
+        let (mut migrating, mut others) = (Vec::new(), Vec::new());
+        for database in self.named(names) {
+            if Box::pin(database.migrates_for(cause)).await {
+                migrating.push(database);
+            } else {
+                others.push(database);
+            }
+        }
+        let can_wait = |database: &Database| !is_replacement || database.migrations.is_none();
+
         // No file runs before all databases are checked. The first one is checked as it migrates.
-        for database in databases.iter().skip(1) {
-            let own_database = Arc::clone(database);
-            let own_deployment = deployment.clone();
-            let checked = async move { own_database.check_deployed(&own_deployment).await };
-            match self.migrate_in_task(Box::pin(checked)).await {
-                Err(Error::Unreachable(_)) if database.can_wait(deployment) => {}
-                checked => checked.map_err(|error| to_rejection(&error, &[]))?,
+        for database in migrating.iter().skip(1) {
+            match Box::pin(database.pending()).await {
+                Err(Error::Unreachable(_)) if can_wait(database) => {}
+                Err(error) => return Err(Box::pin(self.reject(database, &error, &[])).await),
+                Ok(_) => {}
             }
         }
 
-        let mut migrated = Migrated::new();
+        let mut migrated = Migrated::default();
         let mut changes = Vec::new();
-        for database in &databases {
-            let own_database = Arc::clone(database);
-            let own_deployment = deployment.clone();
-            let files = Arc::new(parking_lot::Mutex::new(Vec::new()));
-            let own_files = Arc::clone(&files);
-            let on_applied = move |name: &str| own_files.lock().push(name.to_owned());
-            let applied = async move { own_database.apply_deployed(&own_deployment, &on_applied).await };
-            let outcome = self.migrate_in_task(Box::pin(applied)).await;
-
-            let files = std::mem::take(&mut *files.lock());
+        for database in &migrating {
+            let (files, outcome) = self.run_in_task(database, Step::Migrate).await;
             if !files.is_empty() {
                 changes.push(format!(
                     "{} to the database `{}`",
@@ -163,62 +177,67 @@ impl Databases {
                     database.settings.name
                 ));
             }
+            migrated.applied.extend(files);
             match outcome {
-                Ok(checksums) => {
-                    migrated.insert(database.settings.name.clone(), checksums);
+                Ok(()) => {}
+                Err(Error::Unreachable(reason)) if can_wait(database) => {
+                    self.run_later(database, Step::Migrate, &reason);
                 }
-                Err(Error::Unreachable(reason)) if database.can_wait(deployment) => {
-                    self.migrate_later(database, &reason);
-                }
-                Err(error) => return Err(to_rejection(&error, &changes)),
+                Err(error) => return Err(Box::pin(self.reject(database, &error, &changes)).await),
             }
+        }
+
+        for database in &others {
+            if is_replacement {
+                database.cancel_awaited_migration();
+            }
+            Box::pin(self.resume(database, &mut migrated)).await;
         }
         Ok(migrated)
     }
 
-    /// Prepares databases for an accepted version, which serves even if that fails.
-    pub(crate) async fn resume(&self, names: &[DatabaseName], handler: &HandlerName) {
-        for database in &self.named(names) {
-            let own_database = Arc::clone(database);
-            let applied = async move { own_database.apply_accepted().await };
-            match self.migrate_in_task(Box::pin(applied)).await {
-                Ok(()) => {
-                    if let Some(pending) = self
-                        .describe_pending(database, std::slice::from_ref(handler))
-                        .await
-                    {
-                        tracing::info!(
-                            "migrations of the database `{}`: {pending}",
-                            database.settings.name
-                        );
-                    }
+    /// Prepares a database for a known component, which serves even if that fails.
+    async fn resume(&self, database: &Arc<Database>, migrated: &mut Migrated) {
+        let name = &database.settings.name;
+        let (files, outcome) = self.run_in_task(database, Step::Resume).await;
+        migrated.applied.extend(files);
+        match outcome {
+            Ok(()) => {
+                let pending = database.list_pending().await.unwrap_or_default().files;
+                if !pending.is_empty() {
+                    tracing::info!(
+                        "pending migrations of the database `{name}`: {}",
+                        quoted(&pending)
+                    );
                 }
-                Err(Error::Unreachable(reason)) => self.migrate_later(database, &reason),
-                Err(error) => tracing::warn!(%handler, "`{handler}` serves as before, but {error}"),
+                migrated.pending.extend(pending);
+            }
+            Err(Error::Unreachable(reason)) => self.run_later(database, Step::Resume, &reason),
+            Err(error) => {
+                tracing::warn!("the handlers of the database `{name}` serve as before, but {error}")
             }
         }
     }
 
-    /// Stores a component with its migrations. Its later starts apply no others.
-    pub(crate) fn accept(&self, handler: &HandlerName, file_hash: &str, migrated: Migrated) {
-        self.accepted.update(|document| {
-            document
-                .handlers
-                .insert(handler.clone(), Component::File(file_hash.to_owned()));
-            document.remember(handler, file_hash);
-            document
-                .incompatible
-                .retain(|name, hash| name != handler || hash != file_hash);
-            document.databases.extend(migrated);
-        });
+    /// `changes` names the files that the deployment has applied before the error.
+    async fn reject(&self, database: &Database, error: &Error, changes: &[String]) -> Rejection {
+        let mut rejection = to_rejection(error, changes);
+        if database.is_dev && matches!(database.list_pending().await, Err(Error::Misconfigured(_))) {
+            let reset = match Inspector::new(&database.settings).system() {
+                System::Sqlite => format!("delete `{}`", self.data.join(DATABASES_FOLDER).display()),
+                System::Postgres => "drop the database and create it again".to_owned(),
+            };
+            rejection.remedy = format!(
+                "{}; to begin with an empty database instead, stop `cleave dev` and {reset}",
+                rejection.remedy
+            );
+        }
+        rejection
     }
 
-    /// Adds the files that other deployments have got accepted since these ran.
-    pub(crate) fn with_accepted(&self, mut migrated: Migrated) -> Migrated {
-        for (database, checksums) in &mut migrated {
-            checksums.extend(self.accepted.checksums(database).unwrap_or_default());
-        }
-        migrated
+    /// Remembers the component that a handler has now.
+    pub(crate) fn accept(&self, handler: &HandlerName, file_hash: &str) {
+        self.accepted.accept(handler, file_hash);
     }
 
     pub(crate) fn status(
@@ -237,74 +256,21 @@ impl Databases {
 
     /// Remembers a file that does not fit its callers, because a start has no other version to compare it with.
     pub(crate) fn set_incompatible(&self, handler: &HandlerName, file_hash: &str) {
-        self.accepted.update(|document| {
-            document
-                .incompatible
-                .insert(handler.clone(), file_hash.to_owned());
-        });
+        self.accepted.set_incompatible(handler, file_hash);
     }
 
-    pub(crate) async fn has_pending(&self, names: &[DatabaseName]) -> bool {
+    /// Remembers that a new component was refused, so that going back to the current one applies none of its files.
+    pub(crate) async fn note_refusal(&self, names: &[DatabaseName]) {
         for database in &self.named(names) {
-            if Box::pin(database.pending())
+            if !database
+                .list_pending()
                 .await
-                .is_ok_and(|pending| !pending.files.is_empty())
+                .is_ok_and(|pending| pending.files.is_empty())
             {
-                return true;
+                self.accepted.set_refusal(&database.settings.name);
+                database.cancel_awaited_migration();
             }
         }
-        false
-    }
-
-    /// Holds the pending migrations for a handler whose version is refused, and names them in the rejection.
-    pub(crate) async fn refuse(
-        &self,
-        names: &[DatabaseName],
-        handler: &HandlerName,
-        rejection: Rejection,
-    ) -> Rejection {
-        let mut pending = Vec::new();
-        let mut unknown = Vec::new();
-        for database in &self.named(names) {
-            let held = Box::pin(database.hold_pending(handler)).await;
-            let files = if held.are_pending { &mut pending } else { &mut unknown };
-            files.extend(held.names);
-        }
-        if pending.is_empty() && unknown.is_empty() {
-            return rejection;
-        }
-
-        let lists = [
-            (!pending.is_empty()).then(|| quoted(&pending)),
-            (!unknown.is_empty()).then(|| describe_unknown(&unknown)),
-        ];
-        let remedy = format!(
-            "{}; the next new version of `{handler}` applies what is still pending: {}",
-            rejection.remedy,
-            Vec::from_iter(lists.into_iter().flatten()).join("; ")
-        );
-        Rejection::new(rejection.reason, remedy)
-    }
-
-    /// Names the migrations that are held for refused versions.
-    pub(crate) fn warnings(&self, names: &[DatabaseName]) -> Vec<String> {
-        let mut warnings = Vec::new();
-        for database in &self.named(names) {
-            let Some(folder) = &database.migrations else {
-                continue;
-            };
-            for file in self.accepted.refused(&database.settings.name).into_values() {
-                if folder.join(&file.name).exists() {
-                    warnings.push(format!(
-                        "the migration `{}` waits for `{}`, whose new version was refused",
-                        file.name, file.handler
-                    ));
-                }
-            }
-        }
-        warnings.sort();
-        warnings.dedup();
-        warnings
     }
 
     /// Returns the problems of the databases and their migrations. `users` has the handlers of each one.
@@ -340,41 +306,24 @@ impl Databases {
 
     /// Names the pending files with the command that applies them, or says why the folder cannot be used.
     async fn describe_pending(&self, database: &Database, users: &[HandlerName]) -> Option<String> {
-        let first_user = users.first()?;
-        let pending = match Box::pin(database.pending()).await {
-            Ok(pending) if pending.files.is_empty() => return None,
-            Ok(pending) => pending,
-            Err(error) => return Some(error.to_string()),
-        };
-        let names = Vec::from_iter(pending.files.values().cloned());
-        let holders = match database.holders(&pending).await {
-            Ok(_) if pending.applied.is_none() => return Some(describe_unknown(&names)),
-            Ok(holders) => holders,
+        let component = HandlerFiles::read(&self.data).path(users.first()?);
+        let pending = match database.list_pending().await {
+            Ok(pending) if !pending.files.is_empty() => pending,
+            // The probe reports a server that is down.
+            Ok(_) | Err(Error::Unreachable(_)) => return None,
             Err(error) => return Some(error.to_string()),
         };
 
-        let handler_files = HandlerFiles::read(&self.data);
-        let component = |handler: &HandlerName| handler_files.path(handler);
-        let command = |handler: &HandlerName| {
+        let deploy = format!("cleave deploy {}", shell_word(&component.to_string_lossy()));
+        let files = quoted(&pending.files);
+        let (verb, them) = if pending.files.len() == 1 { ("is", "it") } else { ("are", "them") };
+        Some(if database.may_be_unwanted(&pending) {
             format!(
-                "`cleave deploy {}`",
-                shell_word(&component(handler).to_string_lossy())
+                "{files} {verb} pending after a refusal or a restore; deploy a new version, remove {them}, or \
+                 apply {them} to the current version with `{deploy} --migrate`"
             )
-        };
-        let holder = holders.into_iter().find(|handler| component(handler).exists());
-        let files = quoted(&names);
-        let (verb, them) = if names.len() == 1 { ("is", "it") } else { ("are", "them") };
-        Some(match holder {
-            None => format!(
-                "{files} {verb} pending; apply {them} with {}",
-                command(first_user)
-            ),
-            Some(handler) => format!(
-                "{files} {verb} pending, and a version of `{handler}` was refused; remove {them}, or apply {them} \
-                 with `cleave deploy FILE --name {handler}` of the new version; for the former version, add a comment to \
-                 {them} and run {}",
-                command(&handler)
-            ),
+        } else {
+            format!("{files} {verb} pending; apply {them} with `{deploy}`")
         })
     }
 
@@ -383,35 +332,59 @@ impl Databases {
         names.iter().filter_map(|name| all.get(name).cloned()).collect()
     }
 
-    /// Migrates in a task, because a file without a transaction must not stop when its deployment is given up.
-    async fn migrate_in_task<T: Send + 'static>(
-        &self,
-        work: BoxFuture<'static, Result<T, Error>>,
-    ) -> Result<T, Error> {
-        let migrated = self.tasks.token().run_until_cancelled_owned(work);
-        let outcome = self.tasks.spawn("migrations", migrated).await;
-        outcome.ok().flatten().flatten().unwrap_or_else(|| {
+    /// Works in a task, because a file without a transaction must not stop when its deployment is given up. Returns the
+    /// applied files with the outcome.
+    async fn run_in_task(&self, database: &Arc<Database>, step: Step) -> (Vec<String>, Result<(), Error>) {
+        let files = Arc::new(parking_lot::Mutex::new(Vec::new()));
+        let own_files = Arc::clone(&files);
+        let database = Arc::clone(database);
+        let work = async move {
+            let on_applied = |name: &str| own_files.lock().push(name.to_owned());
+            step.run(&database, &on_applied).await
+        };
+
+        let work = self.tasks.token().run_until_cancelled_owned(work);
+        let outcome = self.tasks.spawn("migrations", work).await;
+        let outcome = outcome.ok().flatten().flatten().unwrap_or_else(|| {
             Err(Error::Misconfigured(
                 "the migrations were interrupted; see the node's log".to_owned(),
             ))
-        })
+        });
+        (std::mem::take(&mut *files.lock()), outcome)
     }
 
-    fn migrate_later(&self, database: &Arc<Database>, reason: &str) {
-        if database.is_awaited.swap(true, Ordering::Relaxed) {
-            return;
+    /// Repeats a step until the server answers.
+    fn run_later(&self, database: &Arc<Database>, step: Step, reason: &str) {
+        {
+            let mut awaited = database.awaited.lock();
+            let before = *awaited;
+            *awaited = before.max(Some(step));
+            if before.is_some() {
+                return;
+            }
         }
-        tracing::warn!("{reason}; its migrations wait for that");
+
+        tracing::warn!("{reason}; its handlers serve without it meanwhile");
         let database = Arc::clone(database);
         let retry = async move {
             loop {
                 sleep(RETRY_PAUSE).await;
-                match database.apply_accepted().await {
+                let Some(step) = *database.awaited.lock() else {
+                    return;
+                };
+                match step.run(&database, &|_| {}).await {
                     Err(Error::Unreachable(_)) => continue,
                     Err(error) => tracing::error!("{error}"),
                     Ok(()) => tracing::info!("the database `{}` is ready", database.settings.name),
                 }
-                return database.is_awaited.store(false, Ordering::Relaxed);
+                if database
+                    .awaited
+                    .lock()
+                    .take_if(|awaited| *awaited == step)
+                    .is_some()
+                {
+                    return;
+                }
             }
         };
         self.tasks
@@ -419,7 +392,35 @@ impl Databases {
     }
 }
 
-/// `changes` names the files that the deployment has applied before the error.
+impl Database {
+    /// Keeps the return of a server from applying the files of a version that has been refused or rolled back meanwhile.
+    fn cancel_awaited_migration(&self) {
+        if let Some(step) = self.awaited.lock().as_mut() {
+            *step = Step::Resume;
+        }
+    }
+}
+
+/// What a version needs of a database. The later one includes the earlier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Resume,
+    Migrate,
+}
+
+impl Step {
+    fn run<'a>(
+        self,
+        database: &'a Database,
+        on_applied: &'a (dyn Fn(&str) + Sync),
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        match self {
+            Self::Resume => Box::pin(database.resume(on_applied)),
+            Self::Migrate => Box::pin(database.migrate(on_applied)),
+        }
+    }
+}
+
 fn to_rejection(error: &Error, changes: &[String]) -> Rejection {
     let error = error.to_string();
     let (reason, remedy) = error.split_once("; ").unwrap_or((&error, "correct that"));
@@ -433,13 +434,6 @@ fn to_rejection(error: &Error, changes: &[String]) -> Rejection {
             changes.join(", and ")
         ),
         remedy,
-    )
-}
-
-fn describe_unknown(files: &[String]) -> String {
-    format!(
-        "it is not known whether the database has {}, because it does not respond",
-        quoted(files)
     )
 }
 

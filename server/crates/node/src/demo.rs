@@ -27,6 +27,7 @@ pub use args::DemoArgs;
 
 pub use content::Content;
 pub use directory::DataDirectory;
+pub(crate) use files::CHECKSUMS;
 pub(super) use files::install;
 pub use files::{Exported, export};
 

@@ -2,13 +2,14 @@
 //!
 //! Not here: building the project, and the output (`cli::dev`).
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use cleave_common::atomic_file;
 use cleave_common::console::print_line;
+use cleave_common::document::{Backup, Declaration, Document, SetAside};
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_embedded as embedded;
 use cleave_protocol::HandlerName;
@@ -18,12 +19,23 @@ use super::demo;
 use super::home::{HomeConfig, initial_placement};
 use super::listen::listen_near;
 use crate::config::Config;
+use crate::former_names::NAME_LINES;
 use crate::handler_files::HandlerFiles;
 
 /// The link in a data directory to the recording that `cleave record --open` shows.
 pub const RECORDING_LINK: &str = "shown-recording";
-/// The file in a data directory with the handlers that the project had at the last start, one per line.
-const PROJECT_HANDLERS: &str = "project-handlers";
+/// The handlers that the project had at the last start.
+pub(crate) const PROJECT_HANDLERS: Document<BTreeSet<HandlerName>, SetAside> = Document {
+    declaration: Declaration {
+        name: "project-handlers",
+        backup: Backup::Never,
+        is_replicated: false,
+        has_id: false,
+        risk: "a handler that has left the project goes on serving",
+    },
+    format: NAME_LINES,
+    on_damage: SetAside,
+};
 
 /// Input for starting the node.
 #[derive(Debug)]
@@ -60,6 +72,7 @@ pub async fn run<F: Future>(
     }
     node.config.dev_handlers.extend(node.chosen.iter().cloned());
     node.config.ingress.shows_stacks = true;
+    node.config.is_dev = true;
     if node.with_shop {
         let shop = Config::parse(embedded::demo_config()).expect("the shop is tested with its configuration");
         add_shop(&mut node.config, shop);
@@ -97,10 +110,8 @@ pub async fn run<F: Future>(
 
 /// Removes the handlers that have left the project. Those that a user has deployed beside it stay.
 fn remove_former_handlers(data: &Path, current: &[HandlerName]) -> anyhow::Result<()> {
-    let record = data.join(PROJECT_HANDLERS);
-    let before = std::fs::read_to_string(&record).unwrap_or_default();
     let files = HandlerFiles::read(data);
-    for name in before.lines().filter_map(|line| HandlerName::parse(line).ok()) {
+    for name in PROJECT_HANDLERS.read(data).unwrap_or_default() {
         if !current.contains(&name) && files.owner(&name).is_some() {
             let file = files.path(&name);
             std::fs::remove_file(&file).with_context(|| format!("cannot delete `{}`", file.display()))?;
@@ -108,9 +119,7 @@ fn remove_former_handlers(data: &Path, current: &[HandlerName]) -> anyhow::Resul
         }
     }
 
-    let names = Vec::from_iter(current.iter().map(HandlerName::as_str)).join("\n");
-    atomic_file::write(&record, names.as_bytes())
-        .with_context(|| format!("cannot write `{}`", record.display()))
+    Ok(PROJECT_HANDLERS.write(data, &current.iter().cloned().collect())?)
 }
 
 /// Adds the settings of the shop. Those of the project take precedence, except for the page at `/`, which is the shop.

@@ -1,26 +1,42 @@
 //! Names of all handlers that were ever installed in this data directory. With them, a name in `cleave.toml` whose file
 //! was deleted is not mistaken for a typing error.
-//!
-//! The file has one name per line. Without it, a deleted handler's name can prevent the start if it resembles another
-//! one.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
 
+use cleave_common::document::{
+    Backup, Damage, Declaration, Document, Format, SetAside, decode_lines, encode_lines,
+};
 use cleave_protocol::HandlerName;
 
-const FILE: &str = "handlers.seen";
+/// One name in each line. The last line need not end.
+pub(crate) const NAME_LINES: Format<BTreeSet<HandlerName>> = Format {
+    decode: |bytes| match bytes {
+        [] => Err(Damage::Cut),
+        _ => decode_lines(&[bytes, b"\n"].concat(), |line| HandlerName::parse(line).ok()),
+    },
+    encode: |names| encode_lines(names),
+};
+
+pub(crate) const FORMER_NAMES: Document<BTreeSet<HandlerName>, SetAside> = Document {
+    declaration: Declaration {
+        name: "handlers.seen",
+        backup: Backup::Always,
+        is_replicated: true,
+        has_id: false,
+        risk: "the name of a deleted handler in cleave.toml can be taken for a typing error",
+    },
+    format: NAME_LINES,
+    on_damage: SetAside,
+};
+
 /// Maximum number of names, more than a data directory gets in years. Beyond it, the names of deleted handlers are
 /// dropped.
 const NAMES_MAX: usize = 10_000;
 
 /// Returns the recorded names.
 pub(super) fn read(data: &Path) -> BTreeSet<HandlerName> {
-    let text = fs::read_to_string(data.join(FILE)).unwrap_or_default();
-    text.lines()
-        .filter_map(|line| HandlerName::parse(line).ok())
-        .collect()
+    FORMER_NAMES.read(data).unwrap_or_default()
 }
 
 /// Records the names of the installed handlers.
@@ -33,19 +49,17 @@ pub(super) fn record(data: &Path, installed: &[HandlerName]) {
         names.clear();
     }
     names.extend(installed.iter().cloned());
-    let mut text = String::new();
-    for name in &names {
-        text.push_str(name.as_str());
-        text.push('\n');
-    }
-    if let Err(error) = fs::write(data.join(FILE), text) {
-        tracing::debug!(%error, "cannot record the names of the installed handlers");
-    }
+    FORMER_NAMES.write_or_warn(data, &names);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn last_name_needs_no_line_end() {
+        assert_eq!((NAME_LINES.decode)(b"ad\ncart").unwrap().len(), 2);
+    }
 
     #[test]
     fn keeps_names_of_deleted_handlers() {

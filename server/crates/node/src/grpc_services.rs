@@ -51,7 +51,7 @@ impl GrpcServices {
 
     /// Creates the services of home, with the bindings that its data directory remembers.
     pub(crate) fn open(&self, config: &Config, data: &Path) -> anyhow::Result<()> {
-        let file = BindingsFile::open(data.join(SERVICE_BINDINGS))?;
+        let file = BindingsFile::open(SERVICE_BINDINGS, data)?;
         self.apply(&config.service_routes(file.stored())?);
         *self.bindings.lock() = Bindings::new(file);
         Ok(())

@@ -6,11 +6,20 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use cleave_common::atomic_file;
+use cleave_common::document::{Backup, Declaration, Document, Format, SetAside};
 use cleave_protocol::HandlerName;
 
-/// File of the record, in the data directory.
-pub(crate) const HANDLER_FILES: &str = "handler-files.json";
+pub(crate) const HANDLER_FILES: Document<BTreeMap<HandlerName, String>, SetAside> = Document {
+    declaration: Declaration {
+        name: "handler-files.json",
+        backup: Backup::Always,
+        is_replicated: true,
+        has_id: false,
+        risk: "another file with the name of a handler can serve in its place",
+    },
+    format: Format::JSON,
+    on_damage: SetAside,
+};
 
 /// The files of the handlers in a data directory.
 #[derive(Debug)]
@@ -23,8 +32,7 @@ pub(crate) struct HandlerFiles {
 impl HandlerFiles {
     /// Reads the record. Without it, `NAME.wasm` comes first, and then the file that is loaded first.
     pub(crate) fn read(data: &Path) -> Self {
-        let text = std::fs::read(data.join(HANDLER_FILES)).unwrap_or_default();
-        let mut recorded: BTreeMap<HandlerName, String> = serde_json::from_slice(&text).unwrap_or_default();
+        let mut recorded = HANDLER_FILES.read(data).unwrap_or_default();
         // Uploads write to these files, so none may be outside of the folder.
         recorded.retain(|name, file| !file.contains('/') && HandlerName::from_file_name(file) == *name);
         Self {
@@ -53,18 +61,8 @@ impl HandlerFiles {
             Some(file) => self.recorded.insert(name.clone(), file.to_owned()),
             None => self.recorded.remove(name),
         };
-        if before.as_deref() == file {
-            return;
-        }
-
-        let path = self.data.join(HANDLER_FILES);
-        let json = serde_json::to_vec_pretty(&self.recorded).expect("names and texts are JSON");
-        if let Err(error) = atomic_file::write_private(&path, &json) {
-            tracing::warn!(
-                %error,
-                "cannot write `{}`; after a restart, another file with the name `{name}` could serve",
-                path.display()
-            );
+        if before.as_deref() != file {
+            HANDLER_FILES.write_or_warn(&self.data, &self.recorded);
         }
     }
 

@@ -66,6 +66,8 @@ pub(super) struct Version {
     /// Hash of the component without its read-only folders, which a refused release can have changed too. Empty on a node
     /// without databases.
     file_hash: String,
+    /// For an inner part, the handler of its file.
+    part_of: Option<HandlerName>,
     pub(super) section: Arc<Section>,
     /// A copy of the file, until the version is active.
     copy: Option<Arc<TemporaryFile>>,
@@ -86,7 +88,9 @@ impl Version {
 
     /// Returns the limits and grants with which it runs.
     pub(super) fn terms(&self) -> HandlerPolicy {
-        parts::terms_with(self.section.terms.clone(), &self.inner_imports)
+        let mut terms = parts::terms_with(self.section.terms.clone(), &self.inner_imports);
+        terms.grants.section.clone_from(&self.part_of);
+        terms
     }
 
     /// Takes over what another deployment of the same component has read.

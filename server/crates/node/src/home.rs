@@ -44,6 +44,7 @@ use cleave_transport::CertificateAuthority;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::mpsc;
 
+pub(crate) use self::inventory::ROOT_HANDLER;
 use super::databases::Databases;
 use super::handlers::public::PublicInterfaces;
 use super::handlers::{Handlers, SectionReader};
@@ -423,7 +424,7 @@ impl Home {
             self.stores.queues.clone(),
             Arc::clone(&self.stores.recorder),
             Arc::clone(&self.sampler),
-            &self.data.join("schedules.sent"),
+            &self.data,
         );
         let running = self
             .listener_tasks

@@ -26,6 +26,7 @@ mod data_lock;
 mod databases;
 pub mod demo;
 pub mod dev;
+pub mod documents;
 mod event_log;
 mod executor;
 pub mod folder;

@@ -5,20 +5,29 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use cleave_broker::queue::EngineAddress;
-use cleave_common::atomic_file;
+use cleave_common::document::{self, Backup, Declaration, Document, Format, RefuseStart};
 use serde::{Deserialize, Serialize};
 
 use crate::backup::RESTORING;
 use crate::config::Config;
 
-const FILE: &str = "identity/origin.json";
+pub(crate) const ORIGIN: Document<Origin, RefuseStart> = Document {
+    declaration: Declaration {
+        name: "identity/origin.json",
+        backup: Backup::Always,
+        is_replicated: false,
+        has_id: false,
+        risk: "a copy of a node counts as its original, and uses its servers",
+    },
+    format: Format::JSON,
+    on_damage: RefuseStart,
+};
 
 /// Content of the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,22 +63,12 @@ pub(crate) enum Directory {
 
 impl Origin {
     /// Reads the file. Returns `None` if there is none.
-    pub(crate) fn read(data: &Path) -> anyhow::Result<Option<Self>> {
-        let path = data.join(FILE);
-        let json = match fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            read => read.with_context(|| format!("cannot read `{}`", path.display()))?,
-        };
-        serde_json::from_slice(&json).with_context(|| {
-            format!(
-                "`{}` is damaged; delete it if this node is not a copy",
-                path.display()
-            )
-        })
+    pub(crate) fn read(data: &Path) -> Result<Option<Self>, document::Error> {
+        ORIGIN.read(data)
     }
 
-    pub(crate) fn write(&self, data: &Path) -> io::Result<()> {
-        atomic_file::write_private(&data.join(FILE), &serde_json::to_vec_pretty(self)?)
+    pub(crate) fn write(&self, data: &Path) -> Result<(), document::Error> {
+        ORIGIN.write(data, self)
     }
 
     /// Returns the origin of a restored backup of this directory.
@@ -101,11 +100,8 @@ impl Origin {
     /// Records this start in the file, whose content is `last`. Call it before the databases are opened.
     pub(crate) fn record(last: Option<&Self>, data: &Path, config: &Config) -> Self {
         let next = Self::next(last, data, config);
-        // A node must start although its disk is full.
-        if last != Some(&next)
-            && let Err(error) = next.write(data)
-        {
-            tracing::warn!(%error, "cannot write `{}`", data.join(FILE).display());
+        if last != Some(&next) {
+            ORIGIN.write_or_warn(data, &next);
         }
         next
     }
@@ -167,7 +163,7 @@ pub(crate) fn check_restored(data: &Path, config: &mut Config) -> anyhow::Result
         tracing::warn!(
             "this node is a copy, so it runs alone and does not use {} of cleave.toml; to use them, delete `{}`",
             unused.join(", "),
-            data.join(FILE).display()
+            ORIGIN.path(data).display()
         );
     }
     isolate_copy(config);
@@ -266,7 +262,11 @@ mod tests {
             .locate_databases(&mut Default::default(), data.path())
             .unwrap();
         let migrations = cleave_handler_sql::migrations::Migrations::default();
-        let refusal = migrations.apply(&databases[0]).await.unwrap_err().to_string();
+        let refusal = migrations
+            .apply(&databases[0], &|_| {})
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(refusal.contains("this node is a copy"), "{refusal}");
     }
 }

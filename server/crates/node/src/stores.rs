@@ -3,6 +3,7 @@
 //! Invariants: if one database cannot be opened, the others are closed before the error is returned, so that no
 //! write-ahead log is left. Closing first writes everything that was accepted.
 
+mod database_id;
 pub(crate) mod document_id;
 pub(crate) mod folder_id;
 mod monitor;
@@ -17,14 +18,14 @@ use cleave_broker::state::StateStore;
 use cleave_call::telemetry::Recorder;
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
-use cleave_handler_sql::Inspector;
-use cleave_protocol::NodeName;
 use cleave_protocol::api::StoreFault;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::builtin::settings::DatabaseSettings;
+use cleave_protocol::{DatabaseName, NodeName};
 use cleave_traces::Traces;
 use cleave_traces::logs::Logs;
 
+pub(crate) use self::database_id::WatchedDatabase;
 use self::monitor::Occasion;
 pub(crate) use self::monitor::StoreMonitor;
 use self::registry::Registry;
@@ -117,7 +118,13 @@ impl Stores {
             writers.spawn("log-import", writers.token().run_until_cancelled_owned(import));
         }
         Ok(Self {
-            monitor: StoreMonitor::new(data, registry, queues.clone(), inspectors(config, databases)),
+            monitor: StoreMonitor::new(
+                data,
+                registry,
+                queues.clone(),
+                watched(config, databases),
+                config.is_dev,
+            ),
             recorder,
             traces,
             logs,
@@ -192,13 +199,17 @@ impl Stores {
     }
 }
 
-/// Returns inspectors for the databases that a handler may use.
-fn inspectors(config: &Config, databases: &[DatabaseSettings]) -> Vec<Inspector> {
+/// Returns the databases that a handler may use.
+fn watched(config: &Config, databases: &[DatabaseSettings]) -> Vec<WatchedDatabase> {
     let granted = || config.grants.values().flat_map(|grants| &grants.databases);
-    let used = databases
-        .iter()
-        .filter(|database| granted().any(|name| name.as_str() == database.name));
-    used.map(Inspector::new).collect()
+    let watch = |settings: &DatabaseSettings| {
+        let name: &DatabaseName = granted().find(|name| name.as_str() == settings.name)?;
+        Some(WatchedDatabase::new(
+            settings,
+            config.migrations_folder(name).is_some(),
+        ))
+    };
+    databases.iter().filter_map(watch).collect()
 }
 
 /// Copies log lines into a new log store. Earlier versions stored the lines of sampled calls only in their spans.

@@ -71,6 +71,13 @@ pub struct Guarantee {
 }
 
 impl Guarantee {
+    /// Returns true for a Redis without its log. Snapshots do not count, because they can be minutes old or never made.
+    pub fn is_volatile(&self) -> bool {
+        let mut settings = self.settings.iter();
+        self.engine == EngineKind::Redis
+            && settings.any(|(name, value)| name == "appendonly" && value == "no")
+    }
+
     /// Returns the promise itself, or an error with the setting to change if it is weaker than `required`.
     pub(crate) fn require(self, required: Durability) -> Result<Self> {
         if self.durability >= required {

@@ -9,6 +9,7 @@ use std::time::Instant;
 use cleave_embedded::is_shop_interface;
 use cleave_node::config::Config;
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{Handler, NextStepKind};
 use cleave_protocol::api::next_steps::describe_steps;
@@ -240,12 +241,14 @@ impl<'p> Session<'p> {
     ) -> Result<bool, Error> {
         let name = &build.handler;
         let deployed = match build::component(build) {
-            Ok(component) => deploy::upload(&self.client, name, component, false).await,
+            Ok(component) => deploy::upload(&self.client, name, component, &DeployQuery::default()).await,
             Err(error) => Err(error),
         };
         match deployed {
-            Ok(Handler { version, .. }) => {
+            Ok(handler) => {
                 deployments.accept(name);
+                print(&deploy::applied_migrations(&handler))?;
+                let version = handler.version;
                 let seconds = began.elapsed().as_secs_f64();
                 print(&format!("{name} serves version {version} after {seconds:.1} s\n"))?;
                 Ok(true)

@@ -13,6 +13,7 @@ use cleave_load::node::side::Side;
 use cleave_load::reports::report::Report;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{HandlerState, NextStep, NextStepKind};
 use cleave_protocol::api::placement::Mode;
@@ -192,7 +193,8 @@ async fn measure_on(
             .extend(take_apart(&client, file, &load.sink()).await?);
     }
 
-    for handler in client.fetch(&endpoints::HANDLERS).await?.items {
+    let handlers = client.fetch(&endpoints::HANDLERS).await?.items;
+    for handler in &handlers {
         let name = &handler.name;
         if let HandlerState::Rejected { reason, remedy } = &handler.state {
             return Err(failed!("`{name}` cannot run: {reason}; {remedy}"));
@@ -201,7 +203,22 @@ async fn measure_on(
             eprint_line(&format!("warning: {name}: {}", step.text));
         }
     }
-    execute(load).await
+
+    let code = execute(load).await?;
+    for handler in &handlers {
+        if let Some(whole) = handler
+            .composition
+            .as_ref()
+            .filter(|composition| !composition.is_apart)
+        {
+            eprint_line(&format!(
+                "The parts of {} cannot be split from each other, so this has moved only the whole file: {}.",
+                handler.name,
+                whole.reasons.join("; ")
+            ));
+        }
+    }
+    Ok(code)
 }
 
 async fn next_steps(client: &Client, name: &HandlerName, kind: NextStepKind) -> Result<Vec<NextStep>, Error> {
@@ -262,11 +279,25 @@ async fn take_apart(client: &Client, file: &Path, sink: &Sink) -> Result<Option<
 
     let bytes = deploy::read(file)?;
     if composition.can_come_apart() {
-        let deployed = deploy::upload(client, &handler, bytes.clone(), true).await;
+        let deployed = deploy::upload(client, &handler, bytes.clone(), &DeployQuery::new(true)).await;
         let deployed = deployed.map_err(|error| failed!("`{handler}` cannot run as parts: {error}"))?;
         composition = deployed.composition.unwrap_or(composition);
     }
-    sink(&Event::Notice(format!("{handler}: {}.", composition.describe())));
+
+    let handlers = client.fetch(&endpoints::HANDLERS).await?.items;
+    let parts = handlers
+        .iter()
+        .filter(|part| part.part_of.as_ref() == Some(&handler));
+    let parts = Vec::from_iter(parts.map(|part| &part.name));
+    let names = if parts.is_empty() {
+        String::new()
+    } else {
+        format!(" Its inner parts: {}.", list(&parts))
+    };
+    sink(&Event::Notice(format!(
+        "{handler}: {}.{names}",
+        composition.describe()
+    )));
     Ok(composition.is_apart.then_some(ComposedFile { handler, bytes }))
 }
 

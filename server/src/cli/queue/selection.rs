@@ -3,16 +3,16 @@
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use cleave_protocol::QueueName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::queues::{MessageQuery, MessageSelector, MessageState};
 use cleave_protocol::format::{noun, plural};
 
+use crate::cli::Remote;
 use crate::cli::client::Client;
 use crate::cli::error::{Error, failed, usage};
-use crate::cli::trace::parse_time;
-use crate::cli::{Remote, one_of};
+use crate::cli::moment::parse_time;
 
 /// Additional time for changes. Those of a full queue with millions of messages take minutes.
 pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -50,6 +50,7 @@ impl Conditions {
             all: false,
             ids: (!ids.is_empty()).then(|| ids.to_vec()),
             state,
+            delayed: None,
             key: self.key.clone(),
             error: self.error.clone(),
             since_unix_ms: self.since.map(u64::cast_signed),
@@ -58,12 +59,22 @@ impl Conditions {
     }
 }
 
+/// A state as lists show it. In the API, a delayed message is a ready one that is not due yet.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum ListedState {
+    Ready,
+    Delayed,
+    Leased,
+    Done,
+    Dead,
+}
+
 /// Conditions for messages, including their state.
 #[derive(Debug, Args)]
 pub(super) struct MessageFilter {
-    /// Only messages in this state: ready, leased, done or dead
-    #[arg(long, value_parser = one_of(MessageState::ALL, MessageState::as_str), hide_possible_values = true)]
-    state: Option<MessageState>,
+    /// Only messages in this state: ready, delayed, leased, done or dead
+    #[arg(long, hide_possible_values = true)]
+    state: Option<ListedState>,
 
     #[command(flatten)]
     conditions: Conditions,
@@ -71,7 +82,18 @@ pub(super) struct MessageFilter {
 
 impl MessageFilter {
     fn select(&self, ids: &[i64]) -> MessageSelector {
-        self.conditions.select(ids, self.state)
+        let (state, delayed) = match self.state {
+            None => (None, None),
+            Some(ListedState::Ready) => (Some(MessageState::Ready), Some(false)),
+            Some(ListedState::Delayed) => (Some(MessageState::Ready), Some(true)),
+            Some(ListedState::Leased) => (Some(MessageState::Leased), None),
+            Some(ListedState::Done) => (Some(MessageState::Done), None),
+            Some(ListedState::Dead) => (Some(MessageState::Dead), None),
+        };
+        MessageSelector {
+            delayed,
+            ..self.conditions.select(ids, state)
+        }
     }
 
     /// Returns the query for a page of the selected messages.
@@ -79,6 +101,7 @@ impl MessageFilter {
         let all = self.select(&[]);
         MessageQuery {
             state: all.state,
+            delayed: all.delayed,
             key: all.key,
             error: all.error,
             since_unix_ms: all.since_unix_ms,

@@ -18,7 +18,7 @@ const SEARCHED_MAX: u32 = 10_000;
 const STORE_TIME: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Selector {
+pub(crate) enum Selector {
     Id(TraceId),
     /// In lower case.
     Prefix(String),
@@ -26,7 +26,7 @@ pub(super) enum Selector {
 }
 
 impl Selector {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if text == "last" {
             return Ok(Self::Last);
         }
@@ -40,7 +40,7 @@ impl Selector {
         })
     }
 
-    pub(super) async fn find(&self, client: &Client) -> Result<TraceId, Error> {
+    pub(crate) async fn find(&self, client: &Client) -> Result<TraceId, Error> {
         match self {
             Self::Id(id) => Ok(*id),
             Self::Last => {

@@ -29,8 +29,7 @@ pub(super) async fn put(
     QueryParams(query): QueryParams<DeployQuery>,
     WasmBody(bytes): WasmBody,
 ) -> JsonResult<Handler> {
-    let as_parts = query.parts.unwrap_or(false);
-    Ok(Json(app.home.put_handler(name, bytes, as_parts).await?))
+    Ok(Json(app.home.put_handler(name, bytes, query).await?))
 }
 
 pub(super) async fn delete(

@@ -64,6 +64,9 @@ pub enum OpenError {
         reason: String,
     },
     /// The file that records the moves cannot be read.
+    #[error(transparent)]
+    Document(#[from] cleave_common::document::Error),
+    /// The recorded moves cannot be applied.
     #[error("`{}`: {reason}", file.display())]
     Moves { file: PathBuf, reason: String },
     /// The node was alone before, and its messages cannot move to the database of its new cluster.

@@ -39,7 +39,7 @@ use super::settings::section;
 
 pub(super) use addresses::read_moves;
 pub use lost_store::TARGET_LOST;
-pub(super) use record::{MOVES_FILE, MoveFile, MoveRecord};
+pub(super) use record::{MOVES, MOVES_FILE, MoveFile, MoveRecord};
 
 use copier::Copier;
 
@@ -94,7 +94,7 @@ pub fn stored_moves(data: &Path) -> std::result::Result<BTreeMap<QueueName, Stor
         is_complete: record.is_complete,
         batch_id: record.id,
     };
-    let records = MoveFile::read_records(&data.join(MOVES_FILE))?.into_iter();
+    let records = MOVES.read(data)?.unwrap_or_default().into_iter();
     Ok(records.map(|(queue, record)| (queue, to_move(record))).collect())
 }
 

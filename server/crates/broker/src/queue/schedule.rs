@@ -18,6 +18,7 @@ use jiff::{Timestamp, ZonedDateTime};
 
 pub(super) use progress::ScheduleProgress;
 pub use runner::ScheduleRunner;
+pub(super) use sent_times::SENT_TIMES;
 
 /// Header of a scheduled message. Its value is the name of the schedule.
 const SCHEDULE_HEADER: &str = "cleave-schedule";

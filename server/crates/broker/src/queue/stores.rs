@@ -27,6 +27,11 @@ impl QueueStore {
         self.engine.call(|engine| engine.store_id()).await
     }
 
+    /// Returns true if every restart of the server empties it. Ask after it has answered.
+    pub fn is_volatile(&self) -> bool {
+        self.engine.guarantee().is_volatile()
+    }
+
     /// Returns true if one of its queues has messages that are not done.
     pub async fn has_messages(&self) -> Result<bool> {
         let all = self.engine.call(|engine| engine.status()).await?;

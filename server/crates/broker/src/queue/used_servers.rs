@@ -6,38 +6,39 @@
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 use std::sync::Arc;
-use std::{fs, io};
 
-use cleave_common::atomic_file;
+use cleave_common::document::{Backup, Declaration, Document, Format, SetAside};
 use cleave_protocol::QueueName;
 use cleave_queue_engines::StoreId;
 use tokio::sync::Mutex;
 
-const FILE: &str = "queue-servers.json";
+pub(super) const USED_SERVERS: Document<QueuesByStore, SetAside> = Document {
+    declaration: Declaration {
+        name: "queue-servers.json",
+        backup: Backup::Never,
+        is_replicated: false,
+        has_id: false,
+        risk: "messages in the former engine of a queue can go unnoticed",
+    },
+    format: Format::JSON,
+    on_damage: SetAside,
+};
 
 pub(super) type QueuesByStore = HashMap<StoreId, BTreeSet<QueueName>>;
 
 #[derive(Debug)]
 pub(super) struct UsedServers {
-    path: Arc<Path>,
+    data: Arc<Path>,
     queues: Arc<Mutex<QueuesByStore>>,
 }
 
 impl UsedServers {
-    /// Reads the file in the folder of the database. It serves only warnings, so a damaged one does not stop the node.
+    /// Reads the file in the folder of the database.
     pub(super) fn read(database: &Path) -> Self {
-        let path = database.with_file_name(FILE);
-        let read = fs::read(&path).and_then(|json| serde_json::from_slice(&json).map_err(io::Error::from));
-        let queues = read.unwrap_or_else(|error| {
-            if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(
-                    "cannot read `{FILE}`: {error}; check the former engines of queues for messages"
-                );
-            }
-            QueuesByStore::new()
-        });
+        let data = database.with_file_name("");
+        let queues = USED_SERVERS.read(&data).unwrap_or_default();
         Self {
-            path: path.into(),
+            data: data.into(),
             queues: Arc::new(Mutex::new(queues)),
         }
     }
@@ -57,15 +58,7 @@ impl UsedServers {
         }
         all.retain(|_, queues| !queues.is_empty());
 
-        let path = Arc::clone(&self.path);
-        let writing = tokio::task::spawn_blocking(move || {
-            let json = serde_json::to_vec(&*all).expect("names always serialize");
-            atomic_file::write_private(&path, &json)
-        });
-        if let Ok(Err(error)) = writing.await {
-            tracing::warn!(
-                "cannot write `{FILE}`: {error}; check the disk and the permissions of the data directory"
-            );
-        }
+        let data = Arc::clone(&self.data);
+        let _ = tokio::task::spawn_blocking(move || USED_SERVERS.write_or_warn(&data, &all)).await;
     }
 }

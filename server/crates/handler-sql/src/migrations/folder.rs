@@ -18,7 +18,7 @@ const UP_WORDS: [&str; 3] = ["up", "do", "upgrade"];
 const DOWN_WORDS: [&str; 5] = ["down", "undo", "downgrade", "rollback", "revert"];
 
 /// Returns the paths of the migrations within a folder, by their numbers. The error is a sentence. Blocks.
-pub fn list(folder: &Path) -> Result<BTreeMap<i64, String>, InvalidInput> {
+pub(super) fn list(folder: &Path) -> Result<BTreeMap<i64, String>, InvalidInput> {
     let mut names = Vec::new();
     find_sql_files(folder, "", &mut names)?;
 
@@ -33,14 +33,6 @@ pub fn list(folder: &Path) -> Result<BTreeMap<i64, String>, InvalidInput> {
         }
     }
     Ok(migrations)
-}
-
-/// Returns the paths that can become migrations when an invalid folder is corrected. Blocks.
-pub(super) fn candidates(folder: &Path) -> Vec<String> {
-    let mut names = Vec::new();
-    // `list` reports what cannot be read.
-    let _ = find_sql_files(folder, "", &mut names);
-    without_down_files(names)
 }
 
 /// Returns the key by which migrations are sorted. Only newer versions of Diesel add a counter to the time.
@@ -69,7 +61,6 @@ pub(super) fn words(name: &str) -> Vec<String> {
         .collect()
 }
 
-/// Goes on after a subfolder that cannot be read, and returns the first error.
 fn find_sql_files(folder: &Path, prefix: &str, names: &mut Vec<String>) -> Result<(), InvalidInput> {
     let shown = folder.display();
     if prefix.matches('/').count() > DEPTH_MAX {
@@ -79,7 +70,6 @@ fn find_sql_files(folder: &Path, prefix: &str, names: &mut Vec<String>) -> Resul
     }
 
     let unreadable = |error| invalid!("the folder `{shown}` cannot be read: {error}");
-    let mut outcome = Ok(());
     for entry in fs::read_dir(folder).map_err(unreadable)? {
         let path = entry.map_err(unreadable)?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -87,16 +77,12 @@ fn find_sql_files(folder: &Path, prefix: &str, names: &mut Vec<String>) -> Resul
             continue;
         }
         if path.is_dir() {
-            // After an error, links are not followed: several cycles would multiply the work.
-            if outcome.is_ok() || !path.is_symlink() {
-                let found = find_sql_files(&path, &format!("{prefix}{name}/"), names);
-                outcome = outcome.and(found);
-            }
+            find_sql_files(&path, &format!("{prefix}{name}/"), names)?;
         } else if name.to_ascii_lowercase().ends_with(".sql") {
             names.push(format!("{prefix}{name}"));
         }
     }
-    outcome
+    Ok(())
 }
 
 fn without_down_files(mut names: Vec<String>) -> Vec<String> {

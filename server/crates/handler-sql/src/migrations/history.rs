@@ -7,10 +7,20 @@ use std::collections::{BTreeMap, HashMap};
 
 use cleave_protocol::{InvalidInput, invalid};
 
-use super::{Checksums, MigrationFile, Migrations, folder, store, to_hex};
+use super::{MigrationFile, Migrations, folder, store, to_hex};
+use crate::Contents;
 
 /// A row of the table: number, description, checksum and success.
 pub(super) type Row = (i64, String, Vec<u8>, bool);
+
+/// What a database has.
+#[derive(Default)]
+pub(super) struct Tables {
+    /// `None` if the table of the records is missing.
+    pub(super) records: Option<Vec<Row>>,
+    /// True if it has tables of an application.
+    pub(super) has_others: bool,
+}
 
 struct Record {
     description: String,
@@ -18,13 +28,15 @@ struct Record {
     has_ended: bool,
 }
 
-pub(super) struct History<'d> {
+pub(crate) struct History<'d> {
     pub(super) database: &'d str,
     records: BTreeMap<i64, Record>,
+    has_tables: bool,
 }
 
 impl<'d> History<'d> {
-    pub(super) fn new(database: &'d str, rows: Vec<Row>) -> Self {
+    pub(super) fn new(database: &'d str, tables: Tables) -> Self {
+        let rows = tables.records.unwrap_or_default();
         let records = rows
             .into_iter()
             .map(|(number, description, checksum, has_ended)| {
@@ -38,33 +50,31 @@ impl<'d> History<'d> {
         Self {
             database,
             records: records.collect(),
+            has_tables: tables.has_others,
         }
     }
 
-    /// Returns the wanted files that have not run. Fails if the folder contradicts the records.
+    pub(crate) fn contents(&self) -> Contents {
+        match (self.records.is_empty(), self.has_tables) {
+            (false, _) => Contents::History,
+            (true, true) => Contents::Tables,
+            (true, false) => Contents::NoTables,
+        }
+    }
+
+    /// Returns the files without a record, in their order. Fails if the folder contradicts the records.
     pub(super) fn new_files<'m>(
         &self,
         migrations: &'m Migrations,
-        wanted: &Checksums,
     ) -> Result<Vec<&'m MigrationFile>, InvalidInput> {
         self.check_ended(migrations)?;
-        self.check_numbers(migrations, wanted)?;
+        self.check_numbers(migrations)?;
         self.check_texts(migrations)?;
 
-        let new = wanted
-            .iter()
-            .filter(|(number, _)| !self.records.contains_key(number));
-        new.map(|(number, checksum)| {
-            let file = migrations.0.get(number);
-            file.filter(|file| file.checksum == *checksum).ok_or_else(|| {
-                invalid!(
-                    "the database `{}` lacks the migration {number}, whose file was changed or removed after its \
-                     deployment; check the folder",
-                    self.database
-                )
-            })
-        })
-        .collect()
+        let files = migrations.files();
+        Ok(files
+            .filter(|file| !self.records.contains_key(&file.number()))
+            .collect())
     }
 
     fn is_applied(&self, file: &MigrationFile) -> bool {
@@ -76,7 +86,7 @@ impl<'d> History<'d> {
         let Some((number, _)) = self.records.iter().find(|(_, record)| !record.has_ended) else {
             return Ok(());
         };
-        let file = migrations.0.get(number);
+        let file = migrations.by_number.get(number);
         let name = file.map_or_else(|| number.to_string(), |file| file.name.clone());
         Err(invalid!(
             "the migration `{name}` of the database `{}` has begun, but has not ended; {}",
@@ -85,11 +95,11 @@ impl<'d> History<'d> {
         ))
     }
 
-    fn check_numbers(&self, migrations: &Migrations, wanted: &Checksums) -> Result<(), InvalidInput> {
+    fn check_numbers(&self, migrations: &Migrations) -> Result<(), InvalidInput> {
         let mut by_checksum = HashMap::new();
         let mut by_title = HashMap::new();
         for (number, record) in &self.records {
-            let file = migrations.0.get(number);
+            let file = migrations.by_number.get(number);
             if !file.is_some_and(|file| self.is_applied(file)) {
                 by_checksum.insert(record.checksum.as_str(), *number);
             }
@@ -99,10 +109,7 @@ impl<'d> History<'d> {
         }
 
         let database = self.database;
-        let files = migrations
-            .files()
-            .filter(|file| wanted.contains_key(&file.number()));
-        for file in files.filter(|file| !self.is_applied(file)) {
+        for file in migrations.files().filter(|file| !self.is_applied(file)) {
             let name = &file.name;
             if let Some(former) = file
                 .checksums()
@@ -131,6 +138,18 @@ impl<'d> History<'d> {
         let Some(changed) = recorded.find(|file| !self.is_applied(file)) else {
             return Ok(());
         };
+
+        let applied = &self.records[&changed.number()].description;
+        if title(applied)
+            .is_some_and(|title_before| title(&changed.migration.description) != Some(title_before))
+        {
+            return Err(invalid!(
+                "the migration `{}` has the number of another one, `{applied}`, which the database `{}` has already; give \
+                 it a new number",
+                changed.name,
+                self.database
+            ));
+        }
         Err(invalid!(
             "the migration `{}` was changed after the database `{}` got it; restore the file, and put the change into a \
              new one",

@@ -11,9 +11,10 @@ use sqlx::{
     AssertSqlSafe, Connection, Executor as _, PgConnection, SqlSafeStr as _, SqlStr, SqliteConnection,
 };
 
-use super::history::{History, Row, how_to_go_on};
-use super::{Applied, Checksums, MIGRATIONS_TABLE, MigrationFile, Migrations, explain_sqlite, store};
-use crate::statement::{Commits, UpSection};
+use super::history::{History, Tables, how_to_go_on};
+use super::plan::Plan;
+use super::{MIGRATIONS_TABLE, MigrationFile, Migrations, explain_sqlite, store};
+use crate::statement::{Commits, UpSection, split_script};
 use crate::{Error, System, postgres, sqlite};
 
 /// Postgres's code for a lock that was not free in time.
@@ -29,14 +30,6 @@ pub(super) struct Run<'s, C> {
     pub(super) system: System,
 }
 
-#[derive(Clone, Copy)]
-pub(super) enum Mode<'m> {
-    /// Ends before the first file.
-    Check,
-    /// Reports the name of each file that has been applied.
-    Apply(&'m (dyn Fn(&str) + Sync)),
-}
-
 /// A connection of sqlx. With a bound on `Executor` instead, the compiler cannot tell that a run is `Send`.
 pub(super) trait Driver: Connection + Migrate {
     fn run(&mut self, script: SqlStr) -> impl Future<Output = sqlx::Result<()>> + Send;
@@ -44,8 +37,7 @@ pub(super) trait Driver: Connection + Migrate {
     /// Keeps other nodes out. Returns false if one of them migrates.
     fn try_lock(&mut self) -> impl Future<Output = sqlx::Result<bool>> + Send;
 
-    /// Returns the recorded migrations, or none if their table is missing.
-    fn rows(&mut self) -> impl Future<Output = sqlx::Result<Vec<Row>>> + Send;
+    fn tables(&mut self) -> impl Future<Output = sqlx::Result<Tables>> + Send;
 }
 
 impl Driver for SqliteConnection {
@@ -57,8 +49,8 @@ impl Driver for SqliteConnection {
         Ok(true)
     }
 
-    async fn rows(&mut self) -> sqlx::Result<Vec<Row>> {
-        store::sqlite_rows(self).await
+    async fn tables(&mut self) -> sqlx::Result<Tables> {
+        store::sqlite_tables(self).await
     }
 }
 
@@ -71,52 +63,50 @@ impl Driver for PgConnection {
         store::try_lock(self).await
     }
 
-    async fn rows(&mut self) -> sqlx::Result<Vec<Row>> {
-        store::postgres_rows(self).await
+    async fn tables(&mut self) -> sqlx::Result<Tables> {
+        store::postgres_tables(self).await
     }
 }
 
-impl<C: Driver> Run<'_, C> {
+impl<'s, C: Driver> Run<'s, C> {
     pub(super) async fn apply(
         mut self,
         migrations: &Migrations,
-        wanted: &Checksums,
-        mode: Mode<'_>,
+        on_applied: &(dyn Fn(&str) + Sync),
     ) -> Result<(), Error> {
-        let applied = self.apply_new(migrations, wanted, mode).await;
+        let applied = self.apply_new(migrations, on_applied).await;
         let _ = self.connection.close().await;
         applied
     }
 
-    pub(super) async fn applied(mut self) -> Result<Applied, Error> {
-        let rows = self.connection.rows().await;
-        let rows = rows.map_err(|error| self.explain(error.into()));
+    pub(super) async fn history(mut self) -> Result<History<'s>, Error> {
+        let tables = self.connection.tables().await;
+        let tables = tables.map_err(|error| self.explain(error.into()));
         let _ = self.connection.close().await;
-        Ok(Applied {
-            database: self.settings.name.clone(),
-            system: self.system,
-            rows: rows?,
-        })
+        Ok(History::new(&self.settings.name, tables?))
     }
 
     async fn apply_new(
         &mut self,
         migrations: &Migrations,
-        wanted: &Checksums,
-        mode: Mode<'_>,
+        on_applied: &(dyn Fn(&str) + Sync),
     ) -> Result<(), Error> {
-        if migrations.0.is_empty() && wanted.is_empty() {
+        if migrations.by_number.is_empty() {
             return Ok(());
         }
-        let database = &self.settings.name;
-        let rows = self.lock_and_read().await;
-        let history = History::new(database, rows.map_err(|error| self.explain(error))?);
-        let planned = plan(&history, migrations, wanted, self.system)?;
-        let Mode::Apply(on_applied) = mode else {
-            return Ok(());
-        };
 
-        for (file, up) in planned {
+        let database = &self.settings.name;
+        let tables = self.lock_and_read().await.map_err(|error| self.explain(error))?;
+        let has_table = tables.records.is_some();
+        let plan = Plan::new(&History::new(database, tables), migrations, self.system);
+        let plan = plan.map_err(|reason| Error::Misconfigured(reason.into()))?;
+        if plan.adopted.is_empty() && plan.pending.is_empty() {
+            return Ok(());
+        }
+
+        let begun = self.begin_history(has_table, &plan.adopted).await;
+        begun.map_err(|error| self.explain(error))?;
+        for (file, up) in plan.pending {
             if let Some(line) = up.down_line {
                 tracing::info!(
                     database,
@@ -137,7 +127,7 @@ impl<C: Driver> Run<'_, C> {
     }
 
     /// Keeps other nodes out, and returns the records.
-    async fn lock_and_read(&mut self) -> Result<Vec<Row>, MigrateError> {
+    async fn lock_and_read(&mut self) -> Result<Tables, MigrateError> {
         // A statement that waits for the lock has a snapshot. `CREATE INDEX CONCURRENTLY` of the lock's owner would wait
         // for the end of that.
         let mut is_logged = false;
@@ -149,8 +139,31 @@ impl<C: Driver> Run<'_, C> {
             tokio::time::sleep(TURN_INTERVAL).await;
         }
 
-        self.connection.ensure_migrations_table(MIGRATIONS_TABLE).await?;
-        Ok(self.connection.rows().await?)
+        Ok(self.connection.tables().await?)
+    }
+
+    /// Creates the table of the records unless the database has one, and records all adopted files or none.
+    async fn begin_history(
+        &mut self,
+        has_table: bool,
+        adopted: &[&MigrationFile],
+    ) -> Result<(), MigrateError> {
+        if !has_table {
+            self.connection.ensure_migrations_table(MIGRATIONS_TABLE).await?;
+        }
+        let Some(last) = adopted.last() else { return Ok(()) };
+
+        self.connection.run(store::BEGIN).await?;
+        for file in adopted {
+            self.connection.skip(MIGRATIONS_TABLE, &file.migration).await?;
+        }
+        self.connection.run(store::COMMIT).await?;
+        let database = &self.settings.name;
+        tracing::info!(
+            "the migrations up to `{}` count as applied to the database `{database}`",
+            last.name
+        );
+        Ok(())
     }
 
     async fn apply_file(&mut self, file: &MigrationFile, migration: &Migration) -> Result<(), Error> {
@@ -200,8 +213,19 @@ impl<C: Driver> Run<'_, C> {
         connection.skip(MIGRATIONS_TABLE, migration).await?;
         connection.run(store::set_success(number, false)).await?;
         connection.run(store::COMMIT).await?;
-        let outcome = connection.run(migration.sql.clone()).await;
-        outcome.map_err(|error| MigrateError::ExecuteMigration(error, number))?;
+
+        // Postgres would run the statements of one message in one transaction.
+        let script = migration.sql.as_str();
+        let messages = match self.system {
+            System::Postgres => split_script(script, self.system),
+            System::Sqlite => vec![script],
+        };
+        for text in messages {
+            let outcome = connection
+                .run(AssertSqlSafe(text.to_owned()).into_sql_str())
+                .await;
+            outcome.map_err(|error| MigrateError::ExecuteMigration(error, number))?;
+        }
         Ok(connection.run(store::set_success(number, true)).await?)
     }
 
@@ -217,30 +241,6 @@ impl<C: Driver> Run<'_, C> {
     }
 }
 
-/// Checks the new files, and returns them in their order. The comments of applied files do not matter.
-pub(super) fn plan<'m>(
-    history: &History<'_>,
-    migrations: &'m Migrations,
-    wanted: &Checksums,
-    system: System,
-) -> Result<Vec<(&'m MigrationFile, UpSection)>, Error> {
-    let new = history.new_files(migrations, wanted);
-    let mut new = new.map_err(|reason| Error::Misconfigured(reason.into()))?;
-    new.sort_by_cached_key(|file| file.order());
-
-    let mut planned = Vec::new();
-    for file in new {
-        let up = UpSection::of(file.migration.sql.as_str(), system).map_err(|reason| {
-            Error::Misconfigured(format!(
-                "the migration `{}` of the database `{}` {reason}",
-                file.name, history.database
-            ))
-        })?;
-        planned.push((file, up));
-    }
-    Ok(planned)
-}
-
 /// Adds what the statements of a file need in their database. The checksum stays that of the whole file.
 fn complete(migration: &Migration, up: &UpSection, system: System) -> Migration {
     let text = up.text.as_str();
@@ -254,8 +254,6 @@ fn complete(migration: &Migration, up: &UpSection, system: System) -> Migration 
     };
     let completed = match system {
         System::Sqlite => sqlite::store::complete_migration(text),
-        // Postgres would run several statements in one transaction.
-        System::Postgres if has_no_transaction => text.to_owned(),
         System::Postgres => postgres::store::complete_migration(text, !no_tx),
     };
     Migration {

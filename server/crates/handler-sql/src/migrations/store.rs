@@ -4,12 +4,33 @@ use crc::{CRC_32_ISO_HDLC, Crc};
 use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr as _, SqlStr, SqliteConnection};
 
 use super::MIGRATIONS_TABLE;
-use super::history::Row;
+use super::history::{Row, Tables};
 
 pub(super) const BEGIN: SqlStr = SqlStr::from_static("BEGIN");
 pub(super) const COMMIT: SqlStr = SqlStr::from_static("COMMIT");
 /// The lock of `sqlx migrate` is this multiple of the CRC of the database's name.
 const LOCK_FACTOR: i64 = 0x3d32_ad9e;
+/// Finds a table in the search path, or one of the user in another schema. It passes over those of extensions, those of
+/// Cleave, and schemas that have migrations of their own. `public` always counts, because a search path can be moved away
+/// from it.
+const POSTGRES_HAS_TABLES: &str = "
+    SELECT EXISTS (
+        SELECT FROM pg_catalog.pg_class t JOIN pg_catalog.pg_namespace s ON s.oid = t.relnamespace
+        WHERE t.relkind IN ('r', 'p') AND t.relpersistence <> 't'
+            AND t.relname NOT IN ('_sqlx_migrations', '_cleave_store')
+            AND s.nspname NOT IN ('pg_catalog', 'information_schema', 'cleave')
+            AND NOT EXISTS (
+                SELECT FROM pg_catalog.pg_depend
+                WHERE classid = 'pg_catalog.pg_class'::regclass AND objid = t.oid AND deptype = 'e'
+            )
+            AND (s.nspname = ANY (current_schemas(false)) OR pg_get_userbyid(t.relowner) = current_user AND NOT EXISTS (
+                SELECT FROM pg_catalog.pg_class
+                WHERE relnamespace = s.oid AND relname = '_sqlx_migrations' AND s.nspname <> 'public'
+            ))
+    )";
+const SQLITE_HAS_TABLES: &str = "
+    SELECT count(*) > 0 FROM sqlite_schema
+    WHERE type = 'table' AND name NOT IN ('_sqlx_migrations', '_cleave_store') AND name NOT GLOB 'sqlite_*'";
 
 /// Returns the statement that marks a migration as ended, or as only begun.
 pub(super) fn set_success(number: i64, success: bool) -> SqlStr {
@@ -37,23 +58,36 @@ pub(super) async fn try_lock(connection: &mut PgConnection) -> sqlx::Result<bool
     lock.fetch_one(connection).await
 }
 
-pub(super) async fn postgres_rows(connection: &mut PgConnection) -> sqlx::Result<Vec<Row>> {
+/// Looks for the records in the whole search path, because a migration can have created a schema that now comes first.
+pub(super) async fn postgres_tables(connection: &mut PgConnection) -> sqlx::Result<Tables> {
     let exists = sqlx::query_scalar("SELECT to_regclass($1) IS NOT NULL").bind(MIGRATIONS_TABLE);
-    let exists: bool = exists.fetch_one(&mut *connection).await?;
-    if !exists {
-        return Ok(Vec::new());
-    }
-    sqlx::query_as(select_rows()).fetch_all(connection).await
+    let records: Option<Vec<Row>> = if exists.fetch_one(&mut *connection).await? {
+        Some(sqlx::query_as(select_rows()).fetch_all(&mut *connection).await?)
+    } else {
+        None
+    };
+    Ok(Tables {
+        records,
+        has_others: sqlx::query_scalar(POSTGRES_HAS_TABLES)
+            .fetch_one(connection)
+            .await?,
+    })
 }
 
-pub(super) async fn sqlite_rows(connection: &mut SqliteConnection) -> sqlx::Result<Vec<Row>> {
+pub(super) async fn sqlite_tables(connection: &mut SqliteConnection) -> sqlx::Result<Tables> {
     let exists =
         sqlx::query_scalar("SELECT count(*) > 0 FROM sqlite_schema WHERE name = ?").bind(MIGRATIONS_TABLE);
-    let exists: bool = exists.fetch_one(&mut *connection).await?;
-    if !exists {
-        return Ok(Vec::new());
-    }
-    sqlx::query_as(select_rows()).fetch_all(connection).await
+    let records: Option<Vec<Row>> = if exists.fetch_one(&mut *connection).await? {
+        Some(sqlx::query_as(select_rows()).fetch_all(&mut *connection).await?)
+    } else {
+        None
+    };
+    Ok(Tables {
+        records,
+        has_others: sqlx::query_scalar(SQLITE_HAS_TABLES)
+            .fetch_one(connection)
+            .await?,
+    })
 }
 
 fn select_rows() -> SqlStr {

@@ -74,12 +74,19 @@ impl Part<'_> {
     }
 }
 
-/// Splits a script at each `;` that is not in the body of a trigger or a function.
+/// Returns the statements of a script, without the comments between them.
+pub(crate) fn split_script(text: &str, system: System) -> Vec<&str> {
+    let parts = split(text, system).into_iter();
+    parts.map(|part| &text[part.range]).collect()
+}
+
+/// Splits a script at each `;` that is not in the body of a trigger, a function or a rule.
 fn split(text: &str, system: System) -> Vec<Part<'_>> {
     let mut parts: Vec<Part<'_>> = Vec::new();
     let mut before = None::<Token<'_>>;
     let mut is_first = true;
     let mut is_in_body = false;
+    let mut depth = 0_usize;
     for token in Lexer::new(text, system) {
         let follows = |words: &[&str]| before.is_some_and(|before| before.is_any(words));
         is_in_body |= match system {
@@ -88,7 +95,8 @@ fn split(text: &str, system: System) -> Vec<Part<'_>> {
         };
         is_in_body &= !(token.is("END") && follows(&[";", "ATOMIC"]));
         before = Some(token);
-        if token.is(";") && !is_in_body {
+        depth = (depth + usize::from(token.is("("))).saturating_sub(token.is(")").into());
+        if token.is(";") && !is_in_body && depth == 0 {
             is_first = true;
         } else if std::mem::take(&mut is_first) {
             let head = vec![token];
@@ -105,6 +113,17 @@ fn split(text: &str, system: System) -> Vec<Part<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn statement_keeps_the_semicolons_of_its_body() {
+        let statements = [
+            "SELECT ';', $a$ ; $a$",
+            "CREATE RULE r AS ON INSERT TO t DO (SELECT 1; SELECT 2)",
+            "CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT 1; END",
+        ];
+        let script = statements.join("; -- ;\n;");
+        assert_eq!(split_script(&script, System::Postgres), statements);
+    }
 
     #[test]
     fn only_one_plain_transaction_is_around_a_script() {

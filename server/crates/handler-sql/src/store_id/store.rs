@@ -4,7 +4,7 @@ use rusqlite::{Connection, OptionalExtension as _};
 use sqlx::postgres::PgConnection;
 use sqlx::{Connection as _, Executor as _};
 
-use super::ID_TABLE;
+use super::{ID_TABLE, Identity};
 
 const READ: &str = "SELECT id FROM _cleave_store";
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS _cleave_store (id text NOT NULL)";
@@ -18,19 +18,10 @@ const NUMBERS: &str = "
     SELECT system_identifier::text || '/' || oid::text
     FROM pg_catalog.pg_control_system(), pg_catalog.pg_database
     WHERE datname = current_database()";
-const HAS_TABLES: &str = "
-    SELECT EXISTS (
-        SELECT FROM pg_catalog.pg_tables
-        WHERE schemaname = ANY (current_schemas(false)) AND tablename <> '_cleave_store'
-    )";
 
-pub(super) fn sqlite_has_tables(connection: &Connection) -> rusqlite::Result<bool> {
-    let mut others = connection.prepare("SELECT 1 FROM sqlite_schema WHERE tbl_name <> ?")?;
-    others.exists([ID_TABLE])
-}
-
-pub(super) async fn postgres_has_tables(connection: &mut PgConnection) -> sqlx::Result<bool> {
-    sqlx::query_scalar(HAS_TABLES).fetch_one(connection).await
+/// Writes the first page of a new file.
+pub(super) fn sqlite_begin(connection: &Connection) -> rusqlite::Result<()> {
+    connection.execute_batch("PRAGMA journal_mode = wal; PRAGMA synchronous = full")
 }
 
 pub(super) fn sqlite_id(connection: &Connection, new_id: Option<&str>) -> rusqlite::Result<Option<String>> {
@@ -43,7 +34,7 @@ pub(super) fn sqlite_id(connection: &Connection, new_id: Option<&str>) -> rusqli
         return Ok(id);
     };
 
-    connection.execute_batch("PRAGMA journal_mode = wal; PRAGMA synchronous = full")?;
+    sqlite_begin(connection)?;
     connection.execute(CREATE, ())?;
     connection.execute(INSERT, [new_id])?;
     read()
@@ -63,7 +54,7 @@ pub(super) async fn postgres_id(
     new_id: Option<&str>,
 ) -> sqlx::Result<Option<String>> {
     // Another user can have created the table since the numbers were read.
-    if known_id.is_some_and(|id| id.contains('/')) {
+    if known_id.is_some_and(Identity::is_of_server) {
         return sqlx::query_scalar(NUMBERS).fetch_optional(connection).await;
     }
 

@@ -64,6 +64,8 @@ async fn migrations_run_once_and_name_their_problems() {
         ),
         (("2027/12_d.sql", b""), "is in a subfolder"),
         (("init.sql", b""), "has no number"),
+        (("2_other.sql", b"SELECT 1"), "has the number of another one"),
+        (("12_d.sql", b"SELECT 1;\0 SELECT 2"), "has a NUL character"),
         (("10_c.sql", b""), "the same number"),
     ] {
         let error = migrate(settings, &[second, file]).await.unwrap_err();
@@ -243,14 +245,10 @@ async fn dated_folders_run_by_their_time_and_files_keep_their_numbers() {
         text(&names.concat())
     );
 
-    let applied = crate::migrations::applied(database.settings()).await.unwrap();
-    assert!(
-        applied
-            .checksums()
-            .into_keys()
-            .take(5)
-            .eq([1, 9, 20, 2025, 20_250_313])
-    );
+    let connection = rusqlite::Connection::open(&database.settings().address).unwrap();
+    let first = "SELECT group_concat(version) FROM (SELECT version FROM _sqlx_migrations ORDER BY 1 LIMIT 5)";
+    let numbers: String = connection.query_row(first, (), |row| row.get(0)).unwrap();
+    assert_eq!(numbers, "1,9,20,2025,20250313");
 }
 
 #[tokio::test]
@@ -259,11 +257,8 @@ async fn unclear_comment_matters_only_until_its_file_is_applied() {
     let settings = database.settings();
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("2_a.sql"), "SELECT 1;\n-- Rollback\nSELECT 2;").unwrap();
-    let migrations = Migrations::read(folder.path()).unwrap();
-    migrations
-        .check(settings, &migrations.checksums())
-        .await
-        .unwrap_err();
+    let read = || Migrations::read(folder.path(), None).unwrap();
+    read().pending(settings).await.unwrap_err();
 
     // Earlier releases have run and recorded the whole file, as sqlx does.
     let mut migrator = sqlx::migrate::Migrator::new(folder.path()).await.unwrap();
@@ -275,12 +270,8 @@ async fn unclear_comment_matters_only_until_its_file_is_applied() {
         .unwrap();
 
     std::fs::write(folder.path().join("3_b.sql"), "SELECT 3").unwrap();
-    let migrations = Migrations::read(folder.path()).unwrap();
-    migrations
-        .compare(&crate::migrations::applied(settings).await.unwrap())
-        .unwrap();
-    migrations.check(settings, &migrations.checksums()).await.unwrap();
-    migrations.apply(settings).await.unwrap();
+    assert_eq!(read().pending(settings).await.unwrap().files, ["3_b.sql"]);
+    read().apply(settings, &|_| {}).await.unwrap();
 }
 
 #[tokio::test]
@@ -301,15 +292,6 @@ async fn renumbered_file_does_not_run_again() {
             "{error}"
         );
     }
-
-    // A file that is only pending does not keep others from running.
-    let pending = tempfile::tempdir().unwrap();
-    std::fs::write(pending.path().join("3_prices.sql"), cents).unwrap();
-    let migrations = Migrations::read(pending.path()).unwrap();
-    migrations
-        .apply_only(settings, &Default::default(), &|_| {})
-        .await
-        .unwrap();
 
     let error = migrate(settings, &merged).await.unwrap_err();
     let advice = error.split('`').find(|part| part.starts_with("UPDATE")).unwrap();
@@ -354,4 +336,98 @@ async fn postgres_builds_an_index_while_another_node_waits_for_the_lock_of_sqlx(
         .await
         .unwrap()
         .unwrap();
+}
+
+/// Checks a database whose table `t` has come from another tool.
+async fn check_adoption(database: &Database) {
+    let settings = database.settings();
+    let id = async || Client::new(database).value("SELECT id FROM t").await;
+    let cents = ("2_cents.sql", &b"UPDATE t SET id = id * 100"[..]);
+    let files = [TABLE, cents, ("3_more.sql", b"UPDATE t SET id = id + 1")];
+
+    for (baseline, expected) in [("2_cents.sql", 501), ("0003", 500)] {
+        let reset = "DROP TABLE _sqlx_migrations; DELETE FROM t; INSERT INTO t VALUES (500, 'a')";
+        run_by_hand(database, reset).await;
+        for (wrong, named) in [(None, "baseline = \"3_more.sql\""), (Some("4"), "not among")] {
+            let error = migrate_from(wrong, settings, &files).await.unwrap_err();
+            assert!(error.contains(named), "{error}");
+        }
+        for given in [Some(baseline), Some("none"), None] {
+            migrate_from(given, settings, &files).await.unwrap();
+            assert_eq!(id().await, Value::Integer(expected), "{baseline} {given:?}");
+        }
+    }
+
+    run_by_hand(database, "DROP TABLE _sqlx_migrations").await;
+    migrate_from(Some("none"), settings, &[cents]).await.unwrap();
+    assert_eq!(id().await, Value::Integer(50_000));
+
+    // An empty database needs all files, whatever the baseline says.
+    run_by_hand(database, "DROP TABLE _sqlx_migrations; DROP TABLE t").await;
+    migrate_from(Some("3"), settings, &files).await.unwrap();
+    assert_eq!(
+        Client::new(database).value("SELECT count(*) FROM t").await,
+        Value::Integer(0)
+    );
+}
+
+#[tokio::test]
+async fn sqlite_with_tables_but_without_records_needs_a_baseline() {
+    let (_folder, database) = sqlite().await;
+    check_adoption(&database).await;
+}
+
+#[tokio::test]
+#[ignore = "needs postgres"]
+async fn postgres_with_tables_but_without_records_needs_a_baseline() {
+    let (_server, database) = postgres().await;
+    check_adoption(&database).await;
+}
+
+#[tokio::test]
+async fn empty_file_runs_when_it_has_got_its_statements() {
+    let (_folder, database) = sqlite().await;
+    for text in ["", "-- Add the migration here\n", "INSERT INTO t VALUES (1, 'a')"] {
+        migrate(database.settings(), &[("2_a.sql", text.as_bytes())])
+            .await
+            .unwrap();
+    }
+    assert_eq!(Client::new(&database).value("SELECT v FROM t").await, text("a"));
+}
+
+#[tokio::test]
+#[ignore = "needs postgres"]
+async fn postgres_keeps_its_records_when_a_new_schema_comes_first_in_the_search_path() {
+    let (server, database) = postgres().await;
+    Client(administrator(&server), System::Postgres)
+        .ok("GRANT CREATE ON DATABASE postgres TO app")
+        .await;
+    let files = [
+        TABLE,
+        (
+            "2_schema.sql",
+            b"CREATE SCHEMA IF NOT EXISTS app; INSERT INTO public.t VALUES (5, 'a')",
+        ),
+        ("3_cents.sql", b"UPDATE public.t SET id = id * 100"),
+    ];
+    for count in [2, 3, 3] {
+        migrate(database.settings(), &files[..count]).await.unwrap();
+    }
+    assert_eq!(
+        Client::new(&database).value("SELECT id FROM t").await,
+        Value::Integer(500)
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs postgres"]
+async fn postgres_builds_several_indexes_of_one_file_concurrently() {
+    let (_server, database) = postgres().await;
+    let file = b"-- +goose Up\n-- +goose NO TRANSACTION\nCREATE INDEX CONCURRENTLY a ON t (v);\n\
+                 CREATE INDEX CONCURRENTLY b ON t (id, v); -- done";
+    migrate(database.settings(), &[("2_indexes.sql", file)])
+        .await
+        .unwrap();
+    let count = "SELECT count(*) FROM pg_indexes WHERE indexname IN ('a', 'b')";
+    assert_eq!(Client::new(&database).value(count).await, Value::Integer(2));
 }

@@ -4,6 +4,7 @@
 //! files and folders, only with names that a backup can have, and no more bytes than the manifest announces.
 
 use std::cell::Cell;
+use std::fmt;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
@@ -44,6 +45,30 @@ pub struct Manifest {
     pub content: Content,
     /// Servers with further data of the node. Absent if the node has only run with versions that do not record them.
     pub servers: Option<Vec<String>>,
+    /// What it should have and lacks.
+    pub gaps: Vec<Gap>,
+}
+
+/// Something that was lost, damaged or moving when a backup was made.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    pub name: String,
+    pub reason: String,
+}
+
+impl Gap {
+    pub(super) fn new(name: &str, reason: String) -> Self {
+        Self {
+            name: name.to_owned(),
+            reason,
+        }
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.name, self.reason)
+    }
 }
 
 /// Numbers of the files in a backup.
@@ -97,6 +122,7 @@ impl Manifest {
         sources: &[Source<'_>],
         created_unix_ms: u64,
         servers: Option<Vec<String>>,
+        gaps: Vec<Gap>,
     ) -> Result<Self> {
         let mut content = Content::default();
         let mut format = 1;
@@ -115,6 +141,7 @@ impl Manifest {
             created_unix_ms,
             content,
             servers,
+            gaps,
         })
     }
 }
@@ -210,6 +237,12 @@ pub(super) fn unpack(
     io::copy(&mut archive.into_inner(), &mut io::sink()).context(DAMAGED)?;
     ensure!(content == manifest.content, DAMAGED);
     Ok(manifest)
+}
+
+/// Reads only the description of a backup. Returns `None` for any other file.
+pub(super) fn manifest(input: &mut dyn Read) -> Option<Manifest> {
+    let head = GzDecoder::new(input).take(HEADER_BYTES_MAX + MANIFEST_BYTES_MAX);
+    read_manifest(Archive::new(head).entries().ok()?.next()?.ok()?)
 }
 
 /// Returns the error for a file that does not begin with a manifest.

@@ -8,16 +8,17 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, bail};
 use cleave_broker::queue::stored_moves;
 use cleave_common::clock::Clock;
+use cleave_common::document::Backup;
 use cleave_runtime::host::blobstore::service::ObjectSnapshot;
 use cleave_sqlite::Snapshot;
 
-use super::archive::{self, Manifest};
+use super::archive::{self, Gap, Manifest};
 use super::{
-    DATABASES, DATABASES_FOLDER, FOLDERS, OBJECTS, Progress, QUEUE_FILES, RESTORING, TRACE_DATABASES,
-    TemporaryFolder, create_private_folder, data_folders, is_plain_file, lost_stores, names_in, queue_moves,
+    DATABASES, DATABASES_FOLDER, FOLDERS, OBJECTS, Progress, RESTORING, TRACE_DATABASES, TemporaryFolder,
+    create_private_folder, data_folders, document_names, gaps, is_plain_file, names_in, queue_moves,
     sql_databases,
 };
 use crate::origin::Origin;
@@ -25,11 +26,23 @@ use crate::origin::Origin;
 /// Where a backup is written.
 #[derive(Debug)]
 pub enum Destination {
-    /// A file, which is replaced if it exists. Temporary files are beside it.
+    /// A file. One that exists is replaced, unless it is no backup or a more complete one. Temporary files are beside it.
     File(PathBuf),
     /// Standard output. Temporary files are in the data directory.
     Output,
 }
+
+impl Destination {
+    fn check_replaceable(&self, gaps: &[Gap]) -> Result<()> {
+        match self {
+            Self::File(path) => gaps::check_replaceable(path, gaps),
+            Self::Output => Ok(()),
+        }
+    }
+}
+
+/// The name of a database with its snapshot, or with the reason why it has none.
+type Begun = (String, Result<Snapshot, cleave_sqlite::Error>);
 
 /// Makes a backup of the data directory of a home node, which may be running.
 pub fn create(
@@ -39,7 +52,8 @@ pub fn create(
     progress: &mut dyn Progress,
 ) -> Result<Manifest> {
     check_directory(data)?;
-    lost_stores::check(data)?;
+    destination.check_replaceable(&gaps::lost_stores(data))?;
+
     let begun = ObjectSnapshot::begin(&data.join(OBJECTS));
     let (objects, pause) =
         begun.with_context(|| format!("cannot read the objects in `{}`", data.display()))?;
@@ -47,41 +61,35 @@ pub fn create(
     let copies = temporary.0.join("data");
     create_private_folder(&copies)?;
     let created_unix_ms = Clock::system().now_ms();
-    QUEUE_FILES
-        .iter()
-        .try_for_each(|name| copy_file(data, &copies, name))?;
-    let mut databases = begin_snapshots(data, &DATABASES)?;
-    databases.extend(begin_snapshots(data, &sql_databases(data)?)?);
+    document_names(Backup::BeforeQueues).try_for_each(|name| copy_file(data, &copies, name))?;
+    let mut databases = begin_snapshots(data, &DATABASES);
+    databases.extend(begin_snapshots(data, &sql_databases(data)?));
     drop(pause);
-    queue_moves::check(data, &copies)?;
+    let mut found = queue_moves::moving(data, &copies);
 
     if with_traces {
-        databases.extend(begin_snapshots(data, &TRACE_DATABASES)?);
+        databases.extend(begin_snapshots(data, &TRACE_DATABASES));
     }
     copy_files(data, &copies)?;
+    found.extend(gaps::remove_damaged_documents(&copies)?);
     if data.join(DATABASES_FOLDER).is_dir() {
         create_private_folder(&copies.join(DATABASES_FOLDER))?;
     }
-    temporary.check_space(databases.iter().map(|(_, snapshot)| snapshot.bytes()).sum())?;
-    for (name, snapshot) in databases {
-        let copied = copy_database(&name, snapshot, &copies, progress);
-        copied.map_err(|error| match error {
-            cleave_sqlite::Error::Damaged { reason, .. } => {
-                anyhow!("`{name}` is damaged: {reason}; keep your earlier backups")
-            }
-            error => anyhow!("cannot copy `{name}`: {error}"),
-        })?;
-    }
+    let snapshots = databases.iter().flat_map(|(_, snapshot)| snapshot);
+    temporary.check_space(snapshots.map(Snapshot::bytes).sum())?;
+    found.extend(copy_databases(databases, &copies, progress)?);
     data_folders::copy(data, &copies, &temporary, progress)?;
     progress.begin("collecting the objects", 0);
     let objects = objects
         .complete()
         .context("cannot make hard links of the objects")?;
+
     // A store can have vanished while it was copied.
-    lost_stores::check(data)?;
-    lost_stores::forget_folders(&copies)?;
+    found.extend(gaps::lost_stores(data));
+    destination.check_replaceable(&found)?;
+    gaps::forget_folders(&copies)?;
     let sources = [(copies.as_path(), ""), (objects, OBJECTS)];
-    let manifest = Manifest::new(&sources, created_unix_ms, servers(&copies)?)?;
+    let manifest = Manifest::new(&sources, created_unix_ms, servers(&copies)?, found)?;
     progress.begin("writing the archive", manifest.content.bytes);
     let mut write = |output: &mut dyn Write| archive::write(output, &manifest, &sources, progress);
     match destination {
@@ -116,17 +124,31 @@ fn temporary_path(data: &Path, destination: &Destination) -> Result<PathBuf> {
     Ok(std::path::absolute(path)?.with_file_name(format!(".{}.partial", name.display())))
 }
 
-fn begin_snapshots(data: &Path, names: &[impl AsRef<str>]) -> Result<Vec<(String, Snapshot)>> {
-    let begin = |name: &str| {
-        let begun = Snapshot::begin(&data.join(name));
-        Ok((name.to_owned(), begun.map_err(|error| anyhow!("{error}"))?))
-    };
+fn begin_snapshots(data: &Path, names: &[impl AsRef<str>]) -> Vec<Begun> {
     names
         .iter()
         .map(AsRef::as_ref)
         .filter(|name| data.join(name).exists())
-        .map(begin)
+        .map(|name| (name.to_owned(), Snapshot::begin(&data.join(name))))
         .collect()
+}
+
+/// Copies databases, and returns the damaged ones, which are left out.
+fn copy_databases(databases: Vec<Begun>, copies: &Path, progress: &mut dyn Progress) -> Result<Vec<Gap>> {
+    let mut damaged = Vec::new();
+    for (name, snapshot) in databases {
+        match snapshot.and_then(|snapshot| copy_database(&name, snapshot, copies, progress)) {
+            Ok(()) => {}
+            Err(cleave_sqlite::Error::Damaged { reason, .. }) => {
+                for end in ["", "-wal", "-shm"] {
+                    let _ = fs::remove_file(copies.join(format!("{name}{end}")));
+                }
+                damaged.push(Gap::new(&name, format!("it is damaged: {reason}")));
+            }
+            Err(error) => bail!("cannot copy `{name}`: {error}"),
+        }
+    }
+    Ok(damaged)
 }
 
 /// Copies a database, and checks the copy. The snapshot ends first, because it makes the node's write-ahead log grow.

@@ -3,23 +3,27 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use anyhow::{Result, ensure};
 use cleave_broker::queue::{EngineAddress, StoredMove, stored_moves};
 use cleave_protocol::format::shell_word;
 
+use super::archive::Gap;
 use crate::origin::Origin;
 
-/// Fails if a queue was moving when the snapshots began. `copies` has the records from before them.
-pub(super) fn check(data: &Path, copies: &Path) -> Result<()> {
-    let before = stored_moves(copies)?;
-    for (queue, now) in stored_moves(data)? {
-        ensure!(
-            now.is_complete && before.get(&queue) == Some(&now),
-            "no backup is made while the queue `{queue}` moves, because restoring it would double or lose messages; let \
-             the node finish the move, and try again; `cleave queue move {queue}` waits for that"
+/// Returns the queues that were moving when the snapshots began. `copies` has the records from before them.
+pub(super) fn moving(data: &Path, copies: &Path) -> Vec<Gap> {
+    // A damaged file is a gap itself.
+    let before = stored_moves(copies).unwrap_or_default();
+    let mut moves = stored_moves(data).unwrap_or_default();
+    moves.retain(|queue, now| !now.is_complete || before.get(queue) != Some(&*now));
+
+    let gap = |queue| {
+        let reason = format!(
+            "the queue `{queue}` moves, so a restore can double or lose its messages; make another backup when \
+             `cleave queue move {queue}` has ended"
         );
-    }
-    Ok(())
+        Gap::new(&format!("a settled state of the queue {queue}"), reason)
+    };
+    moves.keys().map(gap).collect()
 }
 
 /// Describes the queues whose messages are not where a backup expects them. `data` still has the former data.

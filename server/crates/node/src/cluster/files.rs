@@ -25,25 +25,9 @@ use parking_lot::Mutex;
 
 use super::cluster_document;
 use super::sealing_key::SealingKey;
-use crate::bindings_file::{PUBLIC_BINDINGS, SERVICE_BINDINGS};
-use crate::databases::MIGRATIONS_FILE;
-use crate::handler_files::HANDLER_FILES;
-use crate::protos_file::PROTOS_FILE;
-use crate::stores::registry::SHARED_STORES_FILE;
+use crate::documents;
 
 const AUTHORITY: &str = "identity/authority.pem";
-/// Files beside the handlers, in the data directory.
-const OTHER_FILES: [&str; 9] = [
-    AUTHORITY,
-    HANDLER_FILES,
-    SHARED_STORES_FILE,
-    "handlers.seen",
-    "schedules.sent",
-    MIGRATIONS_FILE,
-    PROTOS_FILE,
-    PUBLIC_BINDINGS,
-    SERVICE_BINDINGS,
-];
 const HANDLERS: &str = "handlers/";
 /// Folder for handlers that the cluster does not have.
 const SET_ASIDE: &str = "handlers.old";
@@ -218,7 +202,7 @@ impl ClusterFiles {
     fn hashes(&self) -> io::Result<Hashes> {
         let mut known = self.known.lock();
         let mut hashes = Hashes::new();
-        let mut names: Vec<String> = OTHER_FILES.map(str::to_owned).into();
+        let mut names = Vec::from_iter(other_files().map(str::to_owned));
         for entry in fs::read_dir(self.data.join(HANDLERS))? {
             let name = entry?.file_name().into_string();
             names.extend(name.ok().map(|name| format!("{HANDLERS}{name}")));
@@ -298,13 +282,20 @@ impl fmt::Debug for ClusterFiles {
     }
 }
 
+/// Returns the names of the files beside the handlers.
+fn other_files() -> impl Iterator<Item = &'static str> {
+    let declarations = documents::all().map(|document| document.declaration());
+    let replicated = declarations.filter(|one| one.is_replicated);
+    replicated.map(|one| one.name).chain([AUTHORITY])
+}
+
 /// Returns true for the names of files that this module copies. Others, such as paths outside of the data directory,
 /// are never written.
 fn is_cluster_file(name: &str) -> bool {
     let handler = name.strip_prefix(HANDLERS);
     let is_component =
         |file: &str| wasm_stem(file).is_some() && !file.starts_with('.') && !file.contains('/');
-    OTHER_FILES.contains(&name) || handler.is_some_and(is_component)
+    other_files().any(|other| other == name) || handler.is_some_and(is_component)
 }
 
 /// Returns `None` if a file does not exist.
@@ -377,9 +368,11 @@ mod tests {
             ("handlers/gone.wasm", "1"),
             ("handlers/.cart.upload", "half"),
             ("traces.db", "own"),
-            (SERVICE_BINDINGS, "numbers"),
         ];
         write(one.path(), &files);
+        for document in documents::all() {
+            write(one.path(), &[(document.declaration().name, "content")]);
+        }
         first.store(&lease).await.unwrap();
         write(one.path(), &[("handlers/cart.wasm", "newer")]);
         fs::remove_file(one.path().join("handlers/gone.wasm")).unwrap();
@@ -397,7 +390,10 @@ mod tests {
         assert_eq!(read("handlers.old/cart.wasm").as_deref(), Some("own"));
         assert_eq!(fs::read_dir(two.path().join(HANDLERS)).unwrap().count(), 1);
         assert_eq!(read("traces.db"), None);
-        assert_eq!(read(SERVICE_BINDINGS).as_deref(), Some("numbers"));
+        for declared in documents::all().map(|document| document.declaration()) {
+            let expected = declared.is_replicated.then_some("content");
+            assert_eq!(read(declared.name).as_deref(), expected, "{}", declared.name);
+        }
 
         let other = tempfile::tempdir().unwrap();
         let refused = open(other.path(), "another one").restore(&lease.files()).await;

@@ -22,6 +22,8 @@ pub struct Database {
     pub(super) url: Option<EngineAddress>,
     /// The folder of the migrations, as it is written.
     migrations: Option<PathBuf>,
+    /// The last migration that the database has got from another tool.
+    pub(super) baseline: Option<String>,
     connections: u32,
     result_bytes: u64,
     file_bytes: u64,
@@ -37,10 +39,11 @@ impl Database {
         self.url.is_some()
     }
 
-    /// Returns true if both sections say the same, wherever they are in the file.
+    /// Returns true if both sections say the same, wherever they are in the file. A baseline can change at any time.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let moved = Self {
             line: other.line,
+            baseline: other.baseline.clone(),
             ..self.clone()
         };
         moved == *other
@@ -61,11 +64,18 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
                 "has an effect only with `url`; add that or remove the key",
             );
         }
+        if !section.has("migrations") {
+            section.refuse(
+                "baseline",
+                "has an effect only with `migrations`; add that or remove the key",
+            );
+        }
         let header_line = section.locate(()).line;
         let database = Database {
             line: url.as_ref().map_or(header_line, |url| url.line),
             url: url.map(|url| url.value),
             migrations: section.get("migrations", path),
+            baseline: section.get("baseline", text(|name: &str| Ok::<_, String>(name.to_owned()))),
             connections: section.get("connections", integer(1..=256)).unwrap_or(8),
             // A result is in memory two or three times before the guest has it.
             result_bytes: section
@@ -124,6 +134,10 @@ impl Config {
     /// Returns the folder with the migrations of a database.
     pub fn migrations_folder(&self, name: &DatabaseName) -> Option<PathBuf> {
         Some(self.resolve_path(self.databases.get(name)?.migrations.as_ref()?))
+    }
+
+    pub(crate) fn migrations_baseline(&self, name: &DatabaseName) -> Option<String> {
+        self.databases.get(name)?.baseline.clone()
     }
 
     /// Returns how nodes reach each database, with the URLs that variables have. `data` is home's data folder.
@@ -187,6 +201,7 @@ mod tests {
                 "only a SQLite file",
             ),
             ("[database.a]\nprivileged = true", "only with `url`"),
+            ("[database.a]\nbaseline = \"none\"", "only with `migrations`"),
             ("[database.a]\nurl = \"redis://:hunter2@db\"", "only Postgres"),
             ("[database.A]", "not a database name"),
             (

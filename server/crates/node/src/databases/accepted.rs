@@ -1,77 +1,73 @@
-//! `Accepted`: the components that home has accepted, with the checksums of their migrations.
-//!
-//! The file is part of backups, and standby nodes get it. The checksums are kept for each database, because all of its
-//! handlers share one history.
+//! `Accepted`: what home remembers to tell a new component from a known one. The databases have their own history.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use cleave_common::atomic_file;
-use cleave_handler_sql::migrations::Checksums;
+use cleave_common::document::{Backup, Declaration, Document, SetAside};
 use cleave_protocol::HandlerName;
-use cleave_queue_engines::StoreId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::former_names;
 use crate::handler_files::HandlerFiles;
+use crate::stores::document_id::Identified;
 
-pub(crate) const MIGRATIONS_FILE: &str = "migrations.json";
+pub(crate) const MIGRATIONS: Document<Identified<Record>, SetAside> = Document {
+    declaration: Declaration {
+        name: "migrations.json",
+        backup: Backup::Always,
+        is_replicated: true,
+        has_id: true,
+        risk: "a rollback can count as a new component, and apply pending migrations",
+    },
+    format: Identified::FORMAT,
+    on_damage: SetAside,
+};
 /// Folder in which earlier releases kept the last migrated version of each handler.
 pub(crate) const MIGRATED_FOLDER: &str = "migrated";
 /// Number of accepted components that are remembered for each handler.
-const KNOWN_MAX: usize = 20;
-
-/// The migrations of a deployment, by the names of their databases.
-pub(crate) type Migrated = BTreeMap<String, Checksums>;
+const KNOWN_MAX: usize = 100;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Document {
-    /// See [`crate::stores::document_id`].
-    #[serde(rename = "_cleave_store")]
-    id: Option<StoreId>,
-    pub(super) handlers: BTreeMap<HandlerName, Component>,
-    /// The files of the last accepted deployment.
-    pub(super) databases: Migrated,
-    /// The files of each database that were pending when a version was refused, by their checksums.
-    pub(super) refused: BTreeMap<String, BTreeMap<String, RefusedFile>>,
+pub(crate) struct Record {
+    handlers: BTreeMap<HandlerName, Component>,
     /// The hashes of each handler's accepted files, oldest first.
     known: BTreeMap<HandlerName, Vec<String>>,
     /// The hash of each handler's last file in the handlers directory that did not fit its callers.
-    pub(super) incompatible: BTreeMap<HandlerName, String>,
+    incompatible: BTreeMap<HandlerName, String>,
+    /// The databases that this node has used with migrations.
+    databases: BTreeMap<String, Mark>,
+    /// The databases that have had pending files ever since a new component was refused.
+    refused: BTreeMap<String, Mark>,
+    /// The names of the files that this node has applied to each database. One that is pending again was undone.
+    applied: BTreeMap<String, BTreeSet<String>>,
 }
 
-impl Document {
-    pub(super) fn remember(&mut self, handler: &HandlerName, file_hash: &str) {
-        let known = self.known.entry(handler.clone()).or_default();
-        known.retain(|hash| hash != file_hash);
-        known.push(file_hash.to_owned());
-        if known.len() > KNOWN_MAX {
-            known.remove(0);
-        }
-    }
-}
+/// An object without content. Earlier releases have stored files in it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct Mark {}
 
 /// What is known about a component.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ComponentStatus {
     /// The last accepted one of its handler.
-    Accepted,
+    Current,
+    /// One that was accepted before that.
+    Earlier,
     /// The handler has served without a record, so the file that a start finds counts as accepted.
     Unrecorded,
     /// It was copied into the handlers directory, and did not fit its callers.
     Incompatible,
-    Other,
+    New,
 }
 
 /// The accepted component of a handler.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Component {
+enum Component {
     /// The hash of its file.
     File(String),
     /// The hash of its version, from [`MIGRATED_FOLDER`].
@@ -80,50 +76,19 @@ pub(super) enum Component {
     Unknown,
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct RefusedFile {
-    pub(super) name: String,
-    /// The handler whose version was refused.
-    pub(super) handler: HandlerName,
-}
-
 #[derive(Default)]
 pub(super) struct Accepted {
     /// Unset on a node without databases, which stores nothing.
-    path: OnceLock<PathBuf>,
-    document: Mutex<Document>,
+    data: OnceLock<PathBuf>,
+    record: Mutex<Identified<Record>>,
 }
 
 impl Accepted {
-    /// Reads the file. Without one, it begins with the handlers that have served in this data directory.
-    pub(super) fn open(data: &Path) -> Self {
-        let path = data.join(MIGRATIONS_FILE);
-        let document = read(&path).unwrap_or_else(|error| {
-            if error.kind() != ErrorKind::NotFound {
-                // The operator may be able to repair it.
-                let kept = atomic_file::set_aside(&path, &path.with_added_extension("old"));
-                tracing::warn!(
-                    "cannot read `{}`, so only the applied migrations count as accepted: {error}",
-                    kept.as_ref().unwrap_or(&path).display()
-                );
-            }
-            let document = inherited(data);
-            if write(&path, &document) {
-                let _ = fs::remove_dir_all(data.join(MIGRATED_FOLDER));
-            }
-            document
-        });
-        Self {
-            path: OnceLock::from(path),
-            document: Mutex::new(document),
-        }
-    }
-
-    /// Opens the file when a running node gets its first database.
+    /// Reads the file when the node gets its first database. Without one, it begins with the handlers that have served.
     pub(super) fn open_once(&self, data: &Path) {
-        self.path.get_or_init(|| {
-            *self.document.lock() = Self::open(data).document.into_inner();
-            data.join(MIGRATIONS_FILE)
+        self.data.get_or_init(|| {
+            *self.record.lock() = MIGRATIONS.read(data).unwrap_or_else(|| inherit(data));
+            data.to_owned()
         });
     }
 
@@ -133,77 +98,119 @@ impl Accepted {
         file_hash: &str,
         version_hash: &str,
     ) -> ComponentStatus {
-        let document = self.document.lock();
-        let is_incompatible = document
-            .incompatible
-            .get(handler)
-            .is_some_and(|hash| hash == file_hash);
-        match document.handlers.get(handler) {
-            Some(Component::File(hash)) if hash == file_hash => ComponentStatus::Accepted,
-            Some(Component::Version(hash)) if hash == version_hash => ComponentStatus::Accepted,
+        let record = &self.record.lock().content;
+        let is_file = |hash: &String| hash == file_hash;
+        match record.handlers.get(handler) {
+            Some(Component::File(hash)) if is_file(hash) => ComponentStatus::Current,
+            Some(Component::Version(hash)) if hash == version_hash => ComponentStatus::Current,
             Some(Component::Unknown) => ComponentStatus::Unrecorded,
-            _ if is_incompatible => ComponentStatus::Incompatible,
-            _ => ComponentStatus::Other,
+            _ if record.knows(handler, file_hash) => ComponentStatus::Earlier,
+            _ if record.incompatible.get(handler).is_some_and(is_file) => ComponentStatus::Incompatible,
+            _ => ComponentStatus::New,
         }
     }
 
     pub(super) fn knows(&self, handler: &HandlerName, file_hash: &str) -> bool {
-        let document = self.document.lock();
-        document
-            .known
-            .get(handler)
-            .is_some_and(|known| known.iter().any(|hash| hash == file_hash))
+        self.record.lock().content.knows(handler, file_hash)
     }
 
-    pub(super) fn checksums(&self, database: &str) -> Option<Checksums> {
-        self.document.lock().databases.get(database).cloned()
-    }
+    pub(super) fn accept(&self, handler: &HandlerName, file_hash: &str) {
+        self.update(|record| {
+            let current = Component::File(file_hash.to_owned());
+            record.handlers.insert(handler.clone(), current);
+            record
+                .incompatible
+                .retain(|name, hash| name != handler || hash != file_hash);
 
-    pub(super) fn refused(&self, database: &str) -> BTreeMap<String, RefusedFile> {
-        self.document
-            .lock()
-            .refused
-            .get(database)
-            .cloned()
-            .unwrap_or_default()
-    }
-
-    /// Changes the document, and writes it if the disk has another one. That also repairs a failed write.
-    pub(super) fn update(&self, change: impl FnOnce(&mut Document)) {
-        let Some(path) = self.path.get() else { return };
-        let mut document = self.document.lock();
-        change(&mut document);
-        document.refused.retain(|_, files| !files.is_empty());
-        if !read(path).is_ok_and(|stored| stored == *document) {
-            write(path, &document);
-        }
-    }
-}
-
-/// Adds the held files of a data directory to an unpacked backup, because a restore leaves them in their folder.
-pub(crate) fn keep_held_migrations(data: &Path, unpacked: &Path) {
-    let replaced = read(&data.join(MIGRATIONS_FILE)).unwrap_or_default();
-    if replaced.refused.is_empty() {
-        return;
-    }
-
-    Accepted::open(unpacked).update(|document| {
-        for (database, files) in replaced.refused {
-            document.refused.entry(database).or_default().extend(files);
-        }
-        for (handler, hashes) in replaced.known {
-            for hash in hashes {
-                document.remember(&handler, &hash);
+            let known = record.known.entry(handler.clone()).or_default();
+            known.retain(|hash| hash != file_hash);
+            known.push(file_hash.to_owned());
+            if known.len() > KNOWN_MAX {
+                known.remove(0);
             }
+        });
+    }
+
+    pub(super) fn set_incompatible(&self, handler: &HandlerName, file_hash: &str) {
+        self.update(|record| {
+            record.incompatible.insert(handler.clone(), file_hash.to_owned());
+        });
+    }
+
+    pub(super) fn has_used(&self, database: &str) -> bool {
+        self.record.lock().content.databases.contains_key(database)
+    }
+
+    pub(super) fn set_used(&self, database: &str) {
+        self.update(|record| {
+            record.databases.insert(database.to_owned(), Mark {});
+        });
+    }
+
+    pub(super) fn set_applied(&self, database: &str, file: &str) {
+        self.update(|record| {
+            record.databases.insert(database.to_owned(), Mark {});
+            let applied = record.applied.entry(database.to_owned()).or_default();
+            applied.insert(file.to_owned());
+        });
+    }
+
+    pub(super) fn has_applied(&self, database: &str, file: &str) -> bool {
+        let record = &self.record.lock().content;
+        record
+            .applied
+            .get(database)
+            .is_some_and(|files| files.contains(file))
+    }
+
+    pub(super) fn follows_refusal(&self, database: &str) -> bool {
+        self.record.lock().content.refused.contains_key(database)
+    }
+
+    pub(super) fn set_refusal(&self, database: &str) {
+        self.update(|record| {
+            record.refused.insert(database.to_owned(), Mark {});
+        });
+    }
+
+    pub(super) fn clear_refusal(&self, database: &str) {
+        if self.follows_refusal(database) {
+            self.update(|record| {
+                record.refused.remove(database);
+            });
         }
-    });
+    }
+
+    /// Changes the record, and writes it if the disk has another one. That also repairs a failed write.
+    fn update(&self, change: impl FnOnce(&mut Record)) {
+        let Some(data) = self.data.get() else { return };
+        let mut record = self.record.lock();
+        change(&mut record.content);
+        if MIGRATIONS.read(data).as_ref() != Some(&record) {
+            MIGRATIONS.write_or_warn(data, &record);
+        }
+    }
 }
 
-fn read(path: &Path) -> io::Result<Document> {
-    Ok(serde_json::from_slice(&fs::read(path)?)?)
+impl Record {
+    fn knows(&self, handler: &HandlerName, file_hash: &str) -> bool {
+        let mut known = self.known.get(handler).into_iter().flatten();
+        known.any(|hash| hash == file_hash)
+    }
 }
 
-fn inherited(data: &Path) -> Document {
+/// Adds the refusals of a data directory to an unpacked backup, because a restore leaves their files in the folder.
+pub(crate) fn keep_refusals(data: &Path, unpacked: &Path) {
+    let refused = MIGRATIONS.read(data).unwrap_or_default().content.refused;
+    if !refused.is_empty() {
+        let restored = Accepted::default();
+        restored.open_once(unpacked);
+        restored.update(|record| record.refused.extend(refused));
+    }
+}
+
+/// Writes the first record of a data directory.
+fn inherit(data: &Path) -> Identified<Record> {
     let mut names = former_names::read(data);
     let files = HandlerFiles::read(data);
     names.retain(|name| files.path(name).exists());
@@ -212,24 +219,17 @@ fn inherited(data: &Path) -> Document {
         let hash = migrated.ok().filter(|hash| !hash.is_empty());
         (name, hash.map_or(Component::Unknown, Component::Version))
     });
-    Document {
-        id: Some(StoreId::random()),
+    let content = Record {
         handlers: handlers.collect(),
-        ..Document::default()
-    }
-}
+        ..Record::default()
+    };
 
-/// Returns false after a failure, which does not keep a version from serving: its databases have already migrated.
-fn write(path: &Path, document: &Document) -> bool {
-    let json = serde_json::to_vec_pretty(document).map_err(io::Error::from);
-    let written = json.and_then(|json| atomic_file::write_private(path, &json));
-    if let Err(error) = &written {
-        tracing::error!(
-            "cannot write `{}`: {error}; correct that, or the next start can apply pending migrations",
-            path.display()
-        );
+    let record = Identified { id: None, content }.with_id();
+    match MIGRATIONS.write(data, &record) {
+        Ok(()) => drop(fs::remove_dir_all(data.join(MIGRATED_FOLDER))),
+        Err(error) => tracing::warn!("{error}"),
     }
-    written.is_ok()
+    record
 }
 
 #[cfg(test)]
@@ -237,18 +237,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn damaged_file_is_kept_and_a_deleted_one_is_written_again() {
+    fn record_of_an_earlier_release_keeps_its_meaning() {
         let data = tempfile::tempdir().unwrap();
-        let path = data.path().join(MIGRATIONS_FILE);
-        fs::write(&path, "{ damaged").unwrap();
+        let earlier = r#"{"_cleave_store": "a", "handlers": {"cart": {"file": "2"}}, "known": {"cart": ["1", "2"]},
+            "databases": {"app": {"1": "ab"}}, "refused": {"app": {"cd": {"name": "2.sql", "handler": "cart"}}}}"#;
+        fs::write(MIGRATIONS.path(data.path()), earlier).unwrap();
 
-        let accepted = Accepted::open(data.path());
-        let kept = fs::read_to_string(path.with_added_extension("old")).unwrap();
-        assert_eq!(kept, "{ damaged");
-
-        let stored = read(&path).unwrap();
-        fs::remove_file(&path).unwrap();
-        accepted.update(|_| {});
-        assert_eq!(read(&path).unwrap(), stored);
+        let accepted = Accepted::default();
+        accepted.open_once(data.path());
+        let status = |hash| accepted.status(&HandlerName::parse("cart").unwrap(), hash, "");
+        let expected = [
+            ComponentStatus::Earlier,
+            ComponentStatus::Current,
+            ComponentStatus::New,
+        ];
+        assert_eq!(["1", "2", "3"].map(status), expected);
+        assert!(accepted.has_used("app") && accepted.follows_refusal("app"));
     }
 }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail};
 use cleave_common::atomic_file;
+use cleave_common::document::{Backup, Declaration, Document, Format, SetAside, decode_lines, encode_lines};
 use cleave_protocol::api::load_tests::SCENARIO_FILE;
 use cleave_protocol::format::noun;
 
@@ -16,7 +17,20 @@ use super::content::{Component, Content};
 
 pub(super) const CONFIG_FILE: &str = "cleave.toml";
 /// Checksums of the installed files, in the format of `b3sum`. A file with another checksum was changed by the user.
-const CHECKSUM_FILE: &str = "demo.b3sums";
+pub(crate) const CHECKSUMS: Document<BTreeMap<String, String>, SetAside> = Document {
+    declaration: Declaration {
+        name: "demo.b3sums",
+        backup: Backup::Always,
+        is_replicated: false,
+        has_id: false,
+        risk: "the files of an older demo count as changed by you, and are not updated",
+    },
+    format: Format {
+        decode: |bytes| decode_lines(bytes, parse_checksum),
+        encode: |all| encode_lines(all.iter().map(|(name, hash)| format!("{hash}  {name}"))),
+    },
+    on_damage: SetAside,
+};
 
 /// Result of an export.
 #[derive(Debug)]
@@ -55,9 +69,7 @@ fn project_files(content: &Content) -> Vec<Component> {
 
 /// Installs files into a folder of a data directory, except those that the user changed. Returns their names.
 fn install_in(data: &Path, folder: &Path, files: &[Component]) -> anyhow::Result<Vec<String>> {
-    let record = data.join(CHECKSUM_FILE);
-    let before = fs::read_to_string(&record).unwrap_or_default();
-    let before = read_checksums(&before);
+    let before = CHECKSUMS.read(data).unwrap_or_default();
     // Other handlers keep their checksums, because labs are installed one by one.
     let mut after = before.clone();
     let mut modified = Vec::new();
@@ -75,13 +87,11 @@ fn install_in(data: &Path, folder: &Path, files: &[Component]) -> anyhow::Result
         if current.as_deref() != Some(bytes.as_ref()) {
             write(&path, bytes)?;
         }
-        after.insert(name, hash(bytes));
+        after.insert(name.clone(), hash(bytes));
     }
-    let lines: Vec<_> = after
-        .iter()
-        .map(|(name, hash)| format!("{hash}  {name}\n"))
-        .collect();
-    write(&record, lines.concat().as_bytes())?;
+    if after != before {
+        CHECKSUMS.write(data, &after)?;
+    }
     Ok(modified)
 }
 
@@ -152,9 +162,9 @@ fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     })
 }
 
-fn read_checksums(text: &str) -> BTreeMap<&str, String> {
-    let lines = text.lines().filter_map(|line| line.split_once("  "));
-    lines.map(|(hash, name)| (name, hash.to_owned())).collect()
+fn parse_checksum(line: &str) -> Option<(String, String)> {
+    let (hash, name) = line.split_once("  ")?;
+    Some((name.to_owned(), hash.to_owned()))
 }
 
 #[cfg(test)]
@@ -209,14 +219,14 @@ mod tests {
         let path = |name: &str| data.join("handlers").join(name);
         // Simulates a file that an older demo installed.
         fs::write(path(first), "older").unwrap();
-        let record = fs::read_to_string(data.join(CHECKSUM_FILE)).unwrap();
+        let record = fs::read_to_string(CHECKSUMS.path(data)).unwrap();
         let older = record.replace(
             &blake3::hash(&embedded::components()[0].bytes())
                 .to_hex()
                 .to_string(),
             blake3::hash(b"older").to_hex().as_ref(),
         );
-        fs::write(data.join(CHECKSUM_FILE), older).unwrap();
+        fs::write(CHECKSUMS.path(data), older).unwrap();
         fs::write(path(second), "changed").unwrap();
         fs::remove_file(path(third)).unwrap();
         for _ in 0..2 {

@@ -17,7 +17,6 @@ use cleave_protocol::{FunctionPath, HandlerName, NodeName};
 use cleave_runtime::grants;
 
 use super::{Entry, HandlerTable, Handlers, Version};
-use crate::databases::Migrated;
 
 /// The running or the last canary of a handler.
 pub(super) struct Release {
@@ -43,8 +42,6 @@ struct Candidate {
     version: Version,
     /// The file, for the promotion.
     file: Bytes,
-    /// The migrations that its start has applied.
-    migrated: Migrated,
     /// True while the file is being deployed.
     is_promoting: bool,
 }
@@ -206,11 +203,11 @@ impl Handlers {
         Ok((file, Promotion(self, name.clone())))
     }
 
-    /// Returns the migrations of a canary that is being promoted with this file. Later ones are not part of it.
-    pub(super) fn migrations_of_promotion(&self, name: &HandlerName, file: &[u8]) -> Option<Migrated> {
+    /// Returns true if the canary of a handler is being promoted with this file.
+    pub(super) fn is_promotion(&self, name: &HandlerName, file: &[u8]) -> bool {
         let canaries = self.canaries.lock();
-        let candidate = canaries.get(name)?.candidate.as_ref()?;
-        (candidate.is_promoting && *candidate.file == *file).then(|| candidate.migrated.clone())
+        let candidate = canaries.get(name).and_then(|release| release.candidate.as_ref());
+        candidate.is_some_and(|candidate| candidate.is_promoting && *candidate.file == *file)
     }
 
     fn change_canary<T>(

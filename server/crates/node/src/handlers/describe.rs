@@ -59,9 +59,6 @@ impl Handlers {
             None => section.warning.clone(),
         });
         handler.warnings.extend(self.public.api().notes(name).cloned());
-        handler
-            .warnings
-            .extend(self.databases.warnings(&handler.grants.databases));
         let artifact = entry.version.as_ref().map(Version::artifact);
         if let Some(artifact) = artifact {
             handler
@@ -72,6 +69,14 @@ impl Handlers {
             handler.policy = Some(InstancePolicy::Fresh);
         }
         handler
+    }
+
+    /// Returns a warning for each part that has limits or grants in a section of its own.
+    pub(crate) fn ignored_sections(&self) -> Vec<String> {
+        let table = self.table.read();
+        let warning =
+            |(name, entry): (_, &Entry)| self.ignored_section_warning(name, entry.part_of.as_ref()?);
+        table.entries.iter().filter_map(warning).collect()
     }
 
     fn ignored_section_warning(&self, part: &HandlerName, whole: &HandlerName) -> Option<String> {
@@ -186,5 +191,7 @@ fn describe_entry(
         stats: Default::default(),
         warnings,
         next_steps: Vec::new(),
+        applied_migrations: Vec::new(),
+        pending_migrations: Vec::new(),
     }
 }

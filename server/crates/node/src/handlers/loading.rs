@@ -21,6 +21,7 @@ use super::file_names::file_name;
 use super::parts::{InnerImport, InnerPart, terms_with};
 use super::upload::modified_time;
 use super::{Entry, Handlers, MigrationState, Section, Version};
+use crate::databases::Cause;
 use crate::folder;
 use crate::parts::Layout;
 
@@ -35,8 +36,6 @@ pub(super) struct Loading {
     _replaced: DropGuard,
     /// Progress of the compilation. `None` while the file is read, and if its code is cached.
     pub(super) compiling: Option<Arc<CompileProgress>>,
-    /// True for a new component that has passed its checks at the start.
-    pub(super) is_ready_to_migrate: bool,
 }
 
 /// A file to load.
@@ -56,7 +55,6 @@ impl Handlers {
         let loading = Loading {
             _replaced: replaced.clone().drop_guard(),
             compiling: None,
-            is_ready_to_migrate: false,
         };
         let mut table = self.table.write();
         let entry = table.entries.entry(name.clone()).or_default();
@@ -81,16 +79,21 @@ impl Handlers {
     pub(crate) async fn finish_load(&self, load: &FileLoad, is_start: bool) -> bool {
         let mut last_good = None;
         let loaded = async {
-            let mut version = Box::pin(self.load_file(load, is_start)).await;
-            if version.is_err() && !self.was_file_accepted(load).await {
-                version = self.hold_if_refused(&load.name, version).await;
-            }
+            let version = Box::pin(self.load_file(load, is_start)).await;
             if version.is_err() && is_start {
                 last_good = Box::pin(self.load_last_good(load)).await;
             }
-            let version = version?;
-            let migration = self.migrate_for_file(&load.name, &load.path, &version).await?;
-            Ok((version, migration))
+            let migrated = async {
+                let version = version?;
+                let migration = self.migrate_for_file(&load.name, &load.path, &version).await?;
+                Ok((version, migration))
+            };
+            let outcome = Box::pin(migrated).await;
+            if outcome.is_err() {
+                let file_hash = self.hash_file(&load.path).await.unwrap_or_default();
+                self.note_refusal(&load.name, &file_hash).await;
+            }
+            outcome
         };
         let loaded = load.replaced.run_until_cancelled(loaded).await;
         let Some(outcome) = loaded else { return false };
@@ -133,49 +136,11 @@ impl Handlers {
             .ok()?;
 
         // After a restore, the copy can be newer than the tables.
-        let databases = &version.grants().databases;
-        if !databases.is_empty() && !self.was_accepted(name, &version) {
+        if !version.grants().databases.is_empty() && !self.was_accepted(name, &version) {
             return None;
         }
-        self.databases.resume(databases, name).await;
+        self.prepare_databases(name, &version, Cause::Return).await.ok()?;
         Some(version)
-    }
-
-    async fn was_file_accepted(&self, load: &FileLoad) -> bool {
-        let hash = self.hash_file(&load.path).await;
-        hash.is_ok_and(|hash| self.databases.was_accepted(&load.name, &hash))
-    }
-
-    /// Waits for the checks of the other files that share a database with a handler. A refusal holds the pending files.
-    pub(super) async fn wait_for_other_checks(&self, name: &HandlerName) {
-        let mut changes = self.changes();
-        if let Some(entry) = self.table.write().entries.get_mut(name)
-            && let Some(loading) = &mut entry.loading
-        {
-            loading.is_ready_to_migrate = true;
-        }
-        self.notify_changed();
-
-        let databases = self.config.grants(name).databases;
-        let shares_database = |other: &HandlerName| {
-            self.config
-                .grants(other)
-                .databases
-                .iter()
-                .any(|database| databases.contains(database))
-        };
-        loop {
-            let is_waiting = self.table.read().entries.iter().any(|(other, entry)| {
-                entry
-                    .loading
-                    .as_ref()
-                    .is_some_and(|loading| !loading.is_ready_to_migrate)
-                    && shares_database(other)
-            });
-            if !is_waiting || changes.changed().await.is_err() {
-                return;
-            }
-        }
     }
 
     /// Loads a version without migrating its databases or activating it. `listed` is the load whose progress is shown.
@@ -203,7 +168,10 @@ impl Handlers {
             });
             version.parts.push(InnerPart {
                 label,
-                version: loaded?,
+                version: Version {
+                    part_of: Some(name.clone()),
+                    ..loaded?
+                },
             });
         }
         Ok(Version {
@@ -256,6 +224,7 @@ impl Handlers {
             accepted: Arc::new(accepted),
             since_unix_ms: self.clock.now_ms(),
             file_hash: String::new(),
+            part_of: None,
             section: Arc::clone(section),
             copy: None,
             composition: None,

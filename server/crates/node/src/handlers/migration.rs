@@ -1,7 +1,6 @@
 //! The step of a deployment between its checks and the switch: the migration of the handler's databases.
 //!
-//! A version that fails a check changes no database, and the pending files are held for the next new component of its
-//! handler. The start of an accepted component is no deployment: it applies no file that came later.
+//! A version that fails a check changes no database. The start of an accepted component is no deployment.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,35 +11,47 @@ use cleave_protocol::api::attention::Concern;
 
 use super::file_names::file_name;
 use super::{Handlers, Version};
-use crate::databases::{ComponentStatus, Deployment, Migrated};
+use crate::databases::{Cause, ComponentStatus, Migrated};
 
 impl Handlers {
-    /// Checks and migrates the databases of a handler for a version that a user deploys.
-    pub(super) async fn migrate(&self, name: &HandlerName, version: &Version) -> Result<Migrated, Rejection> {
-        let databases = version.grants().databases.clone();
-        let migrated = self
-            .databases
-            .deploy(&databases, &self.deployment(name, version))
-            .await;
-        if self.was_accepted(name, version) {
-            return migrated;
-        }
-        self.hold_if_refused(name, migrated).await
-    }
-
-    /// Holds the pending migrations of a handler if a check of its new version has failed.
-    pub(super) async fn hold_if_refused<T>(
+    /// Checks and migrates the databases of a handler for a version that a user deploys. `is_requested` is true if the user
+    /// asks for the pending files in any case.
+    pub(super) async fn migrate(
         &self,
         name: &HandlerName,
-        checked: Result<T, Rejection>,
-    ) -> Result<T, Rejection> {
-        match checked {
-            Ok(passed) => Ok(passed),
-            Err(rejection) => {
-                let wanted = self.sections.last_databases.lock().get(name).cloned();
-                let databases = wanted.unwrap_or_else(|| self.grants(name).databases);
-                Err(self.databases.refuse(&databases, name, rejection).await)
+        version: &Version,
+        is_requested: bool,
+    ) -> Result<Migrated, Rejection> {
+        let cause = match self.status(name, version) {
+            // Undoing an edit is no rollback.
+            _ if is_requested || self.config.is_dev => Cause::Migration,
+            ComponentStatus::Current => Cause::Repetition,
+            ComponentStatus::Earlier => Cause::Return,
+            ComponentStatus::Unrecorded | ComponentStatus::Incompatible | ComponentStatus::New => {
+                Cause::Migration
             }
+        };
+        self.prepare_databases(name, version, cause).await
+    }
+
+    pub(super) async fn prepare_databases(
+        &self,
+        name: &HandlerName,
+        version: &Version,
+        cause: Cause,
+    ) -> Result<Migrated, Rejection> {
+        let is_replacement = self.version(name).is_some();
+        Box::pin(
+            self.databases
+                .prepare(&version.grants().databases, cause, is_replacement),
+        )
+        .await
+    }
+
+    /// Remembers that the file with this hash was refused, if it is a new component.
+    pub(super) async fn note_refusal(&self, name: &HandlerName, file_hash: &str) {
+        if !self.databases.was_accepted(name, file_hash) {
+            Box::pin(self.databases.note_refusal(&self.grants(name).databases)).await;
         }
     }
 
@@ -51,42 +62,32 @@ impl Handlers {
         path: &Path,
         version: &Version,
     ) -> Result<MigrationState, Rejection> {
-        let databases = version.grants().databases.clone();
         let status = self.status(name, version);
         let is_at_start = !self.is_initial_scan_done();
-        let is_accepted =
-            status == ComponentStatus::Accepted || status == ComponentStatus::Unrecorded && is_at_start;
+        let is_known =
+            self.was_accepted(name, version) || status == ComponentStatus::Unrecorded && is_at_start;
         // An upload has migrated already. Files that appeared since then are not its migrations.
-        let is_uploaded = self.is_uploaded(name, path).await;
-        let migrated = match self.version(name) {
-            _ if databases.is_empty() || is_uploaded && is_accepted => Migrated::new(),
-            None if is_accepted => {
-                self.databases.resume(&databases, name).await;
-                Migrated::new()
-            }
-            None if is_at_start && self.databases.has_pending(&databases).await => {
-                if status == ComponentStatus::Incompatible {
-                    // The file of the accepted version is gone, so this one serves. It does not become the accepted one.
-                    tracing::warn!(handler = %name, "`{}` was refused, and serves without its migrations", file_name(path));
-                    self.databases.resume(&databases, name).await;
-                    return Ok(MigrationState::Done);
-                }
-                if !self.was_accepted(name, version) {
-                    self.wait_for_other_checks(name).await;
-                }
-                self.migrate(name, version).await?
+        let is_uploaded = status == ComponentStatus::Current && self.is_uploaded(name, path).await;
+        match self.version(name) {
+            _ if version.grants().databases.is_empty() || is_uploaded => {}
+            None if is_known => drop(self.prepare_databases(name, version, Cause::Return).await?),
+            None if is_at_start && status == ComponentStatus::Incompatible => {
+                // The file of the accepted version is gone, so this one serves. It does not become the accepted one.
+                tracing::warn!(handler = %name, "`{}` was refused, and serves without its migrations", file_name(path));
+                self.prepare_databases(name, version, Cause::Return).await?;
+                return Ok(MigrationState::Done);
             }
             Some(active) if active.artifact().hash != version.artifact().hash => {
                 // The table reports the refusal, and checks again when a caller changes.
-                if let Err(rejection) = self.check_replaces(name, version) {
+                if self.check_replaces(name, version).is_err() {
                     self.databases.set_incompatible(name, &version.file_hash);
-                    self.databases.refuse(&databases, name, rejection).await;
+                    self.note_refusal(name, &version.file_hash).await;
                 }
                 return Ok(MigrationState::Waiting);
             }
-            _ => self.migrate(name, version).await?,
-        };
-        self.databases.accept(name, &version.file_hash, migrated);
+            _ => drop(self.migrate(name, version, false).await?),
+        }
+        self.databases.accept(name, &version.file_hash);
         Ok(MigrationState::Done)
     }
 
@@ -106,7 +107,10 @@ impl Handlers {
         let Some(version) = pending.filter(|pending| pending.artifact().hash == hash) else {
             return;
         };
-        let outcome = self.migrate(name, &version).await;
+        let outcome = self.migrate(name, &version, false).await;
+        if outcome.is_err() {
+            self.note_refusal(name, &version.file_hash).await;
+        }
 
         let mut table = self.table.write();
         let Some(entry) = table.entries.get_mut(name) else {
@@ -120,8 +124,8 @@ impl Handlers {
             return;
         }
         match outcome {
-            Ok(migrated) => {
-                self.databases.accept(name, &version.file_hash, migrated);
+            Ok(_) => {
+                self.databases.accept(name, &version.file_hash);
                 entry.migration = MigrationState::Done;
             }
             Err(rejection) => {
@@ -153,35 +157,10 @@ impl Handlers {
     }
 
     pub(super) fn was_accepted(&self, name: &HandlerName, version: &Version) -> bool {
-        self.status(name, version) == ComponentStatus::Accepted
-            || self.databases.was_accepted(name, &version.file_hash)
-    }
-
-    fn deployment(&self, name: &HandlerName, version: &Version) -> Deployment {
-        let is_replacement = self.version(name).is_some();
-        let is_new = !self.was_accepted(name, version);
-        let table = self.table.read();
-        // New versions that have passed their checks together share their files.
-        let others = table.entries.iter().filter(|(other, entry)| {
-            let has_passed = entry.migration != MigrationState::Waiting
-                && entry
-                    .pending_version
-                    .as_ref()
-                    .is_some_and(|pending| !self.was_accepted(other, pending))
-                || entry
-                    .loading
-                    .as_ref()
-                    .is_some_and(|loading| loading.is_ready_to_migrate);
-            *other != name && !(is_new && has_passed)
-        });
-        let holders = others.map(|(other, _)| other).chain((!is_new).then_some(name));
-        Deployment {
-            handler: name.clone(),
-            is_replacement,
-            // At the start, a refusal would leave the handler without a version.
-            needs_all_files: is_new && (is_replacement || self.is_initial_scan_done()),
-            holders: holders.cloned().collect(),
-        }
+        matches!(
+            self.status(name, version),
+            ComponentStatus::Current | ComponentStatus::Earlier
+        )
     }
 }
 

@@ -26,7 +26,7 @@ impl PublicInterfaces {
     /// Reads the configured and the generated `.proto` files.
     pub(crate) fn open(config: &Config, data: &Path) -> anyhow::Result<Self> {
         let (file, generated) = ProtosFile::open(data)?;
-        let bindings = BindingsFile::open(data.join(PUBLIC_BINDINGS))?;
+        let bindings = BindingsFile::open(PUBLIC_BINDINGS, data)?;
         Ok(Self {
             sections: config.public_sections()?,
             api: RwLock::new(Arc::new(PublicApi::with_histories(

@@ -16,7 +16,6 @@ use cleave_protocol::builtin::settings::HandlerSettings;
 use cleave_protocol::{DatabaseName, Grants, HandlerName};
 use cleave_runtime::HandlerPolicy;
 use cleave_runtime::host::settings::service::SettingsDispatch;
-use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::loading::unexpected_failure;
@@ -69,8 +68,6 @@ pub(crate) struct SectionReader {
     queue: Arc<QueueDispatch>,
     owners: FileOwners,
     recorder: Arc<Recorder>,
-    /// The databases in the last section that was read for each handler, whether its deployment succeeded or not.
-    pub(super) last_databases: Mutex<BTreeMap<HandlerName, Vec<DatabaseName>>>,
 }
 
 impl SectionReader {
@@ -88,7 +85,6 @@ impl SectionReader {
             queue: Arc::clone(&services.queue),
             owners: Arc::clone(&services.owners),
             recorder: Arc::clone(recorder),
-            last_databases: Mutex::default(),
         }
     }
 
@@ -209,10 +205,6 @@ impl Handlers {
             )
         })?;
 
-        self.sections
-            .last_databases
-            .lock()
-            .insert(name.clone(), section.terms.grants.databases.clone());
         self.check_applicable(name, &section)?;
         self.databases
             .add(&section.config, &section.settings.databases)

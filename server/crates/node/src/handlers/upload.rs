@@ -8,6 +8,13 @@ use cleave_call::rejection::Rejection;
 use cleave_protocol::HandlerName;
 
 use super::{Handlers, Section, Version};
+use crate::databases::Migrated;
+
+/// An accepted upload.
+pub(crate) struct Uploaded {
+    pub(crate) version: String,
+    pub(crate) migrated: Migrated,
+}
 
 /// What the load of an uploaded file needs to know about its upload.
 pub(super) struct Upload {
@@ -31,26 +38,42 @@ impl Drop for TemporaryFile {
 
 impl Handlers {
     /// Checks that a component could replace the handler's current version, migrates its databases, and writes it
-    /// to `folder`. A rejected upload changes nothing there. Returns the version.
+    /// to `folder`. A rejected upload changes nothing there. With `migrates`, a known component migrates too.
     pub(crate) async fn upload(
         &self,
         folder: &Path,
         name: &HandlerName,
         bytes: &[u8],
-    ) -> Result<String, Rejection> {
+        migrates: bool,
+    ) -> Result<Uploaded, Rejection> {
         self.check_is_no_part(name, "deploy")?;
-        let section = match self.migrations_of_promotion(name, bytes) {
-            // A canary keeps the grants and limits with which it was tried.
-            Some(_) => Ok(self.section(name)),
-            None => Box::pin(self.read_section(name)).await,
+        let uploaded = Box::pin(self.try_upload(folder, name, bytes, migrates)).await;
+        if uploaded.is_err() {
+            self.note_refusal(name, &blake3::hash(bytes).to_hex()).await;
+        }
+        uploaded
+    }
+
+    async fn try_upload(
+        &self,
+        folder: &Path,
+        name: &HandlerName,
+        bytes: &[u8],
+        migrates: bool,
+    ) -> Result<Uploaded, Rejection> {
+        // A canary keeps the grants, the limits and the migrations with which it was tried.
+        let is_promotion = self.is_promotion(name, bytes);
+        let section = if is_promotion {
+            self.section(name)
+        } else {
+            Box::pin(self.read_section(name)).await?
         };
-        let section = self.hold_if_refused(name, section).await?;
         let (version, temporary) = self.load_bytes(folder, name, section, bytes).await?;
-        self.hold_if_refused(name, self.check_replaces(name, &version))
-            .await?;
-        let migrated = match self.migrations_of_promotion(name, bytes) {
-            Some(migrated) => self.databases.with_accepted(migrated),
-            None => self.migrate(name, &version).await?,
+        self.check_replaces(name, &version)?;
+        let migrated = if is_promotion {
+            Migrated::default()
+        } else {
+            self.migrate(name, &version, migrates).await?
         };
 
         if let Some(modified) = modified_time(&temporary.0).await {
@@ -64,9 +87,12 @@ impl Handlers {
         }
         // Without an await, so that a cancelled upload cannot end between these two steps.
         self.replace_file(name, &temporary)?;
-        self.databases.accept(name, &version.file_hash, migrated);
+        self.databases.accept(name, &version.file_hash);
         self.renew_if_active(name, &version);
-        Ok(version.short_hash().to_owned())
+        Ok(Uploaded {
+            version: version.short_hash().to_owned(),
+            migrated,
+        })
     }
 
     /// Applies the section of an unchanged component now, because its upload does not wait for the load of its file.
@@ -131,8 +157,7 @@ impl Handlers {
         let temporary = TemporaryFile(folder.join(format!(".{name}.{number:08x}.upload")));
         tokio::fs::create_dir_all(folder).await.map_err(failed)?;
         tokio::fs::write(&temporary.0, bytes).await.map_err(failed)?;
-        let loaded = self.load(&temporary.0, name, section, None).await;
-        Ok((self.hold_if_refused(name, loaded).await?, temporary))
+        Ok((self.load(&temporary.0, name, section, None).await?, temporary))
     }
 
     pub(super) fn check_replaces(&self, name: &HandlerName, version: &Version) -> Result<(), Rejection> {
@@ -156,6 +181,6 @@ pub(super) async fn modified_time(path: &Path) -> Option<SystemTime> {
 fn write_rejection(target: &Path, error: &std::io::Error) -> Rejection {
     Rejection::new(
         format!("`{}` cannot be written: {error}", target.display()),
-        "check the permissions of the directory",
+        "check the free space and the permissions of the directory",
     )
 }

@@ -20,6 +20,7 @@ use cleave_placement::Inventory;
 use cleave_protocol::api::Build;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::canaries::{Canary, CanaryState};
+use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::edges::Delivery;
 use cleave_protocol::api::event_log::{EventKind, EventLogQuery, LifecycleEvent};
 use cleave_protocol::api::faults::HandlerFault;
@@ -137,7 +138,7 @@ impl Home {
     }
 
     /// Deploys a component, waits until it serves, and makes sure that the next home node has it too.
-    async fn deploy(&self, name: HandlerName, bytes: Bytes) -> Result<Handler, Rejection> {
+    async fn deploy(&self, name: HandlerName, bytes: Bytes, migrates: bool) -> Result<Handler, Rejection> {
         if name.is_reserved() {
             return Err(Rejection::new(
                 format!("`{name}` is a reserved name"),
@@ -147,10 +148,9 @@ impl Home {
         check_size(bytes.len() as u64)?;
         let mut changes = self.handlers.changes();
         let mut routed = self.placement.routed();
-        let version = self
-            .handlers
-            .upload(&self.handlers_folder(), &name, &bytes)
-            .await?;
+        let folder = self.handlers_folder();
+        let uploaded = self.handlers.upload(&folder, &name, &bytes, migrates).await?;
+        let version = uploaded.version;
         let outcome = tokio::time::timeout(DEPLOY_TIMEOUT, async {
             loop {
                 changes.borrow_and_update();
@@ -205,7 +205,11 @@ impl Home {
                 Rejection::new(reason, "check the database of [store] and try again")
             })?;
         }
-        Ok(self.with_next_steps(deployed))
+        Ok(Handler {
+            applied_migrations: uploaded.migrated.applied,
+            pending_migrations: uploaded.migrated.pending,
+            ..self.with_next_steps(deployed)
+        })
     }
 }
 
@@ -384,14 +388,14 @@ impl HomeApi for Home {
         &self,
         name: HandlerName,
         file: Bytes,
-        as_parts: bool,
+        query: DeployQuery,
     ) -> BoxFuture<'_, Result<Handler, Rejection>> {
-        let file = if as_parts {
+        let file = if query.parts == Some(true) {
             request_parts(&file).into()
         } else {
             file.slice_ref(without_request(&file).0)
         };
-        self.deploy(name, file).boxed()
+        self.deploy(name, file, query.migrate == Some(true)).boxed()
     }
 
     fn labs(&self) -> Vec<Lab> {

@@ -102,6 +102,11 @@ impl Home {
     fn publish_loaded(&self) {
         let is_complete = self.handlers.loading().is_empty();
         self.publish_inventory();
+        if is_complete && !self.handlers.is_initial_scan_done() {
+            for warning in self.handlers.ignored_sections() {
+                tracing::warn!("{warning}");
+            }
+        }
         if is_complete {
             self.handlers.set_initial_scan_done();
         }

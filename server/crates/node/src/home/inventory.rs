@@ -1,9 +1,10 @@
 //! Home's handlers for others: passes them to the placement, the queues, the machines and the peers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_common::atomic_file;
+use cleave_common::document::{Backup, Declaration, Document, SetAside};
 use cleave_placement::Inventory;
 use cleave_protocol::HandlerName;
 
@@ -17,8 +18,19 @@ use crate::services::built_in_exports;
 
 /// Pause between requests for the methods of a gRPC service that does not answer.
 const REFLECTION_PAUSE: Duration = Duration::from_secs(5);
-/// The file in a data directory with the name of the handler that has `/` without a configuration.
-const ROOT_FILE: &str = "root-handler";
+
+/// The one handler that has `/` without a configuration.
+pub(crate) const ROOT_HANDLER: Document<BTreeSet<HandlerName>, SetAside> = Document {
+    declaration: Declaration {
+        name: "root-handler",
+        backup: Backup::Always,
+        is_replicated: true,
+        has_id: false,
+        risk: "a handler without a route has `/` only while no other one serves HTTP",
+    },
+    format: former_names::NAME_LINES,
+    on_damage: SetAside,
+};
 
 impl Home {
     /// Asks the gRPC services for their methods when that is needed, and has the handlers bound to them.
@@ -69,17 +81,12 @@ impl Home {
         web.retain(|_, artifact| artifact.http);
         let web = Vec::from_iter(web.into_keys());
 
-        let file = self.data.join(ROOT_FILE);
-        let former = std::fs::read_to_string(&file)
-            .ok()
-            .and_then(|name| HandlerName::parse(name.trim()).ok());
+        let former = ROOT_HANDLER.read(&self.data).unwrap_or_default().pop_first();
         let implicit = self
             .config
             .implicit_root(&self.handlers.names(), &web, former.as_ref());
-        if let Some(name) = implicit.as_ref().filter(|_| implicit != former)
-            && let Err(error) = atomic_file::write(&file, name.as_str().as_bytes())
-        {
-            tracing::warn!(%error, "cannot write `{}`, so `{name}` has `/` only while no other handler serves HTTP", file.display());
+        if let Some(name) = implicit.as_ref().filter(|_| implicit != former) {
+            ROOT_HANDLER.write_or_warn(&self.data, &BTreeSet::from([name.clone()]));
         }
 
         let root = implicit.unwrap_or_else(|| self.config.ingress.root.clone());

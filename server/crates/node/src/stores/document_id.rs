@@ -1,4 +1,4 @@
-//! The id in a JSON file of the data directory whose content cannot be computed again.
+//! The id in a document whose content cannot be computed again.
 //!
 //! The owner of a file writes the id with the content. So a file that was created anew has another one.
 
@@ -6,21 +6,55 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use cleave_common::document::{Damage, Format};
 use cleave_queue_engines::StoreId;
-use serde::Deserialize;
+use serde::Serialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::{Map, Value};
 
 use super::registry::Found;
-use crate::bindings_file::{PUBLIC_BINDINGS, SERVICE_BINDINGS};
-use crate::databases::MIGRATIONS_FILE;
-use crate::protos_file::PROTOS_FILE;
 
-pub(super) const FILES: [&str; 4] = [MIGRATIONS_FILE, PROTOS_FILE, PUBLIC_BINDINGS, SERVICE_BINDINGS];
-pub(crate) const KEY: &str = "_cleave_store";
+const KEY: &str = "_cleave_store";
 
-#[derive(Deserialize)]
-struct Document {
-    #[serde(rename = "_cleave_store")]
-    id: StoreId,
+/// A JSON object with the id as one more key.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Identified<T> {
+    /// The files of earlier releases have none.
+    pub(crate) id: Option<StoreId>,
+    pub(crate) content: T,
+}
+
+impl<T> Identified<T> {
+    /// Returns the value with an id. It keeps the one that it has.
+    pub(crate) fn with_id(mut self) -> Self {
+        self.id.get_or_insert_with(StoreId::random);
+        self
+    }
+}
+
+impl<T: DeserializeOwned> Identified<T> {
+    fn decode(bytes: &[u8]) -> Result<Self, Damage> {
+        let mut object: Map<String, Value> = serde_json::from_slice(bytes)?;
+        Ok(Self {
+            id: serde_json::from_value(object.remove(KEY).unwrap_or_default())?,
+            content: serde_json::from_value(object.into())?,
+        })
+    }
+}
+
+impl<T: Serialize + DeserializeOwned> Identified<T> {
+    pub(crate) const FORMAT: Format<Self> = Format {
+        decode: Self::decode,
+        encode: Self::encode,
+    };
+
+    fn encode(&self) -> Vec<u8> {
+        let mut object = serde_json::to_value(&self.content).expect("the keys of all maps are texts");
+        if let Some(id) = &self.id {
+            object[KEY] = id.as_str().into();
+        }
+        format!("{object:#}").into_bytes()
+    }
 }
 
 pub(crate) fn read(file: &Path) -> io::Result<Found> {
@@ -28,15 +62,8 @@ pub(crate) fn read(file: &Path) -> io::Result<Found> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Found::NoId),
         read => read?,
     };
-    Ok(serde_json::from_slice(&json).map_or(Found::NoId, |Document { id }| Found::Id(id)))
-}
-
-/// Describes the loss of one of the [`FILES`], up to the advice to accept it.
-pub(super) fn explain_loss(name: &str) -> &'static str {
-    if name == MIGRATIONS_FILE {
-        "it was deleted or replaced, so a deployment can apply the migrations of a refused version; stop the node and \
-         put it back, or check the pending files and"
-    } else {
-        "it was deleted or replaced, so gRPC fields can get other numbers; stop the node and put it back, or"
-    }
+    let document = Identified::<IgnoredAny>::decode(&json).ok();
+    Ok(document
+        .and_then(|document| document.id)
+        .map_or(Found::NoId, Found::Id))
 }

@@ -1,29 +1,31 @@
 //! `StoreMonitor`: compares the ids of all stores with the [`Registry`] while home runs.
 //!
 //! It asks at the start and the end, regularly, and for each list of what needs attention. Traces and log lines have no
-//! id: they expire anyway, and deleting their files is a way to make room.
+//! id: they expire anyway, and deleting their files is a way to make room. Neither has any store of `cleave dev`.
 
 use std::collections::HashMap;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_api::ApiError;
 use cleave_broker::queue::{QueueStore, Queues};
-use cleave_handler_sql::{Identity, Inspector, System};
+use cleave_common::document;
 use cleave_protocol::api::attention::Concern;
-use cleave_protocol::builtin::settings::DatabaseSettings;
 use cleave_queue_engines::StoreId;
 use futures_util::future::join_all;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::registry::{CLUSTER, Found, Loss, Observation, Place, QUEUE_FILE, Registry};
-use super::{document_id, folder_id};
+use super::database_id::store_name;
+use super::registry::{
+    CLUSTER, Entry, Found, Loss, Observation, Place, QUEUE_FILE, Registry, SHARED_STORES, STORES,
+};
+use super::{WatchedDatabase, document_id, folder_id};
 use crate::backup::OBJECTS;
-use crate::config::{DATA_FOLDERS, DATABASES_FOLDER};
+use crate::config::DATA_FOLDERS;
+use crate::documents;
 
 /// Pause between two regular checks.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -56,7 +58,8 @@ impl Occasion {
 pub(crate) struct StoreMonitor {
     data: PathBuf,
     queues: Queues,
-    databases: parking_lot::Mutex<Vec<Arc<Inspector>>>,
+    databases: parking_lot::Mutex<Vec<Arc<WatchedDatabase>>>,
+    is_dev: bool,
     state: Mutex<State>,
 }
 
@@ -74,7 +77,8 @@ impl StoreMonitor {
         data: &Path,
         registry: Registry,
         queues: Queues,
-        databases: Vec<Inspector>,
+        databases: Vec<WatchedDatabase>,
+        is_dev: bool,
     ) -> Arc<Self> {
         let state = State {
             registry,
@@ -85,27 +89,46 @@ impl StoreMonitor {
             data: data.to_owned(),
             queues,
             databases: parking_lot::Mutex::new(databases.into_iter().map(Arc::new).collect()),
+            is_dev,
             state: Mutex::new(state),
         })
     }
 
-    fn inspectors(&self) -> Vec<Arc<Inspector>> {
+    fn databases(&self) -> Vec<Arc<WatchedDatabase>> {
         self.databases.lock().clone()
     }
 
     /// Returns true if this database of handlers is checked.
     pub(crate) fn watches(&self, database: &str) -> bool {
-        self.databases.lock().iter().any(|one| one.name() == database)
+        self.databases
+            .lock()
+            .iter()
+            .any(|one| one.inspector.name() == database)
     }
 
-    /// Checks a database from now on. The first check gives it its id, before a handler writes to it.
-    pub(crate) async fn watch(self: &Arc<Self>, settings: &DatabaseSettings) {
+    /// Checks a database from now on.
+    pub(crate) async fn watch(self: &Arc<Self>, database: WatchedDatabase) {
         {
             let mut databases = self.databases.lock();
-            databases.retain(|one| one.name() != settings.name);
-            databases.push(Arc::new(Inspector::new(settings)));
+            databases.retain(|one| one.name() != database.name());
+            databases.push(Arc::new(database));
         }
         self.check(Occasion::Request).await;
+    }
+
+    /// Gives a migrated database its id, unless it has one, before a handler writes to it.
+    pub(crate) async fn refresh_database(self: &Arc<Self>, database: &str) {
+        let name = store_name(database);
+        let has_id = self
+            .state
+            .lock()
+            .await
+            .registry
+            .entry(&name)
+            .is_some_and(Entry::has_id);
+        if !has_id {
+            self.check(Occasion::Request).await;
+        }
     }
 
     /// Makes the first check. Returns true if `queue.db` is not the remembered file.
@@ -129,9 +152,9 @@ impl StoreMonitor {
     pub(super) async fn concerns(self: &Arc<Self>) -> Vec<Concern> {
         let (mut all, left) = tokio::join!(self.check(Occasion::Request), self.left_behind());
         all.extend(left);
-        for database in self.inspectors() {
-            let problem = database.checkpoint_problem().await;
-            all.extend(problem.map(|text| Concern::new("database", database.name(), text)));
+        for database in self.databases() {
+            let problem = database.inspector.checkpoint_problem().await;
+            all.extend(problem.map(|text| Concern::new("database", database.inspector.name(), text)));
         }
         all
     }
@@ -146,26 +169,6 @@ impl StoreMonitor {
         Ok(())
     }
 
-    /// Asks a database of handlers now. Returns the description of its loss, unless an empty one is in its place.
-    pub(crate) async fn database_loss(&self, database: &str) -> Option<String> {
-        let inspectors = self.inspectors();
-        let inspector = inspectors.iter().find(|one| one.name() == database)?;
-        let known = self.state.lock().await.registry.clone();
-        let seen = observe_database(inspector, &known, &HashMap::new(), Occasion::Request).await;
-
-        let entry = known.stores.iter().find(|entry| entry.name == seen.name)?;
-        let loss = entry.compare(&seen.found)?;
-        let is_empty = inspector.is_empty(Occasion::Request.timeout()).await;
-        (!is_empty).then(|| entry.explain(loss))
-    }
-
-    /// Returns the description of the loss of a store, as the last check has found it.
-    pub(crate) async fn known_loss(&self, name: &str) -> Option<String> {
-        let state = self.state.lock().await;
-        let (entry, loss) = state.registry.losses().find(|(entry, _)| entry.name == name)?;
-        Some(entry.explain(loss))
-    }
-
     /// Asks all stores, and returns the losses.
     pub(crate) async fn check(self: &Arc<Self>, occasion: Occasion) -> Vec<Concern> {
         let begun = Instant::now();
@@ -177,11 +180,11 @@ impl StoreMonitor {
             self.queues
                 .stores()
                 .into_iter()
-                .map(|store| self.observe_engine(store, occasion)),
+                .map(|store| self.observe_engine(store, &known, occasion)),
         );
-        let inspectors = self.inspectors();
+        let watched = if self.is_dev { Vec::new() } else { self.databases() };
         let databases = join_all(
-            inspectors
+            watched
                 .iter()
                 .map(|one| observe_database(one, &known, &known_at, occasion)),
         );
@@ -199,7 +202,7 @@ impl StoreMonitor {
         found.ok().and_then(Result::ok).unwrap_or_default()
     }
 
-    async fn observe_engine(&self, store: QueueStore, occasion: Occasion) -> Observation {
+    async fn observe_engine(&self, store: QueueStore, known: &Registry, occasion: Occasion) -> Observation {
         let id = timeout(occasion.timeout(), store.id())
             .await
             .ok()
@@ -230,27 +233,39 @@ impl StoreMonitor {
         } else {
             !store.queues.is_empty()
         };
+        let name = store.server.clone().unwrap_or_else(|| CLUSTER.to_owned());
+        // A server can lose its persistence together with its data.
+        let is_lost = |id: &StoreId| {
+            known
+                .entry(&name)
+                .is_some_and(|entry| entry.is_persistent && entry.id != *id)
+        };
+        let found = match &id {
+            None => Found::NoAnswer,
+            Some(id) if store.is_volatile() && !is_lost(id) => Found::Unwatched,
+            Some(id) => Found::Id(id.clone()),
+        };
         Observation {
-            name: store.server.unwrap_or_else(|| CLUSTER.to_owned()),
+            name,
             place: Place::QueueServer { may_have_data },
-            found: id.map_or(Found::NoAnswer, Found::Id),
+            found,
         }
     }
 
-    fn observe_folder(&self, name: &str, known: &Registry) -> Option<Observation> {
-        let folder = self.data.join(name);
-        let found = if known.contains(name) {
-            folder_id::read(&folder)
-        } else if name == OBJECTS || folder.is_dir() {
-            folder_id::read_or_create(&folder)
-        } else {
-            return None;
-        };
-        Some(Observation {
+    /// Returns what is in the place of the folders and the documents. Blocks.
+    fn observe_files(&self, known: &Registry) -> Vec<Observation> {
+        let folders = [OBJECTS, DATA_FOLDERS].map(|name| Observation {
             name: name.to_owned(),
             place: Place::Folder,
-            found: found.unwrap_or(Found::NoAnswer),
-        })
+            found: folder_id::find(&self.data.join(name), known.entry(name)).unwrap_or(Found::NoAnswer),
+        });
+        let declarations = documents::all().map(|document| document.declaration());
+        let documents = declarations.filter(|one| one.has_id).map(|one| Observation {
+            name: one.name.to_owned(),
+            place: Place::Document,
+            found: document_id::read(&self.data.join(one.name)).unwrap_or(Found::NoAnswer),
+        });
+        folders.into_iter().chain(documents).collect()
     }
 
     /// Updates the registry and its file. Returns the losses. Blocks.
@@ -266,14 +281,12 @@ impl StoreMonitor {
             }
         }
 
-        let folders = [OBJECTS, DATA_FOLDERS].into_iter();
-        all.extend(folders.filter_map(|name| self.observe_folder(name, &state.registry)));
-        all.extend(document_id::FILES.map(|name| Observation {
-            name: name.to_owned(),
-            place: Place::Document,
-            found: document_id::read(&self.data.join(name)).unwrap_or(Found::NoAnswer),
-        }));
-        state.registry.update(&all);
+        if self.is_dev {
+            state.registry = Registry::default();
+        } else {
+            all.extend(self.observe_files(&state.registry));
+            state.registry.update(&all);
+        }
         let mut losses = describe_losses(&state.registry);
         for loss in losses
             .iter()
@@ -286,7 +299,7 @@ impl StoreMonitor {
         if state.written.as_ref() != Some(&state.registry) {
             match self.write(&state.registry) {
                 Ok(()) => state.written = Some(state.registry.clone()),
-                Err(error) => losses.push(Concern::new("store", "identity", not_written(&error))),
+                Err(error) => losses.push(Concern::new("store", "identity", error.to_string())),
             }
         }
         losses
@@ -310,7 +323,7 @@ impl StoreMonitor {
         let mut registry = state.registry.clone();
         registry.accept(name);
         self.write(&registry)
-            .map_err(|error| ApiError::store_unavailable(not_written(&error)))?;
+            .map_err(|error| ApiError::store_unavailable(error.to_string()))?;
         state.written = Some(registry.clone());
         state.registry = registry;
         state.known_at.insert(name.to_owned(), Instant::now());
@@ -318,27 +331,22 @@ impl StoreMonitor {
         Ok(())
     }
 
-    fn write(&self, registry: &Registry) -> io::Result<()> {
+    fn write(&self, registry: &Registry) -> Result<(), document::Error> {
         if self.queues.file().is_none() {
-            registry.write_shared(&self.data)?;
+            SHARED_STORES.write(&self.data, registry)?;
         }
-        registry.write(&self.data)
+        STORES.write(&self.data, registry)
     }
 }
 
 async fn observe_database(
-    database: &Inspector,
+    database: &WatchedDatabase,
     known: &Registry,
     known_at: &HashMap<String, Instant>,
     occasion: Occasion,
 ) -> Observation {
-    let name = format!("database.{}", database.name());
-    let place = match database.system() {
-        System::Sqlite => Place::File {
-            path: format!("{DATABASES_FOLDER}/{}.db", database.name()),
-        },
-        System::Postgres => Place::DatabaseServer,
-    };
+    let name = database.name();
+    let place = database.place();
     if occasion == Occasion::Regular
         && known_at
             .get(&name)
@@ -348,19 +356,16 @@ async fn observe_database(
         return Observation { name, place, found };
     }
 
-    // A lost database in a server gets no new id, because the operator may be loading a dump with the old one.
-    let is_replaced = occasion == Occasion::Start && database.system() == System::Sqlite;
-    let new_id = (is_replaced || !known.contains(&name)).then(|| StoreId::random().to_string());
-    let known_id = known.id(&name).map(StoreId::as_str);
-    let found = match database.identify(known_id, new_id, occasion.timeout()).await {
-        Ok(Identity::Id(id)) => Found::Id(id.into()),
-        Ok(Identity::NoId) => Found::NoId,
-        Ok(Identity::NoFile) => Found::NoFile,
-        Err(error) => {
-            tracing::debug!(%error, "the id of `{name}` cannot be read");
-            Found::NoAnswer
+    let finding = async {
+        if occasion == Occasion::Start {
+            database.inspector.create_missing_file().await?;
         }
+        Box::pin(database.find(known.entry(&name), occasion.timeout())).await
     };
+    let found = finding.await.unwrap_or_else(|error| {
+        tracing::debug!(%error, "the id of `{name}` cannot be read");
+        Found::NoAnswer
+    });
     Observation { name, place, found }
 }
 
@@ -369,10 +374,4 @@ fn describe_losses(registry: &Registry) -> Vec<Concern> {
         .losses()
         .map(|(entry, loss)| Concern::new("store", &entry.name, entry.explain(loss)))
         .collect()
-}
-
-fn not_written(error: &io::Error) -> String {
-    format!(
-        "the ids of the stores cannot be written: {error}; check the disk and the permissions of the data directory"
-    )
 }

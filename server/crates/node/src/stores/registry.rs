@@ -6,24 +6,49 @@
 mod renames;
 
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use cleave_common::atomic_file;
+use cleave_common::document::{Backup, Declaration, Document, Format, RefuseStart};
 use cleave_queue_engines::StoreId;
 use serde::{Deserialize, Serialize};
 
-use super::document_id;
 use crate::origin::Origin;
-use crate::quoted;
+use crate::{documents, quoted};
 
-const FILE: &str = "identity/stores.json";
+pub(crate) const STORES: Document<Registry, RefuseStart> = Document {
+    declaration: Declaration {
+        name: "identity/stores.json",
+        backup: Backup::Always,
+        is_replicated: false,
+        has_id: false,
+        risk: "all stores count as they are found, and no earlier loss is reported",
+    },
+    format: Format::JSON,
+    on_damage: RefuseStart,
+};
+
 /// A copy of the file, which the home nodes of a cluster pass on to each other.
-pub(crate) const SHARED_STORES_FILE: &str = "shared-stores.json";
+pub(crate) const SHARED_STORES: Document<Registry, RefuseStart> = Document {
+    declaration: Declaration {
+        name: "shared-stores.json",
+        backup: Backup::Never,
+        is_replicated: true,
+        has_id: false,
+        risk: "a loss that another home node has seen is not reported",
+    },
+    format: Format::JSON,
+    on_damage: RefuseStart,
+};
+
 /// Names of the store with the state of the handlers: on one machine, and with `[store]`.
 pub(super) const QUEUE_FILE: &str = "queue.db";
 pub(super) const CLUSTER: &str = "cluster";
+/// Cleave writes no id into a database that it has not migrated. In the place of one, it remembers whether that has tables.
+pub(super) const WITH_TABLES: &str = "with-tables";
+pub(super) const WITHOUT_TABLES: &str = "without-tables";
 
 /// Content of the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +70,9 @@ pub(crate) struct Entry {
     /// True for a database that no handler may use at the moment.
     #[serde(default)]
     pub(crate) is_unused: bool,
+    /// False in the files of earlier releases, which also remembered servers without persistence.
+    #[serde(default)]
+    pub(super) is_persistent: bool,
     /// True for a database that was used until this start. Its successor can answer later.
     #[serde(skip)]
     is_newly_unused: bool,
@@ -96,6 +124,8 @@ pub(crate) enum Found {
     NoId,
     NoFile,
     NoAnswer,
+    /// It has nothing to lose, or does not promise to keep it.
+    Unwatched,
 }
 
 impl Place {
@@ -109,7 +139,7 @@ impl Place {
         matches!(self, Self::QueueServer { .. })
     }
 
-    fn is_local(&self) -> bool {
+    pub(crate) fn is_local(&self) -> bool {
         matches!(self, Self::File { .. } | Self::Folder | Self::Document)
     }
 
@@ -126,10 +156,20 @@ impl Entry {
             place,
             id,
             loss: None,
+            is_persistent: true,
             is_newly_unused: false,
             is_unused: false,
             was_used: true,
         }
+    }
+
+    /// Returns false for a database into which Cleave has written no id.
+    pub(crate) fn has_id(&self) -> bool {
+        !is_placeholder(&self.id)
+    }
+
+    pub(crate) fn is_empty_database(&self) -> bool {
+        self.id.as_str() == WITHOUT_TABLES
     }
 
     /// Returns the loss if this is found in the place of the store.
@@ -139,27 +179,36 @@ impl Entry {
             Found::Id(_) | Found::NoId => Some(Loss::Replaced),
             Found::NoFile => Some(Loss::Missing),
             Found::NoAnswer => self.loss,
+            Found::Unwatched => None,
         }
     }
 
     /// Describes a loss with its remedy.
     pub(crate) fn explain(&self, loss: Loss) -> String {
-        let text = match loss {
-            _ if self.place == Place::Document => document_id::explain_loss(&self.name),
-            Loss::Missing => {
+        let accept = format!("`cleave accept-loss {}`", quoted(Path::new(&self.name)));
+        let document = documents::all().find(|document| document.declaration().name == self.name);
+        let text = match (document, loss) {
+            (Some(document), _) => &format!(
+                "it was deleted or replaced, so {}; stop the node and put it back, or",
+                document.declaration().risk
+            ),
+            (None, Loss::Missing) => {
                 "its file is missing, empty or replaced; put it back and restart the node, restore a backup, or restart and"
             }
-            Loss::Replaced => {
+            (None, Loss::Replaced) if !self.has_id() => {
+                return format!(
+                    "it had tables, and was found without any; when its data is back, or if you can do without it, \
+                     run {accept}"
+                );
+            }
+            (None, Loss::Replaced) => {
                 "it was deleted, emptied or exchanged for another one; put it back or restore a backup, or"
             }
-            Loss::Abandoned => {
+            (None, Loss::Abandoned) => {
                 "it may still have data, but cleave.toml now leads to another store; name it there again, or"
             }
         };
-        format!(
-            "{text} go on without its data: `cleave accept-loss {}`",
-            quoted(Path::new(&self.name))
-        )
+        format!("{text} go on without its data: {accept}")
     }
 
     fn is_same(&self, seen: &Observation) -> bool {
@@ -171,7 +220,7 @@ impl Entry {
 impl Registry {
     /// Reads the file. Call it before the databases are opened.
     pub(crate) fn read(data: &Path) -> Result<Self> {
-        if let Some(registry) = Self::read_file(&data.join(FILE))? {
+        if let Some(registry) = STORES.read(data)? {
             return Ok(registry);
         }
 
@@ -194,31 +243,10 @@ impl Registry {
     /// Like [`Registry::read`], with what the last home node of the cluster knew about the servers.
     pub(super) fn read_in_cluster(data: &Path) -> Result<Self> {
         let mut registry = Self::read(data)?;
-        if let Some(shared) = Self::read_file(&data.join(SHARED_STORES_FILE))? {
+        if let Some(shared) = SHARED_STORES.read(data)? {
             registry.adopt(shared);
         }
         Ok(registry)
-    }
-
-    fn read_file(path: &Path) -> Result<Option<Self>> {
-        let json = match fs::read(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            read => read.with_context(|| format!("cannot read `{}`", path.display()))?,
-        };
-        serde_json::from_slice(&json).with_context(|| {
-            format!(
-                "`{}` is damaged; delete it to accept all stores as they are",
-                path.display()
-            )
-        })
-    }
-
-    pub(crate) fn write(&self, data: &Path) -> io::Result<()> {
-        atomic_file::write_private(&data.join(FILE), &serde_json::to_vec_pretty(self)?)
-    }
-
-    pub(super) fn write_shared(&self, data: &Path) -> io::Result<()> {
-        atomic_file::write_private(&data.join(SHARED_STORES_FILE), &serde_json::to_vec_pretty(self)?)
     }
 
     fn adopt(&mut self, shared: Self) {
@@ -246,11 +274,8 @@ impl Registry {
         self.stores.iter().any(|entry| entry.name == name)
     }
 
-    pub(super) fn id(&self, name: &str) -> Option<&StoreId> {
-        self.stores
-            .iter()
-            .find(|entry| entry.name == name)
-            .map(|entry| &entry.id)
+    pub(super) fn entry(&self, name: &str) -> Option<&Entry> {
+        self.stores.iter().find(|entry| entry.name == name)
     }
 
     /// Renames the write-ahead logs of missing files. SQLite would delete them, and with them the last commits of a file
@@ -289,6 +314,7 @@ impl Registry {
     /// Compares the registry with all stores that the node uses.
     pub(super) fn update(&mut self, all: &[Observation]) {
         self.follow_renames(all);
+        self.follow_changes_of_use(all);
 
         let mut former = std::mem::take(&mut self.stores);
         let (same, others): (Vec<_>, Vec<_>) = all
@@ -328,6 +354,23 @@ impl Registry {
         self.stores.sort_by(|one, other| one.name.cmp(&other.name));
     }
 
+    /// Forgets the stores that are no longer watched, and follows the databases that get or lose their id or their tables.
+    fn follow_changes_of_use(&mut self, all: &[Observation]) {
+        for seen in all {
+            match &seen.found {
+                Found::Unwatched => self.stores.retain(|entry| entry.name != seen.name),
+                Found::Id(id) => {
+                    let entry = self.stores.iter_mut().find(|entry| entry.name == seen.name);
+                    let is_changed = |entry: &&mut Entry| is_placeholder(id) || !entry.has_id();
+                    if let Some(entry) = entry.filter(|entry| entry.loss.is_none()).filter(is_changed) {
+                        entry.id = id.clone();
+                    }
+                }
+                Found::NoId | Found::NoFile | Found::NoAnswer => {}
+            }
+        }
+    }
+
     fn add(&mut self, seen: &Observation) {
         let Found::Id(id) = &seen.found else { return };
         match self.stores.iter_mut().find(|entry| entry.is_same(seen)) {
@@ -338,6 +381,10 @@ impl Registry {
                 .push(Entry::new(&seen.name, seen.place.clone(), id.clone())),
         }
     }
+}
+
+fn is_placeholder(id: &StoreId) -> bool {
+    [WITH_TABLES, WITHOUT_TABLES].contains(&id.as_str())
 }
 
 /// Returns true if a database is certain to have no file, or one without bytes.

@@ -11,6 +11,8 @@ use crate::name::HandlerName;
 pub struct DeployQuery {
     /// True if a composed file becomes one handler for each of its parts. The default keeps it whole.
     pub parts: Option<bool>,
+    /// True if pending migrations are applied although the component has been deployed before.
+    pub migrate: Option<bool>,
 }
 
 impl DeployQuery {
@@ -18,6 +20,7 @@ impl DeployQuery {
     pub fn new(parts: bool) -> Self {
         Self {
             parts: parts.then_some(true),
+            migrate: None,
         }
     }
 }

@@ -253,6 +253,12 @@ pub struct Handler {
     /// Ways to reach it, and what it lacks. Only the response to a deployment and `handlers/{name}` have them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub next_steps: Vec<NextStep>,
+    /// The migration files that a deployment has applied. Only its response has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub applied_migrations: Vec<String>,
+    /// Those that it has not applied, because it was a rollback.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pending_migrations: Vec<String>,
 }
 
 impl Handler {

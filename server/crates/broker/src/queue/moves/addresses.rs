@@ -40,7 +40,7 @@ pub(in crate::queue) async fn read_moves(
         let updated = moves.update(|known| *known = records).await;
         updated.map_err(|error| OpenError::Moves {
             file: database.with_file_name(MOVES_FILE),
-            reason: format!("cannot write it: {error}"),
+            reason: error.to_string(),
         })?;
     }
     Ok(moves)

@@ -194,7 +194,7 @@ impl Copier {
         });
         updated.await.map_err(|error| Error::Failed {
             engine: self.target.guarantee().engine,
-            source: format!("cannot record the move in the data directory: {error}").into(),
+            source: format!("cannot record the move: {error}").into(),
         })
     }
 }

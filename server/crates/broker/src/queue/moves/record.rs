@@ -3,12 +3,11 @@
 //! The addresses can contain passwords, so only the user of the node can read the file.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use cleave_common::atomic_file;
+use cleave_common::document::{Backup, Declaration, Document, Format, RefuseStart};
 use cleave_protocol::QueueName;
 use cleave_queue_engines::{MessageId, StoreId};
 use serde::{Deserialize, Serialize};
@@ -20,6 +19,18 @@ use crate::queue::engines::OpenError;
 
 /// Name of the file in the data directory.
 pub(in crate::queue) const MOVES_FILE: &str = "queue-moves.json";
+
+pub(in crate::queue) const MOVES: Document<BTreeMap<QueueName, MoveRecord>, RefuseStart> = Document {
+    declaration: Declaration {
+        name: MOVES_FILE,
+        backup: Backup::BeforeQueues,
+        is_replicated: false,
+        has_id: false,
+        risk: "moved queues use the engines in cleave.toml, and miss their messages in others",
+    },
+    format: Format::JSON,
+    on_damage: RefuseStart,
+};
 
 /// The last move of a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,31 +118,18 @@ pub(in crate::queue) struct CopiedMessage {
 /// The records of all moved queues.
 #[derive(Debug)]
 pub(in crate::queue) struct MoveFile {
-    path: Arc<Path>,
+    data: Arc<Path>,
     records: Arc<Mutex<BTreeMap<QueueName, MoveRecord>>>,
 }
 
 impl MoveFile {
-    /// Reads the file in the folder of the database, if there is one. A damaged one is an error, because without it the
-    /// messages of moved queues would be missed.
+    /// Reads the file in the folder of the database, if there is one.
     pub(in crate::queue) fn read(database: &Path) -> Result<Self, OpenError> {
-        let path = database.with_file_name(MOVES_FILE);
+        let data = database.with_file_name("");
         Ok(Self {
-            records: Arc::new(Mutex::new(Self::read_records(&path)?)),
-            path: path.into(),
+            records: Arc::new(Mutex::new(MOVES.read(&data)?.unwrap_or_default())),
+            data: data.into(),
         })
-    }
-
-    pub(super) fn read_records(path: &Path) -> Result<BTreeMap<QueueName, MoveRecord>, OpenError> {
-        let failed = |reason: String| OpenError::Moves {
-            file: path.to_owned(),
-            reason,
-        };
-        match fs::read(path) {
-            Ok(json) => serde_json::from_slice(&json).map_err(|error| failed(error.to_string())),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
-            Err(error) => Err(failed(error.to_string())),
-        }
     }
 
     /// Returns the records of all moved queues.
@@ -152,11 +150,10 @@ impl MoveFile {
         let mut records = Arc::clone(&self.records).lock_owned().await;
         let mut changed = BTreeMap::clone(&records);
         change(&mut changed);
-        let path = Arc::clone(&self.path);
+        let data = Arc::clone(&self.data);
         // The task keeps the lock until the file is written, even if nobody waits for it any more.
         let writing = tokio::task::spawn_blocking(move || -> io::Result<()> {
-            let json = serde_json::to_vec(&changed).expect("names, numbers and texts always serialize");
-            atomic_file::write_private(&path, &json)?;
+            MOVES.write(&data, &changed).map_err(io::Error::other)?;
             *records = changed;
             Ok(())
         });

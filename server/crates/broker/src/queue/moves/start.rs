@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::addresses::configured;
 use super::check::find_obstacle;
 use super::copier::{Copier, newest_id};
-use super::record::{MOVES_FILE, MoveRecord};
+use super::record::MoveRecord;
 use super::{MoveError, try_ask};
 use crate::queue::Queues;
 use crate::queue::engine_address::EngineAddress;
@@ -159,12 +159,7 @@ impl Queues {
         let recorded = self.shared.moves.update(|records| {
             records.insert(queue.clone(), record);
         });
-        recorded.await.map_err(|error| {
-            refused(
-                queue,
-                format!("cannot write `{MOVES_FILE}` in the data directory: {error}"),
-            )
-        })
+        recorded.await.map_err(|error| refused(queue, error.to_string()))
     }
 
     /// Reverses a running move if `target` is its source. Returns the routes before.

@@ -32,9 +32,9 @@ pub struct ScheduleRunner {
 }
 
 impl ScheduleRunner {
-    /// Creates a runner. `file` remembers the last time of each schedule.
-    pub fn new(queues: Queues, recorder: Arc<Recorder>, sampler: Arc<Sampler>, file: &Path) -> Self {
-        let sent = SentTimes::read(file);
+    /// Creates a runner. A file in `data` remembers the last time of each schedule.
+    pub fn new(queues: Queues, recorder: Arc<Recorder>, sampler: Arc<Sampler>, data: &Path) -> Self {
+        let sent = SentTimes::read(data);
         for schedule in &queues.settings().schedules {
             if let Some(time_ms) = sent.last_sent(schedule) {
                 queues.record_scheduled(&schedule.name, time_ms, None);
@@ -105,7 +105,7 @@ impl ScheduleRunner {
                 }
             }
         }
-        self.sent.save(schedules);
+        self.sent.save(schedules).await;
         wake_ms
     }
 

@@ -6,47 +6,64 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use cleave_common::atomic_file;
+use cleave_common::document::{Backup, Declaration, Document, Format, SetAside, decode_lines, encode_lines};
 use cleave_protocol::QueueName;
 
 use super::Schedule;
 
 const DAY_MS: i64 = 24 * 3_600_000;
 
+pub(in crate::queue) const SENT_TIMES: Document<BTreeMap<QueueName, Handled>, SetAside> = Document {
+    declaration: Declaration {
+        name: "schedules.sent",
+        backup: Backup::BeforeQueues,
+        is_replicated: true,
+        has_id: false,
+        risk: "schedules do not send the messages that they missed while the node was down",
+    },
+    format: Format {
+        decode: |bytes| decode_lines(bytes, parse_line),
+        encode: |schedules| encode_lines(schedules.iter().map(format_line)),
+    },
+    on_damage: SetAside,
+};
+
 /// Handled times of all schedules.
 #[derive(Debug)]
 pub(super) struct SentTimes {
-    file: PathBuf,
+    data: PathBuf,
     schedules: BTreeMap<QueueName, Handled>,
     has_changed: bool,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-struct Handled {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::queue) struct Handled {
     /// All times up to this one were sent or given up.
     until_ms: i64,
     /// Cron expression and time zone.
     times: String,
 }
 
+fn parse_line(line: &str) -> Option<(QueueName, Handled)> {
+    let mut parts = line.splitn(3, ' ');
+    let name = QueueName::parse(parts.next()?).ok()?;
+    let handled = Handled {
+        until_ms: parts.next()?.parse().ok()?,
+        times: parts.next()?.to_owned(),
+    };
+    Some((name, handled))
+}
+
+fn format_line((name, handled): (&QueueName, &Handled)) -> String {
+    format!("{name} {} {}", handled.until_ms, handled.times)
+}
+
 impl SentTimes {
-    /// Reads the file, if there is one.
-    pub(super) fn read(file: &Path) -> Self {
-        let text = std::fs::read_to_string(file).unwrap_or_default();
-        let parse = |line: &str| {
-            let mut parts = line.splitn(3, ' ');
-            let name = parts.next()?;
-            let until_ms = parts.next()?;
-            let times = parts.next()?;
-            let handled = Handled {
-                until_ms: until_ms.parse().ok()?,
-                times: times.to_owned(),
-            };
-            Some((QueueName::parse(name).ok()?, handled))
-        };
+    /// Reads the file in a data directory, if there is one.
+    pub(super) fn read(data: &Path) -> Self {
         Self {
-            file: file.to_owned(),
-            schedules: text.lines().filter_map(parse).collect(),
+            data: data.to_owned(),
+            schedules: SENT_TIMES.read(data).unwrap_or_default(),
             has_changed: false,
         }
     }
@@ -95,19 +112,16 @@ impl SentTimes {
         self.has_changed = true;
     }
 
-    /// Writes the times of these schedules, if any has changed. Without the file, a restart sends no missed messages.
-    pub(super) fn save(&mut self, schedules: &[Schedule]) {
+    /// Writes the times of these schedules, if any has changed.
+    pub(super) async fn save(&mut self, schedules: &[Schedule]) {
         if !std::mem::take(&mut self.has_changed) {
             return;
         }
         let is_configured = |name: &QueueName| schedules.iter().any(|schedule| schedule.name == *name);
         self.schedules.retain(|name, _| is_configured(name));
-        let lines = self
-            .schedules
-            .iter()
-            .map(|(name, handled)| format!("{name} {} {}\n", handled.until_ms, handled.times));
-        if let Err(error) = atomic_file::write(&self.file, lines.collect::<String>().as_bytes()) {
-            tracing::warn!(%error, "cannot write `{}`; after a restart, missed messages of schedules are not sent", self.file.display());
-        }
+
+        let data = self.data.clone();
+        let times = self.schedules.clone();
+        let _ = tokio::task::spawn_blocking(move || SENT_TIMES.write_or_warn(&data, &times)).await;
     }
 }

@@ -105,12 +105,11 @@ impl RunnerHarness {
     /// Returns a runner as after a start of the node.
     fn start(&self) -> ScheduleRunner {
         let sampler = Arc::new(Sampler::new(Sampling::All));
-        let file = self.harness.folder.path().join("schedules");
         ScheduleRunner::new(
             self.harness.queues.clone(),
             Arc::clone(&self.recorder),
             sampler,
-            &file,
+            self.harness.folder.path(),
         )
     }
 
@@ -180,13 +179,13 @@ async fn changed_schedule_begins_at_the_current_time() {
     let test = RunnerHarness::new(schedule("0 9 * * *", "UTC"), "2026-05-04T12:00:00Z").await;
     test.start().send_due().await;
     test.harness.clock.advance(20 * HOUR);
-    let file = test.harness.folder.path().join("schedules");
-    let mut sent = sent_times::SentTimes::read(&file);
+    let data = test.harness.folder.path();
+    let mut sent = sent_times::SentTimes::read(data);
     let changed = schedule("0 7 * * *", "UTC");
     assert_eq!(sent.due(&changed, test.harness.clock.unix_ms()), None);
     let same = schedule("0 9 * * *", "UTC");
     test.harness.clock.advance(HOUR);
-    let mut sent = sent_times::SentTimes::read(&file);
+    let mut sent = sent_times::SentTimes::read(data);
     assert_eq!(
         sent.due(&same, test.harness.clock.unix_ms()),
         Some(at("2026-05-05T09:00:00Z"))

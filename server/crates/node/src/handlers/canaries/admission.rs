@@ -40,10 +40,18 @@ impl Handlers {
         self.sticky_key(name, stable.artifact(), settings.sticky.as_deref())?;
         // Both versions run with the same grants.
         let section = Arc::clone(&stable.section);
-        let (version, _) = self.load_bytes(folder, name, section, &file).await?;
-        let checked = self.check_canary(&self.table.read(), name, &version);
-        self.hold_if_refused(name, checked).await?;
-        let migrated = self.migrate(name, &version).await?;
+        let prepared = async {
+            let (version, _) = self.load_bytes(folder, name, section, &file).await?;
+            self.check_canary(&self.table.read(), name, &version)?;
+            self.migrate(name, &version, false).await?;
+            Ok::<_, Rejection>(version)
+        };
+        let prepared = Box::pin(prepared).await;
+        if prepared.is_err() {
+            self.note_refusal(name, &blake3::hash(&file).to_hex()).await;
+        }
+        let version = prepared?;
+
         // The lock for writing keeps a second canary out.
         let table = self.table.write();
         let stable = self.check_canary(&table, name, &version)?;
@@ -69,7 +77,6 @@ impl Handlers {
             candidate: Some(Candidate {
                 version,
                 file,
-                migrated,
                 is_promoting: false,
             }),
         };
@@ -188,9 +195,11 @@ impl Handlers {
     fn canary_notes(name: &HandlerName, canary: &Version) -> Vec<String> {
         let granted = canary.grants();
         let config = &canary.section.config;
-        let migrated = granted.databases.iter().filter(|database| config.migrations_folder(database).is_some()).map(|database| {
-            format!("the start has applied all migrations of the database `{database}`; a rollback does not undo them")
-        });
+        let migrated = granted
+            .databases
+            .iter()
+            .filter(|database| config.migrations_folder(database).is_some())
+            .map(|database| format!("a rollback does not undo the migrations of the database `{database}`"));
         migrated
             .chain(grants::import_warnings(canary.artifact(), name, granted))
             .collect()

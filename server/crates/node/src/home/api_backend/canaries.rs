@@ -27,7 +27,7 @@ impl Home {
                 .roll_back_canary(&name, "a user asked for it".to_owned())?,
             CanaryCommand::Promote => {
                 let (file, _promotion) = self.handlers.begin_promotion(&name)?;
-                self.deploy(name.clone(), file).await?;
+                self.deploy(name.clone(), file, false).await?;
             }
         }
         self.canary_published(&name).await

@@ -15,7 +15,11 @@ impl Registry {
             let is_new = !self.contains(&seen.name);
             // The operator can also move the data after the alarm.
             let is_former = |entry: &Entry| {
-                is_gone(entry) && entry.id == *id && (is_new || entry.loss == Some(Loss::Abandoned))
+                let may_be_same = match entry.loss {
+                    None => is_new,
+                    Some(loss) => entry.has_id() && (is_new || loss == Loss::Abandoned),
+                };
+                is_gone(entry) && entry.id == *id && may_be_same
             };
             if self.stores.iter().any(is_former) {
                 self.stores
@@ -27,7 +31,7 @@ impl Registry {
 
         for entry in self.stores.iter_mut().filter(|entry| is_gone(entry)) {
             entry.is_newly_unused |= !entry.is_unused;
-            if has_new && entry.is_newly_unused {
+            if has_new && entry.is_newly_unused && !entry.is_empty_database() {
                 entry.loss.get_or_insert(Loss::Abandoned);
             }
         }
