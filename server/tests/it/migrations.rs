@@ -94,6 +94,19 @@ impl Application {
         cleave(&["deploy", &file, "--name", "price", "--server", &self.home.url()])
     }
 
+    /// Runs the deployment that `cleave status` advises, and returns its output.
+    fn run_advised_deployment(&self) -> String {
+        let status = self.status();
+        let command = status
+            .split('`')
+            .find_map(|part| part.strip_prefix("cleave deploy "));
+        let url = self.home.url();
+        let words = ["deploy", "--server", &url]
+            .into_iter()
+            .chain(command.expect(&status).split(' '));
+        cleave(&Vec::from_iter(words)).ok().stdout
+    }
+
     fn rename_migration(&self, from: &str, to: &str) {
         let folder = self.migrations.path();
         std::fs::rename(folder.join(from), folder.join(to)).expect("the file was written");
@@ -201,17 +214,15 @@ fn restore_applies_no_later_file_and_status_names_the_command_that_does() {
         assert!(app.deploy("three"));
         app.home.kill();
         app.archive("restore");
-        assert_eq!(app.home.data().join("migrations.json").exists(), has_record);
         app.home.restart();
         assert_eq!((ask(&app.home, 1), app.applied()), (1, vec![1]));
 
         let status = app.status();
         assert!(!status.contains("accept-loss"), "{status}");
         assert!(status.contains("`2.sql` is pending"), "{status}");
-        let file = status
-            .split('`')
-            .find_map(|part| part.strip_prefix("cleave deploy "));
-        cleave(&["deploy", file.unwrap(), "--server", &app.home.url()]).ok();
+        assert!(app.deploy("first/price"));
+        assert_eq!(app.applied(), [1], "it may be a rollback");
+        app.run_advised_deployment();
         assert_eq!((ask(&app.home, 1), app.applied()), (1, vec![1, 2]));
         assert!(!app.status().contains("migration app:"));
     }
@@ -284,15 +295,7 @@ fn going_back_after_a_refusal_names_the_files_and_applies_them_only_on_request()
     assert!(said.contains("pending: 2.sql; add --migrate"), "{said}");
     assert_eq!(app.applied(), [1]);
 
-    let status = app.status();
-    let command = status
-        .split('`')
-        .find_map(|part| part.strip_prefix("cleave deploy "));
-    let url = app.home.url();
-    let words = ["deploy", "--server", &url]
-        .into_iter()
-        .chain(command.unwrap().split(' '));
-    let said = cleave(&Vec::from_iter(words)).ok().stdout;
+    let said = app.run_advised_deployment();
     assert!(said.starts_with("applied the migration 2.sql\n"), "{said}");
     assert_eq!(app.applied(), [1, 2]);
 }
@@ -416,6 +419,17 @@ fn start_leaves_an_emptied_server_to_the_dump() {
 
     app.home.restart();
     assert_eq!(crate::lost_stores::lost(&app.home), ["database.app"]);
+    assert!(app.deploy("first/price"));
     let dump = "CREATE TABLE applied (number bigint); CREATE TABLE _sqlx_migrations (); CREATE TABLE _cleave_store ()";
     assert!(run_by_hand(&server.url(), dump), "none of its tables exists");
+}
+
+#[test]
+#[ignore = "needs postgres"]
+fn statement_that_needs_no_transaction_names_the_line_for_that() {
+    let server = servers::postgres(&[]);
+    let app = Application::start(Some(server.url()));
+    app.write_migration(2, "CREATE INDEX CONCURRENTLY a ON applied (number);");
+    let error = app.run_deploy("three").failed(1).stderr;
+    assert!(error.contains("`-- no-transaction`"), "{error}");
 }

@@ -27,11 +27,13 @@ use crate::config::{Config, DATABASES_FOLDER};
 use crate::handler_files::HandlerFiles;
 use crate::stores::{StoreMonitor, WatchedDatabase};
 use accepted::Accepted;
-pub(crate) use accepted::{ComponentStatus, MIGRATED_FOLDER, MIGRATIONS, keep_refusals};
+pub(crate) use accepted::{ComponentStatus, MIGRATED_FOLDER, MIGRATIONS, keep_later_migrations};
 pub(crate) use migrations::Cause;
 
 /// Maximum number of files that a message names.
 const NAMES_MAX: usize = 20;
+/// What Postgres says about statements such as `CREATE INDEX CONCURRENTLY`.
+const NEEDS_NO_TRANSACTION: &str = "cannot run inside a transaction block";
 /// Pause before a server that is down is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -317,10 +319,15 @@ impl Databases {
         let deploy = format!("cleave deploy {}", shell_word(&component.to_string_lossy()));
         let files = quoted(&pending.files);
         let (verb, them) = if pending.files.len() == 1 { ("is", "it") } else { ("are", "them") };
-        Some(if database.may_be_unwanted(&pending) {
+        let request = format!("apply {them} to the current version with `{deploy} --migrate`");
+        Some(if database.has_undone(&pending) {
             format!(
-                "{files} {verb} pending after a refusal or a restore; deploy a new version, remove {them}, or \
-                 apply {them} to the current version with `{deploy} --migrate`"
+                "{files} {verb} pending, because the database was restored or lost; load a newer dump, deploy a new \
+                 version, or {request}"
+            )
+        } else if database.may_be_unwanted(&pending) {
+            format!(
+                "{files} {verb} pending after a refusal; deploy a new version, remove {them}, or {request}"
             )
         } else {
             format!("{files} {verb} pending; apply {them} with `{deploy}`")
@@ -423,7 +430,12 @@ impl Step {
 
 fn to_rejection(error: &Error, changes: &[String]) -> Rejection {
     let error = error.to_string();
-    let (reason, remedy) = error.split_once("; ").unwrap_or((&error, "correct that"));
+    let usual = if error.contains(NEEDS_NO_TRANSACTION) {
+        "begin the file with the line `-- no-transaction`"
+    } else {
+        "correct that"
+    };
+    let (reason, remedy) = error.split_once("; ").unwrap_or((&error, usual));
     let remedy = format!("{remedy}; then deploy the handler again");
     if changes.is_empty() {
         return Rejection::new(reason, remedy);

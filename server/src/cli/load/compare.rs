@@ -204,6 +204,15 @@ async fn measure_on(
         }
     }
 
+    // No other command can list the handlers of a temporary node.
+    let names = Vec::from_iter(handlers.iter().map(|handler| &handler.name));
+    if let Some(unknown) = load.split.split.iter().find(|name| !names.contains(name)) {
+        return Err(usage!(
+            "no handler is called `{unknown}`; --split takes {}",
+            list(&names)
+        ));
+    }
+
     let code = execute(load).await?;
     for handler in &handlers {
         if let Some(whole) = handler
@@ -249,6 +258,12 @@ pub(super) async fn possible_cause(client: &Client) -> Result<Option<String>, Er
         return Ok(Some(format!(
             "If the request needs {names}, also name the file that exports it."
         )));
+    }
+
+    // A denial is logged as a warning. Without one, the logged errors say more than a list of grants.
+    let lines = client.fetch(&endpoints::LOGS.with("level", "warn")).await?.items;
+    if lines.iter().all(|line| *line.record.level != *"warn") {
+        return Ok((!warnings.is_empty()).then(|| warnings.join("\n")));
     }
 
     let mut grants = Vec::new();

@@ -104,7 +104,7 @@ pub(super) async fn remedy(
             .0;
         let option = RequestLine::get(&format!("{folder}/PATH")).option();
         text += &format!(
-            "\nName a path that the application serves, or a request as in --target 'POST /PATH JSON':\n  {command}{option}"
+            "\nTo try another request, name a path that the application serves, or one as in --target 'POST /PATH JSON':\n  {command}{option}"
         );
     }
     text.push_str(&offer_calls(&reaching, &command, failed));

@@ -30,7 +30,7 @@ fn applied_files_are_printed_and_a_conflict_names_the_reset_that_ends_it() {
         "{output}"
     );
 
-    fs::remove_dir_all(root.join(folder.trim_end_matches('`'))).unwrap();
+    fs::remove_dir_all(root.join(folder.split('`').next().unwrap())).unwrap();
     let mut dev = start_dev(root, &FREE_PORTS);
     dev.wait_for_output("applied the migration 1_users.sql");
     let (_, output) = dev.stop_with_signal(libc::SIGINT);

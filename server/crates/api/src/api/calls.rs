@@ -255,7 +255,7 @@ fn find_in_handler(
                 .collect();
             let hint = did_you_mean(function, functions.iter().copied());
             Err(ApiError::not_found(format!(
-                "`{name}` has no function `{function}`; see `cleave handler ls`{hint}"
+                "`{name}` has no function `{function}`; see `cleave handler show {name}`{hint}"
             )))
         }
         [export] => {

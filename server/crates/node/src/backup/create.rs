@@ -137,16 +137,18 @@ fn begin_snapshots(data: &Path, names: &[impl AsRef<str>]) -> Vec<Begun> {
 fn copy_databases(databases: Vec<Begun>, copies: &Path, progress: &mut dyn Progress) -> Result<Vec<Gap>> {
     let mut damaged = Vec::new();
     for (name, snapshot) in databases {
-        match snapshot.and_then(|snapshot| copy_database(&name, snapshot, copies, progress)) {
-            Ok(()) => {}
-            Err(cleave_sqlite::Error::Damaged { reason, .. }) => {
-                for end in ["", "-wal", "-shm"] {
-                    let _ = fs::remove_file(copies.join(format!("{name}{end}")));
-                }
-                damaged.push(Gap::new(&name, format!("it is damaged: {reason}")));
-            }
+        let reason = match snapshot.and_then(|snapshot| copy_database(&name, snapshot, copies, progress)) {
+            Ok(()) => continue,
+            Err(cleave_sqlite::Error::Damaged { reason, .. }) => reason,
+            Err(cleave_sqlite::Error::NotADatabase { source, .. }) => source.to_string(),
             Err(error) => bail!("cannot copy `{name}`: {error}"),
+        };
+
+        for end in ["", "-wal", "-shm"] {
+            let _ = fs::remove_file(copies.join(format!("{name}{end}")));
         }
+        let reason = format!("it is damaged: {reason}; keep your earlier backups, and restore one of them");
+        damaged.push(Gap::new(&name, reason));
     }
     Ok(damaged)
 }

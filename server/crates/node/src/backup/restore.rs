@@ -21,7 +21,7 @@ use super::{
     queue_moves, sql_databases,
 };
 use crate::data_lock::DataLock;
-use crate::databases::keep_refusals;
+use crate::databases::keep_later_migrations;
 use crate::origin::Origin;
 
 /// Folder of a backup that is being unpacked.
@@ -105,7 +105,7 @@ fn restore_locked(
     }
     let is_copy = set_identity(&unpacked.0, options.as_copy)?;
     let warnings = if is_copy { Vec::new() } else { queue_moves::warnings(data, &unpacked.0) };
-    keep_refusals(data, &unpacked.0);
+    keep_later_migrations(data, &unpacked.0);
     progress.begin("writing to the disk", 0);
     give_to_owner(data, &unpacked.0).context("cannot give the files to the owner of the data directory")?;
     sync_disk(&unpacked.0)?;

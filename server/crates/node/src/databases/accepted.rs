@@ -199,14 +199,21 @@ impl Record {
     }
 }
 
-/// Adds the refusals of a data directory to an unpacked backup, because a restore leaves their files in the folder.
-pub(crate) fn keep_refusals(data: &Path, unpacked: &Path) {
-    let refused = MIGRATIONS.read(data).unwrap_or_default().content.refused;
-    if !refused.is_empty() {
-        let restored = Accepted::default();
-        restored.open_once(unpacked);
-        restored.update(|record| record.refused.extend(refused));
+/// Tells an unpacked backup of the refusals and migrations since then, because a restore leaves their files in the folder.
+pub(crate) fn keep_later_migrations(data: &Path, unpacked: &Path) {
+    let Record { refused, applied, .. } = MIGRATIONS.read(data).unwrap_or_default().content;
+    if refused.is_empty() && applied.is_empty() {
+        return;
     }
+
+    let restored = Accepted::default();
+    restored.open_once(unpacked);
+    restored.update(|record| {
+        record.refused.extend(refused);
+        for (database, files) in applied {
+            record.applied.entry(database).or_default().extend(files);
+        }
+    });
 }
 
 /// Writes the first record of a data directory.

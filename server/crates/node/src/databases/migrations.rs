@@ -39,11 +39,18 @@ impl Database {
         }
     }
 
-    /// Returns true if pending files may belong to a refused version, or were undone by restoring the database.
+    /// Returns true if pending files may belong to a refused version, or were undone.
     pub(super) fn may_be_unwanted(&self, pending: &Pending) -> bool {
+        self.accepted.follows_refusal(&self.settings.name) || self.has_undone(pending)
+    }
+
+    /// Returns true if a pending file has run before. The database was then restored or lost.
+    pub(super) fn has_undone(&self, pending: &Pending) -> bool {
         let name = &self.settings.name;
-        let was_undone = |file: &String| pending.has_history && self.accepted.has_applied(name, file);
-        self.accepted.follows_refusal(name) || pending.files.iter().any(was_undone)
+        pending
+            .files
+            .iter()
+            .any(|file| self.accepted.has_applied(name, file))
     }
 
     /// Applies the pending files. `on_applied` gets the name of each.

@@ -263,9 +263,11 @@ impl<'a> TreeBuilder<'a> {
         let after_ns = start.saturating_sub(self.starts[parent]);
         let parent_ns = saturating_i64(spans.duration_ns[parent]);
         let spare_ns = parent_ns - saturating_i64(spans.duration_ns[child]);
-        // A client that failed alone has given up, for example after a timeout.
+        // A client that failed alone has given up, for example after a timeout. The server of an unsampled call is its
+        // child only because it starts within it.
         let is_awaited = spans.kind(parent) == SpanKind::Client
             && spans.kind(child) == SpanKind::Server
+            && !is_unsampled_call(spans, parent)
             && (spans.has_failed(child) || !spans.has_failed(parent));
         // A server that is longer than its client goes on after its answer, so only its start is known to be within.
         let latest_ns = if spare_ns < 0 { parent_ns } else { spare_ns };
