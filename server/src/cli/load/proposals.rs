@@ -1,11 +1,15 @@
 //! The requests that a node proposes. Those that only read are sent without a question; a call becomes a command to copy.
 
+use std::collections::BTreeSet;
+
 use cleave_load::experiments::once;
 use cleave_load::experiments::run::Options;
 use cleave_load::format::list;
 use cleave_load::node::api::Api;
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::load_requests::{Proposal, ProposalSource, REDACTED, RequestLine};
 use cleave_protocol::format::shell_word;
 
@@ -77,8 +81,14 @@ pub(super) async fn remedy(
 ) -> String {
     let api = Api::new(server);
     let reaching = api.proposals(handlers).await.unwrap_or_default();
-    // Another path of any web handler may reach them.
-    let all = api.proposals(&[]).await.unwrap_or_default();
+    // Another path may reach them, unless they have functions to call and no web handler calls them.
+    let known = server.fetch(&endpoints::HANDLERS).await.map(|page| page.items);
+    let is_off_the_web = known.is_ok_and(|known| !is_behind_web_handler(handlers, &known));
+    let all = if is_off_the_web && !reaching.is_empty() {
+        Vec::new()
+    } else {
+        api.proposals(&[]).await.unwrap_or_default()
+    };
     let page = reaching
         .iter()
         .chain(&all)
@@ -109,6 +119,23 @@ pub(super) async fn remedy(
     }
     text.push_str(&offer_calls(&reaching, &command, failed));
     text
+}
+
+/// Returns true if one of these handlers serves HTTP, or is called by one that does, directly or through others.
+fn is_behind_web_handler(handlers: &[HandlerName], known: &[Handler]) -> bool {
+    let mut seen = BTreeSet::from_iter(handlers);
+    let mut waiting = Vec::from_iter(handlers);
+    while let Some(name) = waiting.pop() {
+        let Some(handler) = known.iter().find(|handler| handler.name == *name) else {
+            continue;
+        };
+        if handler.http {
+            return true;
+        }
+        let callers = handler.callers.iter().map(|caller| &caller.handler);
+        waiting.extend(callers.filter(|caller| seen.insert(caller)));
+    }
+    handlers.is_empty()
 }
 
 /// Says how the paths begin that lead to these handlers, if another web handler has `/`.

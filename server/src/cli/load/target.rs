@@ -50,8 +50,9 @@ impl FromStr for TargetArg {
         let host = text.find("://").map_or(0, |at| at + "://".len());
         let (origin, path) = text.split_at(text[host..].find(['/', '?']).map_or(text.len(), |at| host + at));
         // The password of an argument is hidden only in a message that quotes the whole argument.
-        let origin =
-            url(origin).map_err(|error| error.replace(&format!("`{origin}`"), &format!("`{given}`")))?;
+        let or_path = if host == 0 { "; if it is a path, begin it with `/`" } else { "" };
+        let origin = url(origin)
+            .map_err(|error| error.replace(&format!("`{origin}`"), &format!("`{given}`")) + or_path)?;
         if path.starts_with('?') {
             return Err("a query needs a path; write `/` before the `?`".to_owned());
         }
@@ -110,5 +111,7 @@ mod tests {
         for text in ["", "a:1/b", "ftp://a/b", "http://user@a/b", "http://a?b=/c"] {
             assert!(text.parse::<TargetArg>().is_err(), "{text}");
         }
+        let error = "users/1".parse::<TargetArg>().unwrap_err();
+        assert!(error.ends_with("begin it with `/`"), "{error}");
     }
 }
