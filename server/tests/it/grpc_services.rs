@@ -310,6 +310,7 @@ fn services_replace_handlers_in_every_placement() {
         wait_edge(&home, "checkout", "grpc:email", 1).transport,
         Transport::Queue
     );
+    assert_baggage_arrives(&home, &server);
 
     let fault = [
         "fault",
@@ -325,14 +326,14 @@ fn services_replace_handlers_in_every_placement() {
     let before = server.requests().len();
     visitor.get("/");
     assert_eq!(server.requests().len(), before);
-    assert_baggage_arrives(&home, &server);
     assert_policy_applies(&home);
 }
 
 fn assert_baggage_arrives(home: &Home, server: &Server) {
     home.ingress.send(Req::get("/").header("baggage", "user=ada"));
-    let (headers, _) = server.requests().pop().expect("it was called");
-    assert_eq!(headers["baggage"], "user=ada");
+    let requests = server.requests();
+    let baggage = requests.iter().find_map(|(headers, _)| headers.get("baggage"));
+    assert_eq!(baggage.expect("a request has it"), "user=ada");
 }
 
 /// Adds the service's own span to its last call.

@@ -155,7 +155,13 @@ impl Checker<'_> {
         self.get(&endpoints::MESSAGE.at("notes").at(&id));
         self.get(&endpoints::MESSAGES.at("notes"));
         self.get(&endpoints::QUEUE.at("notes"));
-        std::fs::remove_dir_all(self.home.data().join("blobs")).expect("the folder exists");
+
+        // Only a folder with a file can be lost.
+        let blobs = self.home.data().join("blobs");
+        std::fs::create_dir_all(blobs.join("ad")).expect("the data directory is writable");
+        std::fs::write(blobs.join("ad/picture"), "").expect("the folder is writable");
+        self.get(&endpoints::ATTENTION);
+        std::fs::remove_dir_all(blobs).expect("the folder exists");
         self.send(&endpoints::ACCEPT_LOSS, &json!({"store": "blobs"}));
         self.send(&endpoints::DOCTOR, &json!({}));
         self.send(&endpoints::PLACE, &json!({"mode": "together"}));

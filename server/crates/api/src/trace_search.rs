@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::api::traces::{TraceQuery, TraceSummary};
-use cleave_protocol::{HandlerName, Span, SpanKind, TraceId};
+use cleave_protocol::{HandlerName, Span, TraceId};
 use cleave_traces::otlp::model::{self, KeyValue, Value};
 use cleave_traces::otlp::{self, TracesData, span_name, traces_data};
 use cleave_traces::service_calls::service_name;
@@ -172,9 +172,17 @@ pub(super) async fn root_names(traces: &Traces) -> Result<BTreeSet<String>, ApiE
     })
     .await?;
 
-    let requests = operations(traces, Some(ingress)).await?.into_iter();
-    let server = KINDS[SpanKind::Server as usize];
-    names.extend(requests.filter_map(|(name, kind)| (kind == server).then_some(name)));
+    let requests = TraceSearch {
+        query: Query::Spans(equals(Column::RootHandler, ingress.as_str())),
+        from_ns: 0,
+        to_ns: 0,
+        limit: SAMPLE_TRACES,
+    };
+    for summary in find(traces, &requests).await? {
+        if let Some(columns) = traces.span_columns(summary.trace_id).await? {
+            names.insert(root_name(traces, &summary, &columns).await?);
+        }
+    }
     Ok(names)
 }
 

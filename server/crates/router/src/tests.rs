@@ -270,18 +270,14 @@ async fn unsampled_call_records_span_only_on_failure() {
     harness.router.swap(table(1, callee, None));
     harness.call(call(false)).await.unwrap();
     assert!(harness.spans.try_recv().is_err());
-    harness
-        .call(Call {
-            args: Bytes::new(),
-            ..call(false)
-        })
-        .await
-        .unwrap_err();
+    let failing = Call {
+        args: Bytes::new(),
+        ..call(false)
+    };
+    let parent = failing.trace.span_id;
+    harness.call(failing).await.unwrap_err();
     let span = harness.spans.try_recv().unwrap();
-    assert_eq!(
-        (span.parent_id, span.stages),
-        (Some(call(false).trace.span_id), None)
-    );
+    assert_eq!((span.parent_id, span.stages), (Some(parent), None));
     assert!(span.is_unsampled());
     assert!(matches!(
         span.status,

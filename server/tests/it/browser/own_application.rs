@@ -202,6 +202,7 @@ async fn measure_split(page: &mut Page, home: &Home, gallery: &Gallery) {
     page.evaluate(SHORTEN_LOAD_TEST).await;
     page.click("[data-action='see-cost']").await;
     page.wait_for("[data-traffic='running']").await;
+    page.wait_until("the request for the run", "!!window.asked").await;
     let asked = page
         .evaluate("[window.asked.focus, window.asked.compare.map(side => side.name)]")
         .await;

@@ -239,8 +239,8 @@ mod tests {
             ),
             // Two names selected from a list, escaped by Grafana.
             (
-                r#"{name=~"GET /a\\.b|shop:cart/cart\\.get"}"#,
-                "{ name = \"GET /a.b\" || name = \"shop:cart/cart.get\" }",
+                r#"{name=~"read /a\\.b|shop:cart/cart\\.get"}"#,
+                "{ name = \"read /a.b\" || name = \"shop:cart/cart.get\" }",
             ),
             (r#"{ name !~ "a\\*|b" }"#, "{ name != \"a*\" && name != \"b\" }"),
             ("{ name =~ \".+\" }", "{ name =~ \"?*\" }"),

@@ -64,12 +64,6 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
                 "has an effect only with `url`; add that or remove the key",
             );
         }
-        if !section.has("migrations") {
-            section.refuse(
-                "baseline",
-                "has an effect only with `migrations`; add that or remove the key",
-            );
-        }
         let header_line = section.locate(()).line;
         let database = Database {
             line: url.as_ref().map_or(header_line, |url| url.line),
@@ -85,6 +79,12 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
             is_privileged,
             is_withheld: false,
         };
+        if !section.has("migrations") {
+            section.refuse(
+                "baseline",
+                "has an effect only with `migrations`; add that or remove the key",
+            );
+        }
         section.report_unknown_keys();
         if let Some(name) = section.check(DatabaseName::parse(name)) {
             config.databases.insert(name, database);

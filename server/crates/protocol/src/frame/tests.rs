@@ -577,7 +577,7 @@ fn rejects_non_canonical_numbers() {
     ] {
         assert_eq!(decode_call(bad), Err(FrameError::Number), "{bad:?}");
     }
-    assert!(matches!(decode_call(&[8]), Err(FrameError::Unknown { .. })));
+    assert!(matches!(decode_call(&[16]), Err(FrameError::Unknown { .. })));
     for status in [CONTINUE, 6, 8] {
         assert!(matches!(
             decode_reply(&[status], false),

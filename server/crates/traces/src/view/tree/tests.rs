@@ -39,6 +39,7 @@ pub(crate) fn build_tree(spans: &[TestSpan], root: Option<u64>) -> Tree {
         start_ns: column(|span| span.start_ns),
         duration_ns: column(|span| span.duration_ns),
         kind_byte: spans.iter().map(kind).collect(),
+        edge: vec![NONE; spans.len()],
         ..Columns::default()
     };
     Tree::build(&columns, root)
