@@ -1,8 +1,7 @@
 //! Frames that nodes exchange over QUIC, TCP and Unix sockets: conversion between bytes and values, without I/O.
 //!
-//! Decoders never index, never recurse and never allocate by an announced length. Their memory grows only with the
-//! received bytes. The decoder of a frame's head returns `None` while bytes are missing, so a reader can pass whatever
-//! has arrived. Reading and writing streams is part of the server's `transport`.
+//! Decoders never index, never recurse and never allocate by an announced length. The decoder of a frame's head returns
+//! `None` while bytes are missing, so a reader can pass whatever has arrived. `transport` reads and writes the streams.
 //!
 //! ```text
 //! call     flags u8 · caller LEB · function LEB · remaining_us LEB · hop u8 · traceparent 26 B · len LEB ·
