@@ -22,6 +22,12 @@ pub(super) fn parse_time(text: &str) -> Result<u64, InvalidInput> {
 fn parse_moment(text: &str, zone: &TimeZone) -> Result<u64, InvalidInput> {
     let moment = text.parse::<Timestamp>().or_else(|_| {
         let local = text.parse::<DateTime>().map_err(|_| unknown_form())?;
+        // A machine without any setting is in UTC.
+        if zone.is_unknown() && std::env::var_os("TZ").is_some() {
+            return Err(invalid!(
+                "TZ names no known time zone; correct it, or add an offset such as `+08:00`"
+            ));
+        }
         match zone.to_ambiguous_timestamp(local).offset() {
             AmbiguousOffset::Unambiguous { offset } => offset.to_timestamp(local).map_err(|_| unknown_form()),
             AmbiguousOffset::Fold { before, after } | AmbiguousOffset::Gap { before, after } => {

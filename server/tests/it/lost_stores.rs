@@ -341,3 +341,15 @@ fn backup_replaces_no_other_file_and_leaves_out_a_damaged_database() {
     let said = back_up(&home).ok().stderr;
     assert!(said.contains("lacks databases/app.db: it is damaged"), "{said}");
 }
+
+#[test]
+fn backup_without_handlers_replaces_none_that_has_some() {
+    let (mut home, _migrations) = start_migrated();
+    home.interrupt();
+    fs::write(home.folder().join("app.wasm"), "").unwrap();
+    back_up(&home).ok();
+
+    fs::remove_dir_all(home.folder()).unwrap();
+    let refusal = back_up(&home).failed(1).stderr;
+    assert!(refusal.contains("lacks all handlers"), "{refusal}");
+}

@@ -220,7 +220,7 @@ fn restore_applies_no_later_file_and_status_names_the_command_that_does() {
         let status = app.status();
         assert!(!status.contains("accept-loss"), "{status}");
         assert!(status.contains("`2.sql` is pending"), "{status}");
-        assert!(app.deploy("first/price"));
+        assert!(app.deploy("first/price") && app.deploy("three") && app.deploy("first/price"));
         assert_eq!(app.applied(), [1], "it may be a rollback");
         app.run_advised_deployment();
         assert_eq!((ask(&app.home, 1), app.applied()), (1, vec![1, 2]));
@@ -281,6 +281,72 @@ fn copied_file_that_was_refused_migrates_at_no_start() {
     assert_eq!(app.applied(), [1]);
     assert!(app.deploy("three"));
     assert_eq!((ask(&app.home, 1), app.applied()), (3, vec![1, 2]));
+}
+
+#[test]
+#[ignore = "needs components"]
+fn version_before_a_failed_migration_serves_after_a_start_and_a_restore() {
+    let mut app = Application::start(None);
+    app.write_migration(2, "DROP TABLE missing;");
+    app.copy("three");
+    app.home.wait_logged("`price.wasm` is rejected");
+    app.archive("backup");
+    app.write_migration(2, "");
+
+    app.crash();
+    assert_eq!((ask(&app.home, 1), app.applied()), (1, vec![1]));
+    app.run_advised_deployment();
+    assert_eq!((ask(&app.home, 1), app.applied()), (1, vec![1, 2]));
+
+    app.home.kill();
+    app.archive("restore");
+    app.home.restart();
+    assert_eq!((ask(&app.home, 1), app.applied()), (1, vec![1]));
+}
+
+#[test]
+#[ignore = "needs components"]
+fn current_component_applies_nothing_after_a_stopped_node_went_back() {
+    for is_restored in [false, true] {
+        let mut app = Application::start(None);
+        app.archive("backup");
+        assert!(app.deploy("three"));
+        app.write_migration(2, "");
+        app.home.kill();
+        if is_restored {
+            std::fs::remove_file(app.home.data().join("migrations.json")).unwrap();
+            app.archive("restore");
+        } else {
+            app.copy("first/price");
+        }
+
+        app.home.restart();
+        assert!(app.deploy("first/price"));
+        assert_eq!(app.applied(), [1]);
+    }
+}
+
+#[test]
+#[ignore = "needs components"]
+fn start_with_a_new_baseline_only_lists_the_files() {
+    let mut app = Application::start(None);
+    app.home.interrupt();
+    // As if another tool had migrated the database so far.
+    let database = app.home.data().join("databases/app.db").display().to_string();
+    assert!(run_by_hand(&database, "DROP TABLE _sqlx_migrations"));
+    std::fs::remove_file(app.home.data().join("migrations.json")).unwrap();
+    let rules = std::fs::read_to_string(app.home.rules_file()).unwrap();
+    std::fs::write(
+        app.home.rules_file(),
+        rules.replace("[database.app]", "[database.app]\nbaseline = '1.sql'"),
+    )
+    .unwrap();
+    app.write_migration(2, "");
+
+    app.home.restart();
+    assert_eq!(app.applied(), [1]);
+    app.run_advised_deployment();
+    assert_eq!(app.applied(), [1, 2]);
 }
 
 #[test]

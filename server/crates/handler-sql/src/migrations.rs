@@ -53,8 +53,8 @@ pub struct Migrations {
 pub struct Pending {
     /// The names of the files that would run, in their order.
     pub files: Vec<String>,
-    /// True if the database has records of migrations.
-    pub has_history: bool,
+    /// True if the database has tables, or records of migrations.
+    pub has_content: bool,
 }
 
 struct MigrationFile {
@@ -141,7 +141,7 @@ impl Migrations {
         let plan = plan.map_err(|reason| Error::Misconfigured(reason.into()))?;
         Ok(Pending {
             files: plan.pending.iter().map(|(file, _)| file.name.clone()).collect(),
-            has_history: history.contents() == Contents::History,
+            has_content: history.contents() != Contents::NoTables,
         })
     }
 }

@@ -25,9 +25,12 @@ use tokio::time::sleep;
 
 use crate::config::{Config, DATABASES_FOLDER};
 use crate::handler_files::HandlerFiles;
+use crate::handlers::last_good_file;
 use crate::stores::{StoreMonitor, WatchedDatabase};
 use accepted::Accepted;
-pub(crate) use accepted::{ComponentStatus, MIGRATED_FOLDER, MIGRATIONS, keep_later_migrations};
+pub(crate) use accepted::{
+    ComponentStatus, MIGRATED_FOLDER, MIGRATIONS, keep_later_migrations, refused_handlers,
+};
 pub(crate) use migrations::Cause;
 
 /// Maximum number of files that a message names.
@@ -256,12 +259,12 @@ impl Databases {
         self.accepted.knows(handler, file_hash)
     }
 
-    /// Remembers a file that does not fit its callers, because a start has no other version to compare it with.
-    pub(crate) fn set_incompatible(&self, handler: &HandlerName, file_hash: &str) {
-        self.accepted.set_incompatible(handler, file_hash);
+    /// Remembers a refused file that stays in the handlers directory, because a start would take it for a new component.
+    pub(crate) fn set_refused_file(&self, handler: &HandlerName, file_hash: &str) {
+        self.accepted.set_refused_file(handler, file_hash);
     }
 
-    /// Remembers that a new component was refused, so that going back to the current one applies none of its files.
+    /// Remembers that a component was refused or rolled back, so that deploying the current one applies none of its files.
     pub(crate) async fn note_refusal(&self, names: &[DatabaseName]) {
         for database in &self.named(names) {
             if !database
@@ -308,7 +311,7 @@ impl Databases {
 
     /// Names the pending files with the command that applies them, or says why the folder cannot be used.
     async fn describe_pending(&self, database: &Database, users: &[HandlerName]) -> Option<String> {
-        let component = HandlerFiles::read(&self.data).path(users.first()?);
+        let user = users.first()?;
         let pending = match database.list_pending().await {
             Ok(pending) if !pending.files.is_empty() => pending,
             // The probe reports a server that is down.
@@ -316,6 +319,8 @@ impl Databases {
             Err(error) => return Some(error.to_string()),
         };
 
+        let copy = last_good_file(&self.data, user);
+        let component = copy.unwrap_or_else(|| HandlerFiles::read(&self.data).path(user));
         let deploy = format!("cleave deploy {}", shell_word(&component.to_string_lossy()));
         let files = quoted(&pending.files);
         let (verb, them) = if pending.files.len() == 1 { ("is", "it") } else { ("are", "them") };
@@ -327,7 +332,7 @@ impl Databases {
             )
         } else if database.may_be_unwanted(&pending) {
             format!(
-                "{files} {verb} pending after a refusal; deploy a new version, remove {them}, or {request}"
+                "{files} {verb} pending after a refusal, a rollback or a restore; deploy a new version, remove {them}, or {request}"
             )
         } else {
             format!("{files} {verb} pending; apply {them} with `{deploy}`")

@@ -58,7 +58,7 @@ struct Operator {
     dumped: u64,
     /// The most files that the database has ever had.
     applied_max: u64,
-    /// True if files have been pending ever since a refusal.
+    /// True if files have been pending ever since a refusal or a rollback.
     follows_refusal: bool,
     /// The files of the accepted components, the current one last.
     components: Vec<String>,
@@ -117,6 +117,7 @@ impl Operator {
             }
             Step::RollBack => {
                 self.components.rotate_right(1);
+                self.follows_refusal = true;
                 self.deploy(self.components.last().expect("there are two"), &[])
                     .ok();
             }

@@ -45,15 +45,15 @@ impl<'m> Plan<'m> {
             }
         }
 
-        match pending.last() {
-            Some((last, _)) if needs_baseline && baseline.is_none() => Err(invalid!(
+        // An example with one of the files would be copied, and the wrong one skips files or repeats them.
+        if needs_baseline && baseline.is_none() && !pending.is_empty() {
+            return Err(invalid!(
                 "the database `{database}` has tables but no record of migrations, so its files could run a second time; \
-                 name the last file that it has in [database.{database}], such as `baseline = \"{}\"`, or write \
-                 `baseline = \"{NO_FILE}\"` if it has none of them",
-                last.name
-            )),
-            _ => Ok(Self { adopted, pending }),
+                 write `baseline = \"FILE\"` in [database.{database}], with the last file that it already has, or \
+                 `baseline = \"{NO_FILE}\"` if it has none of them"
+            ));
         }
+        Ok(Self { adopted, pending })
     }
 }
 

@@ -348,7 +348,7 @@ async fn check_adoption(database: &Database) {
     for (baseline, expected) in [("2_cents.sql", 501), ("0003", 500)] {
         let reset = "DROP TABLE _sqlx_migrations; DELETE FROM t; INSERT INTO t VALUES (500, 'a')";
         run_by_hand(database, reset).await;
-        for (wrong, named) in [(None, "baseline = \"3_more.sql\""), (Some("4"), "not among")] {
+        for (wrong, named) in [(None, "baseline = \"FILE\""), (Some("4"), "not among")] {
             let error = migrate_from(wrong, settings, &files).await.unwrap_err();
             assert!(error.contains(named), "{error}");
         }

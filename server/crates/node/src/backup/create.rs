@@ -21,6 +21,9 @@ use super::{
     create_private_folder, data_folders, document_names, gaps, is_plain_file, names_in, queue_moves,
     sql_databases,
 };
+use crate::databases::refused_handlers;
+use crate::handler_files::HandlerFiles;
+use crate::handlers::last_good_file;
 use crate::origin::Origin;
 
 /// Where a backup is written.
@@ -33,9 +36,9 @@ pub enum Destination {
 }
 
 impl Destination {
-    fn check_replaceable(&self, gaps: &[Gap]) -> Result<()> {
+    fn check_replaceable(&self, gaps: &[Gap], has_handlers: bool) -> Result<()> {
         match self {
-            Self::File(path) => gaps::check_replaceable(path, gaps),
+            Self::File(path) => gaps::check_replaceable(path, gaps, has_handlers),
             Self::Output => Ok(()),
         }
     }
@@ -52,7 +55,7 @@ pub fn create(
     progress: &mut dyn Progress,
 ) -> Result<Manifest> {
     check_directory(data)?;
-    destination.check_replaceable(&gaps::lost_stores(data))?;
+    destination.check_replaceable(&gaps::lost_stores(data), true)?;
 
     let begun = ObjectSnapshot::begin(&data.join(OBJECTS));
     let (objects, pause) =
@@ -72,6 +75,7 @@ pub fn create(
     }
     copy_files(data, &copies)?;
     found.extend(gaps::remove_damaged_documents(&copies)?);
+    replace_refused_files(data, &copies)?;
     if data.join(DATABASES_FOLDER).is_dir() {
         create_private_folder(&copies.join(DATABASES_FOLDER))?;
     }
@@ -86,10 +90,10 @@ pub fn create(
 
     // A store can have vanished while it was copied.
     found.extend(gaps::lost_stores(data));
-    destination.check_replaceable(&found)?;
     gaps::forget_folders(&copies)?;
     let sources = [(copies.as_path(), ""), (objects, OBJECTS)];
     let manifest = Manifest::new(&sources, created_unix_ms, servers(&copies)?, found)?;
+    destination.check_replaceable(&manifest.gaps, manifest.content.handlers > 0)?;
     progress.begin("writing the archive", manifest.content.bytes);
     let mut write = |output: &mut dyn Write| archive::write(output, &manifest, &sources, progress);
     match destination {
@@ -180,6 +184,17 @@ fn copy_files(data: &Path, copies: &Path) -> Result<()> {
         // Hidden files are still being written.
         for name in names_in(&from)?.iter().filter(|name| !name.starts_with('.')) {
             copy_file(&from, &to, name)?;
+        }
+    }
+    Ok(())
+}
+
+/// Puts the versions that serve in the place of refused files, because the tables fit those.
+fn replace_refused_files(data: &Path, copies: &Path) -> Result<()> {
+    for name in refused_handlers(copies) {
+        if let Some(serving) = last_good_file(data, &name) {
+            fs::copy(&serving, HandlerFiles::read(copies).path(&name))
+                .with_context(|| format!("cannot copy `{}`", serving.display()))?;
         }
     }
     Ok(())

@@ -74,7 +74,7 @@ pub(super) fn forget_folders(copies: &Path) -> Result<()> {
 }
 
 /// Fails if there is a file that is no backup, or a backup that lacks less than one with these gaps.
-pub(super) fn check_replaceable(path: &Path, gaps: &[Gap]) -> Result<()> {
+pub(super) fn check_replaceable(path: &Path, gaps: &[Gap], has_handlers: bool) -> Result<()> {
     let shown = path.display();
     let mut file = match File::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -85,15 +85,14 @@ pub(super) fn check_replaceable(path: &Path, gaps: &[Gap]) -> Result<()> {
     }
 
     let Some(former) = archive::manifest(&mut file) else {
-        bail!(
-            "`{shown}` is not a backup of Cleave, so it is not replaced; choose another name, or delete it"
-        );
+        bail!("`{shown}` is not a backup of Cleave, so it is not replaced; choose another name");
     };
     let is_new = |gap: &&Gap| {
         let is_left_out = !former.content.has_traces && TRACE_DATABASES.contains(&gap.name.as_str());
         !is_left_out && former.gaps.iter().all(|known| known.name != gap.name)
     };
-    let new = Vec::from_iter(gaps.iter().filter(is_new).map(Gap::to_string));
+    let mut new = Vec::from_iter(gaps.iter().filter(is_new).map(Gap::to_string));
+    new.extend((former.content.handlers > 0 && !has_handlers).then(|| "all handlers".to_owned()));
     if new.is_empty() {
         return Ok(());
     }

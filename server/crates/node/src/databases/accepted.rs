@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 
 use cleave_common::document::{Backup, Declaration, Document, SetAside};
 use cleave_protocol::HandlerName;
+use cleave_runtime::load_component::read_file;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -36,11 +37,12 @@ pub(crate) struct Record {
     handlers: BTreeMap<HandlerName, Component>,
     /// The hashes of each handler's accepted files, oldest first.
     known: BTreeMap<HandlerName, Vec<String>>,
-    /// The hash of each handler's last file in the handlers directory that did not fit its callers.
-    incompatible: BTreeMap<HandlerName, String>,
+    /// The hash of each handler's last file in the handlers directory that was refused: for its callers, or its migrations.
+    #[serde(rename = "incompatible")]
+    refused_files: BTreeMap<HandlerName, String>,
     /// The databases that this node has used with migrations.
     databases: BTreeMap<String, Mark>,
-    /// The databases that have had pending files ever since a new component was refused.
+    /// The databases that have had pending files ever since a refusal, a rollback or a restore.
     refused: BTreeMap<String, Mark>,
     /// The names of the files that this node has applied to each database. One that is pending again was undone.
     applied: BTreeMap<String, BTreeSet<String>>,
@@ -59,8 +61,8 @@ pub(crate) enum ComponentStatus {
     Earlier,
     /// The handler has served without a record, so the file that a start finds counts as accepted.
     Unrecorded,
-    /// It was copied into the handlers directory, and did not fit its callers.
-    Incompatible,
+    /// It was copied into the handlers directory, and did not fit its callers or failed to migrate.
+    Refused,
     New,
 }
 
@@ -105,7 +107,7 @@ impl Accepted {
             Some(Component::Version(hash)) if hash == version_hash => ComponentStatus::Current,
             Some(Component::Unknown) => ComponentStatus::Unrecorded,
             _ if record.knows(handler, file_hash) => ComponentStatus::Earlier,
-            _ if record.incompatible.get(handler).is_some_and(is_file) => ComponentStatus::Incompatible,
+            _ if record.refused_files.get(handler).is_some_and(is_file) => ComponentStatus::Refused,
             _ => ComponentStatus::New,
         }
     }
@@ -119,21 +121,19 @@ impl Accepted {
             let current = Component::File(file_hash.to_owned());
             record.handlers.insert(handler.clone(), current);
             record
-                .incompatible
+                .refused_files
                 .retain(|name, hash| name != handler || hash != file_hash);
 
             let known = record.known.entry(handler.clone()).or_default();
             known.retain(|hash| hash != file_hash);
             known.push(file_hash.to_owned());
-            if known.len() > KNOWN_MAX {
-                known.remove(0);
-            }
+            known.drain(..known.len().saturating_sub(KNOWN_MAX));
         });
     }
 
-    pub(super) fn set_incompatible(&self, handler: &HandlerName, file_hash: &str) {
+    pub(super) fn set_refused_file(&self, handler: &HandlerName, file_hash: &str) {
         self.update(|record| {
-            record.incompatible.insert(handler.clone(), file_hash.to_owned());
+            record.refused_files.insert(handler.clone(), file_hash.to_owned());
         });
     }
 
@@ -199,21 +199,43 @@ impl Record {
     }
 }
 
-/// Tells an unpacked backup of the refusals and migrations since then, because a restore leaves their files in the folder.
+/// Tells an unpacked backup of the components, refusals and migrations since then, because a restore leaves their files in the folder.
 pub(crate) fn keep_later_migrations(data: &Path, unpacked: &Path) {
-    let Record { refused, applied, .. } = MIGRATIONS.read(data).unwrap_or_default().content;
-    if refused.is_empty() && applied.is_empty() {
+    let Record {
+        known,
+        refused,
+        applied,
+        ..
+    } = MIGRATIONS.read(data).unwrap_or_default().content;
+    if known.is_empty() && refused.is_empty() && applied.is_empty() && !MIGRATIONS.path(unpacked).exists() {
         return;
     }
 
     let restored = Accepted::default();
     restored.open_once(unpacked);
     restored.update(|record| {
+        for (handler, mut hashes) in known {
+            let own = record.known.entry(handler).or_default();
+            hashes.retain(|hash| !own.contains(hash));
+            own.extend(hashes);
+        }
         record.refused.extend(refused);
+        // On another machine, nothing tells which of the pending files have run before.
+        record.refused.extend(record.databases.clone());
         for (database, files) in applied {
             record.applied.entry(database).or_default().extend(files);
         }
     });
+}
+
+/// Returns the handlers whose file in the handlers directory was refused.
+pub(crate) fn refused_handlers(data: &Path) -> Vec<HandlerName> {
+    let files = HandlerFiles::read(data);
+    let refused = MIGRATIONS.read(data).unwrap_or_default().content.refused_files;
+    let present = refused.into_iter().filter(|(name, hash)| {
+        read_file(&files.path(name)).is_ok_and(|file| blake3::hash(&file).to_string() == *hash)
+    });
+    present.map(|(name, _)| name).collect()
 }
 
 /// Writes the first record of a data directory.

@@ -1,7 +1,7 @@
 //! Decides whether a version migrates one database, and does that.
 //!
-//! A new component and an explicit request apply the pending files. Anything else only lists them, unless the node uses a
-//! database without a history for the first time.
+//! A new component and an explicit request apply the pending files. Anything else only lists them, unless the node uses an
+//! empty database for the first time.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -39,7 +39,7 @@ impl Database {
         }
     }
 
-    /// Returns true if pending files may belong to a refused version, or were undone.
+    /// Returns true if pending files may belong to a version that was refused or rolled back, or were undone.
     pub(super) fn may_be_unwanted(&self, pending: &Pending) -> bool {
         self.accepted.follows_refusal(&self.settings.name) || self.has_undone(pending)
     }
@@ -58,13 +58,13 @@ impl Database {
         self.exclusively(self.apply(on_applied)).await
     }
 
-    /// Checks that handlers can use the database. Migrates it only at its first use.
+    /// Checks that handlers can use the database. Migrates it only if it is empty at its first use.
     pub(super) async fn resume(&self, on_applied: &(dyn Fn(&str) + Sync)) -> Result<(), Error> {
         self.exclusively(async {
             let name = &self.settings.name;
             // `cleave dev` deploys after its start, and prints what that applies.
             if self.migrations.is_some() && !self.accepted.has_used(name) && !self.is_dev {
-                if !self.pending().await?.has_history {
+                if !self.pending().await?.has_content {
                     return self.apply(on_applied).await;
                 }
                 self.accepted.set_used(name);

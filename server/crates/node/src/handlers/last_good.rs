@@ -1,4 +1,4 @@
-//! `LastGood`: a copy of each handler's active file, which serves if a start finds the file itself damaged.
+//! `LastGood`: a copy of each handler's active file, which serves if a start finds the file itself damaged or refused.
 //!
 //! A copy is written while its version loads, and gets its name when that version becomes active. It is deleted with its
 //! handler. A node works without these copies, so a failure to write one fails no deployment.
@@ -14,14 +14,21 @@ use super::upload::TemporaryFile;
 use crate::folder::handler_name;
 use crate::handler_files::HandlerFiles;
 
+const FOLDER: &str = "last-good";
+
 /// The folder of the copies.
 #[derive(Clone)]
 pub(super) struct LastGood(PathBuf);
 
+/// Returns the copy of a handler's active file, if the handlers directory has another file. Blocks.
+pub(crate) fn last_good_file(data: &Path, name: &HandlerName) -> Option<PathBuf> {
+    LastGood(data.join(FOLDER)).instead_of(name, &HandlerFiles::read(data).path(name))
+}
+
 impl LastGood {
     /// Deletes unfinished copies, and those of handlers that were removed while the node was stopped.
     pub(super) fn open(data: &Path) -> Self {
-        let copies = Self(data.join("last-good"));
+        let copies = Self(data.join(FOLDER));
         let files = HandlerFiles::read(data);
         for entry in fs::read_dir(&copies.0).into_iter().flatten().flatten() {
             let path = entry.path();

@@ -79,12 +79,8 @@ impl Handlers {
     pub(crate) async fn finish_load(&self, load: &FileLoad, is_start: bool) -> bool {
         let mut last_good = None;
         let loaded = async {
-            let version = Box::pin(self.load_file(load, is_start)).await;
-            if version.is_err() && is_start {
-                last_good = Box::pin(self.load_last_good(load)).await;
-            }
             let migrated = async {
-                let version = version?;
+                let version = Box::pin(self.load_file(load, is_start)).await?;
                 let migration = self.migrate_for_file(&load.name, &load.path, &version).await?;
                 Ok((version, migration))
             };
@@ -92,6 +88,9 @@ impl Handlers {
             if outcome.is_err() {
                 let file_hash = self.hash_file(&load.path).await.unwrap_or_default();
                 self.note_refusal(&load.name, &file_hash).await;
+                if is_start {
+                    last_good = Box::pin(self.load_last_good(load)).await;
+                }
             }
             outcome
         };
@@ -122,7 +121,7 @@ impl Handlers {
         Ok(version)
     }
 
-    /// Loads the version that served before a file was damaged.
+    /// Loads the version that served before a file was damaged or refused.
     async fn load_last_good(&self, load: &FileLoad) -> Option<Version> {
         let name = &load.name;
         let copies = self.last_good.clone();

@@ -26,10 +26,12 @@ impl Handlers {
             // Undoing an edit is no rollback.
             _ if is_requested || self.config.is_dev => Cause::Migration,
             ComponentStatus::Current => Cause::Repetition,
-            ComponentStatus::Earlier => Cause::Return,
-            ComponentStatus::Unrecorded | ComponentStatus::Incompatible | ComponentStatus::New => {
-                Cause::Migration
+            ComponentStatus::Earlier => {
+                // A script may repeat its rollback.
+                Box::pin(self.databases.note_refusal(&version.grants().databases)).await;
+                Cause::Return
             }
+            ComponentStatus::Unrecorded | ComponentStatus::Refused | ComponentStatus::New => Cause::Migration,
         };
         self.prepare_databases(name, version, cause).await
     }
@@ -70,8 +72,20 @@ impl Handlers {
         let is_uploaded = status == ComponentStatus::Current && self.is_uploaded(name, path).await;
         match self.version(name) {
             _ if version.grants().databases.is_empty() || is_uploaded => {}
+            None if status == ComponentStatus::Earlier && !self.config.is_dev => {
+                drop(self.migrate(name, version, false).await?)
+            }
             None if is_known => drop(self.prepare_databases(name, version, Cause::Return).await?),
-            None if is_at_start && status == ComponentStatus::Incompatible => {
+            None if is_at_start
+                && status == ComponentStatus::Refused
+                && self.last_good.instead_of(name, path).is_some() =>
+            {
+                return Err(Rejection::new(
+                    "it was refused before this start",
+                    "deploy it again, which repeats its checks and its migrations",
+                ));
+            }
+            None if is_at_start && status == ComponentStatus::Refused => {
                 // The file of the accepted version is gone, so this one serves. It does not become the accepted one.
                 tracing::warn!(handler = %name, "`{}` was refused, and serves without its migrations", file_name(path));
                 self.prepare_databases(name, version, Cause::Return).await?;
@@ -80,7 +94,7 @@ impl Handlers {
             Some(active) if active.artifact().hash != version.artifact().hash => {
                 // The table reports the refusal, and checks again when a caller changes.
                 if self.check_replaces(name, version).is_err() {
-                    self.databases.set_incompatible(name, &version.file_hash);
+                    self.databases.set_refused_file(name, &version.file_hash);
                     self.note_refusal(name, &version.file_hash).await;
                 }
                 return Ok(MigrationState::Waiting);
@@ -109,6 +123,7 @@ impl Handlers {
         };
         let outcome = self.migrate(name, &version, false).await;
         if outcome.is_err() {
+            self.databases.set_refused_file(name, &version.file_hash);
             self.note_refusal(name, &version.file_hash).await;
         }
 
