@@ -172,7 +172,7 @@ pub struct Recorder {
     pub statuses: BTreeMap<u16, u64>,
     /// Number of failures by reason. Each status has its own entry.
     pub failures: BTreeMap<Failure, u64>,
-    /// The trace of one request for each reason, as far as there is one.
+    /// The first recorded trace for each reason. Later ones can lack spans, because a node limits those of failures.
     pub failure_traces: BTreeMap<Failure, TraceId>,
     /// Requests that ended within the recorded time, including those of the warm-up. Only an open loop counts them.
     pub window: WindowCounts,
@@ -288,8 +288,9 @@ impl Recorder {
             self.errors += 1;
             operation.errors += 1;
             *self.failures.entry(failure.clone()).or_default() += 1;
-            self.failure_traces
-                .extend(sample.trace_id.map(|id| (failure.clone(), id)));
+            if let Some(id) = sample.trace_id {
+                self.failure_traces.entry(failure.clone()).or_insert(id);
+            }
         }
         if is_timed(&sample.outcome) {
             self.response.saturating_record(response);
@@ -325,7 +326,9 @@ impl Recorder {
         for (failure, count) in &other.failures {
             *self.failures.entry(failure.clone()).or_default() += count;
         }
-        self.failure_traces.extend(other.failure_traces.clone());
+        for (failure, id) in &other.failure_traces {
+            self.failure_traces.entry(failure.clone()).or_insert(*id);
+        }
         self.response.merge(&other.response);
         self.service.merge(&other.service);
         self.unloaded_service.merge(&other.unloaded_service);

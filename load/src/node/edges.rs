@@ -20,6 +20,8 @@ use crate::statistics::traced_calls::{TracedCalls, TracedRequest};
 
 /// Largest number of requests of a placement whose traces are read. Each is one request to the API.
 const READ_MAX: usize = 300;
+/// Number of traces that are read at most for each one that is needed.
+const TRIED_PER_WANTED: usize = 5;
 /// Number of traces that are read at once, so that the node and this process do not wait for each other.
 const CONCURRENT_READS: usize = 8;
 /// Time after a response until the trace of its request can be listed.
@@ -60,20 +62,24 @@ pub async fn read(
         let times = unix_ms(period.times.start)..unix_ms(period.times.end);
         let wanted = READ_MAX.div_ceil(periods.len());
         let mut listed = api.request_traces(&times, usize::MAX, None).await?.items;
-        // Calls without a placement were kept only for being slow or failed.
-        listed.retain(|summary| !summary.placement.is_empty() || summary.handlers.len() == 1);
         listed.retain(|summary| !period.has_other_traffic || period.steps.contains_key(&summary.trace_id));
-        listed.truncate(wanted);
 
-        // The oldest first, because the newest may still be running.
-        for summaries in listed.rchunks(CONCURRENT_READS) {
-            let reading = summaries
-                .iter()
-                .map(|summary| read_request(api.clone(), summary.trace_id, deadline));
-            for (trace, messages) in JoinSet::from_iter(reading).join_all().await.into_iter().flatten() {
-                statements.add_request(&trace, &messages);
-                let step = period.steps.get(&trace.summary.trace_id).copied();
-                requests.push(TracedRequest::new(step, &trace, &messages));
+        // Traces that were kept only for being slow or failed are of no use, so older ones take their place.
+        let enough = requests.len() + wanted;
+        listed.truncate(wanted * TRIED_PER_WANTED);
+        while requests.len() < enough && !listed.is_empty() {
+            let newest = Vec::from_iter(listed.drain(..listed.len().min(enough - requests.len())));
+
+            // The oldest first, because the newest may still be running.
+            for summaries in newest.rchunks(CONCURRENT_READS) {
+                let reading = summaries
+                    .iter()
+                    .map(|summary| read_request(api.clone(), summary.trace_id, deadline));
+                for (trace, messages) in JoinSet::from_iter(reading).join_all().await.into_iter().flatten() {
+                    statements.add_request(&trace, &messages);
+                    let step = period.steps.get(&trace.summary.trace_id).copied();
+                    requests.push(TracedRequest::new(step, &trace, &messages));
+                }
             }
         }
     }

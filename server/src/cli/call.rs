@@ -7,15 +7,20 @@ use clap::Args;
 use cleave_common::text;
 use cleave_protocol::api::calls::CallRequest;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::{HandlerName, InterfaceName};
+use cleave_protocol::span::STACKTRACE;
+use cleave_protocol::{ErrorCode, HandlerName, InterfaceName, TraceId};
 use serde_json::Value;
 
+use super::client::Client;
 use super::error::{Error, usage};
 use super::output::{duration, eprint_line, print_json};
 use super::{Remote, input, to_ms};
 
 /// Maximum length of the arguments in bytes. It is the API's limit.
 const JSON_BYTES_MAX: u64 = 32 << 20;
+/// How long the span of another process may take to arrive, and how often it is looked for.
+const SPAN_WAIT: Duration = Duration::from_secs(2);
+const SPAN_POLL: Duration = Duration::from_millis(100);
 
 /// Arguments of `cleave call`.
 #[derive(Debug, Args)]
@@ -62,7 +67,18 @@ pub(super) async fn run(args: &CallArgs) -> Result<(), Error> {
     };
     let call = endpoints::call(&args.interface, &args.function);
     let client = args.remote.client().waiting(args.timeout);
-    let reply = client.send(&call, &request).await?;
+    let mut reply = client.send(&call, &request).await;
+    if let Err(cleave_client::Error::Refused(problem)) = &mut reply
+        && let Some(trace) = problem.trace_id
+        && problem.stack.is_none()
+        && problem.code == ErrorCode::Deadline.as_str()
+    {
+        problem.stack = tokio::time::timeout(SPAN_WAIT, stack_in_trace(&client, trace))
+            .await
+            .ok();
+    }
+
+    let reply = reply?;
     if args.remote.json {
         return print_json(&reply);
     }
@@ -73,6 +89,18 @@ pub(super) async fn run(args: &CallArgs) -> Result<(), Error> {
         reply.trace_id
     ));
     Ok(())
+}
+
+/// Waits for the stack of a call that has missed its deadline. Apart, the caller gives up before the callee can send it.
+async fn stack_in_trace(client: &Client, trace: TraceId) -> String {
+    loop {
+        let detail = client.fetch(&endpoints::TRACE.at(trace)).await;
+        let rows = detail.iter().flat_map(|detail| &detail.spans);
+        if let Some(stack) = rows.rev().find_map(|row| row.span.text_attribute(STACKTRACE)) {
+            return stack.to_string();
+        }
+        tokio::time::sleep(SPAN_POLL).await;
+    }
 }
 
 fn arguments(argument: Option<&str>) -> Result<Value, Error> {

@@ -105,6 +105,13 @@ fn trap_deadline_and_memory_limit_name_their_function_together_and_apart() {
             assert!(shown.contains("Stack trace of pricing "), "{shown}");
         }
     }
+
+    let late = run(
+        &home,
+        &["call", "pricing", "times-ten", "1", "--timeout", "1500ms"],
+    )
+    .failed(1);
+    assert!(late.stderr.contains("at pricing::spin"), "{late:?}");
 }
 
 #[test]
@@ -206,6 +213,8 @@ fn every_filter_finds_each_crash_that_was_not_sampled() {
             ["--status", "error"],
             ["--handler", "pricing"],
             ["--handler", "kiosk"],
+            ["--query", &format!("{{ placement = {mode} }}")],
+            ["--query", r#"{ handler = "kiosk" } > { handler = "pricing" }"#],
             ["--edge", "kiosk -> pricing"],
             ["--query", r#"{ handler = "pricing" && status = error }"#],
             ["--query", "{ .http.response.status_code >= 500 }"],

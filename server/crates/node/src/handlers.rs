@@ -50,6 +50,7 @@ use crate::config::{Config, EdgeName, EdgeRule};
 use crate::handler_files::HandlerFiles;
 use file_names::MisnamedFile;
 use last_good::LastGood;
+pub(crate) use last_good::last_good_file;
 use loading::{Loading, READS_MAX};
 use migration::MigrationState;
 use parts::{InnerImport, InnerPart};
@@ -134,8 +135,8 @@ impl Entry {
 
     /// Returns the instance policy of the active version.
     fn policy(&self, limits: Limits) -> Option<InstancePolicy> {
-        let engine = self.version.as_ref()?.artifact().engine;
-        Some(limits.policy.unwrap_or_else(|| engine.default_policy()))
+        let artifact = self.version.as_ref()?.artifact();
+        Some(limits.policy.unwrap_or_else(|| artifact.default_policy()))
     }
 }
 

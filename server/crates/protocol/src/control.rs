@@ -255,7 +255,7 @@ pub struct Limits {
     pub calls_max: u32,
     /// Timeout of a call. It can shorten the caller's deadline, but not extend it.
     pub timeout_ms: Option<u64>,
-    /// Lifetime of the instances. The default is `shared` for components with async functions, else `pooled`.
+    /// Lifetime of the instances. The default is `shared` for components that export async functions, else `pooled`.
     pub policy: Option<InstancePolicy>,
     /// Maximum number of concurrent calls per shared instance.
     pub instance_calls_max: u32,

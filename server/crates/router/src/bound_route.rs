@@ -83,7 +83,16 @@ impl BoundRoute {
         let transport = bound.transport;
         let reply = bound.dispatcher.try_dispatch_now(call)?;
         Ok(Box::pin(async move {
+            let span_fields = SpanFields {
+                caller: &self.caller,
+                function: &self.function,
+                trace: &trace,
+                fault: None,
+                decision: None,
+            };
             let open = OpenCall {
+                router: &self.router,
+                fields: span_fields,
                 route: &route,
                 transport,
                 entered,
@@ -97,13 +106,6 @@ impl BoundRoute {
             }
 
             let status = outcome.as_ref().map(|_| SpanStatus::Ok);
-            let span_fields = SpanFields {
-                caller: &self.caller,
-                function: &self.function,
-                trace: &trace,
-                fault: None,
-                decision: None,
-            };
             let route_and_transport = Some((&*route, transport));
             self.router
                 .record_standalone_span(span_fields, route_and_transport, entered, status);

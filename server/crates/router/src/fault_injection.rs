@@ -82,7 +82,7 @@ impl Router {
         let mut result = AttemptResult::new(outcome, &call, send, entered);
         if self.can_retry(&mut attempt, &call, &result) {
             return self
-                .retry_route(call, bound_route, entered, attempt.discard())
+                .retry_route(&call, bound_route, entered, attempt.discard())
                 .await;
         }
         if effects.fate == Fate::ReplyLost {

@@ -153,17 +153,18 @@ impl Router {
             decision,
             ..History::default()
         };
-        let mut attempt = self.attempt(&route, &call, bound_route, entered, history)?;
+        // Kept for the span, and for a retry.
+        let retained = call.clone();
+        let mut attempt = self.attempt(&route, &retained, bound_route, entered, history)?;
         if !route.faults.is_empty() {
             return Box::pin(self.send_with_faults(call, attempt, bound_route, entered)).await;
         }
-        // Kept for the span, and for a retry.
-        let retained = call.clone();
         let send = attempt.elapsed_if_traced(entered);
         let outcome = attempt.send(attempt.prepare_call(call, entered), entered).await;
         let result = AttemptResult::new(outcome, &retained, send, entered);
         if self.can_retry(&mut attempt, &retained, &result) {
-            return Box::pin(self.retry_route(retained, bound_route, entered, attempt.discard())).await;
+            let history = attempt.discard();
+            return Box::pin(self.retry_route(&retained, bound_route, entered, history)).await;
         }
         self.record_outcome(attempt, &retained, entered, result)
     }
@@ -171,16 +172,16 @@ impl Router {
     /// Resolves and sends a call again that did not run.
     async fn retry_route(
         &self,
-        call: Call,
+        call: &Call,
         bound_route: Option<&BoundRoute>,
         entered: Instant,
         mut history: History,
     ) -> Result<Reply, CallError> {
         let mut attempts = 1;
         loop {
-            let resolved = self.cached_or_resolve(&call, bound_route);
-            let route = resolved.map_err(|error| self.unrouted(&call, entered, error))?;
-            let mut attempt = self.attempt(&route, &call, bound_route, entered, history)?;
+            let resolved = self.cached_or_resolve(call, bound_route);
+            let route = resolved.map_err(|error| self.unrouted(call, entered, error))?;
+            let mut attempt = self.attempt(&route, call, bound_route, entered, history)?;
             let send = attempt.elapsed_if_traced(entered);
             let prepared = attempt.prepare_call(call.clone(), entered);
             // The previous attempts may have used up the time.
@@ -189,9 +190,9 @@ impl Router {
             } else {
                 attempt.send(prepared, entered).await
             };
-            let result = AttemptResult::new(outcome, &call, send, entered);
-            if attempts == ATTEMPTS_MAX || !self.can_retry(&mut attempt, &call, &result) {
-                return self.record_outcome(attempt, &call, entered, result);
+            let result = AttemptResult::new(outcome, call, send, entered);
+            if attempts == ATTEMPTS_MAX || !self.can_retry(&mut attempt, call, &result) {
+                return self.record_outcome(attempt, call, entered, result);
             }
             history = attempt.discard();
             attempts += 1;
@@ -233,9 +234,9 @@ impl Router {
 
     /// Chooses a replica and opens the call's span.
     fn attempt<'r>(
-        &self,
+        &'r self,
         route: &'r Route,
-        call: &Call,
+        call: &'r Call,
         bound_route: Option<&BoundRoute>,
         entered: Instant,
         mut history: History,
@@ -258,6 +259,8 @@ impl Router {
             fault: None,
             history,
             open: OpenCall {
+                router: self,
+                fields: SpanFields::from_call(call),
                 route,
                 transport: target.transport,
                 entered,

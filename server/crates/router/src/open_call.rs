@@ -4,8 +4,10 @@ use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Reply;
-use cleave_protocol::{CallError, Transport, http_call};
+use cleave_protocol::{CallError, SpanStatus, Transport, http_call};
 
+use super::Router;
+use super::spans::{SpanFields, missed_deadline};
 use super::table::Route;
 use crate::edges::{CallStatus, CompletedCall};
 
@@ -21,6 +23,8 @@ impl Route {
 
 /// A call on its way. If it is dropped, the call was cancelled. That is a failure only after its deadline.
 pub(super) struct OpenCall<'r> {
+    pub(super) router: &'r Router,
+    pub(super) fields: SpanFields<'r>,
     pub(super) route: &'r Route,
     pub(super) transport: Transport,
     pub(super) entered: Instant,
@@ -56,9 +60,22 @@ impl OpenCall<'_> {
 impl Drop for OpenCall<'_> {
     fn drop(&mut self) {
         let now = Instant::now();
-        let status = if now < self.deadline { CallStatus::Ok } else { CallStatus::Failed };
-        self.route
-            .counters
-            .record_empty(self.transport, status, now - self.entered);
+        let (is_late, latency) = (now >= self.deadline, now - self.entered);
+        let counters = &self.route.counters;
+        counters.record_empty(
+            self.transport,
+            if is_late { CallStatus::Failed } else { CallStatus::Ok },
+            latency,
+        );
+
+        if !self.fields.trace.sampled && counters.keeps_span(is_late, latency) {
+            let status = if is_late { missed_deadline(self.fields.function) } else { SpanStatus::Ok };
+            self.router.record_standalone_span(
+                self.fields,
+                Some((self.route, self.transport)),
+                self.entered,
+                Ok(status),
+            );
+        }
     }
 }

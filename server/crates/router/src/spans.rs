@@ -11,7 +11,7 @@ use cleave_call::dispatch::{Call, Reply};
 use cleave_call::telemetry::{OpenSpan, fields};
 use cleave_protocol::span::{CONNECT_NS, CallerStages, Stages, Value};
 use cleave_protocol::{
-    CallError, FunctionPath, HandlerName, SpanKind, SpanStatus, TraceContext, Transport, edge_name,
+    CallError, ErrorCode, FunctionPath, HandlerName, SpanKind, SpanStatus, TraceContext, Transport, edge_name,
 };
 
 use super::bound_route::BoundRoute;
@@ -58,6 +58,14 @@ impl Router {
                 .attributes
                 .push((fields::ARGS.into(), Value::Text(text.into())));
         }
+
+        // The caller has the same deadline, and can be ended before this call notices it.
+        let deadline = call.deadline;
+        span.on_end(move |span, _| {
+            if span.status == SpanStatus::Ok && span.stages.is_none() && Instant::now() >= deadline {
+                span.status = missed_deadline(&span.name);
+            }
+        });
         Some(span)
     }
 
@@ -87,6 +95,10 @@ impl Router {
             None => edge_name(caller, &function.interface).into(),
         };
         record.attributes.push((fields::EDGE.into(), Value::Text(edge)));
+        let placement = Value::Text(Arc::clone(self.table.load().placement()));
+        record
+            .attributes
+            .extend((!trace.sampled).then(|| (fields::PLACEMENT.into(), placement)));
         if let Some(fault) = fault {
             let fault = Value::Text(Arc::clone(fault));
             record.attributes.push((fields::FAULT.into(), fault));
@@ -120,6 +132,14 @@ impl<'a> SpanFields<'a> {
             fault: None,
             decision: None,
         }
+    }
+}
+
+/// Returns the status of a call that was dropped after its deadline.
+pub(super) fn missed_deadline(function: &dyn std::fmt::Display) -> SpanStatus {
+    SpanStatus::Failed {
+        code: ErrorCode::Deadline,
+        message: format!("`{function}` did not respond by its deadline"),
     }
 }
 

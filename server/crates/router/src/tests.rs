@@ -824,3 +824,33 @@ async fn cancelled_call_counts_without_a_failure() {
     }
     assert_eq!(harness.counts(), Some((1, 0, 0)));
 }
+
+#[tokio::test]
+async fn span_of_a_call_that_is_dropped_after_its_deadline_has_failed() {
+    let mut harness = harness();
+    let callee = fake_dispatch(|_| std::future::pending());
+    harness.router.swap(table(1, callee as Dispatcher, None));
+    for is_sampled in [true, false] {
+        let deadline = Instant::now() + Duration::from_millis(50);
+        let _ = tokio::time::timeout_at(
+            deadline.into(),
+            harness.call(Call {
+                deadline,
+                ..call(is_sampled)
+            }),
+        )
+        .await;
+
+        let span = harness.spans.try_recv().unwrap();
+        assert!(
+            matches!(
+                span.status,
+                SpanStatus::Failed {
+                    code: ErrorCode::Deadline,
+                    ..
+                }
+            ),
+            "{span:?}"
+        );
+    }
+}

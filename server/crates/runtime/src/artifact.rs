@@ -12,6 +12,7 @@ use cleave_call::wit_type::FunctionType;
 use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::builtin;
 use cleave_protocol::builtin::program::{is_async_run, is_run};
+use cleave_protocol::control::InstancePolicy;
 use cleave_protocol::{FunctionPath, InterfaceName, TypeHash};
 use wasmtime::Engine;
 use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem};
@@ -116,6 +117,29 @@ impl Artifact {
     /// Returns the name of this version for users: the first 12 characters of the hash.
     pub fn version(&self) -> &str {
         self.hash.get(..12).unwrap_or(&self.hash)
+    }
+
+    /// Returns the policy that applies if none is configured. An instance runs only one synchronous export at a time, also
+    /// on the concurrent engine.
+    pub fn default_policy(&self) -> InstancePolicy {
+        let mut functions = self.exports.iter().flat_map(|export| &export.functions);
+        let is_async = self.http_async || functions.any(|function| function.ty.is_async);
+        if is_async && self.engine == EngineKind::Concurrent {
+            InstancePolicy::Shared
+        } else {
+            InstancePolicy::Pooled
+        }
+    }
+
+    /// Returns true if a call of another handler stops all calls of its instance.
+    pub(super) fn has_blocking_calls(&self) -> bool {
+        let of_handlers = self
+            .imports
+            .iter()
+            .filter(|import| import.kind == ImportKind::Handler);
+        of_handlers
+            .flat_map(|import| &import.functions)
+            .any(|function| !function.ty.is_async)
     }
 
     /// Returns the functions that the component imports from interfaces whose names begin with `prefix`.

@@ -129,6 +129,8 @@ impl LinkContext<'_> {
             pre: pre.clone(),
             http: HttpExport::find(artifact, pre)?,
             is_only_program: artifact.is_only_program(),
+            default_policy: artifact.default_policy(),
+            has_blocking_calls: artifact.has_blocking_calls(),
             executor: Arc::clone(self.executor),
             router: Arc::clone(self.router),
             recorder: Arc::clone(self.recorder),

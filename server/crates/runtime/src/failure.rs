@@ -145,6 +145,36 @@ pub(super) fn unsupported_call(what: &str, guest: &StoreState, reason: &str) -> 
     CallError::new(ErrorCode::Trapped, message)
 }
 
+/// Returns why a guest has responded with a server error, as frameworks do after they have caught an exception.
+pub(super) fn cause_of_error_response(
+    context: HandlerContext<'_>,
+    guest: &mut StoreState,
+    error_lines: &[String],
+) -> Option<CallError> {
+    let exception = GuestException::find(error_lines).filter(|exception| exception.has_frames);
+    let message = denied_growth(context, guest).or_else(|| Some(exception.as_ref()?.message.clone()))?;
+    let stack = exception.map(|exception| exception.stack).unwrap_or_default();
+    Some(redact_error(
+        guest.settings.secrets(),
+        CallError::new(ErrorCode::Trapped, message).with_detail(stack),
+    ))
+}
+
+fn denied_growth(context: HandlerContext<'_>, guest: &mut StoreState) -> Option<String> {
+    let section = context.policy.section(context.handler);
+    let limits = &context.policy.limits;
+    Some(match guest.limiter.take_denied_growth()? {
+        DeniedGrowth::Memory(bytes) => format!(
+            "it requested {bytes} bytes of memory, the limit is {}; raise `memory` in [handler.{section}]",
+            limits.memory_bytes_max
+        ),
+        DeniedGrowth::Tables(elements) => format!(
+            "it requested {elements} elements in tables, the limit is {}; raise `tables` in [handler.{section}]",
+            limits.table_elements_max
+        ),
+    })
+}
+
 /// Describes the limit that a guest exceeded, with the setting that raises it.
 fn exceeded_limit(
     context: HandlerContext<'_>,
@@ -153,20 +183,8 @@ fn exceeded_limit(
 ) -> Option<String> {
     let section = context.policy.section(context.handler);
     let limits = &context.policy.limits;
-    match guest.limiter.take_denied_growth() {
-        Some(DeniedGrowth::Memory(bytes)) => {
-            return Some(format!(
-                "it requested {bytes} bytes of memory, the limit is {}; raise `memory` in [handler.{section}]",
-                limits.memory_bytes_max
-            ));
-        }
-        Some(DeniedGrowth::Tables(elements)) => {
-            return Some(format!(
-                "it requested {elements} elements in tables, the limit is {}; raise `tables` in [handler.{section}]",
-                limits.table_elements_max
-            ));
-        }
-        None => {}
+    if let Some(denied) = denied_growth(context, guest) {
+        return Some(denied);
     }
     if error.downcast_ref::<Trap>() == Some(&Trap::StackOverflow) {
         return Some(format!(

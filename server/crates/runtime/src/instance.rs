@@ -373,8 +373,11 @@ impl Instance {
         deployed.load_score.record_call(&self.cpu_permit);
         let ran = since.map(|_| Instant::now());
         self.store.data_mut().end_call();
+        let details = self.store.data().call.details.clone();
+        let mut error_lines = Vec::new();
         let answered = match outcome {
             Some(Ok(mut handled)) => {
+                error_lines.extend(self.store.data_mut().call.error_lines.drain(..));
                 self.cpu_permit.release();
                 let context = since.map(|_| self.take_call());
                 Ok(active.result(&mut handled, context, ran))
@@ -402,6 +405,10 @@ impl Instance {
         match response.map(|finished| http_call::failure_status(&finished.value)) {
             Ok(Some(status)) => {
                 span_details::keep_logs_of_failure(guest);
+                if let Some(cause) = failure::cause_of_error_response(deployed.context(), guest, &error_lines)
+                {
+                    details.add_cause(cause, guest.call.late_span.as_deref_mut());
+                }
                 guest.call.end_late_span_as(|| http_status::of_server(status));
             }
             outcome => guest.call.end_late_span(outcome.err()),

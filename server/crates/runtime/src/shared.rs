@@ -76,6 +76,8 @@ pub(super) struct InstanceSpec {
     pub(super) http: Option<HttpExport>,
     /// True if each of its calls runs a program.
     pub(super) is_only_program: bool,
+    pub(super) default_policy: InstancePolicy,
+    pub(super) has_blocking_calls: bool,
     pub(super) executor: Arc<Executor>,
     pub(super) router: Dispatcher,
     pub(super) recorder: Arc<Recorder>,
@@ -175,7 +177,7 @@ impl SharedPool {
         let policy = if spec.is_only_program {
             InstancePolicy::Fresh
         } else {
-            limits.policy.unwrap_or(InstancePolicy::Shared)
+            limits.policy.unwrap_or(spec.default_policy)
         };
         let prewarm_target = PrewarmTarget::new(limits, Arc::clone(&spec.prewarm_needed));
         let concurrency = match policy {
@@ -366,6 +368,7 @@ impl PoolState {
     ///
     /// The order of preference is: the least loaded busy instance below a quarter of its capacity, an idle one, a new
     /// one, any with free capacity. The threshold is low because an instance runs on only one thread at a time.
+    /// A guest whose calls block its instance shares one only if no other can start.
     fn choose_slot(self: &Arc<Self>, slots: &mut Slots, deadline: Instant) -> Option<usize> {
         let least_loaded = |slots: &Slots, loads: std::ops::Range<usize>| {
             let loaded = slots
@@ -376,7 +379,8 @@ impl PoolState {
             let chosen = loaded.filter(|(load, _)| loads.contains(load)).min();
             chosen.map(|(_, at)| at)
         };
-        let calm = least_loaded(slots, 1..self.concurrency.div_ceil(4)).or_else(|| least_loaded(slots, 0..1));
+        let calm_max = if self.spec.has_blocking_calls { 1 } else { self.concurrency.div_ceil(4) };
+        let calm = least_loaded(slots, 1..calm_max).or_else(|| least_loaded(slots, 0..1));
         if calm.is_some() {
             return calm;
         }

@@ -11,7 +11,7 @@ use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, Recorder};
 use cleave_protocol::format::duration;
 use cleave_protocol::profile::PROFILE;
 use cleave_protocol::span::{STACKTRACE, Value};
-use cleave_protocol::{ErrorCode, HandlerName, Span, SpanId, SpanKind, SpanStatus};
+use cleave_protocol::{CallError, ErrorCode, HandlerName, Span, SpanId, SpanKind, SpanStatus};
 use cleave_stacks::Samples;
 use parking_lot::Mutex;
 use wasmtime::{StoreContextMut, WasmBacktrace};
@@ -32,6 +32,8 @@ struct Collected {
     span_id: Option<SpanId>,
     profile: Option<Box<Profiler>>,
     guest_spans: GuestSpans,
+    /// Why the guest has responded with a server error.
+    cause: Option<CallError>,
 }
 
 struct Profiler {
@@ -53,6 +55,15 @@ impl SpanDetails {
         let shared = Arc::clone(&collected);
         span.on_end(move |span, recorder| std::mem::take(&mut *shared.lock()).complete(span, recorder));
         Self(Some(collected))
+    }
+
+    /// Notes why the guest has responded with a server error. `late_span` is that of an unsampled call.
+    pub(super) fn add_cause(self, cause: CallError, late_span: Option<&mut OpenSpan>) {
+        let collected = self.0.unwrap_or_default();
+        collected.lock().cause = Some(cause);
+        if let Some(span) = late_span {
+            span.on_end(move |span, _| collected.lock().explain(span));
+        }
     }
 
     /// Lets a function use the guest's own spans and the id of its call's span. Returns `None` if the call has no span.
@@ -83,7 +94,7 @@ pub(super) fn sample(store: &mut StoreContextMut<'_, StoreState>) {
     let is_slow = count >= LATE_SPAN_SAMPLES_MIN && first_at.elapsed() > ALWAYS_SLOW;
     if is_slow && lacks_span(guest) {
         let mut span = late_span(guest, first_at);
-        span.on_end(move |span, _| collected.lock().add_samples(span));
+        span.on_end(move |span, _| collected.lock().explain(span));
         guest.call.late_span = Some(span);
     }
 }
@@ -104,7 +115,7 @@ fn lacks_span(guest: &StoreState) -> bool {
     !guest.call.trace.sampled && guest.call.late_span.is_none()
 }
 
-/// Opens a span for an unsampled call, from the first moment at which it was seen.
+/// Opens a span for an unsampled call, from the first moment at which it was seen. Only a request knows its start.
 fn late_span(guest: &StoreState, began: Instant) -> Box<OpenSpan> {
     let StoreState {
         recorder,
@@ -112,6 +123,7 @@ fn late_span(guest: &StoreState, began: Instant) -> Box<OpenSpan> {
         call,
         ..
     } = guest;
+    let began = call.progress.as_ref().map_or(began, |progress| progress.began());
     let name = call.name.to_text();
     let mut span = OpenSpan::begin_at(recorder, &call.trace, SpanKind::Server, handler, &name, began);
     span.span_mut().status = abandoned(handler);
@@ -148,8 +160,17 @@ impl Collected {
         (count, first_at)
     }
 
-    /// Adds the profile to a span, and the last stack if the call was interrupted.
-    fn add_samples(&self, span: &mut Span) {
+    /// Adds the cause and the profile to a span, and the last stack if the call was interrupted.
+    fn explain(&self, span: &mut Span) {
+        if let (Some(cause), SpanStatus::Failed { message, .. }) = (&self.cause, &mut span.status) {
+            *message = format!("{message}: {}", cause.message);
+            span.attributes.extend(
+                cause
+                    .stack()
+                    .map(|stack| (STACKTRACE.into(), Value::Text(stack.into()))),
+            );
+        }
+
         let Some(profiler) = &self.profile else { return };
         if let Some(profile) = profiler.samples.profile() {
             span.attributes
@@ -174,7 +195,7 @@ impl Collected {
         if self.profile.is_some() && span.status == SpanStatus::Ok && span.cold.is_none() {
             span.status = abandoned(&span.handler);
         }
-        self.add_samples(span);
+        self.explain(span);
         self.guest_spans.record(span, recorder);
     }
 }

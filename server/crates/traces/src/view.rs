@@ -18,4 +18,4 @@ pub(super) mod request_samples;
 pub(super) mod rows;
 mod search_result;
 pub(super) mod tree;
-mod unsampled;
+pub(super) mod unsampled;

@@ -107,7 +107,7 @@ impl<'a> Report<'a> {
         if engine == Engine::Concurrent {
             text.push_str(&format!(
                 "  runs      {}, on the {} engine: it has async functions\n",
-                engine.default_policy().as_str(),
+                good.policy().as_str(),
                 engine.as_str()
             ));
         }
@@ -292,7 +292,7 @@ impl ValidComponent {
         if self.is_single_use {
             InstancePolicy::Fresh
         } else {
-            self.accepted.artifact.engine.default_policy()
+            self.accepted.artifact.default_policy()
         }
     }
 

@@ -43,6 +43,11 @@ impl Progress {
         })
     }
 
+    /// Returns when the exchange began on this node.
+    pub fn began(&self) -> Instant {
+        self.began
+    }
+
     /// Records received bytes of the request. Every [`PROGRESS_BYTES`] move the deadline.
     pub fn record(&self, bytes: usize) {
         let received = self.request_bytes.fetch_add(bytes as u64, Ordering::Relaxed) + bytes as u64;

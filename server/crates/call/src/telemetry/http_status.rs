@@ -61,7 +61,9 @@ fn restore_code(status: &mut SpanStatus, is_of_guest: bool) {
     let rest = [HANDLER_ANSWERED, SERVER_ANSWERED]
         .iter()
         .find_map(|beginning| message.strip_prefix(beginning));
-    if is_of_guest || rest.is_some_and(|status| status.parse::<u16>().is_ok()) {
+    // A cause can follow the status.
+    let status = rest.and_then(|rest| rest.split(':').next());
+    if is_of_guest || status.is_some_and(|status| status.parse::<u16>().is_ok()) {
         *code = ErrorCode::Application;
     }
 }
@@ -76,9 +78,13 @@ mod tests {
             code: ErrorCode::Internal,
             message: "the instance no longer exists".to_owned(),
         };
+        let with_cause = SpanStatus::Failed {
+            code: ErrorCode::Application,
+            message: format!("{HANDLER_ANSWERED}500: ValueError: no name"),
+        };
         let responses = (100..600).flat_map(|status| [of_handler(status), of_server(status)]);
 
-        for sent in responses.chain([of_cleave]) {
+        for sent in responses.chain([of_cleave, with_cause]) {
             let mut status = sent.clone();
             to_wire(&mut status);
             assert!(!matches!(

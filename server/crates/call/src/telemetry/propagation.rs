@@ -132,7 +132,9 @@ impl Propagated {
     pub fn inject(&self, trace: TraceContext, headers: &mut HeaderMap) {
         let has_own_trace = extract(headers).is_some_and(|sent| sent.trace_id != trace.trace_id);
         if !has_own_trace {
-            let parent = HeaderValue::try_from(self.traceparent(trace));
+            // Each request needs a parent of its own, also without a span.
+            let span_id = if trace.sampled { trace.span_id } else { super::new_span_id() };
+            let parent = HeaderValue::try_from(self.traceparent(TraceContext { span_id, ..trace }));
             headers.insert(TRACEPARENT, parent.expect("the header has digits and hyphens"));
             add_if_missing(headers, TRACESTATE, self.tracestate());
         }
@@ -279,6 +281,15 @@ mod tests {
                 .traceparent(own_span(true))
                 .ends_with("-0000000000000007-03")
         );
+    }
+
+    #[test]
+    fn unsampled_requests_have_different_parents() {
+        let mut sent = [HeaderMap::new(), HeaderMap::new()];
+        for headers in &mut sent {
+            Propagated::default().inject(own_span(false), headers);
+        }
+        assert_ne!(sent[0][TRACEPARENT], sent[1][TRACEPARENT]);
     }
 
     #[test]

@@ -339,16 +339,6 @@ crate::enum_names!(Engine {
     Concurrent => "concurrent",
 });
 
-impl Engine {
-    /// Returns the policy that applies if none is configured.
-    pub fn default_policy(self) -> InstancePolicy {
-        match self {
-            Self::Sync => InstancePolicy::Pooled,
-            Self::Concurrent => InstancePolicy::Shared,
-        }
-    }
-}
-
 crate::enum_names!(InstancePolicy {
     Pooled => "pooled",
     Fresh => "fresh",

@@ -21,7 +21,10 @@ pub fn required_engine(component: &[u8]) -> EngineKind {
             .any(|function| is_async_function(&function)),
         Ok(Payload::ComponentImportSection(imports)) => {
             let mut names = imports.into_iter().flatten().map(|import| import.name.name);
-            names.any(|name| name.starts_with("wasi:") && name.contains("@0.3."))
+            // The versions of `wasi:otel` are its own.
+            names.any(|name| {
+                name.starts_with("wasi:") && !name.starts_with("wasi:otel/") && name.contains("@0.3.")
+            })
         }
         _ => false,
     });

@@ -357,6 +357,26 @@ async fn sync_import_blocks_its_instance() {
 }
 
 #[tokio::test]
+async fn blocked_guest_delays_no_other_call() {
+    for guest in [guests::gate(), guests::without_async_exports()] {
+        let permits = Arc::new(Semaphore::new(0));
+        let harness = Harness::new(doubling_router(&permits));
+        harness.serve_with_limits("gate", &guest, Limits::default());
+
+        let release = async {
+            wait_until(|| harness.router.received_calls.lock().len() == 2).await;
+            permits.add_permits(2);
+        };
+        let (a, b, ()) = tokio::join!(
+            harness.value(gate("ask-plain", 3)),
+            harness.value(gate("ask-plain", 4)),
+            release
+        );
+        assert_eq!((a, b), (encode_u64(6), encode_u64(8)));
+    }
+}
+
+#[tokio::test]
 async fn new_version_lets_running_calls_finish() {
     let permits = Arc::new(Semaphore::new(0));
     let harness = Harness::new(doubling_router(&permits));

@@ -3,6 +3,7 @@
 (module
     (import "wasi:http/types@0.2.12" "[constructor]fields" (func $fields (result i32)))
     (import "wasi:http/types@0.2.12" "[constructor]outgoing-response" (func $response (param i32) (result i32)))
+    (import "wasi:http/types@0.2.12" "[method]outgoing-response.set-status-code" (func $set-status (param i32 i32) (result i32)))
     (import "wasi:http/types@0.2.12" "[method]outgoing-response.body" (func $response-body (param i32 i32)))
     (import "wasi:http/types@0.2.12" "[method]outgoing-body.write" (func $body-stream (param i32 i32)))
     (import "wasi:http/types@0.2.12" "[static]outgoing-body.finish" (func $finish-body (param i32 i32 i32 i32)))
@@ -20,6 +21,7 @@
     (memory (export "memory") 4)
     (data (i32.const 1024) "loading\nno")
     (data (i32.const 1040) "Traceback (most recent call last):\n  File \"app.py\", line 7, in greet\nValueError: no name")
+    (global $status (mut i32) (i32.const 200))
     (global $body (mut i32) (i32.const 0))
     (global $output (mut i32) (i32.const 0))
 
@@ -29,6 +31,7 @@
     ;; Sends the head of a response.
     (func $start (param $out i32) (local $it i32)
         (local.set $it (call $response (call $fields)))
+        (drop (call $set-status (local.get $it) (global.get $status)))
         (call $response-body (local.get $it) (i32.const 64))
         (global.set $body (i32.load (i32.const 68)))
         (call $body-stream (global.get $body) (i32.const 64))

@@ -56,3 +56,30 @@ async fn output_of_a_shared_instance_belongs_to_its_only_call() {
         assert_eq!((line.message.as_str(), &*line.function), (expected, "GET /"));
     }
 }
+
+#[tokio::test]
+async fn caught_exception_and_memory_limit_explain_a_server_error() {
+    let respond = "(global.set $status (i32.const 500)) (call $start (local.get $out)) (call $finish)";
+    for (code, cause, has_stack) in [
+        ("(call $print-exception)", "500: ValueError: no name", true),
+        (
+            "(call $print-lines) (drop (memory.grow (i32.const 9999)))",
+            "raise `memory`",
+            false,
+        ),
+    ] {
+        let mut harness = Harness::without_router();
+        harness.serve("web", &guests::http_guest("", &format!("{code} {respond}")));
+        for request in [sampled(get("web")), get("web")] {
+            harness.call(request).await.unwrap();
+
+            let span = tokio::time::timeout(WATCHDOG, harness.spans.recv())
+                .await
+                .unwrap()
+                .unwrap();
+            assert!(format!("{:?}", span.status).contains(cause), "{span:?}");
+            let stack = span.text_attribute(cleave_protocol::span::STACKTRACE);
+            assert_eq!(stack.is_some_and(|stack| stack.contains("in greet")), has_stack);
+        }
+    }
+}

@@ -15,7 +15,7 @@ use rustc_hash::FxHashMap;
 
 use crate::query::{Condition, Query, SetOp};
 use crate::store::block::{CorruptBlock, Details, Head, Record};
-use crate::store::span_columns::SpanColumns;
+use crate::store::span_columns::{NONE, SpanColumns};
 
 use compare::{BlockTest, ColumnTest, DetailTest};
 pub(crate) use prefilter::{build_prefilter, reads_details};
@@ -244,11 +244,17 @@ impl Ancestry {
             return Self(Vec::new());
         }
         let by_id: FxHashMap<u64, u32> = columns.id.iter().copied().zip(0..).collect();
-        Self(
+        let mut parents = Vec::from_iter(
             columns
                 .parent
                 .iter()
-                .map(|parent| by_id.get(parent).copied())
+                .map(|parent| by_id.get(parent).copied().unwrap_or(NONE)),
+        );
+        crate::view::unsampled::nest(columns, &mut parents);
+        Self(
+            parents
+                .into_iter()
+                .map(|parent| (parent != NONE).then_some(parent))
                 .collect(),
         )
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cleave_protocol::{SpanKind, TraceId, Transport};
 use rustc_hash::FxHashMap;
 
-use super::block::{Columns, Head};
+use super::block::{Columns, Head, flag};
 
 /// Index of a missing string, span or row.
 pub(crate) const NONE: u32 = u32::MAX;
@@ -18,7 +18,7 @@ pub(crate) const NONE: u32 = u32::MAX;
 pub(crate) fn is_unsampled_call(columns: &Columns, at: usize) -> bool {
     columns.kind(at) == SpanKind::Client
         && columns.edge[at] != NONE
-        && columns.placement[at] == NONE
+        && (columns.flags[at] & flag::UNSAMPLED != 0 || columns.placement[at] == NONE)
         && columns.transport(at) != Some(Transport::External)
 }
 

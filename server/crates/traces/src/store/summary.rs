@@ -42,6 +42,8 @@ pub(crate) struct SpanFacts<'a> {
     pub(crate) http_status: Option<u16>,
     /// The span has stages, or is an external call. Both exist only in sampled traces.
     pub(crate) is_sampled: bool,
+    /// The span says that its trace was not sampled.
+    is_marked_unsampled: bool,
     /// The span is the first one of an external request or a queue message on this system.
     pub(crate) is_entry: bool,
     /// The span is a call whose callee returned its stages, and therefore recorded its own span.
@@ -116,6 +118,7 @@ impl<'a> SpanFacts<'a> {
                 .or_else(|| span.int_attribute(LEGACY_HTTP_STATUS_CODE))
                 .and_then(|status| u16::try_from(status).ok()),
             is_sampled: span.stages.is_some() || span.is_external(),
+            is_marked_unsampled: span.is_unsampled(),
             is_entry: span.kind == SpanKind::Consumer || span.handler.as_str() == INGRESS,
             has_callee_span: matches!(span.stages, Some(Stages::Caller(_)))
                 && is_call(span.kind, span.transport),
@@ -139,6 +142,7 @@ impl<'a> SpanFacts<'a> {
             http_status: None,
             is_sampled: head.flags[at] & (flag::CALLER | flag::CALLEE) != 0
                 || head.transport(at) == Some(Transport::External),
+            is_marked_unsampled: head.flags[at] & flag::UNSAMPLED != 0,
             is_entry: head.kind(at) == SpanKind::Consumer || handler == ingress,
             has_callee_span: head.flags[at] & flag::CALLER != 0 && is_call(head.kind(at), head.transport(at)),
         }
@@ -156,7 +160,7 @@ impl<'a> SpanFacts<'a> {
             && !self.is_sampled
             && ids.edge != 0
             && ids.peer != 0
-            && ids.placement == 0
+            && (self.is_marked_unsampled || ids.placement == 0)
     }
 
     fn root_rank(&self) -> RootRank {

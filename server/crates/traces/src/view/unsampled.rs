@@ -10,7 +10,7 @@ use crate::store::block::Columns;
 use crate::store::span_columns::is_unsampled_call;
 
 /// Makes each span a child of the latest call to its handler that was running at its start.
-pub(super) fn nest(spans: &Columns, parents: &mut [u32]) {
+pub(crate) fn nest(spans: &Columns, parents: &mut [u32]) {
     let all = 0..parents.len();
     let Some(first) = all.clone().find(|at| is_unsampled_call(spans, *at)) else {
         return;

@@ -81,3 +81,8 @@ for (const { prototype } of [Request, Response]) {
     return boundary ? parseMultipart(new Uint8Array(await this.arrayBuffer()), boundary) : formData.call(this);
   };
 }
+
+// The engine prints an error without its stack. In this form, Cleave adds it to the span of a failed request.
+const printError = console.error.bind(console);
+console.error = (...values) =>
+  printError(...values.map((value) => (value instanceof Error ? `${value}\nStack:\n${value.stack?.trimEnd()}` : value)));

@@ -93,6 +93,22 @@ pub(super) fn slow_starter() -> Vec<u8> {
     wat::parse_str(text).unwrap_or_else(|error| panic!("{error}\n{text}"))
 }
 
+/// Returns a component with the `ask-plain` of [`gate`], in which only a type is async.
+pub(super) fn without_async_exports() -> Vec<u8> {
+    let text = r#"(component
+        (type (func async))
+        (import "test:old/old@0.1.0" (instance $old (export "double" (func (param "x" u32) (result u32)))))
+        (core func $old (canon lower (func $old "double")))
+        (core module $m
+            (import "" "old" (func $old (param i32) (result i32)))
+            (func (export "ask") (param i32) (result i32) (call $old (local.get 0))))
+        (core instance $c (instantiate $m (with "" (instance (export "old" (func $old))))))
+        (func $ask (param "x" u32) (result u32) (canon lift (core func $c "ask")))
+        (instance $i (export "ask-plain" (func $ask)))
+        (export "test:gate/gate@0.1.0" (instance $i)))"#;
+    wat::parse_str(text).unwrap_or_else(|error| panic!("{error}\n{text}"))
+}
+
 /// The core module with the gate's functions.
 const CORE: &str = r#"
         (core module $m

@@ -53,6 +53,8 @@ pub(crate) mod flag {
     pub(crate) const HAS_COLD: u8 = 1 << 5;
     /// The call created its instance.
     pub(crate) const COLD: u8 = 1 << 6;
+    /// Its trace was not sampled. In earlier releases, such a call has no placement instead.
+    pub(crate) const UNSAMPLED: u8 = 1 << 7;
 }
 
 /// Number of a failed call in [`Columns::status`].
@@ -140,6 +142,7 @@ fn flags(span: &Span) -> u8 {
         (span.link.is_some(), flag::LINK),
         (!span.logs.is_empty(), flag::LOGS),
         (has_attributes, flag::ATTRIBUTES),
+        (span.is_unsampled(), flag::UNSAMPLED),
     ] {
         if is_there {
             flags |= its;

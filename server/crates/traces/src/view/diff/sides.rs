@@ -7,6 +7,7 @@ use cleave_protocol::api::diff::{Diff, DiffQuery, SPANS_MAX, TRACES_MAX};
 use cleave_protocol::api::traces::{TraceQuery, TraceSummary};
 
 use super::{Side, TraceSample, diff};
+use crate::store::span_columns::is_unsampled_call;
 use crate::store::summary::INGRESS;
 use crate::view::rows::TraceLayout;
 use crate::{Error, Traces, run_blocking};
@@ -41,7 +42,8 @@ impl Traces {
             })
             .await?;
         side.is_cut = page.next.is_some();
-        // A request without a placement was kept only for being slow or failed, and would distort the usual ones.
+        // A request without a placement, or with an unsampled call, was kept only for being slow or failed. It would
+        // distort the usual ones.
         if page.items.iter().any(|summary| !summary.placement.is_empty()) {
             let is_usual =
                 |summary: &TraceSummary| !summary.placement.is_empty() || summary.handler.as_str() != INGRESS;
@@ -60,6 +62,13 @@ impl Traces {
                 side.traces
                     .extend(layout.map(|layout| trace_sample(summary, layout)));
             }
+        }
+        let is_sampled = |trace: &TraceSample| {
+            let spans = &trace.layout.columns;
+            !(0..spans.len()).any(|at| is_unsampled_call(spans, at))
+        };
+        if side.traces.iter().any(is_sampled) {
+            side.traces.retain(is_sampled);
         }
         if side.traces.is_empty() {
             return Err(fault("query that matches a trace"));
