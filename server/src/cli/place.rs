@@ -91,6 +91,7 @@ impl PlaceArgs {
             loss: self.loss,
             bandwidth: self.bandwidth,
         };
+        let is_current = named.is_none();
         let mut placement = match named {
             Some(named) if named.edges.is_empty() => Placement {
                 edges: current.file.edges.clone(),
@@ -102,7 +103,8 @@ impl PlaceArgs {
         };
         if !self.split.is_empty() {
             let deployment = Deployment::read(&self.remote.client()).await?;
-            placement = deployment.split(placement, &self.split)?;
+            let base = if is_current { deployment.placement.clone() } else { placement };
+            placement = deployment.split(base, &self.split)?;
         }
         let options = options.or(placement.transport_options());
         Ok(Some(placement.with_transport_options(options)))

@@ -27,8 +27,19 @@ impl Deployment {
     pub(super) async fn read(client: &Client) -> Result<Self, Error> {
         let status = client.fetch(&endpoints::PLACEMENT).await?;
         let handlers = client.fetch(&endpoints::HANDLERS).await?;
+
+        // The node keeps the place of a removed handler, in case that it comes back.
+        let exists = |name: &HandlerName| handlers.items.iter().any(|handler| handler.name == *name);
+        let mut placement = status.of_operator().clone();
+        placement.edges.retain(|edge, _| exists(&edge.caller));
+        placement.groups.iter_mut().for_each(|group| group.retain(exists));
+        placement.groups.retain(|group| !group.is_empty());
+        if placement.mode == Mode::Groups && placement.groups.is_empty() {
+            placement.mode = Mode::Together;
+        }
+
         Ok(Self {
-            placement: status.of_operator().clone(),
+            placement,
             is_settled: status.settled && status.covered.is_none(),
             handlers: handlers.items,
         })

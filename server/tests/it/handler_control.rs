@@ -117,3 +117,15 @@ fn edge_is_queued_while_cleave_runs() {
     assert!(refused.detail.contains("cannot deliver"), "{refused:?}");
     deliver("nobody -> shop:email/email", "queue").problem(422);
 }
+
+#[test]
+fn removed_handler_hinders_no_change_of_the_placement() {
+    let home = crate::trace_causes::start("", "");
+    let run = |arguments: &[&str]| cleave(&[arguments, &["--server", &home.url()]].concat());
+    run(&["place", "--split", "kiosk"]).ok();
+    run(&["handler", "rm", "kiosk"]).ok();
+
+    run(&["scale", "pricing=1"]).ok();
+    run(&["place", "--split", "pricing"]).ok();
+    run(&["place", "--split", "kiosk"]).failed(2);
+}

@@ -203,12 +203,19 @@ impl Report {
                 LoadWarningKind::Overloaded | LoadWarningKind::GeneratorLimited
             )
         });
+        let has_failed = self
+            .placements
+            .iter()
+            .any(|placement| placement.errors * 2 > placement.requests);
         let options = [
             ("more --users", self.generator.ran_out_of_users),
             ("a lower --rate", is_too_fast && self.knee.is_none()),
             (
                 "a longer --duration",
-                self.knee.is_none() && self.ended_by().is_none() && self.comparisons.iter().any(is_open),
+                !has_failed
+                    && self.knee.is_none()
+                    && self.ended_by().is_none()
+                    && self.comparisons.iter().any(is_open),
             ),
         ];
         options

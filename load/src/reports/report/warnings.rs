@@ -186,7 +186,7 @@ fn other_traffic(placements: &[PlacementResult]) -> Option<String> {
         .any(PlacementResult::has_other_traffic)
         .then(|| {
             format!(
-                "The node also served {} of other clients. Stop that traffic to measure the CPU time.",
+                "The node also served {} of other clients while it was measured. Stop that traffic to measure the CPU time.",
                 format::plural(others.sum(), "request", "requests")
             )
         })

@@ -54,7 +54,9 @@ impl Error {
             let reason = cause.to_string();
             Self::NotRunning { server, reason }
         } else {
-            Self::unexpected(server, &cause)
+            Self::Failed(format!(
+                "no response from {server}: {cause}; check that a node runs there, and whether the request took effect"
+            ))
         }
     }
 }

@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use cleave_protocol::api::placement::{Accepted, Placement, PlacementStatus};
+use cleave_protocol::api::placement::{Accepted, Mode, Placement, PlacementStatus};
 use cleave_protocol::{HandlerName, NodeName, suggest};
 use tokio::sync::watch;
 
@@ -78,9 +78,25 @@ impl DesiredState {
         self.machines.restrict(self.inventory.members())
     }
 
-    /// Returns all handlers that a placement can name, also stopped ones.
+    /// Returns all handlers that a placement can name, also stopped ones, and removed ones that the present one still has.
     fn known_members(&self) -> Vec<Member> {
-        self.machines.restrict(self.inventory.known_members())
+        let mut members = self.inventory.known_members();
+        let groups = self
+            .placement
+            .groups
+            .iter()
+            .flatten()
+            .filter(|_| self.placement.mode == Mode::Groups);
+        for name in groups.chain(self.placement.edges.keys().map(|edge| &edge.caller)) {
+            if members.iter().all(|member| member.name != *name) {
+                members.push(Member {
+                    name: name.clone(),
+                    bound_to: Vec::new(),
+                    machines: Vec::new(),
+                });
+            }
+        }
+        self.machines.restrict(members)
     }
 
     /// Replaces the placement if it is valid, and returns the earlier one.

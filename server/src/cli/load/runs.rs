@@ -146,7 +146,7 @@ fn ls(args: &ListArgs) -> Result<(), Error> {
 fn table(runs: &[LoadRun], now_unix_ms: u64) -> String {
     let each = |run: &LoadRun, cell: fn(&LoadRunPlacement) -> String| list(run.placements.iter().map(cell));
     Table::new(runs)
-        .if_empty("no stored runs; `cleave load` stores each run\n")
+        .if_empty("no stored runs; `cleave load` stores each run in which a request succeeds\n")
         .right("RUN", |run| run.id)
         .left("NAME", |run| or_dash(run.name.as_ref()))
         .right("AGE", |run| age(now_unix_ms.saturating_sub(run.ended_unix_ms)))

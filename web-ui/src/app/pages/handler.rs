@@ -162,7 +162,13 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
 /// Returns the versions that were deployed or removed since startup.
 fn history(detail: Detail, shown: canary::Shown, name: &HandlerName) -> AnyView {
     let entries: RwSignal<FetchState<Vec<LifecycleEvent>>> = RwSignal::new(FetchState::Loading);
-    let path = StoredValue::new(endpoints::EVENT_LOG.with("handler", name).with("limit", 20));
+    // A part has the versions of its file.
+    let file = detail.with_untracked(|detail| detail.ready()?.handler.part_of.clone());
+    let path = StoredValue::new(
+        endpoints::EVENT_LOG
+            .with("handler", file.as_ref().unwrap_or(name))
+            .with("limit", 20),
+    );
     let read = move || fetch_items_into(entries, path.get_value());
     // A new version adds an entry, and so does each step of a canary.
     let step = Memo::new(move |_| shown.canary.map(|canary| (canary.state, canary.share)));
@@ -259,7 +265,7 @@ fn cpu(stats: &HandlerStats) -> String {
     let mean = stats.run_ns / stats.run_calls;
     let share = mean as f64 * stats.rate_per_s / 1e9;
     format!(
-        "≈ {} of a core; {} per call ({} sampled)",
+        "{} of a core; {} per call (estimated from {} sampled)",
         format::percent(share, 1.0),
         format::duration(mean),
         format::count(stats.run_calls)
