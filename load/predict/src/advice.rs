@@ -1,8 +1,9 @@
 //! Says whether a split is worth making, for modules, handlers and services alike. Pure.
 //!
 //! A `Profile` has the facts about all parts of a system, and a `Side` those about the parts that would move. `verdict`
-//! has the rules, and `work` lists what must be untangled.
+//! has the rules, `work` lists what must be untangled, and `distance` orders the splits by that.
 
+mod distance;
 mod verdict;
 mod work;
 
@@ -10,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::TraceId;
 use cleave_protocol::api::advice::{CalledFunction, SourceModule, TableAccess, UsedTable};
-use cleave_protocol::api::predictions::{CallLoop, RankedBoundary};
+use cleave_protocol::api::predictions::CallLoop;
 
+pub(crate) use self::distance::{Distance, rank};
 pub(crate) use self::verdict::{share, the_tables, written_across};
 
 /// Stands for all middleware as the user of a table.
@@ -26,8 +28,9 @@ pub(crate) struct Part {
     pub is_copied: bool,
     /// True if it has counts of its own, but should be copied too.
     pub is_library: bool,
-    /// Number of requests that ran its code.
+    /// Number of requests that would use it as a service, and of those that ran any of its code, if only a copy.
     pub requests: u64,
+    pub requests_with_copies: u64,
     /// Its routes and jobs, with their numbers of requests.
     pub operations: BTreeMap<String, u64>,
     /// Its time in an average request.
@@ -65,6 +68,8 @@ pub(crate) struct Profile {
     pub requests: u64,
     /// Minimum number of requests for a verdict on a part.
     pub requests_min: u64,
+    /// True for a recording, which alone has all calls and connections of a part.
+    pub is_recorded: bool,
 }
 
 /// The parts that a split moves into a new service.
@@ -177,6 +182,12 @@ impl<'p> Side<'p> {
             .filter(|call| self.is_crossed_by(&call.caller, &call.callee))
     }
 
+    fn crossing_loops(&self) -> impl Iterator<Item = &'p CallLoop> {
+        let edges = BTreeSet::from_iter(self.interface().map(|call| (&call.caller, &call.callee)));
+        let loops = self.profile.loops.iter();
+        loops.filter(move |found| edges.contains(&(&found.caller, &found.callee)))
+    }
+
     /// Returns the modules that it gets a copy of, besides the layers.
     pub(crate) fn libraries(&self) -> Vec<&'p str> {
         let is_used = |name: &str| {
@@ -195,7 +206,11 @@ impl<'p> Side<'p> {
     }
 
     fn foreign_uses(&self) -> impl Iterator<Item = ForeignUse<'p>> {
-        let tables = self.profile.tables.iter();
+        // A table without an owner moves with its only users.
+        let is_shared = |table: &&UsedTable| {
+            table.owner.is_some() || table.users.iter().any(|user| !self.has(&user.module))
+        };
+        let tables = self.profile.tables.iter().filter(is_shared);
         let uses = tables.flat_map(|table| table.users.iter().map(move |user| ForeignUse { table, user }));
         uses.filter(|ForeignUse { table, user }| self.owns(table) != self.has(&user.module))
     }
@@ -205,14 +220,4 @@ impl<'p> Side<'p> {
             BTreeSet::from_iter(transaction.writers.iter().map(|writer| self.has(&writer.module))).len() > 1
         })
     }
-}
-
-/// Sorts splits by their verdicts, and then by the time that they move. Groups come after single modules.
-pub(crate) fn sort(splits: &mut [RankedBoundary]) {
-    splits.sort_by_key(|row| {
-        row.advice.as_ref().map(|advice| {
-            let time = std::cmp::Reverse((advice.time_share * 1e6) as u64);
-            (!advice.is_worthwhile, row.names.len() > 1, advice.verdict, time)
-        })
-    });
 }

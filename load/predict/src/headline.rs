@@ -8,7 +8,7 @@ use cleave_protocol::api::predictions::{
 };
 use cleave_protocol::format::rough_duration;
 
-use crate::advice::{the_tables, written_across};
+use crate::advice::{Distance, the_tables, written_across};
 use crate::engine::outcome::most_changed;
 use crate::systems::list;
 
@@ -59,7 +59,7 @@ pub(crate) fn of_ranking(prediction: &Prediction) -> Option<String> {
     let sentences = Vec::from_iter(
         of_merges(prediction, mean_ns)
             .into_iter()
-            .chain(of_splits(&prediction.splits, mean_ns)),
+            .chain(of_splits(prediction, mean_ns)),
     );
     (!sentences.is_empty()).then(|| sentences.join(" "))
 }
@@ -113,36 +113,32 @@ fn is_tie(best: &RankedBoundary, second: &RankedBoundary) -> bool {
         .is_some_and(|(best, second)| is_close(best.low, second.low) || is_close(best.high, second.high))
 }
 
-fn of_splits(splits: &[RankedBoundary], mean_ns: u64) -> Option<String> {
-    let (best, others) = splits.split_first()?;
+fn of_splits(prediction: &Prediction, mean_ns: u64) -> Option<String> {
+    let best = prediction.splits.first()?;
     let advice = best.advice.as_ref()?;
     if !advice.is_worthwhile {
-        return Some(without_candidate(splits));
+        return Some(closest(&best.names, advice, Distance::of(&prediction.work)));
     }
 
     let cost = match best.change_ns {
-        _ if best.calls_per_request == 0.0 => " No function call becomes remote.".to_owned(),
+        _ if best.calls_per_request == 0.0 => " No call becomes remote.".to_owned(),
         Some(ChangeRange { high: 0, .. }) => " No response waits for its remote calls.".to_owned(),
+        Some(change) if is_rough(prediction) => format!(
+            " By a rough estimate, the split {}.",
+            effect(change, mean_ns, AVERAGE)
+        ),
         Some(change) => format!(" The split {}.", effect(change, mean_ns, AVERAGE)),
         None => String::new(),
     };
-    let is_close =
-        |other: &SplitAdvice| other.is_worthwhile && other.time_share >= advice.time_share * (1.0 - MARGIN);
-    let tie = others
-        .first()
-        .filter(|row| row.names.len() == 1 && row.advice.as_ref().is_some_and(is_close));
-    let tie = tie
-        .map(|row| format!(", in a tie with {}", names(&row.names)))
-        .unwrap_or_default();
     Some(format!(
-        "The best candidate to split off is {}{tie}: {}.{cost}{}",
+        "The best candidate to split off is {}: {}.{cost}{}",
         together(&best.names),
         advice.reason,
         shared_tables(advice)
     ))
 }
 
-/// Names the tables that still connect a candidate with other modules, because the estimate covers only calls.
+/// Names the tables that still connect a candidate with other modules.
 fn shared_tables(advice: &SplitAdvice) -> String {
     match (&advice.tables_written_across[..], &advice.foreign_tables_read[..]) {
         ([], []) => String::new(),
@@ -156,42 +152,24 @@ fn shared_tables(advice: &SplitAdvice) -> String {
     }
 }
 
-fn without_candidate(splits: &[RankedBoundary]) -> String {
-    let modules = Vec::from_iter(
-        splits
-            .iter()
-            .filter(|row| row.names.len() == 1)
-            .filter_map(|row| row.advice.as_ref()),
-    );
-    let with = |verdict| modules.iter().filter(move |advice| advice.verdict == verdict);
-
-    let unknown = Vec::from_iter(with(SplitVerdict::TooLittleRecorded));
-    if unknown.iter().map(|advice| advice.time_share).sum::<f64>() > 0.5 || unknown.len() == modules.len() {
-        let reason = unknown.first().map_or("", |advice| &advice.reason);
-        return format!("Too little is recorded for a verdict. For the largest module, {reason}.");
+/// Names the nearest split, although it is no good one yet.
+fn closest(names: &[String], advice: &SplitAdvice, distance: Distance) -> String {
+    let (name, reason) = (together(names), &advice.reason);
+    match (advice.verdict, distance.untangled()) {
+        (SplitVerdict::Entangled, Some(untangled)) => {
+            format!("No module is ready to be split off. Closest: {name}, after {untangled}.")
+        }
+        (SplitVerdict::TooLittleRecorded, _) => {
+            format!("Too little is recorded for a verdict. Closest: {name}, but {reason}.")
+        }
+        _ => format!("No module is worth a service of its own. Closest: {name}, but {reason}."),
     }
+}
 
-    let kinds = [
-        (SplitVerdict::Entangled, "is entangled", "are entangled"),
-        (
-            SplitVerdict::Candidate,
-            "would move too little or too much",
-            "would move too little or too much",
-        ),
-        (SplitVerdict::Library, "is code to copy", "are code to copy"),
-    ];
-    let mut counts = Vec::new();
-    for (verdict, one, many) in kinds {
-        let count = with(verdict).count() as u64;
-        let subject = if counts.is_empty() {
-            format::plural(count, "module", "modules")
-        } else {
-            count.to_string()
-        };
-        counts.extend((count > 0).then(|| format!("{subject} {}", if count == 1 { one } else { many })));
-    }
-    let scope = if unknown.is_empty() { "" } else { " in what was recorded" };
-    format!("Nothing is worth splitting{scope}: {}.", format::list(&counts))
+/// Returns true for splits of modules. Fewer than 80 % of their ranges hold, as `docs/measure/predict.md` shows.
+pub(crate) fn is_rough(prediction: &Prediction) -> bool {
+    let request = &prediction.request;
+    request.by.is_some() && (!request.split.is_empty() || !prediction.splits.is_empty())
 }
 
 fn together(names: &[String]) -> String {
@@ -228,8 +206,9 @@ pub(crate) fn subject(prediction: &Prediction) -> Option<(&str, &PredictedOperat
 /// Says what a change does, if that has a number. `change` begins the sentence.
 pub(crate) fn of_change(prediction: &Prediction, change: &str) -> Option<String> {
     let (name, row) = subject(prediction)?;
+    let kind = if is_rough(prediction) { "a rough estimate" } else { "estimated" };
     Some(format!(
-        "{change} {} (p50, estimated).",
+        "{change} {} (p50, {kind}).",
         effect(row.change_ns?, row.current_ns?.p50, name)
     ))
 }

@@ -3,7 +3,7 @@
 //! `span_set` keeps a few bytes of each span. `modules` decides which module a span is in. `workload` turns the selected
 //! and simplified traces into requests, edges, `tables` and `findings`. `prices` finds the cost of each call, and `change` replays
 //! the requests. `ranking` tries one change after another, and has it judged by the `profile` of the modules.
-//! All except `fetch` and `files` are pure. The result depends neither on the order of the spans nor on their source.
+//! All except `fetch`, `files` and `survey` are pure. The result depends neither on the order of the spans nor on their source.
 
 mod call_costs;
 mod change;
@@ -25,6 +25,7 @@ mod selection;
 mod simplify;
 mod span_set;
 mod summary;
+mod survey;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -40,14 +41,17 @@ use self::call_costs::CallCosts;
 use self::change::Change;
 pub(crate) use self::explanations::ties;
 pub use self::fetch::{Credentials, predict_url};
-pub use self::files::predict_files;
+pub use self::files::{facts_by_roles, predict_files};
 pub(crate) use self::labels::file_and_line;
+pub use self::labels::table_attributes;
 pub use self::measured_costs::CallTimes;
 use self::modules::Modules;
 pub(crate) use self::notes::lacks;
 pub use self::span_set::SpanSet;
 pub use self::summary::{FileModules, SUMMARY_FILE, read_summary};
-use self::workload::Workload;
+pub use self::survey::{FileFacts, survey};
+use self::tables::Owners;
+use self::workload::{Rules, Workload};
 use crate::SCHEMA;
 use crate::advice::Profile;
 
@@ -72,22 +76,29 @@ impl Analysis {
     fn new(set: &mut SpanSet) -> Result<Self, InvalidInput> {
         set.complete()?;
         let mut modules = Modules::choose(set)?;
-        let mut workload = Workload::new(set, &modules);
+        let has_effects = set.is_recorded && !set.is_judged_by_roles;
+        let rules = if has_effects { Rules::FindOwners } else { Rules::Roles };
+        let mut workload = Workload::new(set, &modules, rules);
         if modules.find_shared(&set.request, &workload) {
             drop(workload);
-            workload = Workload::new(set, &modules);
+            workload = Workload::new(set, &modules, rules);
         }
         modules.use_services_of_one_process(&workload);
 
-        let costs = CallCosts::new(set, &workload, &modules);
         let mut profile = profile::collect(set, &workload, &modules);
-        profile.find_libraries(costs.summary().map_or(0, |cost| cost.cost_ns.p50));
+        if has_effects {
+            let owners = Owners::new(set, &modules, &profile.tables);
+            drop(workload);
+            workload = Workload::new(set, &modules, Rules::Owners(&owners));
+            profile = profile::collect(set, &workload, &modules);
+            owners.keep_in(&mut profile.tables);
+        }
+        if set.is_recorded {
+            profile.find_libraries();
+        }
 
-        // Only a recording has all calls and connections of a module.
-        let libraries = profile
-            .parts
-            .iter()
-            .filter(|(_, part)| part.is_library && set.is_recorded);
+        let costs = CallCosts::new(set, &workload, &modules);
+        let libraries = profile.parts.iter().filter(|(_, part)| part.is_library);
         let libraries = libraries
             .filter_map(|(name, _)| workload.names.find(name))
             .collect();
@@ -197,7 +208,7 @@ impl SpanSet {
                 .map(|row| row.names.clone())
                 .unwrap_or_default();
         } else if !subject.is_empty() {
-            prediction.advice = Some(analysis.side(&subject).judge(replayed.outcome.mean_change_ns()));
+            prediction.advice = Some(analysis.side(&subject).judge());
         }
         if !subject.is_empty() {
             let side = analysis.side(&subject);

@@ -9,7 +9,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cleave_common::statistics::{Difference, LOOKS_MAX, OBSERVATIONS_MIN, Test, median};
+use cleave_common::statistics::{Difference, LOOKS_MAX, OBSERVATIONS_MIN, Test, Verdict, median};
 use serde::{Deserialize, Serialize};
 
 use super::document::{Bar, BarGroup, Document, Section, Table};
@@ -24,6 +24,8 @@ const ROUNDS_MAX: usize = LOOKS_MAX * OBSERVATIONS_MIN;
 const REQUESTS_MAX: u64 = 5_000_000;
 const TOGETHER: &str = "together";
 const SPLIT: &str = "split";
+const FASTER: &str =
+    "A rehearsal only adds work. A request can still get faster if its round trips put off background work.";
 
 /// A request with calls across the boundary, as a tracer reports it.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -244,7 +246,7 @@ impl Rehearsal {
         &self,
         plan: RehearsalPlan,
         servers: Vec<String>,
-        warnings: Vec<String>,
+        mut warnings: Vec<String>,
     ) -> Option<RehearsalReport> {
         let with_both = Vec::from_iter(
             self.operations
@@ -273,6 +275,13 @@ impl Rehearsal {
         let ranks: BTreeMap<&String, usize> =
             ranked.iter().map(|operation| &operation.name).zip(0..).collect();
         operations.sort_by_key(|operation| *ranks.get(&operation.compared.name).unwrap_or(&usize::MAX));
+
+        if ranked
+            .iter()
+            .any(|operation| operation.metric.verdict == Verdict::Faster)
+        {
+            warnings.push(FASTER.to_owned());
+        }
 
         let answer = match ranked.first() {
             Some(first) => answers::clause(&format!("\"{}\"", first.name), &first.metric),

@@ -1,12 +1,14 @@
 //! `cleave record`: runs a Python or Node.js program with a tracer, and judges or rehearses the splits of its modules.
 //!
-//! Invariants: once the program has started, its exit code is that of the command, unless only a baseline fails. Only the
+//! Invariants: once the program has started, its exit code is that of the command, unless a baseline decides it. Only the
 //! program and the answer write to standard output.
 //!
 //! Not here: the tracers (`server/tracers`), and the estimates and verdicts (`cleave-load-predict`).
 
 mod baseline;
+mod dispatchers;
 mod folder;
+mod lines;
 mod log;
 mod modules;
 mod peer;
@@ -26,7 +28,7 @@ use std::time::Duration;
 use clap::Args;
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_load::reports::report::EXIT_WORSE_THAN_BASELINE;
-use cleave_load_predict::systems::read_summary;
+use cleave_load_predict::systems::{FileModules, list, read_summary};
 use cleave_node::demo::DataDirectory;
 use cleave_os::system;
 use cleave_protocol::api::predictions::{Prediction, RecordingSummary};
@@ -38,12 +40,15 @@ use self::log::Log;
 use self::modules::Project;
 use self::probes::ProbeService;
 use self::program::Program;
+use self::tracers::Language;
 use super::error::{Error, failed};
 use super::output::eprint_line;
 use super::run_multi_threaded;
 
 const OUTPUT_DEFAULT: &str = "cleave-recording";
 const DELAY_MAX: Duration = Duration::from_secs(10);
+/// The exit codes of a program that SIGINT or SIGTERM has ended, as is usual for a server.
+const EXIT_STOPPED: [u8; 2] = [130, 143];
 
 /// Arguments of `cleave record`.
 #[derive(Debug, Args)]
@@ -80,7 +85,7 @@ pub struct RecordArgs {
     #[arg(long, value_name = "D", requires_all = ["split", "command"], value_parser = delay)]
     delay: Option<Duration>,
 
-    /// Fail if modules make calls or write tables that this file does not list
+    /// Fail if modules make calls or use tables that this file does not list
     #[arg(long, value_name = "FILE", conflicts_with = "save_baseline")]
     baseline: Option<PathBuf>,
 
@@ -150,9 +155,9 @@ async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
         return answer(last_recording(args)?).await.map(|()| 0);
     }
 
-    let project = Project::find(&args.modules)?;
+    let mut project = Project::find(&args.modules)?;
     if !args.split.is_empty() {
-        return rehearsal::run(args, &project, temporary).await;
+        return rehearsal::run(args, project, temporary).await;
     }
 
     let mut folder = Folder::open(&args.output)?;
@@ -169,11 +174,15 @@ async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
     let outcome = async {
         let summary = log.summary(folder::requests(&folder.path), folder.deleted);
         log.check_seen(&project, summary.seen, code)?;
-        complete(&folder, summary, &log, &project, temporary).await?;
+        // In a baseline without a version, a dispatcher is the caller of the views.
+        let is_compatible = baseline.as_ref().is_none_or(|baseline| baseline.has_version);
+        folder.resolve_dispatchers(is_compatible && log.interpreters.contains_key(&Language::Node))?;
+        complete(&folder, summary, &log, &mut project, temporary).await?;
         let prediction = report::predict(args, &folder.path)?;
         folder.replace_earlier()?;
         answer(prediction).await
     };
+    let code = if baseline.is_some() && EXIT_STOPPED.contains(&code) { 0 } else { code };
     let Err(error) = outcome.await else {
         return Ok(code);
     };
@@ -215,12 +224,12 @@ fn last_recording(args: &RecordArgs) -> Result<Prediction, Error> {
     report::predict(args, recording)
 }
 
-/// Adds the costs of calls and the summary. Fails if the recording has no request.
+/// Adds the modules, the costs of calls and the summary. Fails if the recording has no request.
 async fn complete(
     folder: &Folder,
     mut summary: RecordingSummary,
     log: &Log,
-    project: &Project,
+    project: &mut Project,
     tracers: &Path,
 ) -> Result<(), Error> {
     if summary.kept == 0 {
@@ -257,12 +266,24 @@ async fn complete(
             measured
                 .iter()
                 .flatten()
-                .map(|(key, text)| folder::attribute(key, text))
+                .map(|(key, text)| lines::attribute(key, text))
                 .collect(),
         );
     }
 
+    folder.add_statements(&log.statements)?;
+    if project.patterns.is_empty() {
+        project.choose_by_recording(&folder.path, &summary);
+    }
+    for &language in &languages {
+        let names = project.names(language);
+        let names = if names.is_empty() { "none".to_owned() } else { list(names) };
+        say(&format!("{language} modules: {names}{}", project.remark));
+    }
+
     sources::describe(&mut summary, project, &languages);
+    let modules = FileModules::new(&summary.modules);
+    folder.rewrite(|line, _| lines::with_modules(line, &modules))?;
     folder.add_attributes(&costs, &summary.warnings)?;
     folder::write_summary(&folder.path, &summary)
 }

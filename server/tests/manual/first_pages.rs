@@ -257,7 +257,7 @@ fn record_django(reader: &mut Reader, command: &str) {
 
     let report = terminal.interrupt();
     assert!(
-        report.contains("Nothing is worth splitting") && report.contains("prices"),
+        report.contains("Closest: ") && report.contains("prices"),
         "{report}"
     );
 }

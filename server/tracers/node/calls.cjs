@@ -2,6 +2,7 @@
 //! `server/crates/probes/src/probe.rs` shows where they stand.
 "use strict";
 const { noteSource } = require("./literals.cjs");
+const { isModelMethod } = require("./models.cjs");
 const { attribute } = require("./output.cjs");
 const { failed, locate, logOnce, settings } = require("./project.cjs");
 const { awaitedIn, delayed, followQuery, isPlainPromise, whenSettled } = require("./promises.cjs");
@@ -31,12 +32,14 @@ class Definition {
     this.file = Symbol.for(file);
     this.module = place?.module;
     this.path = place?.file;
+    this.place = `${this.path}:${line}`;
     this.name = name;
     this.parameters = parameters;
     this.form = form;
+    this.isModelMethod = isModelMethod(name);
 
     const position = attribute("code.file.path", place?.file) + attribute("code.line.number", line);
-    this.attributes = attribute("module", this.module) + position;
+    this.attributes = attribute("module", this.module) + position + attribute("record.model_method", this.isModelMethod);
     // For its statements.
     this.location = attribute("code.function.name", name) + position;
 

@@ -3,58 +3,32 @@
 const { subscribe } = require("node:diagnostics_channel");
 const { Agent } = require("node:http");
 const { attribute } = require("./output.cjs");
-const { guarded, intercept } = require("./project.cjs");
+const { guarded, intercept, settings } = require("./project.cjs");
 const { bound, untilDone } = require("./promises.cjs");
 const { Kind, context, parentOfClient } = require("./spans.cjs");
+const { describe } = require("./sql.cjs");
+const rehearsal = settings.rehearsal && require("./rehearsal.cjs");
 
-const COMMON = String.raw`--.*|/\*[^]*?\*/|(?<![\w$?])\d(?:e[+-]|[\w.])*`;
-const escaped = (/** @type {string} */ quote) => String.raw`${quote}(?:[^${quote}\\]|\\[^]|${quote}${quote})*${quote}?`;
-// The first group is a quoted name, which stays.
-const STANDARD = new RegExp(String.raw`("[^"]*"|\x60.*?\x60)|\bE${escaped("'")}|'(?:[^']|'')*'?|(\$(?!\d)\w*\$)[^]*?\2|${COMMON}`, "gi");
-const MYSQL = new RegExp(String.raw`(\x60.*?\x60)|${escaped("'")}|${escaped('"')}|#.*|${COMMON}`, "gi");
-// Where a value stands, SQLite takes a name in double quotes for a text.
-const SQLITE_VALUES = /(?:[=<>]|\bLIKE)\s*"[^"]*"(?!\.)|\b(?:VALUES|IN)\s*(?:\((?!\s*SELECT)(?:"[^"]*"|[^()"])*\)[\s,]*)+/gi;
-const MAX_TEXT = 2000;
-const MAX_CACHED = 500;
-/** @type {Map<string, ReturnType<typeof describe>>} */
-const described = new Map();
 let transactions = 0;
-
-// A text that is cut off inside of a value might show it, so long ones are scrubbed whole.
-/** @param {string} system @param {string} sql */
-function describe(system, sql) {
-  const text = sql
-    .replace(system === "mysql" ? MYSQL : STANDARD, (match, name) => name ?? (/^[-/#]/.test(match) ? " " : "?"))
-    .replace(SQLITE_VALUES, (values) => (system === "sqlite" ? values.replace(/"[^"]*"/g, "?") : values))
-    .trim()
-    // The tables follow the long list of columns.
-    .replace(/^SELECT\s[^]*?\sFROM\s/i, (start) => (sql.length > MAX_TEXT ? "SELECT * FROM " : start))
-    .slice(0, MAX_TEXT);
-
-  return {
-    system,
-    name: /\w+/.exec(text)?.[0].toUpperCase() ?? system,
-    attributes: attribute("db.system.name", system) + attribute("db.query.text", text),
-    beginsTransaction: /^(BEGIN|START TRANSACTION)/i.test(text),
-    endsTransaction: /^(COMMIT|END|ROLLBACK(?!.* TO ))/i.test(text),
-  };
-}
 
 /** @param {import("./spans.cjs").Span} parent @param {string} system @param {unknown} connection @param {string} sql */
 function beginStatement(parent, system, connection, sql) {
-  let statement = described.get(sql);
-  if (statement?.system !== system) {
-    statement = describe(system, sql);
-    if (described.size > MAX_CACHED) described.clear();
-    if (sql.length < 4 * MAX_TEXT) described.set(sql, statement);
-  }
-
+  const statement = describe(system, sql);
   const open = parent.operation.transactions;
   if (statement.beginsTransaction) open.set(connection, ++transactions);
   const transaction = attribute("record.transaction", open.get(connection));
   if (statement.endsTransaction) open.delete(connection);
 
-  return parent.client(statement.name, statement.attributes + transaction + (parent.definition?.location ?? ""));
+  const span = parent.client(statement.name, statement.attributes + transaction + (parent.definition?.location ?? ""));
+  return span && { span, owners: statement.owners };
+}
+
+// A cursor or a stream of pg would get its rows in the context in which the pool has opened the connection.
+/** @param {any} cursor */
+function bindCursor(cursor) {
+  for (const key of ["handleDataRow", "handlePortalSuspended", "handleCommandComplete", "handleReadyForQuery", "handleError"]) {
+    if (typeof cursor[key] === "function") cursor[key] = bound(cursor[key]);
+  }
 }
 
 // Hooks the methods of a connection, or of a prepared statement, whose text is in `textKey`.
@@ -67,18 +41,26 @@ function hookStatements(type, system, keys, textKey) {
       const call = () => original.apply(self, args);
       // One method of a driver may call another.
       if (!parent || parent.kind === Kind.CLIENT) return call();
-      const span = parent.operation.untimed(() => {
-        const sql = textKey ? self[textKey] : (query?.text ?? query?.sql ?? query);
+      const statement = parent.operation.untimed(() => {
+        const sql = textKey ? self[textKey] : (query?.text ?? query?.cursor?.text ?? query?.sql ?? query);
         // A statement of SQLite does not tell its connection.
         return typeof sql === "string" && beginStatement(parent, system, system === "sqlite" || self, sql);
       });
-      if (!span) return call();
+      if (!statement) return call();
+
+      const { span, owners } = statement;
       const end = () => span.end();
+      const trips = (rehearsal && guarded(() => rehearsal.tripsOfStatement(parent, owners))) ?? [];
+      if (system === "postgresql" && query.submit) guarded(() => bindCursor(query));
       // The pools of MySQL pass a query that holds its callback.
       const holder = ["_callback", "onResult"].find((name) => system === "mysql" && query[name]);
-      if (!holder) return untilDone(args, system === "sqlite" ? () => context.run(span, call) : call, end);
-      query[holder] = bound(query[holder], end);
-      return call();
+      if (holder) query[holder] = bound(query[holder], end);
+      const run = holder ? call : () => untilDone(args, system === "sqlite" ? () => context.run(span, call) : call, end);
+      if (!rehearsal || !trips.length) return run();
+
+      // SQLite calls back for each row, in an order that a wait would change.
+      const callback = system === "sqlite" ? -1 : args.findLastIndex((value) => typeof value === "function");
+      return holder ? rehearsal.withTrips(trips, run, query, holder) : rehearsal.withTrips(trips, run, args, callback);
     });
   }
 }

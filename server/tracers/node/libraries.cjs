@@ -4,7 +4,7 @@ const { SQLITE_METHODS, hookPool, hookStatements } = require("./clients.cjs");
 const { understood } = require("./connections.cjs");
 const { hookBullMq, hookExpress, hookKoa } = require("./frameworks.cjs");
 const { hookEntityDecorator, hookEntityMetadata, hookSequelize } = require("./models.cjs");
-const { intercept, noteLibrary } = require("./project.cjs");
+const { intercept, logOnce, noteLibrary } = require("./project.cjs");
 const { hookJest, hookMocha } = require("./runners.cjs");
 
 const hooked = new WeakSet();
@@ -25,6 +25,22 @@ function hookBetterSqlite(Database) {
 function hookPrepared(Statement, textKey) {
   if (!hooked.has(Statement)) hookStatements(Statement, "sqlite", SQLITE_METHODS, textKey);
   hooked.add(Statement);
+}
+
+/** @param {string} library */
+const warnOfLostContext = (library) =>
+  logOnce({ warning: `The promises of ${library} lose their caller, so calls and tables may count for the wrong module.` });
+
+// Bluebird runs the callbacks of all its promises in one batch. From 3.7 on, it can restore the context of each.
+/** @param {any} Bluebird */
+function hookBluebird(Bluebird) {
+  if (!/^3\.[7-9]/.test(Bluebird.version)) return warnOfLostContext("Bluebird before 3.7");
+  Bluebird.config({ asyncHooks: true });
+  intercept(Bluebird, "getNewLibraryCopy", (create, self, args) => {
+    const copy = create.apply(self, args);
+    hookBluebird(copy);
+    return copy;
+  });
 }
 
 /** @param {string} file @param {{exports: any}} module */
@@ -51,6 +67,17 @@ function hook(file, module) {
       return hookKoa(module);
     case "bullmq/dist/cjs/classes/worker":
       return hookBullMq(exports.Worker);
+
+    case "next/dist/server/require-hook":
+      return logOnce({ bundler: "Next.js" });
+
+    case "bluebird/js/main/bluebird":
+    case "bluebird/js/release/bluebird":
+      return hookBluebird(exports);
+    case "q/q":
+    case "when/when":
+    case "rsvp/dist/rsvp":
+      return warnOfLostContext(`the package ${name.split("/")[0]}`);
 
     case "mocha/lib/mocha":
       return hookMocha(exports.Runnable);

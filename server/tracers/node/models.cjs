@@ -5,10 +5,18 @@ const { callerFiles } = require("./stack.cjs");
 
 const STACK_FRAMES = 20;
 
+// The names of the models.
+const classes = new Set();
+
 const callingFile = () => callerFiles(STACK_FRAMES).map(locate).find(Boolean);
 
-/** @param {unknown} table @param {ReturnType<typeof locate>} place */
-function report(table, place) {
+/** @param {string} name That of a method begins with its class. */
+const isModelMethod = (name) => name.includes(".") && classes.has(name.split(".")[0].toLowerCase());
+
+/** @param {unknown} table @param {{name?: string}} model @param {ReturnType<typeof locate>} place */
+function report(table, model, place) {
+  // Sequelize renames a class after its model, which is often in lower case.
+  classes.add(String(model?.name).toLowerCase());
   if (place && typeof table === "string") logOnce({ model: { table, ...place } });
 }
 
@@ -16,7 +24,7 @@ function report(table, place) {
 function hookSequelize(Model) {
   intercept(Model, "init", (init, model, args) => {
     const result = init.apply(model, args);
-    guarded(() => report(model.tableName, callingFile()));
+    guarded(() => report(model.tableName, model, callingFile()));
     return result;
   });
 }
@@ -41,9 +49,9 @@ function hookEntityDecorator(exports) {
 function hookEntityMetadata(EntityMetadata) {
   intercept(EntityMetadata.prototype, "build", (build, metadata, args) => {
     const result = build.apply(metadata, args);
-    report(metadata.tableName, entities.get(metadata.target));
+    report(metadata.tableName, metadata.target, entities.get(metadata.target));
     return result;
   });
 }
 
-module.exports = { hookSequelize, hookEntityDecorator, hookEntityMetadata };
+module.exports = { hookSequelize, hookEntityDecorator, hookEntityMetadata, isModelMethod };

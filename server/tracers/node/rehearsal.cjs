@@ -6,6 +6,7 @@ const { existsSync, readFileSync } = require("node:fs");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { connectBlocking } = require("./blocking.cjs");
 const { libraryFiles, log, logOnce, settings } = require("./project.cjs");
+const { delayed, isPlainPromise } = require("./promises.cjs");
 const { connect } = require("./remote.cjs");
 const { isFramework } = require("./roles.cjs");
 const { context } = require("./spans.cjs");
@@ -22,6 +23,7 @@ const PEER_POLLS = 2_000;
 const POLL_MS = 10;
 
 const plan = /** @type {NonNullable<typeof settings.rehearsal>} */ (settings.rehearsal);
+const crossingFunctions = new Set(plan.functions);
 const { timeOrigin } = performance;
 const now = performance.now.bind(performance);
 const sleeper = new Int32Array(new SharedArrayBuffer(4));
@@ -95,13 +97,29 @@ class Trial {
 
 // The arguments of a call, which travel with its result. A failure spoils the trial, and never reaches the program.
 class RoundTrip {
-  /** @param {Operation} operation @param {Trial} trial @param {unknown[]} args */
-  constructor(operation, trial, args) {
+  /** @param {Operation} operation @param {unknown[]} args @param {Span} [method] That of a model, which is copied without I/O. */
+  constructor(operation, args, method) {
     this.operation = operation;
-    this.trial = trial;
+    this.method = method;
     this.args = args;
     // A service would take such arguments from a URL.
     this.isLookup = args.every((value) => value !== Object(value));
+  }
+
+  get trial() {
+    return (this.operation.trial ??= new Trial());
+  }
+
+  // Counts the call. Returns whether its request is in the half that makes round trips.
+  count() {
+    if (this.operation.isClosed) return false;
+    this.trial.counts.calls++;
+    return this.trial.isSplit && peer.port > 0;
+  }
+
+  // A model's method is counted at its end, when its I/O is known.
+  isDue() {
+    return !this.method || (this.method.hasIo && this.count());
   }
 
   /** @param {unknown} result */
@@ -116,6 +134,7 @@ class RoundTrip {
   /** @param {unknown} [result] */
   async make(result) {
     try {
+      if (!this.isDue()) return;
       const body = this.encode(result);
       if (plan.round_trip_ms) await sleep(plan.round_trip_ms);
       await context.run(null, peer.client.call, body, this.isLookup && result !== undefined);
@@ -127,6 +146,7 @@ class RoundTrip {
   /** @param {unknown} [result] */
   makeBlocking(result) {
     try {
+      if (!this.isDue()) return;
       this.trial.counts.blocking_calls++;
       this.trial.isCold ||= !peer.block;
       peer.block ??= context.run(null, connectBlocking, peer.port, libraryFiles.axios);
@@ -144,29 +164,63 @@ class RoundTrip {
   }
 }
 
-// Returns whether a function runs in the new service. Middleware and all that it calls are on both sides.
-/** @param {Span} span @param {Span} parent */
-function sideOf({ operation, role, definition }, parent) {
-  const module = definition?.module ?? "";
-  if (role === "middleware") return undefined;
-  if (isFramework(parent)) {
-    return operation.phase === "middleware" ? undefined : plan.modules.includes(operation.view?.definition?.module ?? module);
-  }
+// Returns whether a span calls from the new service. Middleware and all that it calls are on both sides.
+/** @param {Span} parent @param {string} [module] That of the called function. */
+function sideBelow(parent, module) {
+  if (!isFramework(parent)) return parent.side;
 
-  const isCopied = !module || plan.shared.includes(module) || role === "decorator" || role === "callback";
-  return isCopied || parent.side === undefined ? parent.side : plan.modules.includes(module);
+  const { phase, view } = parent.operation;
+  const first = view?.definition?.module ?? module;
+  return phase === "middleware" || first === undefined ? undefined : plan.modules.includes(first);
 }
 
-// A call begins. Returns its round trip, if it has one.
+// A call begins. Returns its round trip, if it may have one.
 /** @param {Span} span @param {Span} parent @param {unknown[]} args */
 function begin(span, parent, args) {
-  span.side = sideOf(span, parent);
-  if (span.side === undefined || span.side === parent.side || span.role || isFramework(parent)) return undefined;
+  const { operation, role, definition } = span;
+  const module = definition?.module ?? "";
+  const place = definition?.place ?? "";
+  const dispatcher = operation.view?.definition;
+  if (dispatcher && parent.definition?.file === dispatcher.file && plan.dispatchers[dispatcher.place]?.includes(place)) {
+    span.side = plan.modules.includes(module);
+    return undefined;
+  }
 
-  const { operation } = span;
-  const trial = (operation.trial ??= new Trial());
-  trial.counts.calls++;
-  return trial.isSplit && peer.port ? new RoundTrip(operation, trial, args) : undefined;
+  const isOnBothSides = role === "middleware" || (role === "view" && place in plan.dispatchers);
+  const outer = isOnBothSides ? undefined : sideBelow(parent, module);
+
+  const isCallback = role === "callback" && !crossingFunctions.has(`${module}:${span.name}`);
+  const isCopied = !module || plan.shared.includes(module) || role === "decorator" || isCallback;
+  span.side = isCopied || outer === undefined ? outer : plan.modules.includes(module);
+  if (span.side === outer || role === "closure") return undefined;
+
+  const trip = new RoundTrip(operation, args, definition?.isModelMethod ? span : undefined);
+  return trip.method || trip.count() ? trip : undefined;
 }
 
-module.exports = { RoundTrip, Trial, begin };
+// A statement stands for an empty call of each owner on the other side.
+/** @param {Span} parent @param {string[]} owners */
+function tripsOfStatement(parent, owners) {
+  const side = sideBelow(parent);
+  const others = owners.filter((owner) => side !== undefined && plan.modules.includes(owner) !== side);
+  return others.map(() => new RoundTrip(parent.operation, [])).filter((trip) => trip.count());
+}
+
+// Runs a statement, whose result then waits for its round trips. `holder[key]` is its callback, if it has one.
+/** @param {RoundTrip[]} trips @param {() => any} run @param {any} holder @param {string | number} key */
+function withTrips(trips, run, holder, key) {
+  const wait = async () => {
+    for (const trip of trips) await trip.make([]);
+  };
+  if (holder[key]) {
+    holder[key] = new Proxy(holder[key], { apply: (callback, self, args) => void wait().then(() => callback.apply(self, args)) });
+    return run();
+  }
+
+  const result = run();
+  if (isPlainPromise(result)) return delayed(result, wait);
+  for (const trip of trips) trip.makeBlocking([]);
+  return result;
+}
+
+module.exports = { RoundTrip, Trial, begin, tripsOfStatement, withTrips };

@@ -26,6 +26,7 @@ class Span {
   // In a rehearsal, whether it runs in the new service.
   /** @type {boolean | undefined} */
   side;
+  hasIo = false;
 
   // It stands for so many calls in sequence. Its start and its end are those of the first.
   calls = 0;
@@ -70,7 +71,10 @@ class Span {
   // Begins a call that leaves the process. The calls that lead to it stay apart, so that a waterfall shows them.
   /** @param {string} name @param {string} attributes */
   client(name, attributes) {
-    for (const span of this.withAncestors()) span.isFoldable = false;
+    for (const span of this.withAncestors()) {
+      span.isFoldable = false;
+      span.hasIo = true;
+    }
     return this.child(Kind.CLIENT, name, attributes)?.open();
   }
 

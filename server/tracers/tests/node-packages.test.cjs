@@ -188,6 +188,43 @@ test("the tables of Sequelize and TypeORM belong to the modules of their models"
   ]);
 });
 
+test("only the methods of a model are marked as such", () => {
+  const { spans } = record({
+    "a/index.js": `const Sequelize = require("sequelize");
+      class Order extends Sequelize.Model { title() {} }
+      class Mailer { send() {} }
+      Order.init({}, { sequelize: new Sequelize("sqlite::memory:"), modelName: "order" });
+      module.exports = [new Order(), new Mailer()];`,
+    "main.js": `const [order, mailer] = require("./a"); require("./serve.cjs")(() => [order.title(), mailer.send()]);`,
+  });
+  assert.deepEqual(column(spans, "record.model_method"), [true, undefined]);
+});
+
+test("a long statement is stored once and whole", () => {
+  const text = (value) => `SELECT ${"name, ".repeat(400)}(SELECT ${value} FROM sqlite_schema) FROM sqlite_master`;
+  const { spans, reports } = record({
+    "a/index.js": `const db = require("better-sqlite3")(":memory:");
+      exports.read = () => ["${text("'secret'")}", "${text(2)}"].map((sql) => db.prepare(sql).all());`,
+    "main.js": `require("./serve.cjs")(require("./a").read);`,
+  });
+  const id = spans[2]["record.statement"];
+  assert.deepEqual(reports("statement"), [{ id, system: "sqlite", text: text("?") }]);
+  assert.equal(spans[3]["record.statement"], id);
+});
+
+test("the callbacks of Bluebird keep their module", () => {
+  for (const library of ['require("bluebird")', 'require("bluebird").getNewLibraryCopy()']) {
+    const module = (name) => `exports.${name} = (Bluebird, db) => Bluebird.resolve("SELECT 1").then(db.exec.bind(db));`;
+    const { spans } = record({
+      "a/index.js": module("order"),
+      "b/index.js": module("reserve"),
+      "main.js": `const a = require("./a"), b = require("./b"), args = [${library}, require("better-sqlite3")(":memory:")];
+        require("./serve.cjs")(() => Promise.all([a.order(...args), b.reserve(...args)]));`,
+    });
+    assert.deepEqual(calls(spans).slice(2), ["order > SELECT", "reserve > SELECT"]);
+  }
+});
+
 test("a connection of ioredis is not understood", () => {
   const { spans } = record({
     "a/index.js": `exports.find = async (redis) => { await redis.get("secret"); await redis.get("secret"); };`,

@@ -323,7 +323,7 @@ class PythonTest(TracerTest):
         )
         self.assertEqual(sorted(map(calls, operations)), [["GET / > fetch", "fetch > GET"], ["GET /price > work"]])
 
-    def test_a_path_without_a_route_and_a_long_list_of_columns_are_left_out(self):
+    def test_a_path_without_a_route_is_left_out_and_a_long_statement_is_stored_once(self):
         operations = self.record(
             """
             import a
@@ -332,11 +332,14 @@ class PythonTest(TracerTest):
             """,
             a="""
             import sqlite3
-            def read(): sqlite3.connect(":memory:").execute("SELECT " + "name, " * 400 + "type FROM sqlite_master")
+            TEXT = "SELECT " + "name,  " * 400 + f"'secret{' ' * 40_000}' FROM sqlite_master"
+            def read(): sqlite3.connect(":memory:").execute(TEXT)
             """,
         )
         self.assertEqual(len(operations), 1)
-        self.assertIn("SELECT * FROM sqlite_master", self.text)
+        (statement,) = self.reports("statement")
+        self.assertEqual(statement["text"], "SELECT " + "name,  " * 400 + "? FROM sqlite_master")
+        self.assertEqual(operations[0][2]["record.statement"], statement["id"])
         self.assertEqual(self.reports("dropped"), ["without_route"])
 
     def test_forked_and_killed_processes_lose_nothing(self):

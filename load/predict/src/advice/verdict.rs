@@ -1,6 +1,8 @@
 //! The rules of a verdict. The first one that applies decides, and `docs/reference/recording.md` states them all.
+//!
+//! They use only counts, and no time.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 use cleave_load::format::{count, list, noun, plural};
 use cleave_load::statistics::statements::LOOP_MIN;
@@ -8,45 +10,39 @@ use cleave_protocol::api::advice::{CalledFunction, SplitAdvice, SplitVerdict};
 
 use super::{MIDDLEWARE, Part, Profile, Side};
 
-/// Share of the time below which a module moves nearly nothing, unless there are so many that each has less.
+/// Share of the requests below which a module moves nearly nothing, unless there are so many that each has less.
 const NEARLY_NOTHING: f64 = 0.05;
-/// A module with this share of the requests, or with that of the code, is nearly the whole application.
+/// A module with this share of the requests, or with most of the code, is nearly the whole application.
 const NEARLY_ALL_REQUESTS: f64 = 0.9;
-const NEARLY_ALL_CODE: f64 = 2.0 / 3.0;
+const MOST: f64 = 2.0 / 3.0;
 /// Number of own tables that justify the work for one table with writes from both sides.
-const TABLES_PER_TANGLE: usize = 4;
+pub(super) const TABLES_PER_TANGLE: usize = 4;
 /// Number of other modules from which on its tables are everybody's.
 const READERS_MAX: usize = 3;
 /// Maximum number of functions in an interface, in both directions.
-const FUNCTIONS_MAX: u64 = 20;
+pub(super) const FUNCTIONS_MAX: u64 = 20;
 /// Minimum number of commits for a share of them.
 const COMMITS_MIN: u64 = 10;
 /// Maximum number of names in a reason.
 const NAMED_MAX: usize = 2;
+/// How the operation of a job begins.
+const JOB: &str = "job ";
 
 impl Profile {
-    fn time_share_min(&self) -> f64 {
+    fn request_share_min(&self) -> f64 {
         let used = self.parts.values().filter(|part| part.requests > 0);
         NEARLY_NOTHING.min(1.0 / used.count() as f64)
     }
 
-    /// Marks the modules that only compute for others, and too little for remote calls of this cost.
-    pub(crate) fn find_libraries(&mut self, call_ns: u64) {
-        let mut calls: HashMap<&str, u64> = HashMap::new();
-        for function in &self.functions {
-            *calls.entry(&function.callee).or_default() += function.calls;
-        }
+    /// Marks the modules that only compute for others.
+    pub(crate) fn find_libraries(&mut self) {
+        let called = BTreeSet::from_iter(self.functions.iter().map(|function| &function.callee));
         let owners = BTreeSet::from_iter(self.tables.iter().filter_map(|table| table.owner.as_ref()));
-        let time_ns_min = self.time_share_min() * self.parts.values().map(|part| part.time_ns).sum::<f64>();
-
         for (name, part) in &mut self.parts {
-            let Some(calls) = calls.get(name.as_str()) else {
-                continue;
-            };
-            let remote_ns = *calls as f64 * call_ns as f64 / self.requests as f64;
             let has_data = part.has_connections || owners.contains(name);
+            let is_only_copied = part.requests == 0 && part.requests_with_copies > 0;
             part.is_library =
-                part.operations.is_empty() && !has_data && part.time_ns < time_ns_min.max(remote_ns);
+                part.operations.is_empty() && !has_data && (called.contains(name) || is_only_copied);
         }
 
         // A library calls only libraries.
@@ -71,15 +67,14 @@ impl Profile {
 }
 
 impl Side<'_> {
-    /// `added_ns` is the least that the split adds to an average request, if that is known.
-    pub(crate) fn judge(&self, added_ns: Option<i64>) -> SplitAdvice {
+    pub(crate) fn judge(&self) -> SplitAdvice {
         let facts = self.facts();
         let objections = [
             (SplitVerdict::Library, self.why_copied(&facts)),
             (SplitVerdict::TooLittleRecorded, self.why_unknown(&facts)),
             (SplitVerdict::Library, self.why_library()),
             (SplitVerdict::Entangled, self.tangle_of_data(&facts)),
-            (SplitVerdict::Entangled, self.tangle_of_calls(&facts, added_ns)),
+            (SplitVerdict::Entangled, self.tangle_of_calls(&facts)),
             (SplitVerdict::TooLittleRecorded, self.why_uncounted()),
             (SplitVerdict::Candidate, self.why_pointless(&facts)),
         ];
@@ -95,7 +90,7 @@ impl Side<'_> {
             },
             None => SplitAdvice {
                 verdict: SplitVerdict::Candidate,
-                reason: what_moves(&facts),
+                reason: what_moves(&facts, self.request_share()),
                 is_worthwhile: true,
                 ..facts
             },
@@ -149,7 +144,7 @@ impl Side<'_> {
         if self.all(|part| part.source.as_ref().is_some_and(|source| source.is_layer)) {
             // Routes with their own tables cannot be copied, whatever their folder is called.
             let is_only_code = facts.operations.is_empty() || facts.tables.is_empty();
-            return is_only_code.then(|| "its name is that of a layer or a utility".to_owned());
+            return is_only_code.then(|| "it is a layer or a utility".to_owned());
         }
         self.all(|part| part.is_copied)
             .then(|| "it is shared code".to_owned())
@@ -157,10 +152,15 @@ impl Side<'_> {
 
     fn why_unknown(&self, facts: &SplitAdvice) -> Option<String> {
         let needed = self.profile.requests_min;
-        if facts.requests < needed {
+        let ran = self
+            .parts()
+            .map(|part| part.requests_with_copies)
+            .max()
+            .unwrap_or(0);
+        if ran < needed {
             return Some(format!(
                 "{} ran it, and {needed} are needed",
-                plural(facts.requests, "request", "requests")
+                plural(ran, "request", "requests")
             ));
         }
 
@@ -173,12 +173,12 @@ impl Side<'_> {
 
     fn why_uncounted(&self) -> Option<String> {
         self.all(|part| part.is_copied)
-            .then(|| "it is named like a layer, so only `--split` counts the calls to it".to_owned())
+            .then(|| "it counts as a layer, so only `--split` counts the calls to it".to_owned())
     }
 
     fn why_library(&self) -> Option<String> {
         self.all(|part| part.is_library)
-            .then(|| "it has no route and no stored data, and too little work for a service".to_owned())
+            .then(|| "it has no route and no stored data".to_owned())
     }
 
     fn tangle_of_data(&self, facts: &SplitAdvice) -> Option<String> {
@@ -220,43 +220,71 @@ impl Side<'_> {
         (readers.len() >= READERS_MAX).then(|| format!("{} use its tables", some_of(readers)))
     }
 
-    fn tangle_of_calls(&self, facts: &SplitAdvice, added_ns: Option<i64>) -> Option<String> {
+    fn tangle_of_calls(&self, facts: &SplitAdvice) -> Option<String> {
         let functions = facts.functions_in + facts.functions_out;
         if functions > FUNCTIONS_MAX {
             return Some(format!("its interface would have {functions} functions"));
         }
 
-        let calls = self.interface().map(|call| call.calls).sum::<u64>() / facts.requests.max(1);
-        let work_ns: f64 = self.parts().map(|part| part.time_ns).sum();
-        (calls >= LOOP_MIN as u64 && added_ns.is_none_or(|ns| ns as f64 > work_ns)).then(|| {
+        let repeated = self
+            .interface()
+            .map(|call| call.calls)
+            .filter(|calls| *calls > facts.requests);
+        let calls = repeated.sum::<u64>() / facts.requests.max(1);
+        (calls >= LOOP_MIN as u64).then(|| {
             format!(
-                "each request that uses it would make {} remote calls",
+                "each request that uses it would make {} repeated remote calls",
                 count(calls)
             )
         })
     }
 
-    fn why_pointless(&self, facts: &SplitAdvice) -> Option<String> {
-        if facts.time_share < self.profile.time_share_min() {
-            return Some(format!("it would move {} of the time", share(facts.time_share)));
+    /// Returns true if the other modules are built on its tables, so that they would be split off from it.
+    pub(super) fn is_core(&self, facts: &SplitAdvice) -> bool {
+        let owned = self
+            .profile
+            .tables
+            .iter()
+            .filter(|table| table.owner.is_some())
+            .count();
+        let has_most_tables = facts.tables.len() as f64 > MOST * owned as f64;
+        let mut of_own_tables = self.foreign_uses().filter(|used| self.owns(used.table));
+        facts.verdict == SplitVerdict::Entangled
+            && of_own_tables.any(|used| has_most_tables || used.user.module == MIDDLEWARE)
+    }
+
+    fn request_share(&self) -> f64 {
+        self.requests() as f64 / self.profile.requests.max(1) as f64
+    }
+
+    pub(super) fn why_pointless(&self, facts: &SplitAdvice) -> Option<String> {
+        if self.request_share() < self.profile.request_share_min() {
+            return Some(format!(
+                "only {} of the requests would use it",
+                share(self.request_share())
+            ));
         }
 
-        let requests = self.share_of(|part| part.operations.values().sum::<u64>() as f64);
-        // One hot module is a good service. But of a group, or without the code, only the time tells the size.
-        let size = facts
-            .code_share
-            .filter(|_| self.members.len() == 1)
-            .unwrap_or(facts.time_share);
-        (requests >= Some(NEARLY_ALL_REQUESTS) || size >= NEARLY_ALL_CODE)
-            .then(|| "it is nearly the whole application".to_owned())
+        let served = self.share_of(|part| part.operations.values().sum::<u64>() as f64);
+        // One busy module is a good service, but a group that serves most requests is the application.
+        let served_max = if self.members.len() == 1 { NEARLY_ALL_REQUESTS } else { MOST };
+        if served >= Some(served_max) || facts.code_share >= Some(MOST) {
+            return Some("it is nearly the whole application".to_owned());
+        }
+
+        // Such a module is a static page, or the client of another server.
+        let others_have_data = self.profile.tables.iter().any(|table| table.owner.is_some());
+        let has_job = facts.operations.iter().any(|name| name.starts_with(JOB));
+        (self.profile.is_recorded && others_have_data && facts.tables.is_empty() && !has_job)
+            .then(|| "it has no table and no job of its own".to_owned())
     }
 }
 
-fn what_moves(facts: &SplitAdvice) -> String {
+fn what_moves(facts: &SplitAdvice, request_share: f64) -> String {
     let jobs = facts
         .operations
         .iter()
-        .filter(|name| name.starts_with("job "))
+        .filter(|name| name.starts_with(JOB))
         .count();
     let counts = [
         (facts.operations.len() - jobs, "route", "routes"),
@@ -264,14 +292,14 @@ fn what_moves(facts: &SplitAdvice) -> String {
         (facts.tables.len(), "table", "tables"),
     ];
 
-    let mut moved = vec![format!("{} of the time", share(facts.time_share))];
-    moved.extend(
-        counts
-            .into_iter()
-            .filter(|(count, ..)| *count > 0)
-            .map(|(count, one, many)| plural(count as u64, one, many)),
-    );
-    format!("it moves {}", list(&moved))
+    let moved = counts.into_iter().filter(|(count, ..)| *count > 0);
+    let moved = Vec::from_iter(moved.map(|(count, one, many)| plural(count as u64, one, many)));
+    let used = format!("{} of the requests use it", share(request_share));
+    if moved.is_empty() {
+        used
+    } else {
+        format!("{used}, and it has {}", list(&moved))
+    }
 }
 
 /// Names tables without their schema: `the tables posts and users`.
@@ -315,6 +343,7 @@ mod tests {
         let api = Part {
             is_copied: true,
             requests: 10,
+            requests_with_copies: 10,
             operations: [("GET /users".to_owned(), 10)].into(),
             source: Some(SourceModule {
                 is_layer: true,
@@ -331,8 +360,9 @@ mod tests {
             transactions: Vec::new(),
             requests: 10,
             requests_min: 8,
+            is_recorded: true,
         };
-        assert_eq!(profile.side(|_| true).judge(None).verdict, SplitVerdict::Library);
+        assert_eq!(profile.side(|_| true).judge().verdict, SplitVerdict::Library);
 
         profile.tables.push(UsedTable {
             database: String::new(),
@@ -340,7 +370,7 @@ mod tests {
             owner: Some("api".to_owned()),
             users: Vec::new(),
         });
-        let advice = profile.side(|_| true).judge(None);
+        let advice = profile.side(|_| true).judge();
         assert!(
             advice.reason.contains("`--split`") && !advice.is_worthwhile,
             "{advice:?}"

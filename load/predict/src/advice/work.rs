@@ -10,17 +10,21 @@ use super::{ForeignUse, Side};
 use crate::systems::file_and_line;
 
 impl Side<'_> {
+    /// Returns the items that decide a verdict first.
     pub(crate) fn work(&self) -> Vec<WorkItem> {
-        let mut items = [
-            self.api(),
-            self.loops(),
-            self.tables(),
+        let (writes, reads): (Vec<_>, Vec<_>) = self
+            .tables()
+            .into_iter()
+            .partition(|item| item.cause == WorkCause::ForeignWrite);
+        [
+            writes,
             self.transactions(),
+            reads,
+            self.loops(),
+            self.api(),
             self.types(),
         ]
-        .concat();
-        items.sort_by_key(|item| item.cause);
-        items
+        .concat()
     }
 
     /// Returns each function once, the most frequent first.
@@ -61,13 +65,7 @@ impl Side<'_> {
     }
 
     fn loops(&self) -> Vec<WorkItem> {
-        let edges = BTreeSet::from_iter(self.interface().map(|call| (&call.caller, &call.callee)));
-        let loops = self
-            .profile
-            .loops
-            .iter()
-            .filter(|found| edges.contains(&(&found.caller, &found.callee)));
-        let items = loops.map(|found| WorkItem {
+        let items = self.crossing_loops().map(|found| WorkItem {
             cause: WorkCause::Loop,
             subject: found.operation.clone(),
             text: format!(

@@ -9,7 +9,7 @@ use cleave_protocol::api::predictions::{Prediction, RankedBoundary};
 
 use super::{CHANGES_MOST, ITS_P50, UNKNOWN, range};
 use crate::advice::share;
-use crate::headline::{names, verdict};
+use crate::headline::{is_rough, names, verdict};
 use crate::systems::list;
 
 /// Number of splits on the first screen, and the width of their names there.
@@ -48,6 +48,11 @@ const SHORT_VERDICT: Column = ("verdict", ABOUT_VERDICT, |split| {
 const REASON: Column = ("reason", "The rule that decided the verdict.", |split| {
     Some(split.advice.reason.as_str().into())
 });
+const REQUESTS: Column = (
+    "#requests",
+    "The number of requests that would use it.",
+    |split| number(split.advice.requests as usize),
+);
 const TIME: Column = ("#time", "Its share of the time of all requests.", |split| {
     (split.advice.requests > 0).then(|| share(split.advice.time_share).into())
 });
@@ -148,16 +153,13 @@ fn splits(prediction: &Prediction) -> impl Iterator<Item = Split<'_>> {
     })
 }
 
-/// Returns the splits for the first screen: those that are worthwhile, and then the modules with the most time.
+/// Returns the splits for the first screen, which always include that of the headline.
 fn first(prediction: &Prediction) -> Vec<Split<'_>> {
-    let mut first = Vec::from_iter(splits(prediction).filter(|Split { row, advice }| {
+    let others = splits(prediction).skip(1).filter(|Split { row, advice }| {
         let is_judged = advice.requests > 0 && advice.verdict != SplitVerdict::TooLittleRecorded;
         advice.is_worthwhile || (is_judged && row.names.len() == 1)
-    }));
-    let worthwhile = first.partition_point(|split| split.advice.is_worthwhile);
-    first[worthwhile..].sort_by(|a, b| b.advice.time_share.total_cmp(&a.advice.time_share));
-    first.truncate(FIRST_MAX);
-    first
+    });
+    splits(prediction).take(1).chain(others).take(FIRST_MAX).collect()
 }
 
 fn section(heading: &str, columns: &[Column], splits: &[Split<'_>]) -> Option<Section> {
@@ -193,14 +195,19 @@ pub(super) fn sections(prediction: &Prediction) -> Vec<Section> {
     let ranked = Vec::from_iter(all.iter().copied().filter(|split| split.advice.requests > 0));
     let used = Vec::from_iter(ranked.iter().copied().chain(requested));
 
+    let cost = if is_rough(prediction) { "rough" } else { "estimated" };
     let overview = section(
-        "What moves, and the estimated cost for an average request",
+        &format!("What moves, and the {cost} cost for an average request"),
         &[SHORT_NAME, SHORT_VERDICT, TIME, ROUTES, TABLES, CALLS, ADDED],
         &first(prediction),
     );
     let details = [
         section("All verdicts", &[NAME, VERDICT, REASON], &all),
-        section("What moves", &[NAME, TIME, CODE, ROUTE_NAMES, TABLE_NAMES], &used),
+        section(
+            "What moves",
+            &[NAME, REQUESTS, TIME, CODE, ROUTE_NAMES, TABLE_NAMES],
+            &used,
+        ),
         section(
             "What it costs",
             &[NAME, CALLS, ADDED, OPERATION, OPERATION_CHANGE],
@@ -223,12 +230,7 @@ pub(super) fn sentences(prediction: &Prediction) -> Vec<String> {
     let layers = prediction.recording.iter().map(|summary| &summary.layers);
     let layers = layers
         .filter(|layers| !layers.is_empty() && prediction.request.is_ranking())
-        .map(|layers| {
-            format!(
-                "The folders are layers ({}), so the modules are the names that repeat in them.",
-                truncated(&list(layers), 50)
-            )
-        });
+        .map(|layers| format!("The names of modules repeat in the layers {}.", list(layers)));
 
     let unknown = splits(prediction).filter(|split| {
         split.row.names.len() == 1 && split.advice.verdict == SplitVerdict::TooLittleRecorded
@@ -236,18 +238,19 @@ pub(super) fn sentences(prediction: &Prediction) -> Vec<String> {
     let unknown = Vec::from_iter(unknown.flat_map(|split| &split.row.names));
     let unknown = (!unknown.is_empty()).then(|| {
         let modules = plural(unknown.len() as u64, "module", "modules");
-        truncated(
-            &format!("Too little recorded of {modules}: {}.", list(unknown)),
-            80,
-        )
+        format!("Too little recorded of {modules}: {}.", list(unknown))
     });
 
     let others = first(prediction)
         .into_iter()
         .filter(|split| !split.advice.is_worthwhile);
-    layers
+    let mut reasons = others.map(|split| verdict(&split.row.names, split.advice));
+    reasons
+        .next()
+        .into_iter()
         .chain(unknown)
-        .chain(others.map(|split| verdict(&split.row.names, split.advice)))
+        .chain(layers)
+        .chain(reasons)
         .collect()
 }
 

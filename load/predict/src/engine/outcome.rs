@@ -292,14 +292,6 @@ impl Outcome<'_> {
     pub(crate) fn mean_ns(&self) -> u64 {
         mean(&mut self.total().baselines())
     }
-
-    /// Returns the lower bound of the change of that mean, if it is known.
-    pub(crate) fn mean_change_ns(&self) -> Option<i64> {
-        let total = self.total();
-        total
-            .has_number()
-            .then(|| change_in(&total.samples, mean).lower as i64)
-    }
 }
 
 /// Sorts a ranking by the lower bound of each change. The largest gain or the lowest cost comes first, and rows without

@@ -75,10 +75,7 @@ pub async fn advise(advice: &Advice, stop: &Stop, sink: &Sink) -> anyhow::Result
     let mut transports = BTreeSet::new();
     prediction.merges = advisor.rank(advisor.merges(), &mut transports);
     prediction.splits = advisor.rank(advisor.splits(), &mut transports);
-    for row in &mut prediction.splits {
-        row.advice = Some(side(&profile, &row.names).judge(row.mean_change_ns));
-    }
-    advice::sort(&mut prediction.splits);
+    advice::rank(&mut prediction.splits, |names| side(&profile, names));
     if let Some(best) = prediction.splits.first().filter(|_| advice.processes.is_none()) {
         prediction.work = side(&profile, &best.names).work();
         prediction.measure_with = Some(format!("cleave load --split {}", best.names.join(",")));

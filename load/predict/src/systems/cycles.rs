@@ -13,7 +13,11 @@ pub(super) fn cycles(workload: &Workload) -> Vec<Vec<String>> {
     for kind in [PricedEdgeKind::Service, PricedEdgeKind::Module] {
         let mut callees = Graph::new();
         let mut callers = Graph::new();
-        for ends in workload.edges.keys().filter(|ends| ends.kind == kind) {
+        for (ends, _) in workload
+            .edges
+            .iter()
+            .filter(|(ends, edge)| ends.kind == kind && edge.calls > edge.statements)
+        {
             callees.entry(ends.caller).or_default().push(ends.callee);
             callers.entry(ends.callee).or_default().push(ends.caller);
         }

@@ -1,6 +1,6 @@
 //! Predicts from trace files, which several threads read. A damaged file is named and skipped.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use cleave_common::clock::Clock;
 use cleave_load::format::{count, plural};
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_protocol::InvalidInput;
-use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
+use cleave_protocol::api::predictions::{Prediction, PredictionRequest, RecordingSummary};
 use cleave_traces::otlp::files::paths;
 use cleave_traces::otlp::{Ingested, SpanConverter};
 use parking_lot::Mutex;
@@ -42,7 +42,23 @@ pub fn predict_files(
     if let Some(summary) = summary::read_all(paths, &mut read.skipped) {
         read.spans.set_summary(summary);
     }
+    read_and_predict(read, paths, sink)
+}
 
+/// Reads a recording with these modules, and lets only the roles of calls decide what crosses a boundary. A baseline
+/// without a version lists such facts.
+pub fn facts_by_roles(
+    recording: &Path,
+    summary: RecordingSummary,
+    sink: &Sink,
+) -> anyhow::Result<Prediction> {
+    let mut read = Read::new(&PredictionRequest::default())?;
+    read.spans.set_summary(summary);
+    read.spans.is_judged_by_roles = true;
+    read_and_predict(read, &[recording.to_owned()], sink)
+}
+
+fn read_and_predict(mut read: Read, paths: &[PathBuf], sink: &Sink) -> anyhow::Result<Prediction> {
     let found = paths::find(paths);
     read.skipped.extend(found.errors.iter().map(ToString::to_string));
     let read = Mutex::new(read);

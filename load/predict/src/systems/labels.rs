@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use cleave_call::telemetry::fields;
-use cleave_handler_sql::{Statement, System};
+use cleave_handler_sql::{Description, Statement, System};
 use cleave_load::format::truncated;
 use cleave_protocol::Span;
 use cleave_protocol::external::{
@@ -32,12 +32,23 @@ const WRITES: [&str; 7] = [
 /// Length from which on a statement is known by its operation and its tables.
 const LABEL_BYTES_MAX: usize = 160;
 /// Maximum number of tables per statement.
-const TABLES_MAX: usize = 32;
+const TABLES_MAX: usize = 64;
+/// Beginnings of the tables in which databases describe themselves.
+const CATALOGS: [&str; 6] = [
+    "information_schema.",
+    "mysql.",
+    "performance_schema.",
+    "pg_",
+    "pragma_",
+    "sqlite_",
+];
+/// Operations that change the schema, and no rows.
+const DDL: [&str; 3] = ["ALTER", "CREATE", "DROP"];
 /// Length from which on a hexadecimal segment of a path is an id.
 const ID_DIGITS_MIN: usize = 16;
 
 /// A table in a statement.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct TableUse {
     pub table: String,
     pub is_written: bool,
@@ -126,21 +137,41 @@ fn is_id(segment: &str) -> bool {
 pub(super) fn statement_hash(span: &Span) -> u64 {
     let mut hasher = DefaultHasher::new();
     span.name.hash(&mut hasher);
-    [STATEMENTS, COLLECTIONS, OPERATIONS, SYSTEMS]
-        .map(|keys| first_text(span, keys))
-        .hash(&mut hasher);
+    [
+        STATEMENTS,
+        COLLECTIONS,
+        OPERATIONS,
+        SYSTEMS,
+        &[DB_TABLES_READ],
+        &[DB_TABLES_WRITTEN],
+    ]
+    .map(|keys| first_text(span, keys))
+    .hash(&mut hasher);
     hasher.finish()
 }
 
-/// Returns the statement of a span with its collection and with `?` in place of values, and its tables.
+fn describe(text: &str, system: &str) -> Description {
+    let is_like_sqlite = LIKE_SQLITE.iter().any(|name| system.contains(name));
+    Statement::new(
+        text,
+        if is_like_sqlite { System::Sqlite } else { System::Postgres },
+    )
+    .describe()
+}
+
+/// Returns the attributes that name the tables of a statement whose span lacks its whole text.
+pub fn table_attributes(text: &str, system: &str) -> [(&'static str, String); 2] {
+    let Description { read, written, .. } = describe(text, system);
+    [
+        (DB_TABLES_READ, read.join(TABLE_SEPARATOR)),
+        (DB_TABLES_WRITTEN, written.join(TABLE_SEPARATOR)),
+    ]
+}
+
+/// Returns the statement of a span with its collection and with `?` in place of values, and the tables whose rows it uses.
 pub(super) fn statement(span: &Span) -> (String, Vec<TableUse>) {
     let system = first_text(span, SYSTEMS).unwrap_or_default();
-    let dialect = if LIKE_SQLITE.iter().any(|name| system.contains(name)) {
-        System::Sqlite
-    } else {
-        System::Postgres
-    };
-    let found = Statement::new(first_text(span, STATEMENTS).unwrap_or(&span.name), dialect).describe();
+    let found = describe(first_text(span, STATEMENTS).unwrap_or(&span.name), system);
     let collection = first_text(span, COLLECTIONS);
     let table = |table: &str, is_written| TableUse {
         table: table.to_owned(),
@@ -163,17 +194,36 @@ pub(super) fn statement(span: &Span) -> (String, Vec<TableUse>) {
             WRITES.iter().any(|word| operation.contains(word)),
         ));
     }
+    let is_catalog = |table: &str| {
+        CATALOGS
+            .iter()
+            .any(|start| table.to_lowercase().starts_with(start))
+    };
+    let is_ddl = DDL.contains(&found.operation.as_str());
+    tables.retain(|used| !(is_catalog(&used.table) || (is_ddl && used.is_written)));
     tables.truncate(TABLES_MAX);
+
     let prefix = collection
         .filter(|collection| !found.text.contains(collection))
         .map(|collection| format!("{collection}: "));
     // Names are truncated, and the long statements of an ORM differ only at their ends.
-    let text = if found.text.len() > LABEL_BYTES_MAX {
+    let text = if found.text.len() > LABEL_BYTES_MAX || found.text.ends_with('…') {
         let mut hasher = DefaultHasher::new();
-        found.text.hash(&mut hasher);
+        (&found.text, &tables).hash(&mut hasher);
+        let named = |is_written| {
+            tables
+                .iter()
+                .filter(move |used| used.is_written == is_written)
+                .map(|used| used.table.clone())
+        };
+        let whole = Description {
+            read: named(false).collect(),
+            written: named(true).collect(),
+            ..found
+        };
         format!(
             "{} #{:08x}",
-            truncated(&found.summary(), LABEL_BYTES_MAX / 2),
+            truncated(&whole.summary(), LABEL_BYTES_MAX / 2),
             hasher.finish() as u32
         )
     } else {

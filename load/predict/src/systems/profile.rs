@@ -54,6 +54,7 @@ pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> 
         transactions: workload.statements.transactions(names, &set.tables),
         requests: workload.all_requests,
         requests_min: workload.requests_min as u64,
+        is_recorded: set.is_recorded,
         parts,
     }
 }
@@ -75,6 +76,7 @@ fn parts(set: &SpanSet, workload: &Workload, modules: &Modules) -> BTreeMap<Stri
     for (name, usage) in &workload.usage {
         let part = parts.entry(*name).or_default();
         part.requests = usage.requests;
+        part.requests_with_copies = usage.requests_with_copies;
         part.operations = usage
             .operations
             .iter()

@@ -14,7 +14,7 @@ use crate::advice::{self, Side};
 use crate::engine::outcome;
 use crate::headline;
 
-/// Maximum number of merges, and of splits. Those with the most calls or the most time are ranked.
+/// Maximum number of merges, and of splits. Those with the most calls or requests are ranked.
 pub(super) const RANKED_MAX: usize = 200;
 /// Numbers of replayed steps, and of replays in all, from which on the ranking uses only some of the requests.
 const STEPS_MAX: usize = 100_000_000;
@@ -81,7 +81,7 @@ pub(super) fn rank(analysis: &Analysis) -> Ranking {
         .into_iter()
         .map(|names| split_row(analysis, names, &requests))
         .collect();
-    advice::sort(&mut ranking.splits);
+    advice::rank(&mut ranking.splits, |names| analysis.side(names));
     ranking
 }
 
@@ -118,7 +118,6 @@ fn split_row(analysis: &Analysis, names: Vec<String>, requests: &[&Request]) -> 
             .outcome
             .ranked(row.names, calls, side.requests() >= profile.requests_min);
     }
-    row.advice = Some(side.judge(row.mean_change_ns));
     row
 }
 
@@ -164,7 +163,7 @@ fn splits(analysis: &Analysis) -> BTreeSet<Vec<String>> {
             .iter()
             .filter(|(name, part)| part.is_module && !modules.is_whole_service(name)),
     );
-    parts.sort_by(|(_, a), (_, b)| b.time_ns.total_cmp(&a.time_ns));
+    parts.sort_by_key(|(_, part)| Reverse(part.requests));
     let names: BTreeSet<&str> = parts
         .iter()
         .take(RANKED_MAX)

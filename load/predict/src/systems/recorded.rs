@@ -73,6 +73,11 @@ pub(super) fn warnings(span: &Span) -> impl Iterator<Item = &str> {
     })
 }
 
+/// Returns true for a method of an ORM's model.
+pub(super) fn is_model_method(span: &Span) -> bool {
+    has(span, "record.model_method")
+}
+
 /// Returns true for work that the response did not wait for.
 pub(super) fn is_background(span: &Span) -> bool {
     has(span, "record.background")

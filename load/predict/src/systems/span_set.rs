@@ -73,6 +73,8 @@ pub struct SpanSet {
     pub(super) is_sampled: bool,
     /// True if the spans are from `cleave record`.
     pub(super) is_recorded: bool,
+    /// True if the effects of recorded functions are to be ignored.
+    pub(super) is_judged_by_roles: bool,
     /// What a recording could not see or measure.
     pub(super) warnings: BTreeSet<String>,
     /// True if a recorded request lacks its last spans.
@@ -111,6 +113,7 @@ pub(super) struct Record {
     pub calls: u32,
     pub total_ns: u64,
     pub role: Role,
+    pub is_model_method: bool,
     /// The library of a connection that its tracer did not understand.
     pub unknown_protocol: Option<Name>,
     pub is_background: bool,
@@ -146,6 +149,7 @@ impl SpanSet {
             offered: BTreeMap::new(),
             is_sampled: false,
             is_recorded: false,
+            is_judged_by_roles: false,
             warnings: BTreeSet::new(),
             is_truncated: false,
             measured_costs: None,
@@ -233,6 +237,7 @@ impl SpanSet {
             calls: recorded::calls(span),
             total_ns: recorded::total_ns(span),
             role: recorded::role(span),
+            is_model_method: recorded::is_model_method(span),
             unknown_protocol: recorded::unknown_protocol(span).map(|library| self.name(library)),
             is_background: recorded::is_background(span),
             is_cold: recorded::is_cold(span),

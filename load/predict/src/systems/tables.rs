@@ -9,10 +9,14 @@ use cleave_protocol::api::predictions::CommonTable;
 use cleave_traces::service_calls::{Name, Names};
 
 use super::labels::TableUse;
-use super::span_set::Record;
+use super::modules::Modules;
+use super::span_set::{Record, SpanSet};
 use super::workload::Ends;
 use crate::advice::{MIDDLEWARE, Transaction, Writer};
 use crate::names::words;
+
+/// Number of different owners from which on a place in the code is a general helper.
+const HELPER_OWNERS_MIN: usize = 3;
 
 /// The tables of each statement.
 type TablesOf = HashMap<Name, Vec<TableUse>>;
@@ -57,10 +61,81 @@ pub(super) struct Statements {
     shared: HashMap<Vec<Name>, Shared>,
 }
 
+/// The owners of the tables, which decide what crosses a boundary in a recording.
+#[derive(Debug)]
+pub(super) struct Owners {
+    /// By database and table.
+    of_table: HashMap<(String, String), String>,
+    /// The modules whose tables each statement uses, by their names.
+    pub of_statement: HashMap<Name, Vec<Name>>,
+    /// The owner of the first table that each statement writes.
+    pub of_write: HashMap<Name, Name>,
+    /// The places in the code that run statements for many owners, and so tell nothing about any.
+    pub helpers: HashSet<Name>,
+    pub modules: HashSet<Name>,
+}
+
+impl Owners {
+    pub(super) fn new(set: &SpanSet, modules: &Modules, tables: &[UsedTable]) -> Self {
+        let movable = modules.all().filter(|module| !modules.is_copied(*module));
+        let movable: HashMap<&str, Name> = movable.map(|module| (set.names.text(module), module)).collect();
+        let owned = || {
+            let owned = tables
+                .iter()
+                .filter_map(|table| Some((table, table.owner.as_deref()?)));
+            owned.filter(|(_, owner)| movable.contains_key(owner))
+        };
+
+        let by_name: HashMap<&String, &str> = owned().map(|(table, owner)| (&table.table, owner)).collect();
+        let of_statement = set.tables.iter().map(|(statement, tables)| {
+            let owners = BTreeSet::from_iter(tables.iter().filter_map(|used| by_name.get(&used.table)));
+            (
+                *statement,
+                owners.into_iter().map(|owner| movable[owner]).collect(),
+            )
+        });
+        let of_statement: HashMap<Name, Vec<Name>> = of_statement.collect();
+        let of_write = set.tables.keys().filter_map(|statement| {
+            let owner = written(&set.tables, *statement).find_map(|table| by_name.get(table))?;
+            Some((*statement, movable[owner]))
+        });
+
+        let mut places: HashMap<Name, HashSet<&Vec<Name>>> = HashMap::new();
+        for (place, owners) in set
+            .records
+            .iter()
+            .filter_map(|span| span.location.zip(of_statement.get(&span.label)))
+        {
+            places.entry(place).or_default().insert(owners);
+        }
+        places.retain(|_, owners| owners.len() >= HELPER_OWNERS_MIN);
+
+        Self {
+            helpers: places.into_keys().collect(),
+            of_write: of_write.collect(),
+            of_table: owned()
+                .map(|(table, owner)| ((table.database.clone(), table.table.clone()), owner.to_owned()))
+                .collect(),
+            of_statement,
+            modules: owned().map(|(_, owner)| movable[owner]).collect(),
+        }
+    }
+
+    /// Keeps these owners, although the statements of copied callbacks now count for other modules.
+    pub(super) fn keep_in(&self, tables: &mut [UsedTable]) {
+        for table in tables {
+            let owner = self.of_table.get(&(table.database.clone(), table.table.clone()));
+            table.owner = owner.cloned().or_else(|| table.owner.take());
+        }
+    }
+}
+
 impl Statements {
+    /// `writer` is the module that would run the statement after a split, if it writes.
     pub(super) fn add(
         &mut self,
         ends: Ends,
+        writer: Name,
         is_middleware: bool,
         span: &Record,
         example: TraceId,
@@ -91,7 +166,7 @@ impl Statements {
             .transaction
             .filter(|_| !is_middleware && written(tables, label).next().is_some())
         {
-            let writer = self.open.entry(id).or_default().entry(ends.caller);
+            let writer = self.open.entry(id).or_default().entry(writer);
             writer
                 .or_insert(Writes {
                     statements: BTreeSet::new(),
@@ -223,20 +298,17 @@ fn written(tables: &TablesOf, statement: Name) -> impl Iterator<Item = &String> 
     used.filter(|used| used.is_written).map(|used| &used.table)
 }
 
-/// Returns the module of a table's model, or else the user with its name, its main writer, or its only reader.
+/// Returns the module of a table's model, or else the user with its name, or its main writer.
 fn owner<'t>(table: &str, users: &'t [TableAccess], models: &HashMap<String, &'t str>) -> Option<&'t str> {
     let table = table.rsplit('.').next().unwrap_or(table);
     let modules = || users.iter().filter(|user| user.module != MIDDLEWARE);
 
     let namesakes = modules().filter(|user| words(table).starts_with(&words(&user.module)));
-    let user = namesakes
-        .max_by_key(|user| user.module.len())
-        .or_else(|| {
-            modules()
-                .filter(|user| user.writes > 0)
-                .min_by_key(|user| Reverse(user.writes))
-        })
-        .or_else(|| modules().next().filter(|_| users.len() == 1));
+    let user = namesakes.max_by_key(|user| user.module.len()).or_else(|| {
+        modules()
+            .filter(|user| user.writes > 0)
+            .min_by_key(|user| Reverse(user.writes))
+    });
     models
         .get(&table.to_lowercase())
         .copied()

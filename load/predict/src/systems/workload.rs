@@ -4,6 +4,7 @@
 //! parents are left out, unless too few others remain. Edges count the calls of all selected traces.
 
 mod cold;
+mod effects;
 mod incomplete;
 mod marks;
 mod parallel;
@@ -18,6 +19,7 @@ use cleave_protocol::api::predictions::{LatencyQuantiles, PricedEdge, PricedEdge
 use cleave_protocol::{SpanKind, TraceId};
 use cleave_traces::service_calls::{COARSE_NS, Name, Names, SpanFacts, TraceCalls};
 
+pub(super) use self::effects::Rules;
 use self::marks::Mark;
 use self::usage::{PartTime, Usage};
 use super::findings::Findings;
@@ -104,6 +106,8 @@ pub(super) struct StepName {
 #[derive(Debug, Default)]
 pub(super) struct Edge {
     pub calls: u64,
+    /// Number of calls that stand for a statement on a table of the callee.
+    pub statements: u64,
     /// Number of calls that begin a trace, as those of a load generator do.
     pub from_outside: u64,
     clients: Vec<u64>,
@@ -180,11 +184,12 @@ struct Trace<'t> {
     records: &'t [Record],
     spans: &'t [SpanFacts],
     calls: &'t TraceCalls,
+    rules: Rules<'t>,
 }
 
 impl Workload {
     /// Reads the spans of a set, which must be complete.
-    pub(super) fn new(set: &SpanSet, modules: &Modules) -> Self {
+    pub(super) fn new(set: &SpanSet, modules: &Modules, rules: Rules<'_>) -> Self {
         let mut workload = Self {
             names: set.names.clone(),
             is_sampled: set.is_sampled,
@@ -198,7 +203,7 @@ impl Workload {
             ..Self::default()
         };
         for records in set.traces() {
-            workload.add_trace(records, set, modules);
+            workload.add_trace(records, set, modules, rules);
         }
         for edge in workload.edges.values_mut() {
             let count = edge.overheads.len();
@@ -225,7 +230,7 @@ impl Workload {
         workload
     }
 
-    fn add_trace(&mut self, original: &[Record], set: &SpanSet, modules: &Modules) {
+    fn add_trace(&mut self, original: &[Record], set: &SpanSet, modules: &Modules, rules: Rules<'_>) {
         let facts = |records: &[Record]| Vec::from_iter(records.iter().map(|record| record.facts));
         let recorded = TraceCalls::find(&facts(original));
         self.services
@@ -237,6 +242,7 @@ impl Workload {
             records: &records,
             spans: &spans,
             calls: &TraceCalls::find(&spans),
+            rules,
         };
 
         if original.iter().any(|record| record.has_injected_fault) {
@@ -354,7 +360,7 @@ impl Workload {
                     self.step_names.push(*name);
                     self.step_names.len() as u32 - 1
                 });
-            let is_call = mark.callee.is_some() || mark.is_entry || mark.module_call.is_some();
+            let is_call = mark.callee.is_some() || mark.is_entry || !mark.module_calls.is_empty();
             (*label, if is_call { Role::Call } else { Role::Work })
         };
 

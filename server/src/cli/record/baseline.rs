@@ -1,29 +1,39 @@
-//! `Baseline`: the calls between modules and the writers of tables, as a text file that a team commits.
+//! `Baseline`: the calls between modules and the users of tables, as a text file that a team commits.
 //!
-//! Its lines are sorted, and have no line number, count or time. So only a change of the structure changes it.
+//! Its lines are sorted, and have no place, count or time. So only a change of the structure changes it.
+//!
+//! A file without a version has no reads. It is checked with the modules that it names, and with all callbacks copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use cleave_load::reports::report::EXIT_WORSE_THAN_BASELINE;
+use cleave_load_predict::systems::facts_by_roles;
 use cleave_protocol::api::predictions::Prediction;
 use cleave_protocol::format::plural;
 
+use super::modules::Project;
 use super::say;
-use super::sources::REST;
+use super::sources::{self, REST};
 use crate::cli::error::{Error, failed};
+use crate::cli::load::progress_sink;
 use crate::cli::output::{to_safe, write_file};
 
 const HEADER: &str =
     "# The boundaries that `cleave record --baseline` keeps. `--save-baseline` writes this file.\n";
+const VERSION: &str = "version 2";
 /// The first word of each kind of line.
-const KINDS: [&str; 4] = ["call ", MODULE, "unseen ", "write "];
+const KINDS: [&str; 5] = [CALL, MODULE, READ, "unseen ", WRITE];
+const CALL: &str = "call ";
+const READ: &str = "read ";
+const WRITE: &str = "write ";
 const MODULE: &str = "module ";
 /// Share of the stored lines that a recording must have too. With fewer, it could also have missed a new one.
 const SEEN_MIN: f64 = 0.8;
 
 pub(super) struct Baseline {
     lines: BTreeSet<String>,
+    pub has_version: bool,
 }
 
 impl Baseline {
@@ -41,28 +51,67 @@ impl Baseline {
             .lines()
             .map(str::trim)
             .zip(1..)
-            .filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
+            .filter(|(line, _)| !line.is_empty() && !line.starts_with('#') && *line != VERSION);
         if let Some((_, number)) = lines
             .clone()
             .find(|(line, _)| !KINDS.iter().any(|kind| line.starts_with(kind)))
         {
-            return Err(invalid(format!("line {number} is no call, write or module")));
+            return Err(invalid(format!(
+                "line {number} is no call, read, write or module"
+            )));
         }
-        let lines = BTreeSet::from_iter(lines.map(|(line, _)| line.to_owned()));
+
+        let has_version = text.lines().any(|line| line.trim() == VERSION);
+        let lines = BTreeSet::from_iter(
+            lines.map(|(line, _)| if has_version { line } else { without_file(line) }.to_owned()),
+        );
         if lines.is_empty() {
             return Err(invalid("it is empty".to_owned()));
         }
-        Ok(Self { lines })
+        Ok(Self { lines, has_version })
     }
 
     /// Prints the differences of a recording. Fails if it has a new line, or if it saw too little.
-    pub(super) fn check(&self, prediction: &Prediction) -> Result<(), Error> {
-        let found = lines(prediction);
-        let new = Vec::from_iter(
-            found
+    pub(super) fn check(&self, prediction: &Prediction, recording: &Path) -> Result<(), Error> {
+        if self.has_version {
+            return self.compare(prediction);
+        }
+        say("this baseline lists no reads; save it again to have them checked too");
+
+        let mut summary = prediction.recording.clone().unwrap_or_default();
+        if summary.patterns.is_empty() && !summary.modules.is_empty() {
+            let modules = self.lines.iter().filter_map(|line| line.strip_prefix(MODULE));
+            let (features, layers) = modules.partition(|name| self.is_feature(name, prediction));
+            let mut project = Project::find(&[])?;
+            project.choose_exactly(&features, &layers);
+            sources::describe(&mut summary, &project, &project.languages());
+        }
+        self.compare(&facts_by_roles(recording, summary, &progress_sink(true)).map_err(Error::failed)?)
+    }
+
+    /// A module that ran without a route, a call or a write was copied into its callers.
+    fn is_feature(&self, name: &str, prediction: &Prediction) -> bool {
+        let is_named = |line: &String| {
+            [CALL, WRITE]
                 .iter()
-                .filter(|(line, _)| !self.lines.contains(*line) && !line.starts_with(MODULE)),
-        );
+                .any(|kind| line.starts_with(&format!("{kind}{name} -> ")))
+                || line.contains(&format!(" -> {name}: "))
+        };
+        let row = prediction.splits.iter().find(|row| row.names == [name]);
+        let has_routes = row
+            .and_then(|row| row.advice.as_ref())
+            .is_some_and(|advice| !advice.operations.is_empty());
+        has_routes || self.lines.iter().any(is_named)
+    }
+
+    fn allows(&self, line: &str) -> bool {
+        let may_read = |access: &str| !self.has_version || self.lines.contains(&format!("{WRITE}{access}"));
+        self.lines.contains(line) || line.starts_with(MODULE) || line.strip_prefix(READ).is_some_and(may_read)
+    }
+
+    fn compare(&self, prediction: &Prediction) -> Result<(), Error> {
+        let found = lines(prediction);
+        let new = Vec::from_iter(found.iter().filter(|(line, _)| !self.allows(line)));
         let missing = Vec::from_iter(self.lines.iter().filter(|line| !found.contains_key(*line)));
         for line in &missing {
             say(&format!("not seen: {line}"));
@@ -102,9 +151,26 @@ impl Baseline {
     }
 }
 
+/// Removes the file at the end of a call.
+fn without_file(line: &str) -> &str {
+    let function = line
+        .find(": ")
+        .filter(|_| line.starts_with(CALL))
+        .map(|at| at + ": ".len());
+    let file = function.and_then(|start| Some(start + line[start..].find(" (")?));
+    &line[..file.unwrap_or(line.len())]
+}
+
 pub(super) fn save(prediction: &Prediction, file: &Path) -> Result<(), Error> {
-    let lines = Vec::from_iter(lines(prediction).into_keys());
-    write_file(file, format!("{HEADER}{}\n", lines.join("\n")))?;
+    // A layer has no boundary, and may be a single file that is renamed.
+    let mut lines = lines(prediction);
+    let modules = prediction.recording.iter().flat_map(|summary| &summary.modules);
+    for layer in modules.filter(|module| module.is_layer) {
+        lines.remove(&format!("{MODULE}{}", layer.name));
+    }
+
+    let lines = Vec::from_iter(lines.into_keys());
+    write_file(file, format!("{HEADER}{VERSION}\n{}\n", lines.join("\n")))?;
     say(&format!(
         "wrote {} to `{}`",
         plural(lines.len() as u64, "line", "lines"),
@@ -128,25 +194,24 @@ fn lines(prediction: &Prediction) -> BTreeMap<String, Option<&str>> {
         lines.insert(format!("{MODULE}{module}"), None);
     }
     for call in &prediction.functions {
-        let place = call.location.as_deref();
-        let file =
-            place.map(|place| format!(" ({})", place.rsplit_once(':').map_or(place, |(file, _)| file)));
-        lines.insert(
-            format!(
-                "call {} -> {}: {}{}",
-                name(&call.caller),
-                call.callee,
-                call.function,
-                file.unwrap_or_default()
-            ),
-            place,
+        let line = format!(
+            "{CALL}{} -> {}: {}",
+            name(&call.caller),
+            call.callee,
+            call.function
         );
+        lines.insert(line, call.location.as_deref());
     }
     for table in &prediction.tables {
-        for writer in table.users.iter().filter(|user| user.writes > 0) {
+        for user in table
+            .users
+            .iter()
+            .filter(|user| user.writes > 0 || table.owner.as_ref() != Some(&user.module))
+        {
+            let kind = if user.writes > 0 { WRITE } else { READ };
             lines.insert(
-                format!("write {} -> {}", name(&writer.module), table.table),
-                writer.location.as_deref(),
+                format!("{kind}{} -> {}", name(&user.module), table.table),
+                user.location.as_deref(),
             );
         }
     }

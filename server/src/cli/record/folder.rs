@@ -13,19 +13,25 @@ use cleave_load_predict::systems::SUMMARY_FILE;
 use cleave_protocol::api::predictions::RecordingSummary;
 use serde_json::json;
 
+use super::dispatchers::{Dispatchers, ViewCalls};
+use super::lines::{LongStatement, StatementTables, attribute};
 use super::say;
 use super::tracers::Language;
 use crate::cli::error::{Error, failed, usage};
 
 /// The file in which tracers report.
 pub(super) const LOG: &str = ".log";
+/// The statements that are too long for their spans.
+const STATEMENTS: &str = ".statements.json";
+/// What a rehearsal must know about the real views.
+const DISPATCHERS: &str = ".dispatchers.json";
 /// The file that marks a recording, and its text.
 const MARK: [&str; 2] = [".gitignore", "# A recording of `cleave record`.\n*\n"];
 /// The folder for a recording that has not yet replaced the earlier one. Readers of traces skip hidden folders.
 const PENDING: &str = ".pending";
 const MIB_MAX: u64 = 256;
 /// How each line of a tracer begins. The attributes of its resource follow.
-const LINE_START: &[u8] = br#"{"resourceSpans":[{"resource":{"attributes":["#;
+const LINE_START: &str = r#"{"resourceSpans":[{"resource":{"attributes":["#;
 
 /// The folder of a recording.
 pub(super) struct Folder {
@@ -52,7 +58,7 @@ impl Folder {
         let is_marked = fs::read(path.join(mark)).is_ok_and(|found| found == text.as_bytes());
         let is_own = |file: PathBuf| {
             is_marked
-                && ([mark, LOG, PENDING, SUMMARY_FILE]
+                && ([mark, LOG, PENDING, DISPATCHERS, STATEMENTS, SUMMARY_FILE]
                     .iter()
                     .any(|name| file.ends_with(name))
                     || has_traces(&file))
@@ -103,7 +109,7 @@ impl Folder {
 
         let mut outdated = BTreeMap::from_iter(files(&self.path));
         let traces = files(&pending).into_iter().map(|(file, _)| file);
-        for file in traces.chain([pending.join(SUMMARY_FILE)]) {
+        for file in traces.chain([DISPATCHERS, STATEMENTS, SUMMARY_FILE].map(|name| pending.join(name))) {
             let target = self.path.join(file.file_name().unwrap_or_default());
             fs::rename(&file, &target).map_err(Error::writing(&target))?;
             outdated.remove(&target);
@@ -135,8 +141,7 @@ impl Folder {
         }
     }
 
-    /// Gives each line the resource attributes of its language, and the first of each file the warnings. Drops lines
-    /// that are cut off.
+    /// Gives each line the resource attributes of its language, and the first of each file the warnings.
     pub(super) fn add_attributes(
         &self,
         attributes: &BTreeMap<Language, String>,
@@ -145,10 +150,69 @@ impl Folder {
         let warning = |(index, text): (usize, &String)| attribute(&format!("record.warning.{index}"), text);
         let warnings: String = warnings.iter().enumerate().map(warning).collect();
 
+        let mut own = "";
+        self.rewrite(|rest, is_first| {
+            if !is_first {
+                return format!("{own}{rest}");
+            }
+            // One process writes a file, and each of its lines names a source file.
+            let language = if rest.contains(".py\"") { Language::Python } else { Language::Node };
+            own = attributes
+                .get(&language)
+                .or_else(|| attributes.values().next())
+                .map_or("", String::as_str);
+            format!("{own}{warnings}{rest}")
+        })
+    }
+
+    /// Stores the long statements, and names their tables in their spans.
+    pub(super) fn add_statements(&self, statements: &BTreeMap<String, LongStatement>) -> Result<(), Error> {
+        let file = self.path.join(STATEMENTS);
+        fs::write(
+            &file,
+            format!("{:#}\n", json!(Vec::from_iter(statements.values()))),
+        )
+        .map_err(Error::writing(&file))?;
+        if statements.is_empty() {
+            return Ok(());
+        }
+
+        let tables = StatementTables::new(statements.values());
+        self.rewrite(|line, _| tables.add_to(line))
+    }
+
+    /// Gives the requests of dispatchers their real views, if that is wanted.
+    pub(super) fn resolve_dispatchers(&self, is_wanted: bool) -> Result<(), Error> {
+        let mut calls = ViewCalls::default();
+        for (file, _) in files(&self.path).into_iter().filter(|_| is_wanted) {
+            for line in String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).lines() {
+                calls.add(line);
+            }
+        }
+
+        let dispatchers = calls.into_dispatchers();
+        let file = self.path.join(DISPATCHERS);
+        fs::write(&file, format!("{:#}\n", json!(dispatchers))).map_err(Error::writing(&file))?;
+        if dispatchers.is_empty() {
+            return Ok(());
+        }
+        self.rewrite(|rest, _| {
+            let changed = dispatchers.with_real_view(&format!("{LINE_START}{rest}"));
+            changed
+                .as_deref()
+                .and_then(|line| line.strip_prefix(LINE_START))
+                .unwrap_or(rest)
+                .to_owned()
+        })
+    }
+
+    /// Changes each line after its fixed start, and drops those that are cut off. `change` is told if a line is the first
+    /// of its file.
+    pub(super) fn rewrite(&self, mut change: impl FnMut(&str, bool) -> String) -> Result<(), Error> {
         // Readers of traces skip hidden files.
         let copy = self.path.join(".copy.jsonl");
         for (file, _) in files(&self.path) {
-            copy_lines(&file, &copy, attributes, &warnings)
+            copy_lines(&file, &copy, &mut change)
                 .and_then(|()| fs::rename(&copy, &file))
                 .map_err(Error::writing(&file))?;
         }
@@ -171,14 +235,14 @@ pub(super) fn requests(folder: &Path) -> u64 {
     files(folder).iter().map(|(file, _)| count_lines(file)).sum()
 }
 
+/// Returns none for the recordings of earlier releases.
+pub(super) fn dispatchers(folder: &Path) -> Dispatchers {
+    serde_json::from_slice(&fs::read(folder.join(DISPATCHERS)).unwrap_or_default()).unwrap_or_default()
+}
+
 pub(super) fn write_summary(folder: &Path, summary: &RecordingSummary) -> Result<(), Error> {
     let file = folder.join(SUMMARY_FILE);
     fs::write(&file, format!("{:#}\n", json!(summary))).map_err(Error::writing(&file))
-}
-
-/// Returns a resource attribute as JSON, with a comma after it.
-pub(super) fn attribute(key: &str, text: &str) -> String {
-    format!("{},", json!({"key": key, "value": {"stringValue": text}}))
 }
 
 /// Returns the number of complete lines, each of which is a request.
@@ -207,12 +271,7 @@ pub(super) fn files(folder: &Path) -> Vec<(PathBuf, u64)> {
         .collect()
 }
 
-fn copy_lines(
-    from: &Path,
-    to: &Path,
-    attributes: &BTreeMap<Language, String>,
-    mut warnings: &str,
-) -> io::Result<()> {
+fn copy_lines(from: &Path, to: &Path, change: &mut impl FnMut(&str, bool) -> String) -> io::Result<()> {
     let mut from = BufReader::new(File::open(from)?);
     let mut to = BufWriter::new(
         File::options()
@@ -223,20 +282,10 @@ fn copy_lines(
             .open(to)?,
     );
     let mut line = Vec::new();
-    let mut own = None;
+    let mut is_first = true;
     while from.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
-        if let Some(rest) = line.strip_prefix(LINE_START) {
-            // One process writes a file, and each of its lines names a source file.
-            let own = own.get_or_insert_with(|| {
-                let is_python = String::from_utf8_lossy(rest).contains(".py\"");
-                let language = if is_python { Language::Python } else { Language::Node };
-                attributes
-                    .get(&language)
-                    .or_else(|| attributes.values().next())
-                    .map_or("", String::as_str)
-            });
-            let warnings = std::mem::take(&mut warnings);
-            to.write_all(&[LINE_START, own.as_bytes(), warnings.as_bytes(), rest].concat())?;
+        if let Some(rest) = String::from_utf8_lossy(&line).strip_prefix(LINE_START) {
+            write!(to, "{LINE_START}{}", change(rest, std::mem::take(&mut is_first)))?;
         }
         line.clear();
     }
@@ -274,6 +323,8 @@ mod tests {
             for name in names {
                 fs::write(folder.path.join(name), text).unwrap();
             }
+            folder.add_statements(&BTreeMap::new()).unwrap();
+            folder.resolve_dispatchers(true).unwrap();
             write_summary(&folder.path, &RecordingSummary::default()).unwrap();
             folder
         };
@@ -300,7 +351,7 @@ mod tests {
     fn complete_lines_get_the_attributes_of_their_language() {
         let path = tempfile::tempdir().unwrap();
         let folder = Folder::open(path.path()).unwrap();
-        let start = str::from_utf8(LINE_START).unwrap();
+        let start = LINE_START;
         let file = |ending: &str| folder.path.join(format!("{ending}.jsonl"));
         for ending in ["py", "ts"] {
             fs::write(file(ending), format!("{start}\"a.{ending}\"\n{start}\"cut")).unwrap();

@@ -12,6 +12,7 @@ use cleave_protocol::format::plural;
 use serde::Deserialize;
 
 use super::folder::LOG;
+use super::lines::LongStatement;
 use super::modules::Project;
 use super::peer::Runtime;
 use super::say;
@@ -34,7 +35,11 @@ pub(super) struct Log {
     unseen: BTreeSet<UnseenFile>,
     late_modules: BTreeSet<String>,
     tables: BTreeSet<ModelTable>,
+    /// By their ids.
+    pub statements: BTreeMap<String, LongStatement>,
     warnings: BTreeSet<String>,
+    /// A framework that runs bundles in place of the project's files.
+    bundler: Option<String>,
     /// In a rehearsal: the languages that wait for a peer, the requests with a call across the boundary, and the number
     /// of the others.
     pub wanted_peers: BTreeSet<Language>,
@@ -62,6 +67,8 @@ enum Report {
     /// This module has worked for a request that was already written.
     Late(String),
     Model(ModelTable),
+    Statement(LongStatement),
+    Bundler(String),
     /// This interpreter needs a peer.
     Peer(PathBuf),
     Rehearsed(RehearsedRequest),
@@ -96,14 +103,16 @@ impl Log {
             unseen: BTreeSet::new(),
             late_modules: BTreeSet::new(),
             tables: BTreeSet::new(),
+            statements: BTreeMap::new(),
             warnings: BTreeSet::new(),
+            bundler: None,
             wanted_peers: BTreeSet::new(),
             rehearsal: Rehearsal::default(),
             without_crossing: 0,
         })
     }
 
-    /// Reads the new lines. Prints the modules of each new language, and what may make the user start again.
+    /// Reads the new lines. Prints each new language, and what may make the user start again.
     pub(super) fn read(&mut self, project: &Project) {
         let _ = self.file.read_to_end(&mut self.unread);
         let complete = self
@@ -125,9 +134,7 @@ impl Log {
         match report {
             Report::Program(program) => {
                 if self.interpreters.insert(language, program).is_none() {
-                    let names = project.names(language);
-                    let names = if names.is_empty() { "-".to_owned() } else { list(names) };
-                    say(&format!("{language} modules in `{}`: {names}{}", project.root.display(), project.remark));
+                    say(&format!("tracing {language} in `{}`", project.root.display()));
                 }
             }
             Report::Library(library) => _ = self.libraries.insert((language, library)),
@@ -147,6 +154,11 @@ impl Log {
             }
             Report::Late(module) => _ = self.late_modules.insert(module),
             Report::Model(table) => _ = self.tables.insert(table),
+            Report::Statement(statement) => _ = self.statements.insert(statement.id.clone(), statement),
+            Report::Bundler(name) => {
+                self.warn(format!("{name} is not supported: it runs bundles, in which Cleave sees no calls."));
+                self.bundler = Some(name);
+            }
             Report::Warning(text) => self.warn(text),
             Report::Failed(reason) => self.warn(format!(
                 "the tracer for {language} failed: {reason}; the recording may lack calls, so try another version \
@@ -180,6 +192,12 @@ impl Log {
         } else {
             String::new()
         };
+        if let Some(name) = self.bundler.as_ref().filter(|_| self.interpreters.is_empty()) {
+            return Err(failed!(
+                "nothing was recorded, because {name} is not supported; export its OpenTelemetry traces, and read them \
+                 with `cleave predict --traces`"
+            ));
+        }
         if self.interpreters.is_empty() {
             return Err(failed!(
                 "no Python or Node.js process loaded a module of `{}`{failure}; run the command in the program's project, \

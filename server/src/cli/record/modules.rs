@@ -1,18 +1,23 @@
 //! `Project`: which folders and files of a program are its modules.
 //!
-//! Without `--modules`, they are the `features` in the parts of the source `tree`. Each language has its own.
+//! Without `--modules`, they are the `features` in the `parts` of the source `tree`. Each language has its own. Until there
+//! is a recording, the parts stand in for them.
 
 mod features;
+mod named;
+mod parts;
 mod tree;
-mod vocabulary;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use cleave_load_predict::systems::{FileFacts, survey};
+use cleave_protocol::api::predictions::RecordingSummary;
 use glob::{MatchOptions, Pattern};
 use walkdir::{DirEntry, WalkDir};
 
+use self::tree::Seen;
 use super::tracers::Language;
 use crate::cli::error::{Error, failed, usage};
 
@@ -27,17 +32,9 @@ pub(super) const SKIPPED: [&str; 7] = [
     "__pycache__",
 ];
 /// Further folders and files that do not count as source.
-const NOT_SOURCE: [&str; 9] = [
-    "docs",
-    "doc",
-    "static",
-    "public",
-    "coverage",
-    "dist",
-    "setup.py",
-    "manage.py",
-    "conftest.py",
-];
+const NOT_SOURCE: [&str; 4] = ["dist", "setup.py", "manage.py", "conftest.py"];
+/// Folders that count only as a package of Python, or as far as their code runs.
+const RARELY_SOURCE: [&str; 5] = ["docs", "doc", "static", "public", "coverage"];
 /// Parts of the names of tests, type declarations, settings of tools and bundles.
 const NOT_SOURCE_PARTS: [&str; 7] = [
     "_test.py", ".test.", ".spec.", "-spec.", ".d.", ".config.", ".min.",
@@ -64,11 +61,21 @@ pub(super) struct Module {
     pub is_layer: bool,
 }
 
+impl Module {
+    fn feature(path: &Path, name: &str) -> Self {
+        Self {
+            path: path.to_owned(),
+            name: name.to_owned(),
+            is_layer: false,
+        }
+    }
+}
+
 /// The modules of one language.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Choice {
     pub modules: Vec<Module>,
-    /// The layers, if the project consists of such.
+    /// The folders in which the names of modules repeat.
     pub layers: BTreeSet<String>,
 }
 
@@ -77,6 +84,7 @@ pub(super) struct Project {
     pub root: PathBuf,
     pub choices: BTreeMap<Language, Choice>,
     pub files: BTreeMap<Language, Vec<PathBuf>>,
+    typescript: Vec<PathBuf>,
     /// The values of `--modules`.
     pub patterns: Vec<String>,
     /// What the user should know about the choice, as the end of a sentence.
@@ -137,26 +145,127 @@ impl Project {
             .then(|| parse(current, given, &[&python[..], &node].concat()))
             .transpose()?;
 
+        let owned = |files: Vec<&Path>| Vec::from_iter(files.into_iter().map(Path::to_owned));
         let mut project = Self {
             root: root.to_owned(),
             choices: BTreeMap::new(),
-            files: BTreeMap::new(),
+            files: [(Language::Python, owned(python)), (Language::Node, owned(node))].into(),
+            typescript: owned(typescript),
             patterns: given.to_vec(),
             remark,
         };
-        for (language, files) in [(Language::Python, python), (Language::Node, node)] {
-            let mut choice = chosen
+        project.choose(|root, files| {
+            chosen
                 .clone()
-                .unwrap_or_else(|| features::choose(&tree::parts(root, &files)));
-            if language == Language::Node {
-                add_compiled(&mut choice.modules, root, &typescript);
-            }
-            project.choices.insert(language, choice);
-            project
-                .files
-                .insert(language, files.into_iter().map(Path::to_owned).collect());
-        }
+                .unwrap_or_else(|| features::choose(root, files, &Seen::new()))
+        });
         Ok(project)
+    }
+
+    fn choose(&mut self, choose: impl Fn(&Path, &[&Path]) -> Choice) {
+        for (language, files) in &self.files {
+            let mut choice = choose(&self.root, &Vec::from_iter(files.iter().map(PathBuf::as_path)));
+            if *language == Language::Node {
+                self.add_compiled(&mut choice.modules);
+            }
+            self.choices.insert(*language, choice);
+        }
+    }
+
+    /// Chooses the modules by what the files have done in a recording.
+    pub(super) fn choose_by_recording(&mut self, recording: &Path, summary: &RecordingSummary) {
+        self.choose_by_facts(survey(recording, &summary.tables));
+    }
+
+    fn choose_by_facts(&mut self, recorded: BTreeMap<PathBuf, FileFacts>) {
+        let is_rare = |file: &&PathBuf| {
+            file.iter()
+                .any(|name| RARELY_SOURCE.iter().any(|rare| name == *rare))
+        };
+        for file in recorded.keys().filter(is_rare).map(|file| self.root.join(file)) {
+            let is_python = file.extension().is_some_and(|ending| ending == "py");
+            let files = self
+                .files
+                .entry(if is_python { Language::Python } else { Language::Node })
+                .or_default();
+            if !files.contains(&file) {
+                files.push(file);
+            }
+        }
+
+        let seen = self.in_sources(recorded);
+        self.choose(|root, files| features::choose(root, files, &seen));
+    }
+
+    /// Takes the modules of a recording.
+    pub(super) fn adopt(&mut self, summary: &RecordingSummary) {
+        let modules = summary.modules.iter().flat_map(|module| {
+            module.paths.iter().map(|path| {
+                let path = self.root.join(path);
+                Module {
+                    path: path.canonicalize().unwrap_or(path),
+                    name: module.name.clone(),
+                    is_layer: module.is_layer,
+                }
+            })
+        });
+        let choice = Choice {
+            modules: modules.collect(),
+            ..Choice::default()
+        };
+        self.choices.values_mut().for_each(|own| own.clone_from(&choice));
+    }
+
+    /// Chooses the modules without a recording, so that one has this name if that is possible.
+    pub(super) fn choose_around(&mut self, name: &str) {
+        self.choose(|root, files| named::around(root, files, name));
+    }
+
+    pub(super) fn choose_exactly(&mut self, features: &BTreeSet<&str>, layers: &BTreeSet<&str>) {
+        self.choose(|root, files| named::exactly(root, files, features, layers));
+    }
+
+    /// Returns a value for `--modules`: all of the folder in which the views have or call most files.
+    pub(super) fn finer_pattern(&self, recording: &Path) -> Option<String> {
+        let seen = self.in_sources(survey(recording, &[]));
+        let views = seen.iter().filter(|(_, facts)| facts.has_view);
+        let files = BTreeSet::from_iter(views.flat_map(|(file, facts)| facts.callees.iter().chain([file])));
+
+        let mut entries: BTreeMap<&Path, BTreeSet<&Path>> = BTreeMap::new();
+        for entry in files
+            .into_iter()
+            .flat_map(|file| file.ancestors().take_while(|path| *path != self.root))
+        {
+            entries.entry(entry.parent()?).or_default().insert(entry);
+        }
+        let (folder, _) = entries.into_iter().max_by_key(|(_, entries)| entries.len())?;
+        let folder = folder.strip_prefix(fs::canonicalize(".").ok()?).unwrap_or(folder);
+        Some(
+            Path::new(&Pattern::escape(folder.to_str()?))
+                .join("*")
+                .display()
+                .to_string(),
+        )
+    }
+
+    /// Replaces recorded paths by real ones, and compiled files by their sources.
+    fn in_sources(&self, recorded: BTreeMap<PathBuf, FileFacts>) -> Seen {
+        let files = self.files.values().flatten();
+        let mut forms = Vec::from_iter(files.map(|file| Module::feature(file, &file.to_string_lossy())));
+        self.add_compiled(&mut forms);
+        let sources = BTreeMap::from_iter(
+            forms
+                .into_iter()
+                .rev()
+                .map(|form| (form.path, PathBuf::from(form.name))),
+        );
+
+        let source = |file: &PathBuf| sources.get(&self.root.join(file)).cloned();
+        let seen = recorded.into_iter().filter_map(|(file, facts)| {
+            let callees = facts.callees.iter().filter_map(source).collect();
+            Some((source(&file)?, FileFacts { callees, ..facts }))
+        });
+        seen.collect()
     }
 
     /// Returns the names of the features.
@@ -185,23 +294,25 @@ impl Project {
         let (used, others): (Vec<_>, Vec<_>) = self.files.keys().copied().partition(is_used);
         if used.is_empty() { others } else { used }
     }
-}
 
-fn add_compiled(modules: &mut Vec<Module>, root: &Path, typescript: &[&Path]) {
-    let mut packages = BTreeMap::new();
-    for module in modules.clone() {
-        let mut folders = module
-            .path
-            .ancestors()
-            .skip(1)
-            .take_while(|folder| folder.starts_with(root));
-        let package = folders
-            .find(|folder| folder.join("tsconfig.json").exists())
-            .unwrap_or(root);
-        let outputs = packages
-            .entry(package.to_owned())
-            .or_insert_with(|| outputs(package, typescript));
-        modules.extend(compiled(&module, package, outputs));
+    fn add_compiled(&self, modules: &mut Vec<Module>) {
+        let root = self.root.as_path();
+        let typescript = &Vec::from_iter(self.typescript.iter().map(PathBuf::as_path));
+        let mut packages = BTreeMap::new();
+        for module in modules.clone() {
+            let mut folders = module
+                .path
+                .ancestors()
+                .skip(1)
+                .take_while(|folder| folder.starts_with(root));
+            let package = folders
+                .find(|folder| folder.join("tsconfig.json").exists())
+                .unwrap_or(root);
+            let outputs = packages
+                .entry(package.to_owned())
+                .or_insert_with(|| outputs(package, typescript));
+            modules.extend(compiled(&module, package, outputs));
+        }
     }
 }
 
@@ -214,6 +325,7 @@ fn is_source(entry: &DirEntry) -> bool {
         || stem.starts_with("test_")
         || SKIPPED.contains(&stem)
         || NOT_SOURCE.contains(&name)
+        || RARELY_SOURCE.contains(&name) && !entry.path().join("__init__.py").exists()
         || NOT_SOURCE_PARTS.iter().any(|part| name.contains(part))
         || entry.depth() == 1 && matches!(name, "build" | "out")
         || entry.file_type().is_dir() && entry.path().join("pyvenv.cfg").exists();

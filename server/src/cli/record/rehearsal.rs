@@ -1,6 +1,6 @@
 //! `cleave record --split MODULE -- COMMAND`: runs a program whose calls across one boundary make round trips to a peer.
 //!
-//! It stores nothing, and leaves the last recording as it is.
+//! The last recording tells the modules and the owners of the tables. The rehearsal stores nothing, and leaves it as it is.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,11 +9,15 @@ use std::path::{Path, PathBuf};
 use cleave_common::shutdown::Tasks;
 use cleave_load::reports::rehearsal::RehearsalPlan;
 use cleave_load_generator::recorder::nanos;
-use cleave_load_predict::systems::list;
+use cleave_load_predict::systems::{list, predict_files, read_summary};
+use cleave_protocol::api::advice::SplitVerdict;
+use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
 use cleave_protocol::format::plural;
 use cleave_protocol::suggest;
+use serde::Serialize;
 
-use super::folder::Folder;
+use super::dispatchers::Dispatchers;
+use super::folder::{self, Folder};
 use super::log::Log;
 use super::modules::Project;
 use super::peer::{Peer, Runtime};
@@ -22,14 +26,74 @@ use super::program::Program;
 use super::tracers::Language;
 use super::{RecordArgs, is_machine_busy, report, say, tracers};
 use crate::cli::error::{Error, failed, usage};
+use crate::cli::load::progress_sink;
+
+const WITHOUT_RECORDING: &str = "There is no recording with these modules, so statements on the other side's tables are not \
+                                 rehearsed. Record the application first.";
+
+/// What the tracers need to know.
+#[derive(Serialize)]
+pub(super) struct TracerPlan<'p> {
+    modules: &'p [String],
+    shared: &'p [String],
+    round_trip_ms: f64,
+    /// The owner of each table, by its name in lower case and without its schema.
+    owners: BTreeMap<String, &'p str>,
+    /// The functions that another module has called, as `MODULE:NAME`. Other callbacks are copied.
+    functions: BTreeSet<String>,
+    dispatchers: Dispatchers,
+}
+
+impl<'p> TracerPlan<'p> {
+    fn new(plan: &'p RehearsalPlan, recorded: &'p Prediction, recording: &Path) -> Self {
+        let owners = recorded.tables.iter().filter_map(|table| {
+            let is_module = |owner: &&String| {
+                recorded.modules.iter().any(|module| module.name == **owner) && !plan.shared.contains(owner)
+            };
+            Some((
+                table.table.rsplit('.').next()?.to_lowercase(),
+                table.owner.as_ref().filter(is_module)?.as_str(),
+            ))
+        });
+        Self {
+            modules: &plan.split,
+            shared: &plan.shared,
+            round_trip_ms: 2.0 * plan.delay_ns as f64 / 1e6,
+            owners: owners.collect(),
+            dispatchers: folder::dispatchers(recording),
+            functions: recorded
+                .functions
+                .iter()
+                .map(|call| format!("{}:{}", call.callee, call.function))
+                .collect(),
+        }
+    }
+}
 
 /// Returns the exit code of the program.
-pub(super) async fn run(args: &RecordArgs, project: &Project, temporary: &Path) -> Result<u8, Error> {
-    let plan = plan(args, project)?;
+pub(super) async fn run(args: &RecordArgs, mut project: Project, temporary: &Path) -> Result<u8, Error> {
+    let recorded = last_recording(args)?;
+    match (&recorded.recording, args.split.first()) {
+        (Some(summary), _) if args.modules.is_empty() => project.adopt(summary),
+        (None, Some(name)) if args.modules.is_empty() => project.choose_around(name),
+        _ => {}
+    }
+    let project = &project;
+    let plan = plan(args, project, &recorded)?;
+    if recorded.recording.is_none() {
+        say(WITHOUT_RECORDING);
+    }
+
     let folder = Folder::open(&temporary.join("rehearsal"))?;
     let mut log = Log::create(&folder.path)?;
     let probes = ProbeService::start(&temporary.join("probes"))?;
-    let variables = tracers::install(temporary, project, &folder.path, &probes, Some(&plan))?;
+    let variables = tracers::install(
+        temporary,
+        project,
+        &folder.path,
+        &probes,
+        Some(&TracerPlan::new(&plan, &recorded, &args.output)),
+    )?;
 
     let was_busy = is_machine_busy().await;
     let program = Program::start(&args.command, variables, args.json)?;
@@ -59,6 +123,9 @@ pub(super) async fn run(args: &RecordArgs, project: &Project, temporary: &Path) 
         }
     }
     let mut summary = log.summary(log.without_crossing, 0);
+    summary
+        .warnings
+        .extend(recorded.recording.is_none().then(|| WITHOUT_RECORDING.to_owned()));
     if was_busy || is_machine_busy().await {
         summary
             .warnings
@@ -81,7 +148,24 @@ pub(super) async fn run(args: &RecordArgs, project: &Project, temporary: &Path) 
     Ok(code)
 }
 
-fn plan(args: &RecordArgs, project: &Project) -> Result<RehearsalPlan, Error> {
+/// Returns an empty prediction unless the last recording has the modules of the split.
+fn last_recording(args: &RecordArgs) -> Result<Prediction, Error> {
+    let summary = read_summary(&args.output)
+        .map_err(Error::failed)?
+        .unwrap_or_default();
+    let is_known = |name: &String| summary.modules.iter().any(|module| module.name == *name);
+    if !args.split.iter().all(is_known) || (!args.modules.is_empty() && args.modules != summary.patterns) {
+        return Ok(Prediction::default());
+    }
+    predict_files(
+        std::slice::from_ref(&args.output),
+        &PredictionRequest::default(),
+        &progress_sink(true),
+    )
+    .map_err(Error::failed)
+}
+
+fn plan(args: &RecordArgs, project: &Project, recorded: &Prediction) -> Result<RehearsalPlan, Error> {
     if let Some(name) = args.split.iter().find(|name| args.shared.contains(name)) {
         return Err(usage!("`{name}` cannot be both shared and split off"));
     }
@@ -102,8 +186,20 @@ fn plan(args: &RecordArgs, project: &Project) -> Result<RehearsalPlan, Error> {
         ));
     }
 
-    let layers = modules().filter(|module| module.is_layer && !args.split.contains(&module.name));
-    let shared = BTreeSet::from_iter(layers.map(|module| &module.name).chain(&args.shared));
+    let layers = modules()
+        .filter(|module| module.is_layer)
+        .map(|module| &module.name);
+    let libraries = recorded.splits.iter().filter(|row| {
+        row.advice
+            .as_ref()
+            .is_some_and(|advice| advice.verdict == SplitVerdict::Library)
+    });
+    let mut shared = BTreeSet::from_iter(
+        layers
+            .chain(libraries.flat_map(|row| &row.names))
+            .chain(&args.shared),
+    );
+    shared.retain(|name| !args.split.contains(name));
     Ok(RehearsalPlan {
         split: args.split.clone(),
         shared: shared.into_iter().cloned().collect(),

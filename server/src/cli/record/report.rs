@@ -14,6 +14,7 @@ use cleave_protocol::format::shell_word;
 use serde::Serialize;
 
 use super::baseline::{self, Baseline};
+use super::modules::Project;
 use super::{OUTPUT_DEFAULT, RecordArgs, say};
 use crate::cli::error::{Error, failed};
 use crate::cli::load::{document_text, progress_sink};
@@ -38,21 +39,33 @@ pub(super) fn answer(
     baseline: Option<&Baseline>,
 ) -> Result<(), Error> {
     let mut document = describe(prediction);
+    let output = (args.output != Path::new(OUTPUT_DEFAULT)).then(|| format!(" -o {}", quoted(&args.output)));
+    let output = output.unwrap_or_default();
+    let only_module = module_with_all_routes(prediction);
+    if let Some(name) = only_module.filter(|_| {
+        prediction
+            .recording
+            .iter()
+            .all(|summary| summary.patterns.is_empty())
+    }) && let Some(pattern) = Project::find(&[])?.finer_pattern(&args.output)
+    {
+        document.warnings.push(format!(
+            "{name} has all recorded routes. Record other features too, or divide it: cleave record --modules {}{output}",
+            shell_word(&pattern)
+        ));
+    }
+    if let Some(command) = prediction
+        .measure_with
+        .as_ref()
+        .and_then(|command| command.strip_suffix(" -- COMMAND"))
+    {
+        document.next = Some(format!("Measure it: {command}{output} -- COMMAND"));
+    }
     write_page(args, &document)?;
 
     if let Some(first) = prediction.splits.first().filter(|_| !args.details) {
-        let is_worthwhile = first.advice.as_ref().is_some_and(|advice| advice.is_worthwhile);
-        let name = if is_worthwhile {
-            shell_word(&first.names.join(","))
-        } else {
-            "MODULE".to_owned()
-        };
-        let output =
-            (args.output != Path::new(OUTPUT_DEFAULT)).then(|| format!(" -o {}", quoted(&args.output)));
-        document.next = Some(format!(
-            "The work list: cleave record --split {name}{}",
-            output.unwrap_or_default()
-        ));
+        let name = shell_word(&first.names.join(","));
+        document.next = Some(format!("The work list: cleave record --split {name}{output}"));
     }
     // A check has an answer of its own.
     if baseline.is_none() || args.json || args.details {
@@ -61,8 +74,23 @@ pub(super) fn answer(
 
     if let Some(file) = &args.save_baseline {
         baseline::save(prediction, file)?;
+        if let Some(name) = only_module {
+            say(&format!(
+                "warning: `{name}` has all recorded routes, so the baseline can miss dependencies between them; divide it \
+                 with --modules, and save the baseline again"
+            ));
+        }
     }
-    baseline.map_or(Ok(()), |baseline| baseline.check(prediction))
+    baseline.map_or(Ok(()), |baseline| baseline.check(prediction, &args.output))
+}
+
+fn module_with_all_routes(prediction: &Prediction) -> Option<&String> {
+    let single = prediction.splits.iter().filter(|row| row.names.len() == 1);
+    let routes = single.filter_map(|row| Some((row.names.first()?, row.advice.as_ref()?.operations.len())));
+    match Vec::from_iter(routes.filter(|(_, routes)| *routes > 0))[..] {
+        [(name, 2..)] => Some(name),
+        _ => None,
+    }
 }
 
 pub(super) fn show(args: &RecordArgs, document: &Document, json: &impl Serialize) -> Result<(), Error> {

@@ -4,12 +4,12 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::{env, fmt};
 
-use cleave_load::reports::rehearsal::RehearsalPlan;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::modules::{Project, SKIPPED};
 use super::probes::ProbeService;
+use super::rehearsal::TracerPlan;
 use crate::cli::error::{Error, failed};
 use crate::cli::output::write_with_folders;
 
@@ -33,7 +33,7 @@ pub(super) fn install(
     project: &Project,
     output: &Path,
     probes: &ProbeService,
-    rehearsal: Option<&RehearsalPlan>,
+    rehearsal: Option<&TracerPlan<'_>>,
 ) -> Result<[(&'static str, OsString); 3], Error> {
     for (name, files) in [
         ("python", cleave_embedded::python_tracer()),
@@ -57,9 +57,6 @@ pub(super) fn install(
                 .map(|module| (&module.path, &module.name)),
         )
     };
-    let rehearsal = rehearsal.map(|plan| {
-        json!({"modules": plan.split, "shared": plan.shared, "round_trip_ms": 2.0 * plan.delay_ns as f64 / 1e6})
-    });
     let settings = json!({
         "folder": text(output)?,
         "root": text(&project.root)?,

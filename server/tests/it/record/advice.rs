@@ -1,7 +1,7 @@
 //! The advice for a generated application, in which each verdict is planted.
 //!
 //! `reviews` has its own route and table. `orders` writes the table of `stock` in one transaction with it, and calls it in
-//! a loop. `money` only formats numbers. Each route waits for 5 ms, so that all take a large share of the time.
+//! a loop. `money` only formats numbers.
 
 use std::fs;
 use std::process::Command;
@@ -25,6 +25,8 @@ const FEATURES: [(&str, &str); 3] = [
 type Layout = fn(&str, &str) -> String;
 const BY_FEATURE: Layout = |feature, layer| format!("shop.{feature}.{layer}");
 const BY_LAYER: Layout = |feature, layer| format!("shop.{layer}.{feature}");
+const BY_NAMELESS_LAYER: Layout = |feature, layer| format!("shop.x{}.{feature}", &layer[..1]);
+const BY_NAMELESS_FEATURE: Layout = |feature, layer| format!("shop.x{}.{layer}", &feature[..1]);
 
 fn application(module: Layout) -> TempDir {
     let mut files = vec![
@@ -53,10 +55,9 @@ PAGES = [*globals().get('PAGES', []), (PATH, page)]
         );
         files.extend([
             (routes, format!(
-                "import time
-from {services} import DB, run
+                "from {services} import DB, run
 PATH = '/{feature}'
-def page(_, start): time.sleep(0.005); run(DB); DB.commit(); start('200 OK', []); return []"
+def page(_, start): run(DB); DB.commit(); start('200 OK', []); return []"
             )),
             (services, format!("from {models} import DB, save\nfrom shop.money.amounts import money\n{stock}\ndef run(db): {body}")),
             (models, format!("from settings import DB\ndef save(): DB.execute('INSERT INTO {feature} VALUES (1)')")),
@@ -93,6 +94,15 @@ fn assert_fits_a_screen(text: &str) {
     );
 }
 
+fn edit(project: &TempDir, file: &str, old: &str, new: &str) {
+    let file = project.path().join(file);
+    fs::write(
+        &file,
+        fs::read_to_string(&file).expect("the file").replace(old, new),
+    )
+    .expect("the file");
+}
+
 fn append(project: &TempDir, file: &str, text: &str) {
     let file = project.path().join(file);
     fs::write(&file, fs::read_to_string(&file).expect("the file") + text).expect("the file");
@@ -102,7 +112,7 @@ fn append(project: &TempDir, file: &str, text: &str) {
 #[ignore = "needs python3"]
 fn planted_verdicts_are_found_in_folders_by_feature_and_by_layer() {
     let _slot = Slot::take();
-    for (layout, has_layers) in [(BY_FEATURE, false), (BY_LAYER, true)] {
+    for (layout, has_layers) in [(BY_FEATURE, false), (BY_LAYER, true), (BY_NAMELESS_LAYER, true)] {
         let project = application(layout);
         let screen = record(&project, &TESTS).ok().stdout;
         assert_fits_a_screen(&screen);
@@ -110,7 +120,7 @@ fn planted_verdicts_are_found_in_folders_by_feature_and_by_layer() {
             screen.starts_with("The best candidate to split off is reviews:"),
             "{screen}"
         );
-        assert_eq!(screen.contains("The folders are layers"), has_layers, "{screen}");
+        assert_eq!(screen.contains("repeat in the layers"), has_layers, "{screen}");
 
         let report = record(&project, &["--json"]).ok().json();
         let verdicts = ["reviews", "orders", "money"].map(|module| &advice(&report, module)["verdict"]);
@@ -135,14 +145,14 @@ fn planted_verdicts_are_found_in_folders_by_feature_and_by_layer() {
         assert_eq!(
             Value::from_iter(work.map(|item| json!([item["cause"], item["subject"], item["location"]]))),
             json!([
-                ["api", "run", place("stock", "services", 4)],
-                ["loop", "run", place("stock", "services", 4)],
                 ["foreign-write", "stock", place("orders", "services", 4)],
                 ["transaction", "orders and stock", place("orders", "models", 2)],
+                ["loop", "run", place("stock", "services", 4)],
+                ["api", "run", place("stock", "services", 4)],
                 ["not-serializable", "Connection", place("stock", "services", 4)],
             ])
         );
-        assert_has(&report["work"][0]["text"].to_string(), "120 calls");
+        assert_has(&report["work"][3]["text"].to_string(), "120 calls");
 
         record(
             &project,
@@ -153,6 +163,77 @@ fn planted_verdicts_are_found_in_folders_by_feature_and_by_layer() {
         assert_eq!(advice(&report, "sales")["tables"], json!(["orders", "stock"]));
         assert_eq!(advice(&report, "sales")["shared_transactions"], 0);
     }
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn features_with_meaningless_names_keep_their_verdicts() {
+    let project = application(BY_NAMELESS_FEATURE);
+    let report = record(&project, &[&["--json"][..], &TESTS].concat()).ok().json();
+
+    let verdicts = ["xr", "xo", "xs", "money"].map(|module| &advice(&report, module)["verdict"]);
+    assert_eq!(
+        verdicts,
+        ["candidate", "entangled", "entangled", "library"],
+        "{report}"
+    );
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn module_with_all_routes_gets_a_pattern_that_divides_it() {
+    let project = application(BY_FEATURE);
+    let front = "from shop.orders import routes as orders\nfrom shop.stock import routes as stock
+def serve(environ, start): return (orders if environ['PATH_INFO'] == '/orders' else stock).page(environ, start)";
+    fs::write(project.path().join("front.py"), front).unwrap();
+    edit(
+        &project,
+        "test_shop.py",
+        "run(page)",
+        "run(__import__('front').serve)",
+    );
+
+    let ran = record(
+        &project,
+        &[&["--save-baseline", "boundaries.txt"][..], &TESTS].concat(),
+    )
+    .ok();
+    assert_has(&ran.stdout, "'shop/*'");
+    assert_has(&ran.stderr, "warning: `front` has all recorded routes");
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn baseline_without_a_version_keeps_its_modules_and_allows_reads() {
+    let project = application(BY_LAYER);
+    let baseline = "call orders -> money: money (shop/money/amounts.py)
+        call orders -> stock: run (shop/services/stock.py)
+        call reviews -> money: money (shop/money/amounts.py)
+        module utils\nmodule money\nmodule orders\nmodule reviews\nmodule stock
+        write orders -> orders\nwrite orders -> stock\nwrite reviews -> reviews\nwrite stock -> stock";
+    fs::write(project.path().join("boundaries.txt"), baseline).unwrap();
+    let check = || {
+        record(
+            &project,
+            &[&["--baseline", "boundaries.txt"][..], &TESTS].concat(),
+        )
+    };
+
+    append(
+        &project,
+        "shop/services/reviews.py",
+        "; DB.execute('SELECT * FROM orders'); import shop.utils.text as text; text.trim()",
+    );
+    fs::create_dir(project.path().join("shop/utils")).unwrap();
+    fs::write(project.path().join("shop/utils/text.py"), "def trim(): pass").unwrap();
+    assert_has(&check().ok().stderr, "12 of the baseline's 12 lines");
+
+    append(
+        &project,
+        "shop/services/reviews.py",
+        "; DB.execute('DELETE FROM orders')",
+    );
+    assert_has(&check().failed(5).stderr, "new: write reviews -> orders");
 }
 
 #[test]
@@ -186,14 +267,14 @@ fn shares_of_code_and_commits_are_counted() {
     let report = record(&project, &[&["--json"][..], &TESTS].concat()).ok().json();
     assert_eq!(advice(&report, "reviews")["own_commit_share"], 0.7);
     assert_eq!(advice(&report, "stock")["own_commit_share"], Value::Null);
-    // It has 9 of 31 lines.
+    // It has 8 of 28 lines.
     let share = advice(&report, "reviews")["code_share"].as_f64().unwrap();
-    assert!((share * 31.0 - 9.0).abs() < 1e-9, "{share}");
+    assert!((share * 28.0 - 8.0).abs() < 1e-9, "{share}");
 }
 
 #[test]
 #[ignore = "needs python3"]
-fn baseline_fails_only_for_a_new_write_or_too_few_tests() {
+fn baseline_fails_only_for_a_new_use_of_a_table_or_too_few_tests() {
     let _slot = Slot::take();
     let project = application(BY_FEATURE);
     let with = |option| record(&project, &[&[option, "boundaries.txt"][..], &TESTS].concat());
@@ -213,15 +294,25 @@ fn baseline_fails_only_for_a_new_write_or_too_few_tests() {
         ),
     )
     .unwrap();
-    let edit = |file: &str, old: &str, new: &str| {
-        let file = project.path().join(file);
-        fs::write(&file, fs::read_to_string(&file).unwrap().replace(old, new)).unwrap();
-    };
     for _ in 0..10 {
-        edit("shop/stock/services.py", "def run", "\ndef run");
+        edit(&project, "shop/stock/services.py", "def run", "\ndef run");
         assert_has(&with("--baseline").ok().stderr, "the boundaries hold");
     }
 
+    let stock = project.path().join("shop/stock");
+    fs::rename(stock.join("services.py"), stock.join("logic.py")).unwrap();
+    for file in ["shop/stock/routes.py", "shop/orders/services.py"] {
+        edit(&project, file, "stock.services", "stock.logic");
+    }
+    assert_has(&with("--baseline").ok().stderr, "the boundaries hold");
+
+    // The joined table is far behind the part of the statement that its span has.
+    let join = "; DB.execute('SELECT ' + 'reviews.id, ' * 400 + '(SELECT 1 FROM reviews) FROM reviews JOIN stock LIMIT 1')";
+    append(&project, "shop/reviews/services.py", join);
+    assert_has(&with("--baseline").failed(5).stderr, "new: read reviews -> stock");
+
+    // A server ends with the code of its signal.
+    append(&project, "test_shop.py", "\nsys.exit(130)");
     append(
         &project,
         "shop/reviews/services.py",
@@ -232,7 +323,7 @@ fn baseline_fails_only_for_a_new_write_or_too_few_tests() {
         "new: write reviews -> orders, in run (shop/reviews/services.py:4)",
     );
 
-    edit("test_shop.py", "PAGES * 20", "PAGES[1:] * 20");
+    edit(&project, "test_shop.py", "PAGES * 20", "PAGES[1:] * 20");
     assert_has(&with("--baseline").failed(5).stderr, "saw too little");
     record(&project, &["--baseline", "boundaries.txt", "--", "true"]).failed(5);
 }

@@ -179,6 +179,120 @@ fn node_is_rehearsed() {
     check(&NODE, Path::new("node"));
 }
 
+/// Each request of `orders` makes three calls of `history`: a receiver, a model's method with a query, and a statement.
+const DJANGO: [(&str, &str); 5] = [
+    ("pyproject.toml", ""),
+    ("orders/models.py", "from django.db import models\nclass Order(models.Model): pass"),
+    ("orders/views.py", "from django.http import HttpResponse
+from history.models import Entry
+from .models import Order
+def add(request):
+    Order.objects.create()
+    entry = Entry.objects.first()
+    return HttpResponse([entry.title() for _ in range(9)] + [entry.siblings()])"),
+    ("history/models.py", "from django.db import models
+class Entry(models.Model):
+    def title(self): return 'title'
+    def siblings(self): return Entry.objects.count()
+def remember(**_): Entry.objects.create(), Entry.objects.create()
+def ignore(**_): pass
+for receiver in remember, ignore: models.signals.post_save.connect(receiver, 'orders.Order')"),
+    ("manage.py", "import django, django.conf, django.db, django.test, django.urls
+django.conf.settings.configure(ROOT_URLCONF='__main__', ALLOWED_HOSTS=['*'], INSTALLED_APPS=['orders', 'history'],
+    DATABASES={'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': ':memory:'}})
+django.setup()
+from orders import views
+with django.db.connection.schema_editor() as editor: editor.create_model(views.Order), editor.create_model(views.Entry)
+urlpatterns = [django.urls.path('orders', views.add)]
+for _ in range(24): assert django.test.Client().post('/orders').status_code == 200"),
+];
+
+/// The same with a hook of Sequelize.
+const SEQUELIZE: [(&str, &str); 5] = [
+    ("package.json", "{}"),
+    ("orders/model.js", "module.exports = new (require('sequelize'))('sqlite::memory:', { logging: false }).define('order', {});"),
+    ("orders/views.js", "const Order = require('./model'), Entry = require('../history/model');
+exports.add = async (_, response) => {
+  await Order.create();
+  const entry = await Entry.findOne();
+  response.end(entry.title() + entry.title() + await entry.siblings());
+};"),
+    ("history/model.js", "const Order = require('../orders/model');
+class Entry extends require('sequelize').Model { title() { return 'title'; } async siblings() { return await Entry.count(); } }
+module.exports = Entry.init({}, { sequelize: Order.sequelize });
+Order.afterCreate(async function remember() { await Entry.create(); await Entry.create(); });"),
+    ("test/main.js", "const server = require('node:http').createServer(require('../orders/views').add).listen(0, '127.0.0.1', async () => {
+  await require('../orders/model').sequelize.sync();
+  for (let i = 0; i < 24; i++) await (await fetch(`http://127.0.0.1:${server.address().port}/`)).text();
+  process.exit();
+});"),
+];
+
+#[test]
+#[ignore = "needs tracer-packages"]
+fn recording_and_rehearsal_count_the_same_calls() {
+    let _slot = Slot::take();
+    for (files, interpreter) in [(DJANGO, "venv/bin/python"), (SEQUELIZE, "runtimes/bin/node")] {
+        let project = project(&files);
+        std::os::unix::fs::symlink(installed("node_modules"), project.path().join("node_modules")).unwrap();
+        let interpreter = installed(interpreter);
+        let command = ["--json", "--", interpreter.to_str().unwrap(), files[4].0];
+
+        let report = record(&project, &command).ok().json();
+        assert_eq!(report["splits"][0]["names"], json!(["history"]), "{report}");
+        assert_eq!(report["splits"][0]["calls_per_request"], 3.0, "{report}");
+        assert_eq!(report["splits"][0]["advice"]["tables_written_across"], json!([]));
+
+        let report = record(&project, &[&["--split", "history"][..], &command].concat())
+            .ok()
+            .json();
+        let [calls, requests] = ["calls", "split_requests"].map(|key| {
+            report["operations"][0][key]
+                .as_f64()
+                .unwrap_or_else(|| panic!("{report}"))
+        });
+        assert_eq!(calls / requests, 3.0, "{report}");
+    }
+}
+
+#[test]
+#[ignore = "needs tracer-packages"]
+fn routes_behind_a_dispatcher_move_with_their_modules() {
+    let _slot = Slot::take();
+    let project = project(&[
+        ("package.json", "{}"),
+        ("http/check.js", "exports.user = () => require('../stock/pages').count();\nexports.transaction = async (work) => work();"),
+        ("http/endpoint.js", "const check = require('./check');
+module.exports = (page) => (request, response) => { check.user(); check.transaction(() => page()).then(() => response.end()); };"),
+        ("stock/pages.js", "exports.count = () => 1;\nexports.list = () => 2;\nexports.find = () => 3;"),
+        ("orders/pages.js", "exports.add = () => require('../stock/pages').count();\nexports.show = () => 2;"),
+        ("test/main.js", "const app = require('express')(), pages = { ...require('../stock/pages'), ...require('../orders/pages') };
+for (const name in pages) app.get('/' + name, require('../http/endpoint')(pages[name]));
+const server = app.listen(0, '127.0.0.1', async () => {
+  for (let i = 0; i < 24; i++) for (const name in pages) await fetch(`http://127.0.0.1:${server.address().port}/${name}`);
+  process.exit();
+});"),
+    ]);
+    std::os::unix::fs::symlink(installed("node_modules"), project.path().join("node_modules")).unwrap();
+    let node = installed("runtimes/bin/node");
+    let command = ["--json", "--", node.to_str().unwrap(), "test/main.js"];
+
+    record(&project, &command).ok();
+    let report = record(&project, &["--json", "--split", "orders"]).ok().json();
+    assert_eq!(report["advice"]["operations"], json!(["GET /add", "GET /show"]));
+
+    let report = record(&project, &[&["--split", "stock"][..], &command].concat())
+        .ok()
+        .json();
+    let [only] = &report["operations"].as_array().unwrap()[..] else {
+        panic!("{report}")
+    };
+    assert_eq!(
+        [&only["name"], &only["calls"]],
+        [&json!("GET /add"), &only["split_requests"]]
+    );
+}
+
 #[test]
 fn unknown_module_is_refused_before_the_start() {
     let project = project(&NODE);

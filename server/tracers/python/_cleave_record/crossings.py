@@ -8,7 +8,7 @@ from . import OWN_FILE, orms
 from .functions import Function
 from .gaps import report_late
 from .output import failed
-from .rehearsal import PLAN, RoundTrip, begin
+from .rehearsal import PLAN, begin, trip_of_call
 from .roles import is_framework, role_of
 from .sizes import estimate
 from .spans import CURRENT, INTERNAL, Span, clock
@@ -100,7 +100,7 @@ def note_not_data(span: Span, what: str, type_name: str) -> None:
 
 def leave(span: Span, result: object) -> None:
     """The function of the current span returns or raises."""
-    trip = None if span.arguments is None else RoundTrip(span, result)
+    trip = None if span.arguments is None else trip_of_call(span, result)
     now = clock()
     operation = span.operation
     CURRENT.set(span.outer)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from types import CodeType, FrameType
 
+from .orms import MODELS
 from .output import attributes, quote
 from .project import Source
 
@@ -19,9 +20,14 @@ class Function:
         self.source = source
         self.name = quote(name)
         self.location = attributes({"code.function.name": name, "code.file.path": source.file})
-        self.attributes = attributes(
-            {"module": source.module, "code.file.path": source.file, "code.line.number": code.co_firstlineno}
-        )
+        self.key = f"{source.module}:{name}"
+        self.is_model_method = is_model_method(frame)
+        self.attributes = attributes({
+            "module": source.module,
+            "code.file.path": source.file,
+            "code.line.number": code.co_firstlineno,
+            "record.model_method": self.is_model_method,
+        })  # fmt: skip
 
         self.parameters = parameters_of(code)
         self.is_generator = bool(code.co_flags & (GENERATOR | ASYNC_GENERATOR))
@@ -31,6 +37,13 @@ class Function:
             callable(frame.f_locals.get(name)) for name in code.co_freevars if name != "__class__"
         )
         self.spans_within_module = 0
+
+
+def is_model_method(frame: FrameType) -> bool:
+    if frame.f_code.co_varnames[:1] not in (("self",), ("cls",)):
+        return False
+    receiver = frame.f_locals.get(frame.f_code.co_varnames[0])
+    return id(type(receiver)) in MODELS or id(receiver) in MODELS
 
 
 def parameters_of(code: CodeType) -> list[str]:

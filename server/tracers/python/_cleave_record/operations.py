@@ -119,7 +119,9 @@ class Operation(Span):
         check_modules()
         if self.status in (404, 405) and not self.route:
             return log(dropped="without_route")
-        if not any(span.source and span.source.module for span in self.spans):
+        # A view can be a class that only inherits its methods from a library.
+        view = mark_view(self)
+        if not (view and view.module) and not any(span.source and span.source.module for span in self.spans):
             return log(dropped="without_module")
 
         method = self.method and (self.method if self.method in METHODS else "HTTP")
@@ -134,7 +136,6 @@ class Operation(Span):
         if PLAN:
             return self.trial.report(self, name, is_cold) if self.trial else log(dropped="without_crossing")
 
-        view = mark_view(self)
         self.attributes = attributes({
             "http.request.method": method,
             "http.route": self.route,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from .hooks import HOOKS, Call, around, patch, run_in
 from .output import log_once
@@ -13,6 +13,8 @@ from .spans import Span, current
 query_types: tuple[type, ...] = ()
 # An attribute would be pickled with the query.
 ORIGINS: WeakKeyDictionary[Any, Span] = WeakKeyDictionary()
+# By their ids, because a hash could run code of the program.
+MODELS: WeakValueDictionary[int, type] = WeakValueDictionary()
 
 
 def report(table: object, model: type) -> None:
@@ -25,6 +27,7 @@ def report(table: object, model: type) -> None:
 
 @around("django.apps.registry:Apps.register_model")
 def django_model(original: Call, apps: Any, app_label: str, model: Any) -> Any:
+    MODELS[id(model)] = model
     if not model._meta.proxy:
         report(model._meta.db_table, model)
     return original(apps, app_label, model)
@@ -34,6 +37,7 @@ def django_model(original: Call, apps: Any, app_label: str, model: Any) -> Any:
 @around("sqlalchemy.orm.mapper:Mapper._configure_pks")
 def sqlalchemy_model(original: Call, mapper: Any, /, *args: Any, **kwargs: Any) -> None:
     original(mapper, *args, **kwargs)
+    MODELS[id(mapper.class_)] = mapper.class_
     if not mapper.single:  # It shares the table of its base class.
         report(getattr(mapper.local_table, "name", None), mapper.class_)
 

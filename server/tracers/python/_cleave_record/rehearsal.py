@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from _thread import RLock
 from contextlib import suppress
@@ -14,13 +15,14 @@ from types import FrameType
 from typing import TYPE_CHECKING, Any, cast
 
 from .hooks import run_in
-from .output import EPOCH, SETTINGS, log, log_once
+from .output import EPOCH, SETTINGS, failed, log, log_once
 from .roles import is_framework, source_of_view
 from .spans import CURRENT, Span, clock
 from .values import Copy
 
 if TYPE_CHECKING:
     from .operations import Operation
+    from .project import Source
     from .remote import Client
 
 PLAN = SETTINGS.get("rehearsal")
@@ -29,6 +31,8 @@ BLOCK_PER_CONCURRENT = 8
 # After such a pause, the rest of a long block is not needed.
 IDLE_NS = 50_000_000
 PEER_POLLS, POLL_SECONDS = 2_000, 0.01
+CROSSING_FUNCTIONS = frozenset(PLAN["functions"] if PLAN else ())
+TABLE = r"""\b(?:from|join|into|update|using)[\s(]+((?:[\w."`]+(?:\s+as)?(?:\s+[\w"`]+)?\s*,\s*)*[\w."`]+)"""
 
 
 def sleep(seconds: float) -> None:
@@ -99,57 +103,87 @@ class Trial:
         })  # fmt: skip
 
 
-def side_of(span: Span) -> bool | None:
-    """Whether a function runs in the new service. Middleware and all that it calls are on both sides."""
-    parent, operation = span.parent, span.operation
-    module = span.source and span.source.module
-    if not parent or span.role == "middleware" or (parent.function and parent.side is None):
+def side_below(parent: Span, source: Source | None) -> bool | None:
+    """Whether a span calls from the new service. Middleware and all that it calls are on both sides."""
+    operation = parent.operation
+    if not is_framework(parent) or (parent.function and parent.side is None):
+        return parent.side
+    if operation.phase == "middleware":
         return None
 
-    if is_framework(parent):
-        if operation.phase == "middleware":
-            return None
-        view = operation.view or (operation.find_view and operation.find_view())
-        source = source_of_view(view) if view else span.source
-        return bool(source and source.module in PLAN["modules"])
-
-    is_copied = not module or module in PLAN["shared"] or span.role in ("decorator", "callback")
-    return parent.side if is_copied else module in PLAN["modules"]
+    view = operation.view or (operation.find_view and operation.find_view())
+    source = (view and source_of_view(view)) or source
+    return source.module in PLAN["modules"] if source else None
 
 
 def begin(span: Span, frame: FrameType) -> None:
-    """A call begins. If it is to travel, its span keeps the arguments."""
-    span.side = side_of(span)
-    parent = span.parent
-    if not parent or span.side in (None, parent.side) or span.role or is_framework(parent) or not span.function:
+    """A call begins. If it changes the side, its span keeps the arguments."""
+    parent, function = span.parent, span.function
+    if not parent or not function or span.role == "middleware":
         return
+    module = function.source.module
+    outer = side_below(parent, function.source)
 
+    is_callback = span.role == "callback" and function.key not in CROSSING_FUNCTIONS
+    is_copied = not module or module in PLAN["shared"] or span.role == "decorator" or is_callback
+    span.side = outer if is_copied or outer is None else module in PLAN["modules"]
+    if span.side != outer and span.role != "closure":
+        values = frame.f_locals
+        span.arguments = [values.get(name) for name in function.parameters]
+
+
+def trip_of_call(span: Span, result: object) -> RoundTrip | None:
+    """A call ends. Only now is it known whether the method of a model could have been copied."""
+    arguments, span.arguments = span.arguments, None
+    if arguments is None or (span.function and span.function.is_model_method and not span.has_io):
+        return None
+    return count_call(span.operation, [arguments, result])
+
+
+def owners_in(statement: str) -> frozenset[str]:
+    """The modules whose tables a statement names."""
+    names = [name.split()[0] for names in re.findall(TABLE, statement.lower()) for name in names.split(",")]
+    return frozenset(filter(None, [PLAN["owners"].get(name.rpartition(".")[2].strip('"`')) for name in names]))
+
+
+def trips_of_statement(parent: Span, owners: frozenset[str]) -> list[RoundTrip]:
+    """A statement stands for a call of each owner on the other side. Its rows are not known, so the calls are empty."""
+    side = side_below(parent, None)
+    others = [owner for owner in owners if side is not None and (owner in PLAN["modules"]) != side]
+    return [trip for _ in others if (trip := count_call(parent.operation, [[], []]))]
+
+
+def count_call(operation: Operation, values: list[object]) -> RoundTrip | None:
+    """Return the round trip of a call, if its request is in the half that makes them."""
+    if not operation.running:
+        return None
     is_cold = getpid() not in clients
     if is_cold:
-        clients[getpid()] = run_in(None, connect)
+        try:
+            clients[getpid()] = run_in(None, connect)
+        except Exception as error:
+            clients[getpid()] = None
+            failed("connect to the peer", error)
 
     # A request can make its first calls in several threads.
     with HALVES.lock:
-        trial = span.operation.trial = span.operation.trial or Trial(is_cold)
+        trial = operation.trial = operation.trial or Trial(is_cold)
         trial.calls += 1
-    if trial.is_split and trial.client:
-        values = frame.f_locals
-        span.arguments = [values.get(name) for name in span.function.parameters]
+    return RoundTrip(operation, values) if trial.is_split and trial.client else None
 
 
 class RoundTrip:
     """The arguments and the result of a call. A failure spoils the trial, and never reaches the program."""
 
-    def __init__(self, span: Span, result: object) -> None:
+    def __init__(self, operation: Operation, values: list[object]) -> None:
         now = clock()
-        self.trial = cast(Any, span.operation.trial)
+        self.trial = cast(Any, operation.trial)
         self.values = None
         with self:
             copy = Copy()
-            self.values = copy.of([span.arguments, result])
+            self.values = copy.of(values)
             self.trial.partial_calls += copy.is_partial
-        span.arguments = None
-        span.operation.overhead += clock() - now
+        operation.overhead += clock() - now
 
     def __enter__(self) -> None:
         self.outer = CURRENT.get()

@@ -26,7 +26,7 @@ from typing import Any
 from .crossings import enter, leave, resume, suspend
 from .functions import FUNCTIONS, Function
 from .project import Source, source_of
-from .rehearsal import PLAN, RoundTrip
+from .rehearsal import PLAN, trip_of_call
 from .spans import CURRENT
 
 # No program gives another meaning to `__build_class__`, and pickling copies no builtins.
@@ -85,9 +85,10 @@ def has_trip(_: None, _value: None) -> bool:
 
 async def make_trip(_: None, _value: None) -> None:
     if span := CURRENT.get():
-        trip = RoundTrip(span, span.result)
+        trip = trip_of_call(span, span.result)
         leave(span, span.result)
-        await trip.make_async()
+        if trip:
+            await trip.make_async()
 
 
 def on_yield(_: None, value: object) -> object:

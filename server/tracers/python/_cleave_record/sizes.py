@@ -38,6 +38,8 @@ def classify(cls: type) -> tuple[str, Any]:
     """How to read the values of a class, and with what."""
     if cls.__name__ == "__proxy__":  # A text that Django translates when it is used.
         return "scalar", 20
+    if issubclass(cls, type):  # The value is a class, such as the sender of a signal.
+        return "opaque", None
     members: dict[str, Any] = {}
     for base in reversed(cls.__mro__):
         if base in BUILT_IN:

@@ -34,7 +34,7 @@ class Span:
         "operation", "parent", "number", "kind", "name", "attributes", "start", "end", "is_background", "children",
         "function", "source", "role", "frame", "outer", "result", "calls", "call_start", "total_time", "is_foldable",
         "is_measuring", "measured_calls", "argument_bytes", "result_bytes", "text_bytes", "not_data",
-        "side", "arguments",
+        "side", "arguments", "has_io",
     )  # fmt: skip
 
     def __init__(self, operation: Operation, kind: int, name: str, attributes: str, now: int) -> None:
@@ -72,6 +72,7 @@ class Span:
         # In a rehearsal: whether it runs in the new service, and the arguments that are to travel.
         self.side: bool | None = None
         self.arguments: list[object] | None = None
+        self.has_io = False
 
     def child(self, kind: int, name: str, attributes: str, now: int) -> Span:
         span = Span(self.operation, kind, name, attributes, now)
@@ -92,4 +93,5 @@ class Span:
         """Begin a call that leaves the process. The calls that lead to it stay apart, for the waterfall."""
         for span in self.with_ancestors():
             span.is_foldable = False
+            span.has_io = True
         return self.child(CLIENT, name, attributes, now)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from functools import lru_cache, partial
 from typing import Any
@@ -10,38 +9,10 @@ from typing import Any
 from .functions import FUNCTIONS
 from .gaps import parent_of_client
 from .hooks import Call, around, patch
-from .output import attributes, failed, quote
+from .output import attributes, failed
+from .rehearsal import RoundTrip, trips_of_statement
 from .spans import CURRENT, Span, clock
-
-TEXT_MAX = 2000
-SCANNED_MAX = 16_000
-
-# Each pattern also matches a text that is cut off.
-ESCAPED = r"'(?:[^'\\]|\\.?|'')*'?"
-COMMON = r"--[^\n]*|/\*.*?(?:\*/|\Z)|%s|%\(\w+\)s|(?<![\w$])\$?\.?\d(?:[eE][-+]|[\w.])*"
-STANDARD = rf"""("[^"]*")|\b[eE]{ESCAPED}|'(?:[^']|'')*'?|(?<!\w)\$((?!\d)\w*)\$.*?(?:\$\2\$|\Z)|{COMMON}"""
-MYSQL = rf"""(`[^`]*`)|{ESCAPED}|"(?:[^"\\]|\\.?|"")*"?|#[^\n]*|{COMMON}"""
-# Where a value stands, SQLite takes a name in double quotes for a text.
-SQLITE_VALUES = (
-    r"""(?i)(?:[=<>]|\bLIKE)\s*"[^"]*"(?!\.)|"""
-    r"""\b(?:VALUES|IN)\s*(?:\((?!\s*SELECT)(?:"[^"]*"|[^()"])*\)[\s,]*)+"""
-)
-
-
-@lru_cache(maxsize=512)
-def describe(system: str, text: str) -> tuple[str, str]:
-    """The name and the attributes of a statement, without its values and comments."""
-
-    def replace(match: re.Match[str]) -> str:
-        return match[1] or (" " if match[0][0] in "-/#" else "?")
-
-    text = re.sub(MYSQL if system == "mysql" else STANDARD, replace, text, flags=re.DOTALL).strip()
-    if system == "sqlite":
-        text = re.sub(SQLITE_VALUES, lambda values: re.sub('"[^"]*"', "?", values[0]), text)
-    if len(text) > TEXT_MAX:  # The tables follow the long list of columns.
-        text = re.sub(r"(?is)^SELECT\s.*?\sFROM\s", "SELECT * FROM ", text)[:TEXT_MAX]
-    verb = text.split(None, 1)[0].upper() if text else "SQL"
-    return quote(verb), attributes({"db.system.name": system, "db.query.text": text})
+from .sql import describe
 
 
 def location(span: Span) -> str:
@@ -77,6 +48,7 @@ class Statement:
         self.system = system
         self.parent = parent_of_client()
         self.span: Span | None = None
+        self.owners: frozenset[str] = frozenset()
         self.connection = getattr(target, "connection", None) or getattr(target, "_connection", target)
         if not self.parent:
             return
@@ -86,18 +58,20 @@ class Statement:
             if hasattr(query, "as_string"):
                 query = query.as_string(target)
             if isinstance(query, (bytes, bytearray)):
-                query = query[:SCANNED_MAX].decode(errors="replace")
+                query = query.decode(errors="replace")
             # With DEBUG, Django asks SQLite to quote the values of each statement for its log.
             if query and not query.startswith("SELECT QUOTE(?)"):
-                self.span = self.parent.client(*describe(system, query[:SCANNED_MAX]), now)
+                name, facts, self.owners = describe(system, query)
+                self.span = self.parent.client(name, facts, now)
         except Exception as error:
             failed("read a statement", error)
         # One method of a driver may call another.
         CURRENT.set(None)
         self.parent.operation.overhead += clock() - now
 
-    def __enter__(self) -> None:
-        pass
+    def __enter__(self) -> list[RoundTrip]:
+        """Return the round trips that a rehearsal adds."""
+        return trips_of_statement(self.parent, self.owners) if self.parent and self.owners else []
 
     def __exit__(self, *_: object) -> None:
         if self.system == "mysql" and hasattr(self.connection, "commit"):
@@ -125,12 +99,16 @@ def query_of(target: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
 
 
 def execute(system: str, original: Call, target: Any, /, *args: Any, **kwargs: Any) -> Any:
-    with Statement(system, target, query_of(target, args, kwargs)):
+    with Statement(system, target, query_of(target, args, kwargs)) as trips:
+        for trip in trips:
+            trip.make()
         return original(target, *args, **kwargs)
 
 
 async def execute_async(original: Call, target: Any, /, *args: Any, **kwargs: Any) -> Any:
-    with Statement("postgresql", target, query_of(target, args, kwargs)):
+    with Statement("postgresql", target, query_of(target, args, kwargs)) as trips:
+        for trip in trips:
+            await trip.make_async()
         return await original(target, *args, **kwargs)
 
 

@@ -59,8 +59,7 @@ fn each_limit_separates_a_candidate_from_an_entangled_module() {
         (1, &|id| statement(id, 2, &format!("DELETE FROM {}", table(id)))),
         (4, &|id| statement(id, 2, &format!("SELECT 1 FROM {}", table(id)))),
         (20, &|id| call(id, id)),
-        // From then on, the calls take longer than the work.
-        (29, &|id| call(id, 0)),
+        (4, &|id| call(id, 0)),
     ];
     for (limit, span) in limits {
         let verdicts = [limit, limit + 1].map(|count| verdict_with(count, span));
@@ -127,11 +126,10 @@ fn own_middleware_reads_a_table_that_common_middleware_reads_too() {
 
 #[test]
 fn nearly_nothing_and_nearly_everything_are_no_headline() {
-    let ranking = rank(&[(10, route("cart", 401, &[])), (10, route("blog", 9_601, &[]))]);
-    assert!(
-        ranking.headline.starts_with("Nothing is worth splitting:"),
-        "{}",
-        ranking.headline
+    let ranking = rank(&[(10, route("cart", 9_601, &[])), (240, route("blog", 401, &[]))]);
+    assert_eq!(
+        ranking.headline,
+        "No module is worth a service of its own. Closest: blog, but it is nearly the whole application."
     );
 
     let reasons = Vec::from_iter(ranking.splits.into_iter().map(|row| row.advice.unwrap().reason));
@@ -139,7 +137,7 @@ fn nearly_nothing_and_nearly_everything_are_no_headline() {
         reasons,
         [
             "it is nearly the whole application",
-            "it would move 4 % of the time"
+            "only 4 % of the requests would use it"
         ]
     );
 }
@@ -181,8 +179,8 @@ fn time_of_folded_calls_counts_for_their_module_and_that_of_callbacks_for_their_
         rows,
         [
             "blog 0.500 candidate",
-            "images 0.300 candidate",
-            "cart 0.200 candidate"
+            "cart 0.200 candidate",
+            "images 0.300 library to copy"
         ]
     );
 }
@@ -206,13 +204,192 @@ fn headline_names_the_tables_that_its_candidate_shares() {
             "But the table blog_4 is written across its boundary, and it reads the table blog_3.",
         ),
     ];
-    let headline =
-        |more: &[String]| rank(&[(10, route("cart", 6_001, more)), (10, route("blog", 4_001, &[]))]).headline;
+    let headline = |more: &[String]| {
+        rank(&[
+            (20, route("cart", 6_001, &[])),
+            (10, route("cart", 6_001, more)),
+            (10, route("blog", 4_001, &[])),
+        ])
+        .headline
+    };
 
-    assert!(headline(&[]).ends_with("No function call becomes remote."));
+    assert!(headline(&[]).ends_with("No call becomes remote."));
     for (mut spans, end) in cases {
         assert!(headline(&spans).ends_with(end), "{}", headline(&spans));
         spans.push(call.clone());
         assert!(headline(&spans).ends_with(end), "{}", headline(&spans));
     }
+}
+
+#[test]
+fn nearest_split_and_order_do_not_depend_on_times() {
+    let uses =
+        |texts: &[&str]| Vec::from_iter(texts.iter().zip(10..).map(|(text, id)| statement(id, 2, text)));
+    let cart = uses(&["DELETE FROM blog_3", "DELETE FROM blog_4", "SELECT 1 FROM news_3"]);
+    let news = uses(&["DELETE FROM blog_3", "DELETE FROM blog_4", "DELETE FROM blog_5"]);
+
+    for (short, long) in [(401, 900_001), (900_001, 401)] {
+        let ranking = rank(&[
+            (10, route("cart", short, &cart)),
+            (30, route("blog", long, &[])),
+            (20, route("news", long, &news)),
+        ]);
+
+        assert_eq!(
+            ranking.headline,
+            "No module is ready to be split off. Closest: cart, after 2 writes and 1 read are untangled."
+        );
+        let order = ranking.splits.iter().map(|row| row.names.join("+"));
+        assert_eq!(Vec::from_iter(order), ["cart", "news", "blog", "blog+cart+news"]);
+        let work = ranking.work.iter().map(|item| item.subject.as_str());
+        assert_eq!(Vec::from_iter(work), ["blog_3", "blog_4", "news_3"]);
+    }
+}
+
+#[test]
+fn effects_decide_what_crosses_a_boundary() {
+    for (function, table, expected) in [
+        // Whether the function crosses, and the calls of `blog` and of `news`.
+        ("record.role=callback", None, (false, 0, 0)),
+        ("record.role=callback", Some("cart_3"), (false, 0, 0)),
+        ("record.role=callback", Some("news_3"), (false, 0, 10)),
+        ("record.role=callback", Some("blog_3"), (true, 10, 0)),
+        ("record.role=decorator", Some("blog_3"), (false, 10, 0)),
+        ("record.role=middleware", Some("blog_3"), (false, 0, 0)),
+        ("record.model_method=true", None, (false, 0, 0)),
+        ("record.model_method=true", Some("blog_3"), (true, 10, 0)),
+        ("name=plain", None, (true, 10, 0)),
+        ("name=plain", Some("news_3,news_4"), (true, 10, 10)),
+    ] {
+        let mut more = vec![format!("10 2 internal shop 101 51 module=blog {function}")];
+        more.extend(table.map(|table| statement(11, 10, &format!("SELECT 1 FROM {table}"))));
+        let ranking = rank(&[
+            (10, route("cart", 5_001, &more)),
+            (10, route("blog", 5_001, &[])),
+            (10, route("news", 5_001, &[])),
+        ]);
+
+        let calls = |module| {
+            ranking
+                .edges
+                .iter()
+                .filter(|edge| edge.callee == module)
+                .map(|edge| edge.calls)
+                .sum::<u64>()
+        };
+        assert_eq!(
+            (!ranking.functions.is_empty(), calls("blog"), calls("news")),
+            expected,
+            "{function} {table:?}"
+        );
+        // Each call costs 1 ms, in one of three requests.
+        let news = ranking.splits.iter().find(|row| row.names == ["news"]).unwrap();
+        assert_eq!(
+            news.mean_change_ns.unwrap() / 1_000,
+            (expected.2 * 1_000 / 30) as i64
+        );
+    }
+}
+
+#[test]
+fn request_for_the_view_of_a_library_belongs_to_the_module_that_it_calls() {
+    let page = [
+        "1 0 server shop 1 5001 name=page otel.scope.name=cleave.record record.operation=request",
+        "2 1 internal shop 11 51 module=blog record.role=callback",
+        "3 1 internal shop 101 51 module=cart record.role=callback record.calls=2",
+        "4 1 internal shop 201 51 module=tags record.role=callback record.calls=9",
+    ];
+    let routes = [
+        (10, page.map(str::to_owned).to_vec()),
+        (1, route("cart", 5_001, &[])),
+        (10, route("blog", 5_001, &[])),
+    ];
+
+    assert_eq!(of_cart(&routes).operations, ["cart", "page"]);
+    let tags = rank(&routes).splits.pop().unwrap();
+    assert_eq!(
+        (tags.names.concat(), tags.advice.unwrap().verdict),
+        ("tags".to_owned(), SplitVerdict::Library)
+    );
+}
+
+#[test]
+fn catalogs_ddl_and_reads_give_no_ownership() {
+    for text in [
+        "SELECT 1 FROM pg_type",
+        "UPDATE sqlite_sequence SET seq = 1",
+        "SELECT 1 FROM information_schema.tables",
+        "CREATE TABLE cart_probe (id)",
+        "DROP TABLE cart_probe",
+        "SELECT 1 FROM countries",
+    ] {
+        let cart = of_cart(&[
+            (10, route("cart", 5_001, &[statement(10, 2, text)])),
+            (10, route("blog", 5_001, &[])),
+        ]);
+        assert_eq!(
+            (cart.tables.len(), cart.foreign_tables_read.len()),
+            (4, 0),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn module_that_others_depend_on_is_not_the_nearest() {
+    let first = |dependency: &[String]| {
+        let routes = [
+            (10, route("settings", 5_001, &[])),
+            (10, route("blog", 5_001, dependency)),
+            (10, route("cart", 5_001, dependency)),
+            (8, route("pages", 5_001, &[])),
+        ];
+        rank(&routes).splits[0].names.concat()
+    };
+    assert_eq!(first(&[]), "blog");
+    assert_eq!(
+        first(&["10 2 internal shop 101 5 module=settings".to_owned()]),
+        "pages"
+    );
+
+    let mut reports = route("reports", 5_001, &[]);
+    reports.splice(2.., [statement(3, 2, "SELECT 1 FROM cart_3")]);
+    let mut api = route("api", 5_001, &[]);
+    api.splice(
+        2..,
+        [
+            statement(3, 2, "DELETE FROM cart_3"),
+            statement(4, 2, "DELETE FROM cart_4"),
+        ],
+    );
+    let ranking = rank(&[(20, route("cart", 5_001, &[])), (10, reports), (10, api)]);
+    assert_eq!(ranking.splits[0].names, ["reports"]);
+}
+
+#[test]
+fn writes_of_a_helper_to_several_owners_share_a_transaction_at_the_place_of_its_caller() {
+    let mut more = vec![
+        "8 2 internal shop 81 401 module=cart code.file.path=cart.js".to_owned(),
+        "9 8 internal shop 91 301 code.file.path=db.js".to_owned(),
+    ];
+    for (table, id) in ["cart_3", "blog_3", "news_3"].into_iter().zip(10..) {
+        more.push(
+            statement(id, 9, &format!("DELETE FROM {table}"))
+                + " record.transaction=1 code.file.path=db.js code.function.name=run",
+        );
+    }
+    let ranking = rank(&[
+        (10, route("cart", 5_001, &more)),
+        (10, route("blog", 5_001, &[])),
+        (10, route("news", 5_001, &[])),
+    ]);
+
+    let work = ranking
+        .work
+        .iter()
+        .map(|item| (item.subject.as_str(), item.location.as_deref().unwrap()));
+    assert_eq!(
+        Vec::from_iter(work),
+        [("blog_3", "cart.js"), ("blog, cart and news", "cart.js")]
+    );
 }

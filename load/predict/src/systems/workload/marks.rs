@@ -1,23 +1,27 @@
 //! `Mark`: the module in which each span of a trace runs, and the calls that it makes or serves.
 //!
-//! A request begins in the module of its view. Copied code runs in the module of its caller: decorators, callbacks of
-//! libraries, shared modules, and middleware with all that it calls. `rehearsal.py` and `rehearsal.cjs` have the same rules.
+//! A request begins in the module of its view. Copied code runs in the module of its caller: decorators, shared modules,
+//! middleware with all that it calls, and what its `effects` do not tie to its module. A statement on the table of another
+//! module is a call of that module. `rehearsal.py` and `rehearsal.cjs` have the same rules.
 
 use cleave_protocol::api::predictions::{PricedEdgeKind, TraceGapKind};
 use cleave_traces::service_calls::{Lack, Name, PartyKind, ServiceCall};
 
+use super::effects::Effects;
 use super::{Boundary, Call, Edge, Ends, StepName, Trace, Workload};
 use crate::advice::MIDDLEWARE;
-use crate::engine::steps::is_streamed;
+use crate::engine::steps::{ANCESTORS_MAX, is_streamed};
 use crate::systems::findings::Entry;
 use crate::systems::modules::Modules;
 use crate::systems::recorded::Role;
 use crate::systems::span_set::{Record, SpanSet};
 
 /// What is known of a span besides its facts.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Mark {
     module: Option<Name>,
+    /// The module of its code, which is another one for a copy.
+    pub defined_in: Option<Name>,
     /// Its module, or else the rest of its service.
     pub part: Option<Name>,
     /// The span with which its service or its module was entered.
@@ -35,12 +39,15 @@ pub(super) struct Mark {
     /// What it calls outside of its process.
     pub callee: Option<StepName>,
     remote_call: Option<Call>,
-    pub module_call: Option<Call>,
+    /// A function has at most one, and a statement one for each other module whose tables it uses.
+    pub module_calls: Vec<Call>,
 }
 
 impl Mark {
-    pub(super) fn calls(&self) -> impl Iterator<Item = Call> + use<> {
-        self.remote_call.into_iter().chain(self.module_call)
+    pub(super) fn calls(&self) -> impl Iterator<Item = Call> {
+        self.remote_call
+            .into_iter()
+            .chain(self.module_calls.iter().copied())
     }
 }
 
@@ -62,8 +69,9 @@ impl Workload {
             }
         }
 
+        let effects = trace.rules.effects(trace);
         for &index in &trace.calls.order {
-            self.mark_module(trace, index, &mut marks, modules);
+            self.mark_module(trace, index, &effects[index], &mut marks, modules);
         }
         for call in &trace.calls.calls {
             self.add_remote_call(trace, call, &mut marks, self_times, set);
@@ -75,11 +83,21 @@ impl Workload {
     }
 
     /// Gives a span its module, and counts the calls if they come from another one.
-    fn mark_module(&mut self, trace: &Trace<'_>, index: usize, marks: &mut [Mark], modules: &Modules) {
+    fn mark_module(
+        &mut self,
+        trace: &Trace<'_>,
+        index: usize,
+        effects: &Effects,
+        marks: &mut [Mark],
+        modules: &Modules,
+    ) {
         let record = &trace.records[index];
         let parent = trace.calls.parents[index].filter(|_| !marks[index].is_entry);
-        let above = parent.map_or_else(Mark::default, |parent| marks[parent]);
-        let own = modules.of(record);
+        let above = parent.map_or_else(Mark::default, |parent| marks[parent].clone());
+        let mut own = modules.of(record);
+        if own.is_none() && parent.is_none() {
+            own = trace.rules.module_of_library_view(trace, modules, &self.names);
+        }
 
         let mark = &mut marks[index];
         mark.gap = mark.gap.or(above.gap);
@@ -92,8 +110,10 @@ impl Workload {
             record.role == Role::Middleware || (above.is_middleware && !mark.is_framework && !mark.is_view);
 
         let is_copied = mark.is_middleware
-            || matches!(record.role, Role::Decorator | Role::Callback)
-            || (parent.is_some() && !mark.is_view && own.is_some_and(|own| modules.is_copied(own)));
+            || (parent.is_some()
+                && !mark.is_view
+                && own.is_some_and(|own| modules.is_copied(own) || trace.rules.copies(record, own, effects)));
+        mark.defined_in = own;
         mark.module = own.filter(|_| !is_copied).or(above.module);
         mark.part = Some(
             mark.module
@@ -122,7 +142,7 @@ impl Workload {
         let repeats = self
             .findings
             .add_calls(trace.entry(above.entry), ends, record, trace.id);
-        mark.module_call = Some(self.call(
+        mark.module_calls.push(self.call(
             Boundary {
                 ends,
                 is_remote: None,
@@ -168,15 +188,31 @@ impl Workload {
             if ends.kind == PricedEdgeKind::Database {
                 // A statement without a function of its own is in the one with which its module was entered.
                 span.location = span.location.or(trace.records[entry].location);
+                if trace.rules.is_in_helper(&span) {
+                    span.location = trace.own_caller(parent, marks).or(span.location);
+                }
                 self.statements.add(
                     Ends { caller, ..ends },
+                    trace.rules.owner_of_write(&span).unwrap_or(caller),
                     sender.is_middleware,
                     &span,
                     trace.id,
                     &set.tables,
                 );
             }
-            let caller = if sender.is_middleware { self.names.add(MIDDLEWARE) } else { caller };
+            let is_middleware = sender.is_middleware;
+            if ends.kind == PricedEdgeKind::Database && !is_middleware {
+                let others = trace
+                    .rules
+                    .owners_of(callee)
+                    .iter()
+                    .filter(|owner| **owner != caller);
+                marks[first]
+                    .module_calls
+                    .extend(others.map(|owner| self.statement_call(caller, *owner, callee)));
+            }
+
+            let caller = if is_middleware { self.names.add(MIDDLEWARE) } else { caller };
             repeats = self
                 .findings
                 .add_calls(trace.entry(entry), Ends { caller, ..ends }, &span, trace.id);
@@ -215,6 +251,24 @@ impl Workload {
         }
     }
 
+    /// Counts the call that would replace a statement on a table of `owner`.
+    fn statement_call(&mut self, caller: Name, owner: Name, statement: &Record) -> Call {
+        let ends = Ends {
+            kind: PricedEdgeKind::Module,
+            caller,
+            callee: owner,
+        };
+        self.count_calls(ends, 1).statements += 1;
+        self.call(
+            Boundary {
+                ends,
+                is_remote: None,
+            },
+            statement,
+            0,
+        )
+    }
+
     fn count_calls(&mut self, ends: Ends, calls: u32) -> &mut Edge {
         let edge = self.edges.entry(ends).or_default();
         edge.calls += u64::from(calls);
@@ -244,6 +298,14 @@ impl Workload {
 }
 
 impl Trace<'_> {
+    /// Returns the place of the nearest function above copied code that belongs to the module itself.
+    fn own_caller(&self, copied: usize, marks: &[Mark]) -> Option<Name> {
+        let mut above =
+            std::iter::successors(Some(copied), |span| self.calls.parents[*span]).take(ANCESTORS_MAX);
+        let own = above.find(|span| marks[*span].defined_in == marks[*span].module)?;
+        self.records[own].location.filter(|_| own != copied)
+    }
+
     fn entry(&self, span: usize) -> Entry {
         Entry {
             span,

@@ -1,6 +1,6 @@
 //! What each module or service does for the requests: which it serves, and how much of their time it takes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cleave_protocol::SpanKind;
 use cleave_traces::service_calls::Name;
@@ -12,8 +12,9 @@ use crate::systems::recorded::Role;
 
 #[derive(Debug, Default)]
 pub(in crate::systems) struct Usage {
-    /// Number of requests that ran its code.
+    /// Number of requests that ran code in it, and of those that ran any of its code, if only a copy.
     pub requests: u64,
+    pub requests_with_copies: u64,
     /// The routes and jobs that begin in it, with their numbers of requests.
     pub operations: HashMap<Name, u64>,
 }
@@ -43,6 +44,13 @@ impl Workload {
                 .operations
                 .entry(root.label)
                 .or_default() += 1;
+        }
+
+        let ran = tree
+            .iter()
+            .flat_map(|span| [marks[*span].part, marks[*span].defined_in]);
+        for part in BTreeSet::from_iter(ran.flatten()) {
+            self.usage.entry(part).or_default().requests_with_copies += 1;
         }
 
         let mut times: BTreeMap<Name, f64> = BTreeMap::new();

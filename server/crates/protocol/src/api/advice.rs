@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::TraceId;
 
-/// What to do with a module. The order is that of a ranking.
+/// What to do with a module.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SplitVerdict {
@@ -41,7 +41,7 @@ pub struct SplitAdvice {
     pub is_worthwhile: bool,
     /// The routes and jobs that move with it.
     pub operations: Vec<String>,
-    /// Number of requests that ran its code.
+    /// Number of requests that ran its code, other than as a copy.
     pub requests: u64,
     /// Its share of the time of all requests, with its statements and the code that it gets a copy of.
     pub time_share: f64,
@@ -146,7 +146,7 @@ pub struct SourceModule {
     pub name: String,
     /// Its folders and files in the project. A file belongs to the longest path of any module that contains it.
     pub paths: Vec<String>,
-    /// True if its name is that of a layer or a utility. Its code then counts for the module that calls it.
+    /// True if it is a layer or shared code. Its code then counts for the module that calls it.
     pub is_layer: bool,
     /// Number of its lines that are not empty.
     pub lines: u64,

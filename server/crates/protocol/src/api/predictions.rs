@@ -198,7 +198,7 @@ pub struct RecordingSummary {
     pub warnings: Vec<String>,
     /// The modules. They replace those that the spans name.
     pub modules: Vec<SourceModule>,
-    /// The layers of a project whose folders are no features.
+    /// The folders in which the names of modules repeat.
     pub layers: Vec<String>,
     /// The values of `--modules`, if it has chosen the modules.
     pub patterns: Vec<String>,

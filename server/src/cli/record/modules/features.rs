@@ -1,168 +1,211 @@
-//! Turns the parts of a source tree into modules. Layers are cut into features by the names that repeat in them:
-//! `routes/orders.py`, `services/order_service.py` and `models/order/` are one module.
+//! Turns the parts of a source tree into modules.
+//!
+//! Each part with a view begins a feature. A folder in which the names of features repeat is a layer, so
+//! `routes/orders.py`, `services/order_service.py` and `models/order/` are one module. Any other part is a module or
+//! shared code, depending on what it has done.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use cleave_load_predict::names::words;
+use cleave_load_predict::systems::FileFacts;
 
-use super::tree::Part;
-use super::vocabulary::{Kind, is_container, stem};
+use super::parts::{self, Part};
+use super::tree::{Entry, Key, Seen, stem, table_key};
 use super::{Choice, Module, shortest_names};
 
-/// Number of layers that must have a name, so that it is a feature even within the folder of another one.
-const NESTED_LAYERS_MIN: usize = 3;
-
-/// The words of a feature's name.
-type Key = Vec<String>;
-
-/// Where a name occurs.
+/// The name of each feature by its words.
 #[derive(Default)]
-struct Occurrences {
-    parts: BTreeSet<PathBuf>,
-    /// How often it is a whole name in each spelling.
-    spellings: BTreeMap<String, usize>,
-    /// The module that has this name already.
-    module: Option<String>,
-    /// True if it needs no repetition: it has routes, or a folder among the services.
-    stands_alone: bool,
-}
+pub(super) struct Features(pub BTreeMap<Key, String>);
 
-#[derive(Default)]
-struct Names(BTreeMap<Key, Occurrences>);
+pub(super) fn choose(root: &Path, files: &[&Path], seen: &Seen) -> Choice {
+    let tree = Entry::new(root.to_owned(), files, seen);
+    let tables = BTreeSet::from_iter(seen.values().flat_map(FileFacts::tables).map(table_key));
+    let (with_views, others): (Vec<Part<'_>>, Vec<_>) = parts::find(&tree, &tables)
+        .into_iter()
+        .partition(|part| part.entry.views > 0);
 
-pub(super) fn choose(parts: &[Part<'_>]) -> Choice {
-    let names = shortest_names(&Vec::from_iter(parts.iter().map(|part| part.path.clone())));
-    let mut modules = Vec::from_iter(parts.iter().zip(names).map(|(part, name)| Module {
-        path: part.path.clone(),
-        name,
-        is_layer: part.kind != Kind::Feature,
-    }));
+    let mut choice = Choice::default();
+    let mut features = Features::default();
+    for Part { entry, .. } in &with_views {
+        let name = features
+            .0
+            .entry(words(&entry.name()))
+            .or_insert_with(|| entry.name());
+        choice.modules.push(Module::feature(&entry.path, name));
+    }
+    features.add_repeated_tables(&others, &tables);
 
-    let layers = Vec::from_iter(
-        parts
-            .iter()
-            .filter(|part| part.is_folder() && part.kind.is_layer()),
-    );
-    let files = |is_feature: bool| -> usize {
-        parts
-            .iter()
-            .filter(|part| (part.kind == Kind::Feature) == is_feature)
-            .map(|part| part.files.len())
-            .sum()
+    let layers = features.layers(&others);
+    let mut rest = Vec::new();
+    for part @ Part { entry, parent } in others {
+        let is_joined = entry.has_models || entry.seen == 0 || layers.contains(parent.path.as_path());
+        match features.0.get(&entry.key).filter(|_| is_joined) {
+            Some(name) => choice.modules.push(Module::feature(&entry.path, name)),
+            None => rest.push(part),
+        }
+    }
+    for Part { entry, .. } in rest
+        .iter()
+        .filter(|part| layers.contains(part.entry.path.as_path()))
+    {
+        features.cut(entry, &mut choice.modules);
+        choice.layers.insert(stem(&entry.path).to_owned());
+    }
+
+    let effects = Effects {
+        seen,
+        tables: tables.len(),
+        has_layers: !layers.is_empty(),
+        features: &features,
+        in_features: choice.modules.iter().map(|module| module.path.clone()).collect(),
     };
-    let has_entrance = layers.iter().any(|layer| layer.kind == Kind::Entrance);
-    let is_layered = layers.len() > 1 && has_entrance && files(false) >= files(true);
+    let is_shared = |part: Part<'_>| layers.contains(part.entry.path.as_path()) || effects.is_shared(part);
 
-    let mut names = Names::default();
-    for module in modules.iter().filter(|module| !module.is_layer) {
-        let occurrences = names.0.entry(key(&module.path)).or_default();
-        occurrences.module = Some(module.name.clone());
-        occurrences.parts.insert(module.path.clone());
-    }
-    layers.iter().for_each(|layer| names.add(layer, is_layered));
-
-    let divided = parts
+    // Code that never ran is a module only among modules. Elsewhere it is a script, or the front end.
+    let place = |part: &Part<'_>| (part.parent.path.clone(), part.entry.is_folder());
+    let ran = rest
         .iter()
-        .filter(|part| part.kind.is_layer() || (is_layered && part.kind == Kind::Utility));
-    for (part, file) in divided.flat_map(|part| part.files.iter().map(move |file| (part, *file))) {
-        let feature = names.feature_of(&steps(part, file));
-        modules.extend(feature.map(|name| Module {
-            path: file.to_owned(),
+        .filter(|part| part.entry.seen > 0 && features.0.len() < 2 && !is_shared(**part));
+    let places = BTreeSet::from_iter(ran.chain(&with_views).map(place));
+    rest.retain(|part| {
+        tree.seen == 0 || part.entry.seen > 0 || (places.contains(&place(part)) && !part.entry.key.is_empty())
+    });
+
+    // A part with the name of a feature needs a longer one.
+    let taken = features.0.values().map(|name| Path::new("/").join(name));
+    let names = shortest_names(&Vec::from_iter(
+        rest.iter().map(|part| part.entry.path.clone()).chain(taken),
+    ));
+    choice
+        .modules
+        .extend(rest.iter().zip(names).map(|(part, name)| Module {
+            path: part.entry.path.clone(),
             name,
-            is_layer: false,
+            is_layer: is_shared(*part),
         }));
-    }
-
-    let layers = layers
-        .iter()
-        .filter(|_| is_layered)
-        .map(|layer| stem(&layer.path).to_owned());
-    Choice {
-        modules,
-        layers: layers.collect(),
-    }
+    choice
 }
 
-impl Names {
-    fn add(&mut self, layer: &Part<'_>, is_layered: bool) {
-        for file in &layer.files {
-            for (depth, step) in steps(layer, file).into_iter().enumerate() {
-                let key = key(step);
-                for length in 1..=key.len() {
-                    self.0
-                        .entry(key[..length].to_vec())
-                        .or_default()
-                        .parts
-                        .insert(layer.path.clone());
-                }
+impl Features {
+    /// Adds the features without a view: those that have a table, and code of that name in several parts.
+    fn add_repeated_tables(&mut self, parts: &[Part<'_>], tables: &BTreeSet<Key>) {
+        let mut namesakes: BTreeMap<&Key, BTreeMap<&Path, &Entry>> = BTreeMap::new();
+        for part in parts {
+            for entry in part
+                .entry
+                .walk()
+                .skip(1)
+                .filter(|entry| entry.seen > 0 && tables.contains(&entry.key))
+            {
+                namesakes
+                    .entry(&entry.key)
+                    .or_default()
+                    .insert(&part.entry.path, entry);
+            }
+        }
 
-                let is_whole_name = words(stem(step)) == key;
-                let occurrences = self.0.entry(key).or_default();
-                if is_whole_name {
-                    *occurrences.spellings.entry(stem(step).to_owned()).or_default() += 1;
-                }
-                let has_routes = is_layered && layer.kind == Kind::Entrance;
-                occurrences.stands_alone |=
-                    depth == 0 && (has_routes || (is_container(&layer.path) && step != *file));
+        for (key, entries) in namesakes {
+            if let Some(entry) = entries.values().nth(1).filter(|_| self.named_in(key).is_none()) {
+                self.0.insert(key.clone(), entry.name());
             }
         }
     }
 
-    /// Returns the feature of a file with these folders.
-    fn feature_of(&self, steps: &[&Path]) -> Option<String> {
-        let nested = steps
-            .iter()
-            .rev()
-            .find_map(|step| self.best(step, |found| found.parts.len() >= NESTED_LAYERS_MIN));
-        let is_feature =
-            |found: &Occurrences| found.parts.len() > 1 || found.stands_alone || found.module.is_some();
-        nested.or_else(|| steps.iter().find_map(|step| self.best(step, is_feature)))
+    /// Returns the folders in which names of features repeat. Beside such a layer, one name is enough.
+    fn layers<'t>(&self, parts: &[Part<'t>]) -> BTreeSet<&'t Path> {
+        let is_like_a_feature =
+            |part: &Part<'_>| part.parent.with_views().any(|other| part.entry.is_peer_of(other));
+        let parts = Vec::from_iter(
+            parts
+                .iter()
+                .filter(|part| part.entry.seen > 0 && !is_like_a_feature(part)),
+        );
+
+        let mut names: BTreeMap<&Path, BTreeSet<&Key>> = BTreeMap::new();
+        for part in &parts {
+            for entry in part.entry.walk().filter(|entry| self.0.contains_key(&entry.key)) {
+                let folder = if entry.path == part.entry.path { part.parent } else { part.entry };
+                names.entry(&folder.path).or_default().insert(&entry.key);
+            }
+        }
+
+        let certain = names.iter().filter(|(_, names)| names.len() > 1);
+        let parents = BTreeSet::from_iter(certain.map(|(folder, _)| folder.parent()));
+        names
+            .into_keys()
+            .filter(|folder| parents.contains(&folder.parent()))
+            .collect()
     }
 
-    /// Returns the beginning of a name that most layers have, and of those the longest.
-    fn best(&self, step: &Path, is_enough: impl Fn(&Occurrences) -> bool) -> Option<String> {
-        let key = key(step);
-        let known = (1..=key.len()).filter_map(|length| self.0.get_key_value(&key[..length]));
-        let (key, found) = known
-            .filter(|(_, found)| is_enough(found))
-            .max_by_key(|(_, found)| found.parts.len())?;
+    /// Gives the folders and files of a layer to the features that they name.
+    fn cut(&self, layer: &Entry, modules: &mut Vec<Module>) {
+        for entry in &layer.children {
+            match self.named_in(&entry.key) {
+                Some(name) => modules.push(Module::feature(&entry.path, name)),
+                None => self.cut(entry, modules),
+            }
+        }
+    }
 
-        let spelling = found
-            .spellings
-            .iter()
-            .max_by_key(|(_, count)| **count)
-            .map(|(spelling, _)| spelling);
-        Some(
-            found
-                .module
-                .as_ref()
-                .or(spelling)
-                .cloned()
-                .unwrap_or_else(|| key.join("_")),
-        )
+    /// Returns the first feature in some words, and of several the longest.
+    pub(super) fn named_in(&self, words: &[String]) -> Option<&String> {
+        let mut runs =
+            (0..words.len()).flat_map(|start| (start..words.len()).rev().map(move |end| &words[start..=end]));
+        runs.find_map(|run| self.0.get(run))
     }
 }
 
-/// Returns the folders from a part down to a file, and that file, as far as they may name a feature.
-fn steps<'f>(part: &Part<'_>, file: &'f Path) -> Vec<&'f Path> {
-    let mut steps = Vec::from_iter(
-        file.ancestors()
-            .take_while(|path| *path != part.path)
-            .filter(|path| !key(path).is_empty()),
-    );
-    steps.reverse();
-    steps
+/// Judges the parts without a view.
+struct Effects<'s> {
+    seen: &'s Seen,
+    /// Number of all tables.
+    tables: usize,
+    has_layers: bool,
+    features: &'s Features,
+    in_features: BTreeSet<PathBuf>,
 }
 
-/// Returns the words of a name, without those of layers and without versions.
-fn key(path: &Path) -> Key {
-    let is_version = |word: &str| {
-        word.trim_start_matches('v')
-            .bytes()
-            .all(|byte| byte.is_ascii_digit())
-    };
-    let mut key = words(stem(path));
-    key.retain(|word| Kind::of_word(word) == Kind::Feature && !is_version(word));
-    key
+impl Effects<'_> {
+    /// Returns true if a part only works for its callers, so that what it does is theirs.
+    fn is_shared(&self, Part { entry, parent }: Part<'_>) -> bool {
+        let facts = Vec::from_iter(entry.walk().filter_map(|file| self.seen.get(&file.path)));
+        let tables = BTreeSet::from_iter(facts.iter().flat_map(|facts| facts.tables()).map(table_key));
+        let is_among_features = parent.with_views().any(|other| entry.is_peer_of(other));
+        if facts.is_empty() || is_among_features {
+            return false;
+        }
+
+        let is_data_layer = tables.len() > 1 && tables.len() * 2 > self.tables;
+        if is_data_layer && self.features.0.len() > 1 {
+            return true;
+        }
+
+        let is_modelled = |table: &&String| self.seen.values().any(|facts| facts.models.contains(*table));
+        let written = facts
+            .iter()
+            .flat_map(|facts| &facts.written)
+            .filter(|table| !is_modelled(table));
+        let mut claimed = written.chain(facts.iter().flat_map(|facts| &facts.models));
+        if tables.contains(&entry.key)
+            || claimed.any(|table| self.features.named_in(&table_key(table)).is_none())
+        {
+            return false;
+        }
+
+        let is_loose_file = !entry.is_folder()
+            && (self.has_layers
+                || parent
+                    .children
+                    .iter()
+                    .any(|other| other.is_folder() && other.seen > 0));
+        let mut called = facts
+            .iter()
+            .flat_map(|facts| &facts.callees)
+            .flat_map(|file| file.ancestors());
+        // With a single feature, the other parts are all that could be split off.
+        let is_glue = self.features.0.len() > 1
+            && (!tables.is_empty() || called.any(|path| self.in_features.contains(path)));
+        is_loose_file || is_glue
+    }
 }

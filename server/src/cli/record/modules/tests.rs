@@ -2,11 +2,31 @@
 
 use super::*;
 
-/// Creates the files, and finds the project from the folder `from`.
+/// Creates the files, and finds the project from the folder `from`. A file that ran has its facts after colons: `view`,
+/// `ran`, `model=TABLE` or `writes=TABLE`.
 fn project(files: &str, from: &str, given: &[&str]) -> Result<Project, Error> {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path().canonicalize().unwrap();
+    let mut recorded = BTreeMap::new();
     for file in files.split_whitespace() {
+        let (file, facts) = file.split_once(':').unwrap_or((file, ""));
+        let tables = |kind| {
+            facts
+                .split(':')
+                .filter_map(|fact| fact.strip_prefix(kind))
+                .map(str::to_owned)
+                .collect()
+        };
+        if !facts.is_empty() {
+            let facts = FileFacts {
+                has_view: facts.starts_with("view"),
+                models: tables("model="),
+                written: tables("writes="),
+                ..FileFacts::default()
+            };
+            recorded.insert(file.into(), facts);
+        }
+
         let path = root.join(file);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         let text = match file {
@@ -16,10 +36,15 @@ fn project(files: &str, from: &str, given: &[&str]) -> Result<Project, Error> {
         };
         fs::write(path, text).unwrap();
     }
-    Project::around(
+
+    let mut project = Project::around(
         &root.join(from),
         &Vec::from_iter(given.iter().map(ToString::to_string)),
-    )
+    )?;
+    if !recorded.is_empty() {
+        project.choose_by_facts(recorded);
+    }
+    Ok(project)
 }
 
 fn names(files: &str, language: Language) -> String {
@@ -34,34 +59,67 @@ fn module_of<'p>(project: &'p Project, file: &str) -> Option<&'p str> {
         .map(|module| module.name.as_str())
 }
 
+/// Each project has the features `cart` and `tax`, and no other. Words in capitals can be any name.
+const LAYOUTS: [&str; 12] = [
+    "APP/cart/views.py:view APP/cart/models.py:model=a APP/tax/views.py:view APP/tax/models.py:model=b APP/dates.py:ran CORE/a.py",
+    "APP/cart/a.py:view APP/cart/b.py:view APP/cart/c.py:view APP/cart/models.py:model=a APP/tax/models.py:model=b",
+    "cart/views.py:view cart/api.py:view cart/store.py:ran tax/views.py:view tax/api.py:view tax/store.py:ran",
+    "cart/apps.py cart/views.py:view cart/api.py:view cart/forms.py cart/admin.py cart/urls.py tax/a.py:ran",
+    "APP/API/ROUTES/cart.py:view APP/API/ROUTES/tax.py:view APP/crud.py:writes=carts APP/models.py:model=carts:model=b APP/seed.py",
+    "API/v1/cart.py:view API/v1/tax.py:view API/v2/cart.py:view API/v2/tax.py:view",
+    "API/cart.py:view API/tax.py:view ROUTES/cart.py:view ROUTES/tax.py:view STORE/cart.py:ran STORE/tax.py:ran",
+    "ROUTES/cart_view.py:view ROUTES/tax_view.py:view STORE/carts.py:ran STORE/tax.py:ran STORE/base.py:ran",
+    "ROUTES/cart/add.py:view ROUTES/cart/list.py:view ROUTES/tax/add.py:view ROUTES/tax/list.py:view
+        STORE/cart/add.py:ran STORE/cart/list.py:ran STORE/tax/add.py:ran",
+    "APP/cart/ROUTES/a.py:view APP/cart/ROUTES/b.py:view APP/tax/ROUTES/c.py:view CORE/sql.py:writes=a:writes=b",
+    "API/cart.py:ran API/tax.py:ran STORE/cart.py:writes=carts STORE/tax.py:writes=taxes",
+    "APP/cart/pyproject.toml APP/cart/a.py:view APP/tax/pyproject.toml APP/tax/b.py:ran CORE/a.py CORE/b.py CORE/c.py",
+];
+
 #[test]
-fn folder_with_most_files_is_replaced() {
-    let files = "setup.py docs/conf.py sandbox/urls.py tests/a.py src/oscar/__init__.py src/oscar/core/loading.py
-        src/oscar/static/a.js src/oscar/apps/basket/models.py src/oscar/apps/basket/views.py src/oscar/apps/order/models.py
-        src/oscar/apps/order/migrations/a.py src/oscar/apps/order/migrations/b.py src/oscar/apps/offer/models.py";
-    assert_eq!(names(files, Language::Python), "basket offer order");
-    assert_eq!(names(files, Language::Node), "");
+fn features_are_found_whatever_the_other_folders_are_called() {
+    let placeholders = ["APP", "API", "ROUTES", "STORE", "CORE"];
+    for folders in [
+        ["app", "api", "routes", "queries", "core"],
+        ["zq", "bx", "mw", "ak", "yy"],
+        ["utils", "models", "public", "views", "billing"],
+    ] {
+        for layout in LAYOUTS {
+            let rename = |files: String, (old, new)| files.replace(old, new);
+            let files = placeholders
+                .into_iter()
+                .zip(folders)
+                .fold(format!("setup.py {layout}"), rename);
+            assert_eq!(names(&files, Language::Python), "cart tax", "{files}");
+        }
+    }
 }
 
 #[test]
-fn only_app_of_a_django_project_stays_whole() {
-    let files = "requirements.txt manage.py site/settings.py site/wsgi.py books/admin.py books/apps.py books/models.py
-        books/views.py";
-    assert_eq!(names(files, Language::Python), "books");
-}
-
-#[test]
-fn layers_and_settings_are_no_features() {
-    let files = ".git/HEAD src/setup.py src/allocation/config.py src/allocation/adapters/orm.py src/allocation/domain/a.py
-        src/allocation/domain/b.py src/allocation/domain/c.py env/pyvenv.cfg env/bin/a.py .tox/a.py build/lib/a.py";
-    assert_eq!(names(files, Language::Python), "");
-}
-
-#[test]
-fn files_of_a_flat_project_are_modules() {
-    let files = "package.json app.py cart.py test_cart.py cart_test.py lib/a.js lib/b.js lib/a.test.js node_modules/x/a.js";
+fn tests_and_libraries_are_no_modules() {
+    let files =
+        "package.json cart.py test_cart.py cart_test.py env/pyvenv.cfg env/bin/a.py .tox/a.py build/lib/a.py
+        docs/conf.py migrations/a.py lib/a.js lib/b.js lib/a.test.js node_modules/x/a.js static/c.js";
     assert_eq!(names(files, Language::Python), "cart");
     assert_eq!(names(files, Language::Node), "a b");
+}
+
+#[test]
+fn part_without_a_view_is_a_module_if_it_has_data_of_its_own() {
+    let features = "setup.py cart/a.py:view:writes=carts tax/a.py:view:writes=taxes";
+    for (facts, expected) in [
+        ("ran", "cart other tax"),
+        ("writes=events", "cart other tax"),
+        ("model=events", "cart other tax"),
+        ("writes=carts", "cart tax"),
+        ("model=carts:model=taxes:model=events", "cart tax"),
+    ] {
+        assert_eq!(
+            names(&format!("{features} other/a.py:{facts}"), Language::Python),
+            expected,
+            "{facts}"
+        );
+    }
 }
 
 #[test]
@@ -72,7 +130,7 @@ fn names_are_the_shortest_unique_ones() {
 
 #[test]
 fn compiled_typescript_belongs_to_the_module_of_its_source() {
-    let files = "package.json tsconfig.json jest.config.js src/main.ts src/types.d.ts src/user/a.ts src/user/a.spec.ts
+    let files = "package.json tsconfig.json jest.config.js dist/user/a.js:view dist/article/a.js:view src/main.ts:ran src/types.d.ts src/user/a.ts src/user/a.spec.ts
         src/article/a.ts dist/main.js lib/main.js compiled/main.js";
     let project = project(files, "src/user", &[]).unwrap();
     assert_eq!(Vec::from_iter(project.names(Language::Node)), ["article", "user"]);
@@ -99,49 +157,51 @@ fn given_modules_replace_the_choice() {
 }
 
 #[test]
-fn features_are_found_in_their_containers_and_in_workspaces() {
-    let rest = "package.json knexfile.js scripts/a.js common/a.js common/b.js common/c.js database/pool.js database/retry.js";
-    for container in ["modules", "services", "apps", "src/features", "packages"] {
-        let files = format!("{rest} {container}/cart/a.js {container}/billing/a.js");
-        assert_eq!(names(&files, Language::Node), "billing cart", "{container}");
-    }
-    let workspace =
-        format!("{rest} ours/cart/package.json ours/cart/a.js ours/tax/package.json ours/tax/a.js");
-    assert_eq!(names(&workspace, Language::Node), "cart tax");
-}
-
-#[test]
 fn layers_are_cut_by_the_names_that_repeat() {
     let expected = [
-        ("routes/v1/orders.js", "orders"),
-        ("services/OrderService.js", "orders"),
-        ("models/order_item.js", "orders"),
-        ("routes/v1/users/profile.js", "users"),
-        ("routes/v1/users/wish-lists.controller.js", "wish-lists"),
-        ("services/wishListService.js", "wish-lists"),
-        ("models/users/repository_wish_list.js", "wish-lists"),
-        ("routes/v1/export.js", "export"),
-        ("utils/ExportCsv.js", "export"),
-        ("services/scraper/html.js", "scraper"),
-        ("services/clock.js", "services"),
-        ("services/base.js", "services"),
-        ("models/base.js", "models"),
-        ("utils/text.js", "utils"),
+        ("routes/orders.js:view", "orders"),
+        ("services/OrderService.js:ran", "orders"),
+        ("models/order_item.js:ran", "orders"),
+        ("routes/domains/profile.js:view", "domains"),
+        ("models/domain.model.js:ran", "domains"),
+        ("routes/wish-lists.controller.js:view", "wish-lists"),
+        ("services/wishListService.js:ran", "wish-lists"),
+        ("models/sql/repository_wish_list.js:ran", "wish-lists"),
+        ("services/VisitService.js:ran", "visit"),
+        ("models/visit.js:writes=visits", "visit"),
+        ("services/base.js:ran", "services"),
+        ("models/base.js:ran", "models"),
+        ("utils/text.js:ran", "utils"),
     ];
-    let project = project(
+    let mut project = project(
         &format!("package.json {}", expected.map(|(file, _)| file).join(" ")),
         "",
         &[],
     )
     .unwrap();
+    let check = |project: &Project| {
+        assert_eq!(
+            expected.map(|(file, _)| (file, module_of(project, file.split(':').next().unwrap()).unwrap())),
+            expected
+        );
+    };
 
-    assert_eq!(
-        expected.map(|(file, _)| (file, module_of(&project, file).unwrap())),
-        expected
-    );
+    check(&project);
     assert_eq!(
         Vec::from_iter(&project.choices[&Language::Node].layers),
-        ["models", "routes", "services"]
+        ["models", "services"]
+    );
+
+    project.choose_exactly(
+        &["orders", "domains", "wish-lists", "visit"].into(),
+        &["models", "services", "utils"].into(),
+    );
+    check(&project);
+
+    project.choose_around("orders");
+    assert_eq!(
+        Vec::from_iter(project.names(Language::Node)),
+        ["domains", "orders", "wish-lists"]
     );
 }
 

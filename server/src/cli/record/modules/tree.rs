@@ -1,129 +1,151 @@
-//! Finds the parts of a source tree: the folders and files where it branches.
+//! `Entry`: a folder or a file of the source tree, with what a recording has seen in it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use super::vocabulary::{Kind, is_container, is_source_folder, stem};
+use cleave_load_predict::names::words;
+use cleave_load_predict::systems::FileFacts;
 
-/// Files that make a folder a package of a workspace.
-const MANIFESTS: [&str; 2] = ["package.json", "pyproject.toml"];
+/// Files that stand for their folder, by the rules of their languages.
+const INDEXES: [&str; 2] = ["__init__", "index"];
 
-/// A folder or a file.
-#[derive(Debug, Clone)]
-pub(super) struct Part<'f> {
+/// The words of a name, in the singular.
+pub(super) type Key = Vec<String>;
+
+/// The files whose code ran, or that define a model.
+pub(super) type Seen = BTreeMap<PathBuf, FileFacts>;
+
+#[derive(Debug, Default)]
+pub(super) struct Entry {
     pub path: PathBuf,
-    pub files: Vec<&'f Path>,
-    pub kind: Kind,
+    /// Its name without the words that most of its neighbours have too: `order` for `order_service.py`.
+    pub key: Key,
+    pub children: Vec<Self>,
+    /// Number of its files, of those that were seen, and of those with a view.
+    pub files: usize,
+    pub seen: usize,
+    pub views: usize,
+    pub has_models: bool,
 }
 
-impl<'f> Part<'f> {
-    pub(super) fn is_folder(&self) -> bool {
-        self.files[0] != self.path
-    }
-
-    pub(super) fn children(&self) -> Vec<Self> {
-        let mut children: BTreeMap<PathBuf, Vec<&Path>> = BTreeMap::new();
-        for file in &self.files {
-            if let Some(child) = file
-                .strip_prefix(&self.path)
-                .ok()
-                .and_then(|below| below.iter().next())
-            {
-                children.entry(self.path.join(child)).or_default().push(file);
+impl Entry {
+    /// `files` are those below `path`, or that file itself.
+    pub(super) fn new(path: PathBuf, files: &[&Path], seen: &Seen) -> Self {
+        let mut below: BTreeMap<PathBuf, Vec<&Path>> = BTreeMap::new();
+        for file in files {
+            if let Some(name) = file.strip_prefix(&path).ok().and_then(|rest| rest.iter().next()) {
+                below.entry(path.join(name)).or_default().push(file);
             }
         }
-        children
-            .into_iter()
-            .map(|(path, files)| self.child(path, files))
-            .collect()
-    }
-
-    fn child(&self, path: PathBuf, files: Vec<&'f Path>) -> Self {
-        let has = |name: &str| files.iter().any(|file| stem(file) == name);
-        let is_folder = files[0] != path;
-        let kind = match Kind::of(&path) {
-            Kind::Utility => Kind::Utility,
-            // A feature can have any name, such as `settings` or `forms`.
-            _ if has("models") && has("views") => Kind::Feature,
-            Kind::Script if is_folder && is_container(&self.path) => Kind::Feature,
-            Kind::EntryPoint if is_folder => Kind::Feature,
-            // The package that Django creates for the settings of a project.
-            _ if has("wsgi")
-                && files
-                    .iter()
-                    .all(|file| matches!(Kind::of(file), Kind::Script | Kind::EntryPoint)) =>
-            {
-                Kind::Script
-            }
-            kind => kind,
-        };
-        Self { path, files, kind }
-    }
-
-    fn has_most_of(&self, all: usize) -> bool {
-        // A folder without folders is more likely one large module than the whole program.
-        let is_flat = self.files.iter().all(|file| file.parent() == Some(&self.path));
-        self.is_folder() && self.files.len() * 4 > all * if is_flat { 3 } else { 2 }
-    }
-
-    /// Returns true for an app of Django whose views are in one file, so that its files cannot be cut into features.
-    fn is_django_app(&self) -> bool {
-        ["apps.py", "views.py"]
-            .iter()
-            .all(|name| self.files.contains(&self.path.join(name).as_path()))
-    }
-
-    fn holds_features(&self) -> bool {
-        let children = self.children();
-        let is_package = |child: &&Self| MANIFESTS.iter().any(|name| child.path.join(name).exists());
-        (self.is_folder() && is_container(&self.path))
-            || children.iter().filter(is_package).count() > 1
-            || (is_source_folder(&self.path) && children.iter().any(Self::holds_features))
-    }
-}
-
-/// Replaces each folder that has most files, or that holds features, by what it contains.
-pub(super) fn parts<'f>(root: &Path, files: &[&'f Path]) -> Vec<Part<'f>> {
-    let children = |part: &Part<'f>| {
-        Vec::from_iter(
-            part.children()
+        let mut children = Vec::from_iter(
+            below
                 .into_iter()
-                .filter(|child| child.kind != Kind::Script),
-        )
-    };
-    let root = Part {
-        path: root.to_owned(),
-        files: files.to_vec(),
-        kind: Kind::Feature,
-    };
-    let all = children(&root).iter().map(|child| child.files.len()).sum();
+                .map(|(path, files)| Self::new(path, &files, seen)),
+        );
+        remove_affixes(&mut children);
 
-    let mut parts = Vec::new();
-    let mut folders = vec![root];
-    while let Some(folder) = folders.pop() {
-        let children = children(&folder);
-        let layers = children
-            .iter()
-            .filter(|child| child.is_folder() && child.kind.is_layer())
-            .count();
-        let is_one_of_layers = |child: &Part<'_>| child.kind.is_layer() && layers > 1;
-        // The largest of some features is still a feature, unless it is a whole application of a workspace.
-        let is_feature = |child: &Part<'_>| {
-            let is_package = MANIFESTS.iter().any(|name| child.path.join(name).exists());
-            (is_container(&folder.path) && !is_package) || child.is_django_app()
-        };
-        let is_program =
-            |child: &Part<'_>| child.has_most_of(all) && !is_one_of_layers(child) && !is_feature(child);
-        let has_program = children.iter().any(is_program);
-
-        for child in children {
-            if is_program(&child) || (child.holds_features() && !is_one_of_layers(&child)) {
-                folders.push(child);
-            } else if child.is_folder() || !has_program || child.kind != Kind::Feature {
-                // Other files beside the program's folder are scripts.
-                parts.push(child);
-            }
+        let facts = || files.iter().filter_map(|file| seen.get(*file));
+        let is_index = children.is_empty() && INDEXES.contains(&stem(&path));
+        Self {
+            key: if is_index { Key::new() } else { words(stem(&path)) },
+            path,
+            children,
+            files: files.len(),
+            seen: facts().count(),
+            views: facts().filter(|facts| facts.has_view).count(),
+            has_models: facts().any(|facts| !facts.models.is_empty()),
         }
     }
-    parts
+
+    pub(super) fn is_folder(&self) -> bool {
+        !self.children.is_empty()
+    }
+
+    /// Returns this entry and all below it.
+    pub(super) fn walk(&self) -> impl Iterator<Item = &Self> {
+        let mut open = vec![self];
+        std::iter::from_fn(move || {
+            open.pop()
+                .inspect(|entry| open.extend(entry.children.iter().rev()))
+        })
+    }
+
+    pub(super) fn with_views(&self) -> impl Iterator<Item = &Self> {
+        self.children.iter().filter(|child| child.views > 0)
+    }
+
+    /// Returns the name of a feature that begins here.
+    pub(super) fn name(&self) -> String {
+        match &self.key[..] {
+            [] => self.path.parent().map_or("", stem).to_owned(),
+            key if key == words(stem(&self.path)) => stem(&self.path).to_owned(),
+            key => key.join("_"),
+        }
+    }
+
+    /// Returns true if two folders are built alike, as two features are, and two layers are not.
+    pub(super) fn is_peer_of(&self, other: &Self) -> bool {
+        let has_own_models = |folder: &Self| {
+            folder
+                .children
+                .iter()
+                .any(|child| child.has_models && child.views == 0)
+        };
+        let helpers = |folder: &Self| folder.roles(|child| child.seen > 0 && child.views == 0);
+        let views = |folder: &Self| folder.roles(|child| child.views > 0);
+        let has_same_roles = || {
+            !helpers(self).is_disjoint(&helpers(other))
+                || (views(self).len() == 1 && views(self) == views(other))
+        };
+
+        self.path != other.path
+            && ((has_own_models(self) && has_own_models(other))
+                || (self.views > 0 && other.views > 0 && has_same_roles()))
+    }
+
+    /// Returns the names of some children without that of this folder: `service` for `users/users.service.ts`.
+    pub(super) fn roles(&self, is_wanted: fn(&Self) -> bool) -> BTreeSet<Key> {
+        let children = self
+            .children
+            .iter()
+            .filter(|child| !child.key.is_empty() && is_wanted(child));
+        let roles = children.map(|child| {
+            let mut role = words(&child.path.file_stem().unwrap_or_default().to_string_lossy());
+            role.retain(|word| !self.key.contains(word));
+            role
+        });
+        roles.collect()
+    }
+}
+
+/// Removes the words that most names of a folder have, unless such a word is a whole name there.
+fn remove_affixes(entries: &mut [Entry]) {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for word in entries.iter().flat_map(|entry| &entry.key) {
+        *counts.entry(word.clone()).or_default() += 1;
+    }
+    let named = entries.iter().filter(|entry| !entry.key.is_empty()).count();
+    counts.retain(|word, count| {
+        *count > 1 && *count * 2 > named && entries.iter().all(|entry| entry.key != [word.as_str()])
+    });
+
+    for entry in entries.iter_mut().filter(|entry| !entry.is_folder()) {
+        if entry.key.iter().any(|word| !counts.contains_key(word)) {
+            entry.key.retain(|word| !counts.contains_key(word));
+        }
+    }
+}
+
+/// Returns the last name of a path up to its first dot.
+pub(super) fn stem(path: &Path) -> &str {
+    let name = path
+        .file_name()
+        .and_then(|name| name.to_str())
+        .unwrap_or_default();
+    name.split('.').next().unwrap_or(name)
+}
+
+/// Returns the words of a table's name, without its schema.
+pub(super) fn table_key(table: &str) -> Key {
+    words(table.rsplit('.').next().unwrap_or(table))
 }
