@@ -278,7 +278,7 @@ impl Rehearsal {
 
         if ranked
             .iter()
-            .any(|operation| operation.metric.verdict == Verdict::Faster)
+            .any(|operation| operation.metric.verdict == Verdict::Shorter)
         {
             warnings.push(FASTER.to_owned());
         }

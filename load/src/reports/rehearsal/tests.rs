@@ -72,3 +72,19 @@ fn few_requests_give_counts_and_no_answer() {
         assert!(screen.contains(part), "{screen}");
     }
 }
+
+#[test]
+fn faster_split_is_explained() {
+    for is_swapped in [false, true] {
+        let mut rehearsal = Rehearsal::default();
+        for request in (0..300).map(|number| request(1, number)) {
+            rehearsal.add(RehearsedRequest {
+                is_split: request.is_split != is_swapped,
+                ..request
+            });
+        }
+
+        let screen = report(&rehearsal).unwrap().to_document().to_screen();
+        assert_eq!(screen.contains("only adds work"), is_swapped, "{screen}");
+    }
+}
