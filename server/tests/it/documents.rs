@@ -1,7 +1,7 @@
 //! The small files of a data directory: each is declared, and behaves as its declaration says.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cleave_common::document::{AnyDocument, Backup};
 use cleave_node::documents;
@@ -116,6 +116,35 @@ fn no_damage_of_a_document_goes_unnoticed_and_none_keeps_a_node_from_starting_fo
         home.restart();
         home.interrupt();
         fs::write(&path, whole).unwrap();
+    }
+}
+
+#[test]
+#[ignore = "needs namespaces"]
+fn full_disk_damages_no_document_and_keeps_no_node_from_starting() {
+    // Each start gets a copy of the data directory. From the second one on, the rest of its disk is filled.
+    let mount = "[ -e data/lock ] || exec \"$0\" \"$@\"; mkdir -p small && mount -t tmpfs -o size=20m tmpfs small \
+                 && cp -a data/. small && mount --move small data || exit; cat /dev/zero >data/filling; exec \"$0\" \"$@\"";
+    let launcher = ["unshare", "--mount", "sh", "-c", mount].map(str::to_owned);
+    let mut home = Home::with(&[]).rules(RULES).launcher(launcher.into()).start();
+    home.kill();
+    let data = home.data();
+    let wholes = Vec::from_iter(documents::all().map(|document| write_if_missing(document, &data)));
+
+    for (missing, whole) in documents::all().zip(wholes) {
+        let path = data.join(missing.declaration().name);
+        fs::remove_file(&path).unwrap();
+        home.restart();
+
+        let full = PathBuf::from(format!("/proc/{}/cwd/data", home.pid()));
+        for document in documents::all() {
+            let name = document.declaration().name;
+            document.check(&full).expect(name);
+            assert!(full.join(name).exists() || data.join(name) == path, "{name}");
+        }
+        assert_eq!(undeclared_files(&full), ["filling"]);
+        home.kill();
+        fs::write(path, whole).unwrap();
     }
 }
 

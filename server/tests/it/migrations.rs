@@ -368,6 +368,19 @@ fn going_back_after_a_refusal_names_the_files_and_applies_them_only_on_request()
 
 #[test]
 #[ignore = "needs components"]
+fn failure_ends_with_the_removal_of_its_file() {
+    let app = Application::start(None);
+    let file = app.write_migration(2, "DROP TABLE missing;");
+    assert!(!app.deploy("three"));
+    assert!(app.status().contains("has failed"));
+
+    std::fs::remove_file(file).unwrap();
+    let status = app.status();
+    assert!(!status.contains("migration app:"), "{status}");
+}
+
+#[test]
+#[ignore = "needs components"]
 fn handler_that_an_earlier_release_rejected_migrates_when_it_is_corrected() {
     let mut app = Application::start(None);
     app.home.kill();

@@ -32,6 +32,7 @@ pub(crate) use accepted::{
     ComponentStatus, MIGRATED_FOLDER, MIGRATIONS, keep_later_migrations, refused_handlers,
 };
 pub(crate) use migrations::Cause;
+use migrations::Failure;
 
 /// Maximum number of files that a message names.
 const NAMES_MAX: usize = 20;
@@ -72,7 +73,7 @@ struct Database {
     /// True once a handler has needed it.
     is_used: AtomicBool,
     /// Why the last migration has failed, until one succeeds.
-    failure: parking_lot::Mutex<Option<String>>,
+    failure: parking_lot::Mutex<Option<Failure>>,
 }
 
 impl Databases {
@@ -267,11 +268,7 @@ impl Databases {
     /// Remembers that a component was refused or rolled back, so that deploying the current one applies none of its files.
     pub(crate) async fn note_refusal(&self, names: &[DatabaseName]) {
         for database in &self.named(names) {
-            if !database
-                .list_pending()
-                .await
-                .is_ok_and(|pending| pending.files.is_empty())
-            {
+            if database.may_have_pending().await {
                 self.accepted.set_refusal(&database.settings.name);
                 database.cancel_awaited_migration();
             }
@@ -300,8 +297,9 @@ impl Databases {
             return Some(Concern::new("migration", name, text));
         }
 
+        let pending = self.describe_pending(database, users).await;
         let failure = database.failure.lock().clone();
-        let text = match (failure, self.describe_pending(database, users).await) {
+        let text = match (failure.map(|failure| failure.reason), pending) {
             (None, pending) => pending?,
             (Some(failure), Some(pending)) if failure != pending => format!("{failure}; {pending}"),
             (Some(failure), _) => format!("{failure}; correct that, then deploy one of its handlers again"),

@@ -24,6 +24,7 @@ pub(super) struct Tables {
 
 struct Record {
     description: String,
+    /// Empty if the file has failed, and was completed by hand.
     checksum: String,
     has_ended: bool,
 }
@@ -79,7 +80,9 @@ impl<'d> History<'d> {
 
     fn is_applied(&self, file: &MigrationFile) -> bool {
         let record = self.records.get(&file.number());
-        record.is_some_and(|record| file.checksums().any(|checksum| checksum == record.checksum))
+        record.is_some_and(|record| {
+            record.checksum.is_empty() || file.checksums().any(|checksum| checksum == record.checksum)
+        })
     }
 
     fn check_ended(&self, migrations: &Migrations) -> Result<(), InvalidInput> {
@@ -170,6 +173,6 @@ pub(super) fn how_to_go_on(number: i64) -> String {
     format!(
         "it has no single transaction, so a part may have taken effect: undo that and run `{}`, or do the rest and run `{}`",
         store::delete(number),
-        store::set_success(number, true).as_str()
+        store::complete(number)
     )
 }

@@ -38,6 +38,11 @@ pub(super) fn set_success(number: i64, success: bool) -> SqlStr {
     AssertSqlSafe(text).into_sql_str()
 }
 
+/// Returns the statement after which a failed migration counts as applied. It forgets the text, which still needs correcting.
+pub(super) fn complete(number: i64) -> String {
+    format!("UPDATE {MIGRATIONS_TABLE} SET success = true, checksum = '' WHERE version = {number}")
+}
+
 /// Returns the statement after which a migration runs again.
 pub(super) fn delete(number: i64) -> String {
     format!("DELETE FROM {MIGRATIONS_TABLE} WHERE version = {number}")

@@ -120,6 +120,16 @@ async fn check_failed_files(database: &Database, fault: &str) {
         apply(&format!("BEGIN; {add} COMMIT; {add}")).await.unwrap();
         assert_eq!(id().await, Value::Integer(2));
     }
+
+    // A file that was completed by hand can be corrected for other databases.
+    let apply = async |text: &str| migrate(database.settings(), &[("9_z.sql", text.as_bytes())]).await;
+    let error = apply(&format!("-- no-transaction\n{add} DROP TABLE missing;"))
+        .await
+        .unwrap_err();
+    let advice = error.split('`').find(|part| part.starts_with("UPDATE")).unwrap();
+    run_by_hand(database, advice).await;
+    apply(&format!("-- no-transaction\n{add}")).await.unwrap();
+    assert_eq!(id().await, Value::Integer(3));
 }
 
 #[tokio::test]
@@ -134,7 +144,7 @@ async fn sqlite_never_repeats_a_part_of_a_failed_file() {
 async fn postgres_never_repeats_a_part_of_a_failed_file() {
     let (_server, database) = postgres().await;
     check_failed_files(&database, "DROP TABLE missing;").await;
-    Client::new(&database).ok("INSERT INTO t VALUES (3, 'a')").await;
+    Client::new(&database).ok("INSERT INTO t VALUES (4, 'a')").await;
     // The failure leaves an invalid index, which a second run would take for a complete one.
     let index = b"-- no-transaction\nCREATE UNIQUE INDEX CONCURRENTLY IF NOT EXISTS i ON t (v)";
     for _ in 0..2 {

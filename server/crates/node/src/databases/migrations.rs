@@ -29,6 +29,14 @@ pub(crate) enum Cause {
     Return,
 }
 
+/// Why the last migration has failed.
+#[derive(Debug, Clone)]
+pub(super) struct Failure {
+    pub(super) reason: String,
+    /// True if files were left, so that their removal ends the failure.
+    has_files: bool,
+}
+
 impl Database {
     /// Returns true if the version gets the pending files, and is refused without them.
     pub(super) async fn migrates_for(&self, cause: Cause) -> bool {
@@ -79,8 +87,17 @@ impl Database {
         let pending = Box::pin(self.read_folder().await?.pending(&self.settings)).await?;
         if pending.files.is_empty() {
             self.accepted.clear_refusal(&self.settings.name);
+            self.failure.lock().take_if(|failure| failure.has_files);
         }
         Ok(pending)
+    }
+
+    /// Returns true unless it is known that the folder has nothing new.
+    pub(super) async fn may_have_pending(&self) -> bool {
+        !self
+            .list_pending()
+            .await
+            .is_ok_and(|pending| pending.files.is_empty())
     }
 
     /// Like [`Self::pending`], without waiting long for a server.
@@ -120,11 +137,15 @@ impl Database {
                 MIGRATION_TIMEOUT.as_secs() / 60
             )))
         });
-        *self.failure.lock() = match &outcome {
+        let failure = match &outcome {
             // The probe knows if the server has returned.
             Ok(()) | Err(Error::Unreachable(_)) => None,
-            Err(error) => Some(error.to_string()),
+            Err(error) => Some(Failure {
+                reason: error.to_string(),
+                has_files: Box::pin(self.may_have_pending()).await,
+            }),
         };
+        *self.failure.lock() = failure;
         self.is_used.store(true, Ordering::Relaxed);
         outcome
     }
