@@ -7,6 +7,7 @@
 use std::time::Instant;
 
 use cleave_call::telemetry::redact_error;
+use cleave_protocol::format::duration;
 use cleave_protocol::http_call::HEADERS_MAX;
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
 use cleave_stacks::GuestException;
@@ -246,9 +247,17 @@ pub(super) fn interrupted(context: HandlerContext<'_>, what: &str) -> CallError 
             format!("`{handler}` was killed during `{what}`"),
         );
     }
+
+    let limit = context.policy.limits.timeout_ms.map(|timeout_ms| {
+        let (section, timeout) = (context.policy.section(handler), duration(timeout_ms * 1_000_000));
+        format!("; `timeout` in [handler.{section}] is {timeout}")
+    });
     CallError::new(
         ErrorCode::Deadline,
-        format!("`{handler}` did not finish `{what}` by its deadline"),
+        format!(
+            "`{handler}` did not finish `{what}` by its deadline{}",
+            limit.unwrap_or_default()
+        ),
     )
 }
 

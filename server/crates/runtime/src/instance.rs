@@ -313,9 +313,12 @@ impl Instance {
     }
 
     /// Returns the error of a call that was ended while it waited, perhaps for its next slice of CPU time.
-    fn interrupted(&self, deployed: &Deployed, what: &str) -> CallError {
-        let guest = self.store.data();
+    fn interrupted(&mut self, deployed: &Deployed, what: &str) -> CallError {
+        let guest = self.store.data_mut();
         let error = failure::interrupted(deployed.context(), what);
+        guest.record_log("error", &error.message);
+        span_details::keep_logs_of_failure(guest);
+
         match guest.call.details.last_stack() {
             Some(stack) => error.with_detail(guest.settings.redact(&stack)),
             None => error,

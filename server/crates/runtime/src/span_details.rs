@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_call::telemetry::guest_spans::GuestSpans;
-use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, Recorder};
+use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, Recorder, fields};
 use cleave_protocol::format::duration;
 use cleave_protocol::profile::PROFILE;
 use cleave_protocol::span::{STACKTRACE, Value};
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use wasmtime::{StoreContextMut, WasmBacktrace};
 
 use super::guest_stack;
-use super::store_state::StoreState;
+use super::store_state::{CallName, StoreState};
 
 /// An unsampled call needs so many samples for a span. That limits those spans to ten in each second of a core.
 const LATE_SPAN_SAMPLES_MIN: u32 = 100;
@@ -73,6 +73,13 @@ impl SpanDetails {
         Some(using(&mut collected.guest_spans, call))
     }
 
+    /// Returns true if the call has computed for so long that its trace is kept.
+    pub(super) fn is_slow(&self) -> bool {
+        let first_at =
+            (self.0.as_ref()).and_then(|collected| Some(collected.lock().profile.as_ref()?.first_at));
+        first_at.is_some_and(|first_at| first_at.elapsed() > ALWAYS_SLOW)
+    }
+
     /// Describes the last sampled stack, for a call that was ended between two ticks.
     pub(super) fn last_stack(&self) -> Option<String> {
         Some(self.0.as_ref()?.lock().profile.as_ref()?.last_stack())
@@ -91,8 +98,14 @@ pub(super) fn sample(store: &mut StoreContextMut<'_, StoreState>) {
     let (count, first_at) = collected.lock().add_sample(backtrace);
 
     // The trace keeps the request and the caller's span of so slow a call. Only this span can say why it is slow.
-    let is_slow = count >= LATE_SPAN_SAMPLES_MIN && first_at.elapsed() > ALWAYS_SLOW;
-    if is_slow && lacks_span(guest) {
+    let elapsed = first_at.elapsed();
+    let is_slow = count >= LATE_SPAN_SAMPLES_MIN && elapsed > ALWAYS_SLOW;
+    // Apart, a caller that has given up gets no stack with the reply.
+    let may_miss_deadline = || {
+        Instant::now() + elapsed > guest.call.current_deadline()
+            && guest.recorder.problem_budget().admits_slow()
+    };
+    if lacks_span(guest) && (is_slow || may_miss_deadline()) {
         let mut span = late_span(guest, first_at);
         span.on_end(move |span, _| collected.lock().explain(span));
         guest.call.late_span = Some(span);
@@ -126,7 +139,14 @@ fn late_span(guest: &StoreState, began: Instant) -> Box<OpenSpan> {
     let began = call.progress.as_ref().map_or(began, |progress| progress.began());
     let name = call.name.to_text();
     let mut span = OpenSpan::begin_at(recorder, &call.trace, SpanKind::Server, handler, &name, began);
-    span.span_mut().status = abandoned(handler);
+    let record = span.span_mut();
+    record.status = abandoned(handler);
+    // The export names a request by its method.
+    if let (CallName::Request(_), Some((method, _))) = (&call.name, name.split_once(' ')) {
+        record
+            .attributes
+            .push((fields::HTTP_REQUEST_METHOD.into(), Value::Text(method.into())));
+    }
     Box::new(span)
 }
 

@@ -80,6 +80,10 @@ async fn caught_exception_and_memory_limit_explain_a_server_error() {
             assert!(format!("{:?}", span.status).contains(cause), "{span:?}");
             let stack = span.text_attribute(cleave_protocol::span::STACKTRACE);
             assert_eq!(stack.is_some_and(|stack| stack.contains("in greet")), has_stack);
+            assert_eq!(
+                span.text_attribute("http.request.method").map(AsRef::as_ref),
+                Some("GET")
+            );
         }
     }
 }
