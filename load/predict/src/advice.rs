@@ -56,16 +56,40 @@ pub(crate) struct Writer {
     pub location: Option<String>,
 }
 
+/// The parts that a request needs.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Needs<N> {
+    /// Those in which it runs code.
+    pub code: BTreeSet<N>,
+    /// Those whose tables it uses from other parts.
+    pub tables: BTreeSet<N>,
+}
+
+/// How one module uses one table.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Access {
+    pub module: String,
+    pub table: String,
+    pub is_write: bool,
+}
+
 #[derive(Debug)]
 pub(crate) struct Profile {
     pub parts: BTreeMap<String, Part>,
     pub functions: Vec<CalledFunction>,
     pub loops: Vec<CallLoop>,
+    /// The statements on tables of other modules as calls of these, and their loops.
+    pub statements: Vec<CalledFunction>,
+    pub statement_loops: Vec<CallLoop>,
     pub tables: Vec<UsedTable>,
+    /// The file and line of each statement.
+    pub places: BTreeMap<Access, BTreeSet<String>>,
     /// The tables of libraries, such as that of sessions. They go with copied code, so no verdict counts them.
     pub library_tables: BTreeSet<String>,
     pub transactions: Vec<Transaction>,
     pub requests: u64,
+    /// The number of requests for each combination of parts.
+    pub needs: Vec<(Needs<String>, u64)>,
     /// Minimum number of requests for a verdict on a part.
     pub requests_min: u64,
     /// True for a recording, which alone has all calls and connections of a part.
@@ -165,9 +189,26 @@ impl<'p> Side<'p> {
         self.share_of(|part| part.time_ns).unwrap_or(0.0)
     }
 
-    /// Returns the number of requests that ran its busiest part.
+    /// Returns the number of requests that ran code in any of its parts.
     pub(crate) fn requests(&self) -> u64 {
-        self.parts().map(|part| part.requests).max().unwrap_or(0)
+        match Vec::from_iter(self.parts())[..] {
+            [only] => only.requests,
+            _ => self.count_requests(|needs| self.has_any(&needs.code)),
+        }
+    }
+
+    /// Also counts the requests that use only its tables.
+    fn requests_with_statements(&self) -> u64 {
+        self.count_requests(|needs| self.has_any(&needs.code) || self.has_any(&needs.tables))
+    }
+
+    fn count_requests(&self, is_counted: impl Fn(&Needs<String>) -> bool) -> u64 {
+        let counted = self.profile.needs.iter().filter(|(needs, _)| is_counted(needs));
+        counted.map(|(_, count)| count).sum()
+    }
+
+    fn has_any(&self, names: &BTreeSet<String>) -> bool {
+        names.iter().any(|name| self.has(name))
     }
 
     /// Returns true if a call would become remote.
@@ -182,9 +223,15 @@ impl<'p> Side<'p> {
             .filter(|call| self.is_crossed_by(&call.caller, &call.callee))
     }
 
+    /// Returns the functions and the statements that would become remote calls.
+    fn remote_calls(&self) -> impl Iterator<Item = &'p CalledFunction> {
+        let statements = self.profile.statements.iter();
+        (self.interface()).chain(statements.filter(|call| self.is_crossed_by(&call.caller, &call.callee)))
+    }
+
     fn crossing_loops(&self) -> impl Iterator<Item = &'p CallLoop> {
-        let edges = BTreeSet::from_iter(self.interface().map(|call| (&call.caller, &call.callee)));
-        let loops = self.profile.loops.iter();
+        let edges = BTreeSet::from_iter(self.remote_calls().map(|call| (&call.caller, &call.callee)));
+        let loops = self.profile.loops.iter().chain(&self.profile.statement_loops);
         loops.filter(move |found| edges.contains(&(&found.caller, &found.callee)))
     }
 

@@ -2,7 +2,7 @@
 
 use cleave_common::statistics::MARGIN;
 use cleave_load::format;
-use cleave_protocol::api::advice::{SplitAdvice, SplitVerdict};
+use cleave_protocol::api::advice::{SplitAdvice, SplitVerdict, WorkCause, WorkItem};
 use cleave_protocol::api::predictions::{
     CallSum, ChangeRange, PredictedOperation, Prediction, RankedBoundary,
 };
@@ -131,11 +131,24 @@ fn of_splits(prediction: &Prediction, mean_ns: u64) -> Option<String> {
         None => String::new(),
     };
     Some(format!(
-        "The best candidate to split off is {}: {}.{cost}{}",
+        "The best candidate to split off is {}: {}.{cost}{}{}",
         together(&best.names),
         advice.reason,
-        shared_tables(advice)
+        shared_tables(advice),
+        read_by_others(advice, &prediction.work)
     ))
+}
+
+/// Names the tables of a candidate that other modules only read.
+fn read_by_others(advice: &SplitAdvice, work: &[WorkItem]) -> String {
+    let is_read = |table: &&String| {
+        let mut reads = work.iter().filter(|item| item.cause == WorkCause::ForeignRead);
+        reads.any(|item| item.subject == **table) && !advice.tables_written_across.contains(table)
+    };
+    match &Vec::from_iter(advice.tables.iter().filter(is_read).cloned())[..] {
+        [] => String::new(),
+        tables => format!(" Other modules read {}.", the_tables(tables)),
+    }
 }
 
 /// Names the tables that still connect a candidate with other modules.

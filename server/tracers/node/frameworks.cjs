@@ -53,10 +53,29 @@ function hookExpress(module) {
         noteExpressRoute(request, incoming.baseUrl ?? "", patterns.get(layer), Boolean(layer.route));
         const last = incoming.route?.stack?.findLast((/** @type {any} */ other) => other.method === layer.method);
         enterPhase(request, last === layer && args.length === 3);
+        if (request.phase === "view") followEnd(request, args[1]);
       });
       return context.run(leaveMiddleware(request), Reflect.apply, handle, layer, args);
     });
   }
+}
+
+// Middleware such as express-session replaces `end`, and does its work when the view calls that.
+/** @param {Request} request @param {any} response */
+function followEnd(request, response) {
+  if (!Object.hasOwn(response, "end")) return;
+  intercept(response, "end", (end, self, args) => {
+    const parent = current();
+    const span = parent?.operation === request && parent.role !== "middleware" && parent.child(Kind.INTERNAL, "end", "");
+    if (!span) return end.apply(self, args);
+
+    Object.assign(span, { role: "middleware", isDeferred: true });
+    try {
+      return context.run(span, Reflect.apply, end, self, args);
+    } finally {
+      span.end();
+    }
+  });
 }
 
 // `base` is the part of the path that routers have matched, with its values.

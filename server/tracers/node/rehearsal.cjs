@@ -167,7 +167,7 @@ class RoundTrip {
 // Returns whether a span calls from the new service. Middleware and all that it calls are on both sides.
 /** @param {Span} parent @param {string} [module] That of the called function. */
 function sideBelow(parent, module) {
-  if (!isFramework(parent)) return parent.side;
+  if (parent.role === "middleware" || !isFramework(parent)) return parent.side;
 
   const { phase, view } = parent.operation;
   const first = view?.definition?.module ?? module;

@@ -37,6 +37,20 @@ for (const express of ["express", "express4"]) {
   });
 }
 
+test("what middleware does at the end of a response is not the work of the view", () => {
+  const { spans } = record({
+    "a/index.js": `exports.show = (request, response) => response.end();`,
+    "main.js": `const database = new (require("better-sqlite3"))(":memory:");
+      const session = (request, response, next) => {
+        const { end } = response;
+        response.end = () => setImmediate(() => { database.exec("CREATE TABLE sessions (id)"); end.call(response); });
+        next();
+      };
+      require("./visit.cjs")(require("express")().use(session).post("/", require("./a").show), "/");`,
+  });
+  assert.deepEqual(calls(spans), ["POST / > show view", "show > end middleware", "end > CREATE"]);
+});
+
 const FASTIFY_CLIENTS = {
   Fastify: `require("./visit.cjs")(app.routing, ${PATHS})`,
   "Fastify's inject": `for (const url of [${PATHS}]) await app.inject({ method: "POST", url, body: { secret: 1 } })`,

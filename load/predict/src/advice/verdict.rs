@@ -226,11 +226,12 @@ impl Side<'_> {
             return Some(format!("its interface would have {functions} functions"));
         }
 
+        let requests = self.requests_with_statements();
         let repeated = self
-            .interface()
+            .remote_calls()
             .map(|call| call.calls)
-            .filter(|calls| *calls > facts.requests);
-        let calls = repeated.sum::<u64>() / facts.requests.max(1);
+            .filter(|calls| *calls > requests);
+        let calls = repeated.sum::<u64>() / requests.max(1);
         (calls >= LOOP_MIN as u64).then(|| {
             format!(
                 "each request that uses it would make {} repeated remote calls",
@@ -314,7 +315,7 @@ pub(crate) fn written_across(tables: &[String]) -> String {
 }
 
 /// Lists the first names, and counts the others.
-fn some_of(names: impl IntoIterator<Item = impl ToString>) -> String {
+pub(super) fn some_of(names: impl IntoIterator<Item = impl ToString>) -> String {
     let mut names = Vec::from_iter(names.into_iter().map(|name| name.to_string()));
     if names.len() > NAMED_MAX + 1 {
         let others = names.split_off(NAMED_MAX);
@@ -357,6 +358,10 @@ mod tests {
             loops: Vec::new(),
             tables: Vec::new(),
             library_tables: BTreeSet::new(),
+            statements: Vec::new(),
+            statement_loops: Vec::new(),
+            places: [].into(),
+            needs: Vec::new(),
             transactions: Vec::new(),
             requests: 10,
             requests_min: 8,

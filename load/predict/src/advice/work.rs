@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use cleave_load::format::{count, list, plural, size};
 use cleave_protocol::api::advice::{CalledFunction, WorkCause, WorkItem};
 
-use super::{ForeignUse, Side};
+use super::verdict::some_of;
+use super::{Access, ForeignUse, Side};
 use crate::systems::file_and_line;
 
 impl Side<'_> {
@@ -91,11 +92,25 @@ impl Side<'_> {
                 .as_ref()
                 .map(|owner| format!(", owned by {owner}"))
                 .unwrap_or_default();
+
+            let location = place(user.location.as_deref());
+            let places = self.profile.places.get(&Access {
+                module: user.module.clone(),
+                table: table.table.clone(),
+                is_write: user.writes > 0,
+            });
+            let others = places
+                .into_iter()
+                .flatten()
+                .filter(|other| Some(*other) != location.as_ref());
+            let others = Vec::from_iter(others);
+            let also = (!others.is_empty()).then(|| format!("; also at {}", some_of(others)));
+
             WorkItem {
                 cause,
                 subject: table.table.clone(),
-                text: format!("{verb} by {}{owner}", user.module),
-                location: place(user.location.as_deref()),
+                text: format!("{verb} by {}{owner}{}", user.module, also.unwrap_or_default()),
+                location,
                 example: Some(user.example),
             }
         });

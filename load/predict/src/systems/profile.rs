@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cleave_protocol::api::predictions::PricedEdgeKind;
+use cleave_traces::service_calls::Name;
 
 use super::modules::Modules;
 use super::span_set::SpanSet;
 use super::workload::Workload;
-use crate::advice::{Part, Profile};
+use crate::advice::{Needs, Part, Profile};
 
 /// What the tracer reports as the file of a model that is not in the project.
 const LIBRARY_FILE: &str = "(library)";
@@ -49,14 +50,34 @@ pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> 
     Profile {
         functions: workload.findings.functions(kind, names),
         loops: workload.findings.loops(names),
+        statements: workload
+            .foreign_statements
+            .functions(PricedEdgeKind::Module, names),
+        statement_loops: workload.foreign_statements.loops(names),
         tables,
+        places: workload.statements.places(names, &set.tables),
         library_tables,
         transactions: workload.statements.transactions(names, &set.tables),
         requests: workload.all_requests,
+        needs: needs(workload),
         requests_min: workload.requests_min as u64,
         is_recorded: set.is_recorded,
         parts,
     }
+}
+
+fn needs(workload: &Workload) -> Vec<(Needs<String>, u64)> {
+    let texts = |parts: &BTreeSet<Name>| {
+        parts
+            .iter()
+            .map(|part| workload.names.text(*part).to_owned())
+            .collect()
+    };
+    let needs = workload.needs.iter().map(|(needs, count)| {
+        let (code, tables) = (texts(&needs.code), texts(&needs.tables));
+        (Needs { code, tables }, *count)
+    });
+    needs.collect()
 }
 
 fn parts(set: &SpanSet, workload: &Workload, modules: &Modules) -> BTreeMap<String, Part> {

@@ -8,11 +8,11 @@ use cleave_protocol::api::advice::{TableAccess, UsedTable};
 use cleave_protocol::api::predictions::CommonTable;
 use cleave_traces::service_calls::{Name, Names};
 
-use super::labels::TableUse;
+use super::labels::{TableUse, file_and_line};
 use super::modules::Modules;
 use super::span_set::{Record, SpanSet};
 use super::workload::Ends;
-use crate::advice::{MIDDLEWARE, Transaction, Writer};
+use crate::advice::{Access, MIDDLEWARE, Transaction, Writer};
 use crate::names::words;
 
 /// Number of different owners from which on a place in the code is a general helper.
@@ -27,8 +27,14 @@ struct Statement {
     ends: Ends,
     label: Name,
     server: Option<Name>,
-    /// True if middleware runs it, for a route of the caller.
-    is_middleware: bool,
+    /// The middleware that runs it, for a route of the caller.
+    middleware: Option<Middleware>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Middleware {
+    /// Its function, unless that is a library's.
+    pub place: Option<Name>,
 }
 
 #[derive(Debug)]
@@ -37,6 +43,7 @@ struct Runs {
     /// Of the first run.
     location: Option<Name>,
     example: TraceId,
+    places: BTreeSet<Name>,
 }
 
 /// The writes of one module in a transaction.
@@ -136,7 +143,7 @@ impl Statements {
         &mut self,
         ends: Ends,
         writer: Name,
-        is_middleware: bool,
+        middleware: Option<Middleware>,
         span: &Record,
         example: TraceId,
         tables: &TablesOf,
@@ -147,24 +154,25 @@ impl Statements {
             location,
             ..
         } = *span;
-        self.runs
-            .entry(Statement {
-                ends,
-                label,
-                server,
-                is_middleware,
-            })
-            .or_insert(Runs {
-                count: 0,
-                location,
-                example,
-            })
-            .count += 1;
+        let statement = Statement {
+            ends,
+            label,
+            server,
+            middleware,
+        };
+        let runs = self.runs.entry(statement).or_insert(Runs {
+            count: 0,
+            location,
+            example,
+            places: BTreeSet::new(),
+        });
+        runs.count += 1;
+        runs.places.extend(location);
 
         // Middleware is on both sides of a split, so its writes tie nothing together.
         if let Some(id) = span
             .transaction
-            .filter(|_| !is_middleware && written(tables, label).next().is_some())
+            .filter(|_| middleware.is_none() && written(tables, label).next().is_some())
         {
             let writer = self.open.entry(id).or_default().entry(writer);
             writer
@@ -217,6 +225,66 @@ impl Statements {
         transactions
     }
 
+    /// Returns the places of all statements outside of middleware.
+    pub(super) fn places(&self, names: &Names, tables: &TablesOf) -> BTreeMap<Access, BTreeSet<String>> {
+        let mut places: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for (statement, runs) in self
+            .runs
+            .iter()
+            .filter(|(statement, _)| statement.middleware.is_none())
+        {
+            for used in tables.get(&statement.label).into_iter().flatten() {
+                let access = Access {
+                    module: names.text(statement.ends.caller).to_owned(),
+                    table: used.table.clone(),
+                    is_write: used.is_written,
+                };
+                let own = runs
+                    .places
+                    .iter()
+                    .map(|place| file_and_line(names.text(*place)).to_owned());
+                places.entry(access).or_default().extend(own);
+            }
+        }
+        places
+    }
+
+    /// Returns the statements of middleware that serves several modules: it runs the same one for them, or the same function
+    /// uses that table. Middleware for the routes of only one module is a part of that.
+    fn of_common_middleware(&self, tables: &TablesOf) -> HashSet<&Statement> {
+        #[derive(PartialEq, Eq, Hash)]
+        enum Work<'t> {
+            Statement(Name),
+            Table { function: Name, table: &'t str },
+        }
+        let work_of = |statement: &Statement| {
+            let function = statement.middleware.and_then(|middleware| middleware.place);
+            let used = tables.get(&statement.label).into_iter().flatten();
+            let on_tables = used.filter_map(move |used| {
+                Some(Work::Table {
+                    function: function?,
+                    table: &used.table,
+                })
+            });
+            on_tables.chain([Work::Statement(statement.label)])
+        };
+
+        let of_middleware = || {
+            self.runs
+                .keys()
+                .filter(|statement| statement.middleware.is_some())
+        };
+        let mut served: HashMap<Work<'_>, HashSet<Name>> = HashMap::new();
+        for statement in of_middleware() {
+            for work in work_of(statement) {
+                served.entry(work).or_default().insert(statement.ends.caller);
+            }
+        }
+        of_middleware()
+            .filter(|statement| work_of(statement).any(|work| served[&work].len() > 1))
+            .collect()
+    }
+
     /// Returns all tables by name. `models` has the module of each known model, by its table in lower case.
     pub(super) fn tables(
         &self,
@@ -231,28 +299,16 @@ impl Statements {
                 .or_default()
                 .extend(statement.server);
         }
-        let mut behind_middleware: HashMap<Name, HashSet<Name>> = HashMap::new();
-        for statement in self.runs.keys().filter(|statement| statement.is_middleware) {
-            behind_middleware
-                .entry(statement.label)
-                .or_default()
-                .insert(statement.ends.caller);
-        }
+        let common = self.of_common_middleware(tables);
 
         let mut statements = Vec::from_iter(&self.runs);
         statements.sort_unstable_by_key(|(statement, runs)| (runs.example.0, names.text(statement.label)));
 
         let mut users: BTreeMap<(String, &str), BTreeMap<&str, TableAccess>> = BTreeMap::new();
-        for (
-            Statement {
-                ends,
-                label,
-                server,
-                is_middleware,
-            },
-            runs,
-        ) in statements
-        {
+        for (statement, runs) in statements {
+            let Statement {
+                ends, label, server, ..
+            } = statement;
             let database = match server.filter(|_| servers[&ends.callee].len() > 1) {
                 Some(server) => format!("{} at {}", names.text(ends.callee), names.text(server)),
                 None => names.text(ends.callee).to_owned(),
@@ -264,9 +320,7 @@ impl Statements {
                 example: runs.example,
             };
 
-            // Middleware for the routes of only one module is a part of that.
-            let is_common = *is_middleware && behind_middleware[label].len() > 1;
-            let module = if is_common { MIDDLEWARE } else { names.text(ends.caller) };
+            let module = if common.contains(statement) { MIDDLEWARE } else { names.text(ends.caller) };
             for TableUse { table, is_written } in tables.get(label).into_iter().flatten() {
                 let known = users
                     .entry((database.clone(), table))

@@ -31,6 +31,7 @@ use super::simplify::{Exclusions, simplify};
 use super::span_set::{Record, SpanSet};
 use super::tables::Statements;
 use crate::REQUESTS_MIN;
+use crate::advice::Needs;
 use crate::engine::order::Order;
 use crate::engine::outcome::quantiles;
 use crate::engine::steps::{Role, Step, StepBuilder, StepId};
@@ -143,8 +144,12 @@ pub(super) struct Workload {
     pub health_checks: HashMap<Name, Vec<u64>>,
     /// By module or service.
     pub usage: HashMap<Name, Usage>,
+    /// Numbers of requests.
+    pub needs: HashMap<Needs<Name>, u64>,
     pub statements: Statements,
     pub findings: Findings,
+    /// The statements on tables of other modules, as calls of these.
+    pub foreign_statements: Findings,
     pub services: HashSet<Name>,
     pub excluded: Exclusions,
     /// Services that lack the spans of many requests, which nothing could replace. Their calls are not all known.

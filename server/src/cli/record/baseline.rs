@@ -112,7 +112,11 @@ impl Baseline {
     fn compare(&self, prediction: &Prediction) -> Result<(), Error> {
         let found = lines(prediction);
         let new = Vec::from_iter(found.iter().filter(|(line, _)| !self.allows(line)));
-        let missing = Vec::from_iter(self.lines.iter().filter(|line| !found.contains_key(*line)));
+        // A module that writes a table has no line for its reads.
+        let is_written = |access: &str| found.contains_key(&format!("{WRITE}{access}"));
+        let is_seen =
+            |line: &str| found.contains_key(line) || line.strip_prefix(READ).is_some_and(is_written);
+        let missing = Vec::from_iter(self.lines.iter().filter(|line| !is_seen(line)));
         for line in &missing {
             say(&format!("not seen: {line}"));
         }

@@ -55,11 +55,12 @@ fn verdict_with(count: u64, span: impl Fn(u64) -> String) -> SplitVerdict {
 fn each_limit_separates_a_candidate_from_an_entangled_module() {
     let table = |id: u64| format!("{}_{}", ["blog", "news"][id as usize % 2], id / 2 - 2);
     let call = |id, name| format!("{id} 2 internal shop {id}1 5 module=blog name={name}");
-    let limits: [(u64, &dyn Fn(u64) -> String); 4] = [
+    let limits: [(u64, &dyn Fn(u64) -> String); 5] = [
         (1, &|id| statement(id, 2, &format!("DELETE FROM {}", table(id)))),
         (4, &|id| statement(id, 2, &format!("SELECT 1 FROM {}", table(id)))),
         (20, &|id| call(id, id)),
         (4, &|id| call(id, 0)),
+        (4, &|id| statement(id, 2, "SELECT 1 FROM blog_3")),
     ];
     for (limit, span) in limits {
         let verdicts = [limit, limit + 1].map(|count| verdict_with(count, span));
@@ -392,4 +393,82 @@ fn writes_of_a_helper_to_several_owners_share_a_transaction_at_the_place_of_its_
         Vec::from_iter(work),
         [("blog_3", "cart.js"), ("blog, cart and news", "cart.js")]
     );
+}
+
+#[test]
+fn owner_of_a_table_has_the_statements_of_others_in_its_work_list() {
+    let read =
+        |id: u64| statement(id, 2, "SELECT 1 FROM cart_3") + &format!(" code.file.path=blog{}.py", id % 2);
+    let with_reads = |count: u64| {
+        let reads = Vec::from_iter((10..10 + count).map(read));
+        [
+            (10, route("cart", 5_001, &[])),
+            (10, route("blog", 5_001, &reads)),
+            (10, route("news", 5_001, &reads[..1])),
+        ]
+    };
+    // The 30 requests that use it would make 210 calls, of which those of `news` are single ones.
+    assert_eq!(of_cart(&with_reads(20)).verdict, SplitVerdict::Entangled);
+    assert!(
+        of_cart(&with_reads(20))
+            .reason
+            .contains("make 6 repeated remote calls")
+    );
+
+    let [cart, blog, _] = with_reads(10);
+    let spans = [cart, blog]
+        .into_iter()
+        .zip(1..)
+        .flat_map(|((count, lines), number)| {
+            recorded(
+                number * 1_000..number * 1_000 + count,
+                &Vec::from_iter(lines.iter().map(String::as_str)),
+            )
+        });
+    let work = ask(&Vec::from_iter(spans), serde_json::json!({"split": ["cart"]})).work;
+    assert_eq!(
+        Vec::from_iter(work.iter().map(|item| item.text.as_str())),
+        [
+            "read by blog, owned by cart; also at blog1.py",
+            "blog calls it 5 times in a loop",
+            "blog calls it 5 times in a loop"
+        ]
+    );
+}
+
+#[test]
+fn headline_says_that_others_read_the_tables_of_its_candidate() {
+    let read = [statement(10, 2, "SELECT 1 FROM cart_3")];
+    let headline = rank(&[(20, route("cart", 5_001, &[])), (10, route("blog", 5_001, &read))]).headline;
+    assert!(
+        headline.ends_with("Other modules read the table cart_3."),
+        "{headline}"
+    );
+}
+
+#[test]
+fn group_is_used_by_the_requests_of_all_its_modules() {
+    let write = [statement(10, 2, "DELETE FROM cart_3")];
+    let ranking = rank(&[
+        (20, route("cart", 5_001, &[])),
+        (10, route("blog", 5_001, &write)),
+        (40, route("news", 5_001, &[])),
+    ]);
+    let group = ranking.splits.iter().find(|row| row.names == ["blog", "cart"]);
+    assert_eq!(group.unwrap().advice.as_ref().unwrap().requests, 30);
+}
+
+#[test]
+fn rare_statement_of_common_middleware_belongs_to_no_module() {
+    let tracker = |text: &str| {
+        [
+            "9 1 internal shop 91 51 record.role=middleware code.file.path=hooks.py".to_owned(),
+            statement(10, 9, text),
+        ]
+    };
+    let cart = of_cart(&[
+        (10, route("cart", 5_001, &tracker("DELETE FROM visits"))),
+        (10, route("blog", 5_001, &tracker("SELECT 1 FROM visits"))),
+    ]);
+    assert_eq!(cart.tables.len(), 4, "{cart:?}");
 }

@@ -15,6 +15,7 @@ use crate::systems::findings::Entry;
 use crate::systems::modules::Modules;
 use crate::systems::recorded::Role;
 use crate::systems::span_set::{Record, SpanSet};
+use crate::systems::tables::Middleware;
 
 /// What is known of a span besides its facts.
 #[derive(Debug, Clone, Default)]
@@ -34,6 +35,8 @@ pub(super) struct Mark {
     /// True if what it calls is called by the framework or by a test, and not by a module.
     is_framework: bool,
     is_middleware: bool,
+    /// The place of the middleware that it runs in.
+    middleware: Option<Name>,
     /// True for a function with which the application's part of a request begins.
     pub is_view: bool,
     /// What it calls outside of its process.
@@ -78,6 +81,7 @@ impl Workload {
         }
 
         self.findings.end_trace(trace.id);
+        self.foreign_statements.end_trace(trace.id);
         self.statements.end_trace(trace.id);
         marks
     }
@@ -108,6 +112,7 @@ impl Workload {
             record.role == Role::View || (record.role == Role::Called && above.is_framework && own.is_some());
         mark.is_middleware =
             record.role == Role::Middleware || (above.is_middleware && !mark.is_framework && !mark.is_view);
+        mark.middleware = if record.role == Role::Middleware { record.location } else { above.middleware };
 
         let is_copied = mark.is_middleware
             || (parent.is_some()
@@ -194,7 +199,9 @@ impl Workload {
                 self.statements.add(
                     Ends { caller, ..ends },
                     trace.rules.owner_of_write(&span).unwrap_or(caller),
-                    sender.is_middleware,
+                    sender.is_middleware.then_some(Middleware {
+                        place: sender.middleware,
+                    }),
                     &span,
                     trace.id,
                     &set.tables,
@@ -207,9 +214,16 @@ impl Workload {
                     .owners_of(callee)
                     .iter()
                     .filter(|owner| **owner != caller);
-                marks[first]
-                    .module_calls
-                    .extend(others.map(|owner| self.statement_call(caller, *owner, callee)));
+                for owner in others {
+                    let ends = Ends {
+                        kind: PricedEdgeKind::Module,
+                        caller,
+                        callee: *owner,
+                    };
+                    self.foreign_statements
+                        .add_calls(trace.entry(entry), ends, &span, trace.id);
+                    marks[first].module_calls.push(self.statement_call(ends, callee));
+                }
             }
 
             let caller = if is_middleware { self.names.add(MIDDLEWARE) } else { caller };
@@ -251,13 +265,8 @@ impl Workload {
         }
     }
 
-    /// Counts the call that would replace a statement on a table of `owner`.
-    fn statement_call(&mut self, caller: Name, owner: Name, statement: &Record) -> Call {
-        let ends = Ends {
-            kind: PricedEdgeKind::Module,
-            caller,
-            callee: owner,
-        };
+    /// Counts the call that would replace a statement on a table of the callee.
+    fn statement_call(&mut self, ends: Ends, statement: &Record) -> Call {
         self.count_calls(ends, 1).statements += 1;
         self.call(
             Boundary {

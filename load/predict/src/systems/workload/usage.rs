@@ -7,6 +7,7 @@ use cleave_traces::service_calls::Name;
 
 use super::marks::Mark;
 use super::{Trace, Workload};
+use crate::advice::Needs;
 use crate::engine::steps::ANCESTORS_MAX;
 use crate::systems::recorded::Role;
 
@@ -79,6 +80,18 @@ impl Workload {
                 None => elapsed += ns,
             }
         }
+
+        let statements = tree
+            .iter()
+            .filter(|span| trace.spans[**span].kind == SpanKind::Client);
+        let needs = Needs {
+            code: times.keys().copied().collect(),
+            tables: statements
+                .flat_map(|span| &marks[*span].module_calls)
+                .map(|call| self.boundaries[call.boundary as usize].ends.callee)
+                .collect(),
+        };
+        *self.needs.entry(needs).or_default() += 1;
 
         // Parallel calls together can take longer than their request.
         let sum: f64 = times.values().map(|ns| ns.max(0.0)).sum();
