@@ -212,11 +212,16 @@ impl RunDiff {
     /// Says how the cost of a split has changed, if both runs have measured it.
     pub(in crate::reports) fn headline(&self) -> Option<String> {
         let tolerance = self.tolerance.unwrap_or_default();
-        Some(
-            self.split_costs
-                .first()?
-                .sentence(tolerance, self.split_costs.len() > 1),
-        )
+        let change = self.split_costs.first()?;
+        let sentence = change.sentence(tolerance, self.split_costs.len() > 1);
+
+        // The check also covers the times of each side, and decides the exit code.
+        let is_worse = self.has_regression() && change.is_clear(tolerance) == Some(false);
+        Some(if is_worse {
+            format!("{sentence} But the run is worse than its baseline.")
+        } else {
+            sentence
+        })
     }
 
     /// Returns the reasons why the times of the runs cannot be compared.

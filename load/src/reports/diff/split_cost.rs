@@ -76,7 +76,7 @@ impl CostChange {
 
     /// Returns true if the intervals are apart by more than this share of the earlier cost. They know nothing of the
     /// variation between runs, for which the share stands.
-    fn is_clear(&self, tolerance: f64) -> Option<bool> {
+    pub(super) fn is_clear(&self, tolerance: f64) -> Option<bool> {
         let ((low, high), (earlier_low, earlier_high)) =
             self.run.interval_ns.zip(self.baseline.interval_ns)?;
         Some((low - earlier_high).max(earlier_low - high) > tolerance * self.baseline.added_ns().abs())
@@ -95,7 +95,9 @@ impl CostChange {
                 "{subject} now costs {}",
                 format::pair(&now, "instead of", &before)
             ),
-            Some(false) => format!("{subject} costs {now}, which is no clear change from {before}"),
+            Some(false) => {
+                format!("{subject} costs {now}, which is no clear change from the earlier {before}")
+            }
             None => format!("{subject} has no valid cost in one of the runs"),
         };
 
@@ -214,7 +216,7 @@ mod tests {
         for (run, expected) in [
             (
                 cost(-20.0, Some(60.0), 20),
-                "The split costs -20 ± 60 ms, which is no clear change from 31.0 ms, with the same 20 calls.",
+                "The split costs -20 ± 60 ms, which is no clear change from the earlier 31.0 ms, with the same 20 calls.",
             ),
             (
                 cost(2.2, Some(0.3), 2),
@@ -226,7 +228,7 @@ mod tests {
             ),
             (
                 cost(36.0, Some(1.0), 20),
-                "The split costs 36.0 ms, which is no clear change from 31.0 ms, with the same 20 calls.",
+                "The split costs 36.0 ms, which is no clear change from the earlier 31.0 ms, with the same 20 calls.",
             ),
             (
                 cost(2.2, None, 1),

@@ -215,6 +215,7 @@ impl Report {
                 !has_failed
                     && self.knee.is_none()
                     && self.ended_by().is_none()
+                    && !self.interrupted
                     && self.comparisons.iter().any(is_open),
             ),
         ];

@@ -121,8 +121,9 @@ impl Experiments {
         let mut running = leases.iter().filter(|lease| lease.stage() < Stage::Settled);
         if let Some(first) = running.find(|lease| needs_node_alone || lease.is_comparison()) {
             return Err(ApiError::load_test_running(format!(
-                "another experiment is running ({}); wait for its end, or stop it",
-                first.experiment()
+                "another experiment is running ({}); wait for its end, or stop its command; one whose command was killed ends within {} s",
+                first.experiment(),
+                LEASE_MS / 1_000
             )));
         }
 

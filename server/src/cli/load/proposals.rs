@@ -84,7 +84,8 @@ pub(super) async fn remedy(
     // Another path may reach them, unless they have functions to call and no web handler calls them.
     let known = server.fetch(&endpoints::HANDLERS).await.map(|page| page.items);
     let is_off_the_web = known.is_ok_and(|known| !is_behind_web_handler(handlers, &known));
-    let all = if is_off_the_web && !reaching.is_empty() {
+    let needs_call = is_off_the_web && !reaching.is_empty();
+    let all = if needs_call {
         Vec::new()
     } else {
         api.proposals(&[]).await.unwrap_or_default()
@@ -105,6 +106,12 @@ pub(super) async fn remedy(
     };
 
     let mut text = String::new();
+    if needs_call && failed.is_none() {
+        text += &format!(
+            "\nNo web handler calls {}, so no path can measure it.",
+            list(handlers)
+        );
+    }
     if let Some(RequestLine::Get(path)) = page.and_then(|page| page.request.parse().ok()) {
         let folder = path
             .split('?')
