@@ -22,7 +22,7 @@ use crate::{command, server};
 const INTEGRATION: &[&str] = &["--test", "it"];
 
 /// Commits of the releases from which clusters must be able to upgrade.
-const PREVIOUS_RELEASES: [&str; 2] = ["1e2c78ae", "b28dd7ae"];
+const PREVIOUS_RELEASES: [&str; 4] = ["1e2c78ae", "b28dd7ae", "f3e7f576", "185d855f"];
 
 /// Time after which a soak test counts as hanging, unless `--count` is set.
 const TIMEOUT: Duration = Duration::from_secs(3 * 3600);
@@ -208,7 +208,7 @@ Names (default: all):
               during and between them
   operators   20 random sequences of deletions, retries, moves, backups and restarts, on all queue engines
   upgrade     2 upgrades of a cluster, machine by machine, with the home node first and last.
-              Builds the two previous releases once, below target/soak, unless --previous is set
+              Builds the previous releases once, below target/soak, unless --previous is set
   queries     3 comparisons of two placements, whose numbers of queries must be exact
   verdicts    20 comparisons of equal placements, of which at most 2 may have a winner (seven minutes)
   websockets  4,000 idle WebSocket connections in 20 placement changes, 5 restarts and 5 new
