@@ -38,7 +38,7 @@ pub(super) fn call_error(
     let error = explain_call_error(context, what, guest, error);
     let error = redact_error(guest.settings.secrets(), error);
     guest.record_log("error", &error.message);
-    span_details::keep_logs_of_failure(guest);
+    span_details::keep_failure(guest);
     error
 }
 

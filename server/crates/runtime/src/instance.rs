@@ -35,6 +35,9 @@ use super::wait_queue::Place;
 /// The growth of memory in bytes from which dropping an instance takes longer than a short call.
 const SLOW_DROP_BYTES_MIN: usize = 1 << 20;
 
+/// How much earlier than its callee a caller in another process can notice their deadline: the request's time in transit.
+const CALLER_LEAD: Duration = Duration::from_millis(100);
+
 /// The number of calls between two checks for leaks. The first of these periods is for warming up.
 pub(super) const LEAK_CHECK_USES: u64 = 512;
 
@@ -45,6 +48,8 @@ pub(super) struct Instance {
     /// Declared after the store, so that the permit is held until the store is dropped.
     cpu_permit: Arc<CpuPermit>,
     uses: u64,
+    /// True while a call runs, or waits for the CPU.
+    is_serving: bool,
     /// The growth of its memory in bytes and the number of its handles, at the last check for leaks.
     footprint: Option<(usize, usize)>,
 }
@@ -164,6 +169,7 @@ impl Instance {
                     instance,
                     cpu_permit,
                     uses: 0,
+                    is_serving: false,
                     footprint: None,
                 });
             }
@@ -227,6 +233,7 @@ impl Instance {
 
     fn count_use(&mut self, deployed: &Deployed) {
         self.uses += 1;
+        self.is_serving = true;
         self.note_first_call(deployed);
     }
 
@@ -276,6 +283,7 @@ impl Instance {
             )
             .await
         };
+        self.is_serving = false;
         deployed.load_score.record_call(&self.cpu_permit);
         let end = since.map(|_| Instant::now());
         self.store.data_mut().end_call();
@@ -317,12 +325,26 @@ impl Instance {
         let guest = self.store.data_mut();
         let error = failure::interrupted(deployed.context(), what);
         guest.record_log("error", &error.message);
-        span_details::keep_logs_of_failure(guest);
+        span_details::keep_failure(guest);
 
         match guest.call.details.last_stack() {
             Some(stack) => error.with_detail(guest.settings.redact(&stack)),
             None => error,
         }
+    }
+
+    /// Logs and explains a call that is dropped at its deadline.
+    pub(super) fn note_drop(&mut self, deployed: &Deployed) {
+        let call = &self.store.data().call;
+        if !self.is_serving || Instant::now() + CALLER_LEAD < call.current_deadline() {
+            return;
+        }
+
+        let name = call.name.to_text();
+        let error = self.interrupted(deployed, &name);
+        let call = &mut self.store.data_mut().call;
+        call.end_late_span(Some(&error));
+        call.details.set_error(error);
     }
 
     /// Returns true if the active call has called a handler, the queue or the state, or has sent a request.
@@ -373,6 +395,7 @@ impl Instance {
             )
             .await
         };
+        self.is_serving = false;
         deployed.load_score.record_call(&self.cpu_permit);
         let ran = since.map(|_| Instant::now());
         self.store.data_mut().end_call();
@@ -407,7 +430,7 @@ impl Instance {
         let response = answered.as_ref().and_then(Result::as_ref);
         match response.map(|finished| http_call::failure_status(&finished.value)) {
             Ok(Some(status)) => {
-                span_details::keep_logs_of_failure(guest);
+                span_details::keep_failure(guest);
                 if let Some(cause) = failure::cause_of_error_response(deployed.context(), guest, &error_lines)
                 {
                     details.add_cause(cause, guest.call.late_span.as_deref_mut());
@@ -422,6 +445,7 @@ impl Instance {
     /// Waits for a CPU permit before a call that is likely to be long. Returns false if the deadline passes first.
     pub(super) async fn acquire_cpu_permit(&mut self, executor: &Executor, turn: Option<Place>) -> bool {
         let deadline = self.store.data().call.current_deadline();
+        self.is_serving = true;
         let came = executor.acquire_permit(&self.cpu_permit, deadline).await;
         self.cpu_permit.set_turn(turn.filter(|_| came));
         // The wait does not count as run time.

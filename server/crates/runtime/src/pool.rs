@@ -472,6 +472,9 @@ impl PrewarmPermit<'_> {
 
 impl Drop for Checkout {
     fn drop(&mut self) {
+        if let CheckedOut::Instance(instance) = &mut self.instance {
+            instance.note_drop(&self.deployed);
+        }
         if matches!(self.instance, CheckedOut::Starting | CheckedOut::Instance(_)) {
             self.deployed
                 .pool

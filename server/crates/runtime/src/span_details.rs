@@ -34,6 +34,8 @@ struct Collected {
     guest_spans: GuestSpans,
     /// Why the guest has responded with a server error.
     cause: Option<CallError>,
+    /// Why the call was dropped, if that is known.
+    error: Option<CallError>,
 }
 
 struct Profiler {
@@ -73,11 +75,15 @@ impl SpanDetails {
         Some(using(&mut collected.guest_spans, call))
     }
 
-    /// Returns true if the call has computed for so long that its trace is kept.
-    pub(super) fn is_slow(&self) -> bool {
-        let first_at =
-            (self.0.as_ref()).and_then(|collected| Some(collected.lock().profile.as_ref()?.first_at));
-        first_at.is_some_and(|first_at| first_at.elapsed() > ALWAYS_SLOW)
+    /// Notes the error of a call that is dropped, and so cannot return it.
+    pub(super) fn set_error(&self, error: CallError) {
+        if let Some(collected) = &self.0 {
+            collected.lock().error = Some(error);
+        }
+    }
+
+    fn first_sample(&self) -> Option<Instant> {
+        Some(self.0.as_ref()?.lock().profile.as_ref()?.first_at)
     }
 
     /// Describes the last sampled stack, for a call that was ended between two ticks.
@@ -98,29 +104,29 @@ pub(super) fn sample(store: &mut StoreContextMut<'_, StoreState>) {
     let (count, first_at) = collected.lock().add_sample(backtrace);
 
     // The trace keeps the request and the caller's span of so slow a call. Only this span can say why it is slow.
-    let elapsed = first_at.elapsed();
-    let is_slow = count >= LATE_SPAN_SAMPLES_MIN && elapsed > ALWAYS_SLOW;
-    // Apart, a caller that has given up gets no stack with the reply.
-    let may_miss_deadline = || {
-        Instant::now() + elapsed > guest.call.current_deadline()
-            && guest.recorder.problem_budget().admits_slow()
-    };
-    if lacks_span(guest) && (is_slow || may_miss_deadline()) {
-        let mut span = late_span(guest, first_at);
-        span.on_end(move |span, _| collected.lock().explain(span));
-        guest.call.late_span = Some(span);
+    let is_slow = count >= LATE_SPAN_SAMPLES_MIN && first_at.elapsed() > ALWAYS_SLOW;
+    if is_slow && lacks_span(guest) {
+        guest.call.late_span = Some(late_span(guest, first_at));
     }
 }
 
-/// Gives an unsampled call that fails a span for its log lines, so that a search for them finds its trace.
-pub(super) fn keep_logs_of_failure(guest: &mut StoreState) {
-    let Some(first) = guest.call.logs.lines.first() else {
-        return;
-    };
-    if lacks_span(guest) && guest.recorder.problem_budget().admits_failure() {
+/// Gives an unsampled call that fails a span for its log lines and its samples. Its caller has neither.
+pub(super) fn keep_failure(guest: &mut StoreState) {
+    let first_line = guest.call.logs.lines.first().map(|first| {
         let age = Duration::from_nanos(guest.recorder.clock().unix_ns().saturating_sub(first.unix_ns));
         let now = Instant::now();
-        guest.call.late_span = Some(late_span(guest, now.checked_sub(age).unwrap_or(now)));
+        now.checked_sub(age).unwrap_or(now)
+    });
+    let Some(first) = first_line
+        .into_iter()
+        .chain(guest.call.details.first_sample())
+        .min()
+    else {
+        return;
+    };
+
+    if lacks_span(guest) && guest.recorder.problem_budget().admits_failure() {
+        guest.call.late_span = Some(late_span(guest, first));
     }
 }
 
@@ -146,6 +152,10 @@ fn late_span(guest: &StoreState, began: Instant) -> Box<OpenSpan> {
         record
             .attributes
             .push((fields::HTTP_REQUEST_METHOD.into(), Value::Text(method.into())));
+    }
+
+    if let Some(collected) = call.details.0.clone() {
+        span.on_end(move |span, _| collected.lock().explain(span));
     }
     Box::new(span)
 }
@@ -211,9 +221,13 @@ impl Collected {
     }
 
     fn complete(self, span: &mut Span, recorder: &Recorder) {
-        // Only a call that has returned says if it was cold. Apart, the caller can notice a deadline first.
-        if self.profile.is_some() && span.status == SpanStatus::Ok && span.cold.is_none() {
-            span.status = abandoned(&span.handler);
+        // Only a call that has returned says if it was cold.
+        if span.status == SpanStatus::Ok && span.cold.is_none() {
+            match (&self.error, &self.profile) {
+                (Some(error), _) => span.status = SpanStatus::from(error),
+                (None, Some(_)) => span.status = abandoned(&span.handler),
+                (None, None) => {}
+            }
         }
         self.explain(span);
         self.guest_spans.record(span, recorder);

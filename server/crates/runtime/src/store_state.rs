@@ -144,7 +144,7 @@ pub(super) struct CallContext {
     pub(super) trace: TraceContext,
     pub(super) propagated: Propagated,
     pub(super) details: SpanDetails,
-    /// The span of an unsampled call that has computed for long or for half of its time, or has logged and failed.
+    /// The span of an unsampled call that has computed for long, or has failed after it computed or logged.
     pub(super) late_span: Option<Box<OpenSpan>>,
     pub(super) hop: u8,
     pub(super) outgoing_time: OutgoingTime,
@@ -211,16 +211,10 @@ impl CallContext {
     }
 
     pub(super) fn end_late_span_as(&mut self, status: impl FnOnce() -> SpanStatus) {
-        let Some(mut span) = self.late_span.take() else {
-            return;
-        };
-        let record = span.span_mut();
-        record.status = status();
-        record.logs = std::mem::take(&mut self.logs).lines;
-
-        // It has met a short deadline after all, so its trace has no other span.
-        if record.status == SpanStatus::Ok && !self.details.is_slow() {
-            span.discard();
+        if let Some(mut span) = self.late_span.take() {
+            let record = span.span_mut();
+            record.status = status();
+            record.logs = std::mem::take(&mut self.logs).lines;
         }
     }
 

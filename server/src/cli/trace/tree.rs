@@ -6,8 +6,8 @@ use cleave_protocol::api::traces::{SpanRow, TraceDetail};
 use cleave_protocol::external::DB_QUERY_TEXT;
 use cleave_protocol::format::{duration_f64, plural};
 use cleave_protocol::span::{CallerStages, Span, Stages};
-use cleave_protocol::steps::{FaultDelays, steps_with_faults};
-use cleave_protocol::{SpanKind, SpanStatus, Transport};
+use cleave_protocol::steps::{FaultDelays, steps_with_faults, total};
+use cleave_protocol::{SpanKind, SpanStatus, Transport, http_call};
 
 use super::causes::{profiles, stack_traces};
 use crate::cli::output::{Table, duration, enum_name, log_text};
@@ -144,12 +144,24 @@ fn steps(span: &Span, stages: &CallerStages, trace: &[SpanRow]) -> String {
         })
         .left("", |step| &step.title)
         .right("DURATION", |step| duration(step.ns));
+
+    // The call of a streamed response lasts until its last byte.
+    let rest_ns = span.duration_ns.saturating_sub(total(&rows));
+    let is_streamed =
+        span.name.starts_with(http_call::interface().unversioned()) && rest_ns > span.duration_ns / 20;
+    let body = is_streamed.then(|| {
+        format!(
+            "The steps end with the head of the response. Its body took {} more.\n",
+            duration(rest_ns)
+        )
+    });
     format!(
-        "\nSlowest call by self time: {} -> {peer} {}, {}\n{}",
+        "\nSlowest call by self time: {} -> {peer} {}, {}\n{}{}",
         span.handler,
         escape(&span.name),
         duration(span.duration_ns),
-        table.render()
+        table.render(),
+        body.unwrap_or_default()
     )
 }
 
@@ -254,6 +266,21 @@ mod tests {
             !text.contains(['\x1b', '\x07']) && text.contains("\\u{1b}[31mred\\nline"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn time_after_the_head_of_a_response_is_named() {
+        let stages = CallerStages {
+            travel: 100,
+            ..CallerStages::default()
+        };
+        for (duration_ns, is_named) in [(300, true), (102, false)] {
+            let mut call = row(1, 0, duration_ns, None);
+            call.span.name = Arc::from("cleave:http/exchange.handle");
+            let text = steps(&call.span, &stages, &[]);
+            assert_eq!(text.contains("Its body took"), is_named, "{text}");
+            assert_eq!(text.contains("took 200 ns more"), is_named, "{text}");
+        }
     }
 
     #[test]

@@ -325,6 +325,7 @@ fn finish(
             && error.code != ErrorCode::Cancelled
         {
             guest.record_log("error", &error.message);
+            span_details::keep_failure(guest);
         }
         (active_calls::take(guest, started.id), guest.limiter.end_call())
     });

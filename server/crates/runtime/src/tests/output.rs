@@ -87,3 +87,40 @@ async fn caught_exception_and_memory_limit_explain_a_server_error() {
         }
     }
 }
+
+#[tokio::test]
+async fn call_that_is_dropped_just_before_its_deadline_has_missed_it() {
+    let mut harness = Harness::without_router();
+    let mut lines = harness.runtime.recorder.log_lines();
+    harness.serve(
+        "web",
+        &guests::http_guest("", "(call $print-lines) (loop $again (br $again))"),
+    );
+
+    for request in [sampled(get("web")), get("web")] {
+        let request = with_timeout(request, Duration::from_secs(1));
+        let given_up = request.deadline - Duration::from_millis(50);
+        let _ = tokio::time::timeout_at(given_up.into(), harness.call(request)).await;
+
+        let span = tokio::time::timeout(WATCHDOG, harness.spans.recv())
+            .await
+            .unwrap()
+            .unwrap();
+        assert!(
+            matches!(
+                span.status,
+                SpanStatus::Failed {
+                    code: ErrorCode::Deadline,
+                    ..
+                }
+            ),
+            "{span:?}"
+        );
+        assert!(
+            span.text_attribute(cleave_protocol::span::STACKTRACE).is_some(),
+            "{span:?}"
+        );
+        let levels = Vec::from_iter(std::iter::from_fn(|| lines.try_recv().ok()).map(|line| line.level));
+        assert_eq!(levels.iter().filter(|level| &***level == "error").count(), 1);
+    }
+}
