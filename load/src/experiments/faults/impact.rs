@@ -176,7 +176,10 @@ pub(super) fn evaluate(
 /// Counts the attempts that began during a fault. A success after its end is left out if it took longer than any without
 /// the fault, because it may have waited the fault out behind slow calls.
 fn tally_until(begun: &[&Attempt], fault_end: Instant, usual_max: Duration) -> Tally {
-    let all = begun.iter().copied();
+    // The last ones can reach the handler after the fault, whatever they need.
+    let early = begun.partition_point(|attempt| attempt.began + usual_max <= fault_end);
+    let all = if early > 0 { &begun[..early] } else { begun }.iter().copied();
+
     let is_decided = |attempt: &&Attempt| {
         attempt.failure.is_some() || attempt.ended <= fault_end.max(attempt.began + usual_max)
     };
@@ -367,6 +370,29 @@ mod tests {
             let found = evaluate(&scenario, &attempts[100..], &attempts, &(start..at(2_000)));
             assert_eq!(found.success_share, Some(0.5));
         }
+    }
+
+    #[test]
+    fn long_operation_that_reaches_the_handler_after_the_fault_does_not_count() {
+        let scenario = Scenario::parse("[[operations]]\nname = 'a'\nsteps = [{ path = '/' }]").unwrap();
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+
+        // Each takes 2.3 s, and calls the handler in its last 100 ms.
+        let attempts = Vec::from_iter((0..20).map(|second| {
+            let has_failed = second * 1_000 + 2_200 < 7_000;
+            Attempt {
+                operation: 0,
+                began: at(second * 1_000),
+                ended: at(second * 1_000 + 2_300),
+                waited: Duration::ZERO,
+                succeeded: usize::from(!has_failed),
+                failure: has_failed.then_some(Failure::Timeout),
+            }
+        }));
+
+        let found = evaluate(&scenario, &attempts[10..], &attempts, &(start..at(7_000)));
+        assert_eq!(found.success_share, Some(0.0));
     }
 
     #[test]

@@ -85,12 +85,14 @@ impl LoadArgs {
         );
 
         let rate_per_s = costs.rate_per_s.min(RATE_MAX);
+        let patience_ns = FaultPlan::usual_patience_ns(Some(costs));
         FaultPlan {
             sides: self.sides.clone(),
             rate_per_s,
             kinds: self.faults.kinds(&[FaultKind::Killed, FaultKind::Slow]),
-            fault_ns: FaultPlan::usual_fault_ns(scenario, rate_per_s, handlers.len() == 1),
-            patience_ns: FaultPlan::usual_patience_ns(Some(costs)),
+            // A slow request must fit into the fault, because it may call the handler only at its end.
+            fault_ns: FaultPlan::usual_fault_ns(scenario, rate_per_s, handlers.len() == 1).max(patience_ns),
+            patience_ns,
             handlers,
         }
     }
