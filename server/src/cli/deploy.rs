@@ -95,7 +95,7 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
         }
         if !handler.pending_migrations.is_empty() {
             eprint_line(&format!(
-                "warning: this may be a rollback, so it has applied no migrations; pending: {}; add --migrate to apply them",
+                "warning: this version is not new, so it has applied no migrations; pending: {}; add --migrate to apply them",
                 list(&handler.pending_migrations)
             ));
         }

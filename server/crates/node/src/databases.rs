@@ -35,7 +35,7 @@ pub(crate) use migrations::Cause;
 use migrations::Failure;
 
 /// Maximum number of files that a message names.
-const NAMES_MAX: usize = 20;
+const NAMES_MAX: usize = 5;
 /// What Postgres says about statements such as `CREATE INDEX CONCURRENTLY`.
 const NEEDS_NO_TRANSACTION: &str = "cannot run inside a transaction block";
 /// Pause before a server that is down is tried again.
@@ -330,7 +330,7 @@ impl Databases {
             )
         } else if database.may_be_unwanted(&pending) {
             format!(
-                "{files} {verb} pending after a refusal, a rollback or a restore; deploy a new version, remove {them}, or {request}"
+                "{files} {verb} pending after a refusal, a rollback or a restore; remove {them}, deploy a new version, or {request}"
             )
         } else {
             format!("{files} {verb} pending; apply {them} with `{deploy}`")
