@@ -36,7 +36,7 @@ class Definition {
     this.name = name;
     this.parameters = parameters;
     this.form = form;
-    this.isModelMethod = isModelMethod(name);
+    this.isModelMethod = isModelMethod(name, this.path);
 
     const position = attribute("code.file.path", place?.file) + attribute("code.line.number", line);
     this.attributes = attribute("module", this.module) + position + attribute("record.model_method", this.isModelMethod);

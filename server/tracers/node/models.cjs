@@ -5,18 +5,22 @@ const { callerFiles } = require("./stack.cjs");
 
 const STACK_FRAMES = 20;
 
-// The names of the models.
+// The names of the models, and where they are defined.
 const classes = new Set();
+const files = new Set();
 
 const callingFile = () => callerFiles(STACK_FRAMES).map(locate).find(Boolean);
 
-/** @param {string} name That of a method begins with its class. */
-const isModelMethod = (name) => name.includes(".") && classes.has(name.split(".")[0].toLowerCase());
+// The name of a method begins with its class. Sequelize also takes the accessors of a column as plain functions.
+/** @param {string} name @param {string | undefined} file */
+const isModelMethod = (name, file) =>
+  name.includes(".") ? classes.has(name.split(".")[0].toLowerCase()) : (name === "get" || name === "set") && files.has(file);
 
 /** @param {unknown} table @param {{name?: string}} model @param {ReturnType<typeof locate>} place */
 function report(table, model, place) {
   // Sequelize renames a class after its model, which is often in lower case.
   classes.add(String(model?.name).toLowerCase());
+  if (place) files.add(place.file);
   if (place && typeof table === "string") logOnce({ model: { table, ...place } });
 }
 

@@ -12,7 +12,8 @@ const STACK_FRAMES = 16;
 /** @param {Span} span @param {Span} parent @param {Definition} definition @returns {Span["role"]} */
 function roleOf(span, parent, definition) {
   const { operation } = span;
-  if (definition.form === "decorator") return "decorator";
+  // The wrapped middleware can be a library's, which has no span.
+  if (definition.form === "decorator") return operation.phase === "middleware" && isFramework(parent) ? "middleware" : "decorator";
   if (isFramework(parent)) return roleInFramework(span);
 
   const frames = libraryFrames(parent, definition);
@@ -27,7 +28,7 @@ function roleOf(span, parent, definition) {
 const isContinuation = (/** @type {string} */ parameter) => parameter === "done" || parameter === "next";
 
 /** @param {Span | undefined} span @returns {boolean} */
-const isFramework = (span) => !span?.definition || (span.role === "decorator" && isFramework(span.parent));
+const isFramework = (span) => !span?.definition || (span.definition.form === "decorator" && isFramework(span.parent));
 
 // NestJS has one handler for each route, which calls guards and pipes before the controller.
 const isController = (/** @type {Span} */ span) => /Controller\.(?!constructor)/.test(span.name);

@@ -11,6 +11,8 @@ const STANDARD = new RegExp(String.raw`("[^"]*"|\x60.*?\x60)|\bE${escaped("'")}|
 const MYSQL = new RegExp(String.raw`(\x60.*?\x60)|${escaped("'")}|${escaped('"')}|#.*|${COMMON}`, "gi");
 // Where a value stands, SQLite takes a name in double quotes for a text.
 const SQLITE_VALUES = /(?:[=<>]|\bLIKE)\s*"[^"]*"(?!\.)|\b(?:VALUES|IN)\s*(?:\((?!\s*SELECT)(?:"[^"]*"|[^()"])*\)[\s,]*)+/gi;
+// For `findOrCreate` in Postgres, Sequelize puts its INSERT into a temporary function, whose body would count as a value.
+const IN_FUNCTION = /^CREATE OR REPLACE FUNCTION pg_temp\.[^$]*\$\w+\$ BEGIN (INSERT [^]*) INTO response; EXCEPTION /;
 const TABLES = /\b(?:from|join|into|update|using)[\s(]+((?:[\w."`]+(?:\s+as)?(?:\s+[\w"`]+)?\s*,\s*)*[\w."`]+)/g;
 
 // In characters: a text in a span, the beginning that stands for a longer one, and a text whose result is cached.
@@ -55,7 +57,7 @@ function ownersIn(text) {
 // A text that is cut off inside of a value might show it, so long ones are scrubbed whole.
 /** @param {string} system @param {string} sql */
 function read(system, sql) {
-  const text = sql
+  const text = (IN_FUNCTION.exec(sql)?.[1] ?? sql)
     .replace(system === "mysql" ? MYSQL : STANDARD, (match, name) => name ?? (/^[-/#]/.test(match) ? " " : "?"))
     .replace(SQLITE_VALUES, (values) => (system === "sqlite" ? values.replace(/"[^"]*"/g, "?") : values))
     .trim();

@@ -37,18 +37,20 @@ for (const express of ["express", "express4"]) {
   });
 }
 
-test("what middleware does at the end of a response is not the work of the view", () => {
+test("what middleware does within a wrapper, or at the end of a response, is not the work of the view", () => {
   const { spans } = record({
+    "m/index.js": `exports.unless = (skip, middleware) => function wrapper(request, response, next) { skip ? next() : middleware(request, response, next); };`,
     "a/index.js": `exports.show = (request, response) => response.end();`,
     "main.js": `const database = new (require("better-sqlite3"))(":memory:");
       const session = (request, response, next) => {
+        database.exec("SELECT 1");
         const { end } = response;
         response.end = () => setImmediate(() => { database.exec("CREATE TABLE sessions (id)"); end.call(response); });
         next();
       };
-      require("./visit.cjs")(require("express")().use(session).post("/", require("./a").show), "/");`,
+      require("./visit.cjs")(require("express")().use(require("./m").unless(false, session)).post("/", require("./a").show), "/");`,
   });
-  assert.deepEqual(calls(spans), ["POST / > show view", "show > end middleware", "end > CREATE"]);
+  assert.deepEqual(calls(spans), ["POST / > wrapper middleware", "wrapper > SELECT", "POST / > show view", "show > end middleware", "end > CREATE"]);
 });
 
 const FASTIFY_CLIENTS = {
@@ -202,16 +204,26 @@ test("the tables of Sequelize and TypeORM belong to the modules of their models"
   ]);
 });
 
+test("findOrCreate of Sequelize inserts into its table", () => {
+  const { spans } = record({
+    "a/index.js": `const db = (exports.db = new (require("sequelize"))(\`postgres://postgres@127.0.0.1:\${process.env.POSTGRES_PORT}/postgres\`, { logging: false }));
+      const Member = db.define("member", { name: require("sequelize").TEXT });
+      exports.register = () => Member.findOrCreate({ where: { name: "secret" } });`,
+    "main.js": `const a = require("./a"); a.db.sync({ force: true }).then(() => require("./serve.cjs")(() => a.register().then(() => a.db.close())));`,
+  });
+  assert.equal(column(spans, "db.query.text").filter((text) => text?.startsWith('INSERT INTO "members"')).length, 1);
+});
+
 test("only the methods of a model are marked as such", () => {
   const { spans } = record({
     "a/index.js": `const Sequelize = require("sequelize");
       class Order extends Sequelize.Model { title() {} }
       class Mailer { send() {} }
-      Order.init({}, { sequelize: new Sequelize("sqlite::memory:"), modelName: "order" });
+      Order.init({ total: { type: Sequelize.INTEGER, get() { return 1; } } }, { sequelize: new Sequelize("sqlite::memory:"), modelName: "order" });
       module.exports = [new Order(), new Mailer()];`,
-    "main.js": `const [order, mailer] = require("./a"); require("./serve.cjs")(() => [order.title(), mailer.send()]);`,
+    "main.js": `const [order, mailer] = require("./a"); require("./serve.cjs")(() => [order.title(), order.total, mailer.send()]);`,
   });
-  assert.deepEqual(column(spans, "record.model_method"), [true, undefined]);
+  assert.deepEqual(column(spans, "record.model_method"), [true, true, undefined]);
 });
 
 test("a long statement is stored once and whole", () => {

@@ -217,7 +217,14 @@ impl Side<'_> {
         if readers.contains(MIDDLEWARE) {
             return Some("the middleware of other routes uses its tables".to_owned());
         }
-        (readers.len() >= READERS_MAX).then(|| format!("{} use its tables", some_of(readers)))
+        if readers.len() >= READERS_MAX {
+            return Some(format!("{} use its tables", some_of(readers)));
+        }
+
+        // Two services that need each other's data can be neither released nor run alone.
+        let owners = self.foreign_uses().filter_map(|used| used.table.owner.as_deref());
+        let mutual = BTreeSet::from_iter(owners.filter(|owner| readers.contains(owner)));
+        (!mutual.is_empty()).then(|| format!("it and {} use each other's tables", some_of(mutual)))
     }
 
     fn tangle_of_calls(&self, facts: &SplitAdvice) -> Option<String> {

@@ -230,7 +230,7 @@ pub(super) fn sentences(prediction: &Prediction) -> Vec<String> {
     let layers = prediction.recording.iter().map(|summary| &summary.layers);
     let layers = layers
         .filter(|layers| !layers.is_empty() && prediction.request.is_ranking())
-        .map(|layers| format!("The names of modules repeat in the layers {}.", list(layers)));
+        .map(|layers| format!("The modules also have files in these layers: {}.", list(layers)));
 
     let unknown = splits(prediction).filter(|split| {
         split.row.names.len() == 1 && split.advice.verdict == SplitVerdict::TooLittleRecorded

@@ -120,7 +120,7 @@ fn planted_verdicts_are_found_in_folders_by_feature_and_by_layer() {
             screen.starts_with("The best candidate to split off is reviews:"),
             "{screen}"
         );
-        assert_eq!(screen.contains("repeat in the layers"), has_layers, "{screen}");
+        assert_eq!(screen.contains("in these layers"), has_layers, "{screen}");
 
         let report = record(&project, &["--json"]).ok().json();
         let verdicts = ["reviews", "orders", "money"].map(|module| &advice(&report, module)["verdict"]);

@@ -447,6 +447,21 @@ fn headline_says_that_others_read_the_tables_of_its_candidate() {
 }
 
 #[test]
+fn modules_that_read_each_others_tables_are_entangled() {
+    let read = |table: &str| [statement(10, 2, &format!("SELECT 1 FROM {table}"))];
+    let reason_with = |of_blog: &str| {
+        of_cart(&[
+            (10, route("cart", 5_001, &read("blog_3"))),
+            (10, route("blog", 5_001, &read(of_blog))),
+            (10, route("news", 5_001, &read("cart_3"))),
+        ])
+        .reason
+    };
+    assert!(reason_with("news_3").contains("of the requests use it"));
+    assert_eq!(reason_with("cart_3"), "it and blog use each other's tables");
+}
+
+#[test]
 fn group_is_used_by_the_requests_of_all_its_modules() {
     let write = [statement(10, 2, "DELETE FROM cart_3")];
     let ranking = rank(&[
