@@ -114,7 +114,8 @@ fn request_whose_client_gives_up_has_a_failed_trace() {
         assert!(client.read(&mut [0]).is_err(), "no response is due yet");
         drop(client);
 
-        let failed = home.api.send(Req::get("/api/v1/traces?status=error")).text();
+        let query = r#"{ status = error && .http.route = "/~frontend/*" }"#;
+        let failed = cleave(&["trace", "ls", "--json", "--query", query, "--server", &home.url()]).stdout;
         if failed.contains("the client gave up") { Ok(()) } else { Err(failed) }
     });
 }

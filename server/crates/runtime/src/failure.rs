@@ -23,7 +23,7 @@ use super::imports::FailedCall;
 use super::instance_stats::TerminationReason;
 use super::memory_limiter::DeniedGrowth;
 use super::span_details;
-use super::store_state::StoreState;
+use super::store_state::{CallContext, StoreState};
 
 /// wasmtime's message if one host call transfers more than its fuel allows. The error's type is not public.
 const FUEL_EXHAUSTED: &str = "fuel allocated for hostcalls has been exhausted";
@@ -248,17 +248,41 @@ pub(super) fn interrupted(context: HandlerContext<'_>, what: &str) -> CallError 
         );
     }
 
-    let limit = context.policy.limits.timeout_ms.map(|timeout_ms| {
-        let (section, timeout) = (context.policy.section(handler), duration(timeout_ms * 1_000_000));
-        format!("; `timeout` in [handler.{section}] is {timeout}")
-    });
     CallError::new(
         ErrorCode::Deadline,
         format!(
             "`{handler}` did not finish `{what}` by its deadline{}",
-            limit.unwrap_or_default()
+            own_timeout(context)
         ),
     )
+}
+
+/// Returns the error for a running call whose caller no longer waits.
+pub(super) fn dropped(context: HandlerContext<'_>, call: &CallContext) -> CallError {
+    let (handler, what) = (context.handler, call.name.to_text());
+    let Some(left) = call.current_deadline().checked_duration_since(Instant::now()) else {
+        return interrupted(context, &what);
+    };
+
+    let message = format!(
+        "the caller stopped waiting for `{handler}` in `{what}`, {} before its deadline{}",
+        duration(left.as_nanos() as u64),
+        own_timeout(context)
+    );
+    CallError::new(ErrorCode::Cancelled, message)
+}
+
+/// Names the handler's own limit of time as the end of a message, if it has one.
+fn own_timeout(context: HandlerContext<'_>) -> String {
+    let section = context.policy.section(context.handler);
+    let timeout = context
+        .policy
+        .limits
+        .timeout_ms
+        .map(|timeout_ms| duration(timeout_ms * 1_000_000));
+    timeout
+        .map(|timeout| format!("; `timeout` in [handler.{section}] is {timeout}"))
+        .unwrap_or_default()
 }
 
 /// Returns the error for an HTTP request to a handler that does not serve HTTP.

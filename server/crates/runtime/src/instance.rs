@@ -35,9 +35,6 @@ use super::wait_queue::Place;
 /// The growth of memory in bytes from which dropping an instance takes longer than a short call.
 const SLOW_DROP_BYTES_MIN: usize = 1 << 20;
 
-/// How much earlier than its callee a caller in another process can notice their deadline: the request's time in transit.
-const CALLER_LEAD: Duration = Duration::from_millis(100);
-
 /// The number of calls between two checks for leaks. The first of these periods is for warming up.
 pub(super) const LEAK_CHECK_USES: u64 = 512;
 
@@ -48,7 +45,7 @@ pub(super) struct Instance {
     /// Declared after the store, so that the permit is held until the store is dropped.
     cpu_permit: Arc<CpuPermit>,
     uses: u64,
-    /// True while a call runs, or waits for the CPU.
+    /// True while a call runs.
     is_serving: bool,
     /// The growth of its memory in bytes and the number of its handles, at the last check for leaks.
     footprint: Option<(usize, usize)>,
@@ -333,18 +330,18 @@ impl Instance {
         }
     }
 
-    /// Logs and explains a call that is dropped at its deadline.
+    /// Logs and explains a call that is dropped while it computes. Apart, its caller notices their deadline first.
     pub(super) fn note_drop(&mut self, deployed: &Deployed) {
-        let call = &self.store.data().call;
-        if !self.is_serving || Instant::now() + CALLER_LEAD < call.current_deadline() {
+        let guest = self.store.data_mut();
+        if !self.is_serving || guest.call.details.first_sample().is_none() {
             return;
         }
 
-        let name = call.name.to_text();
-        let error = self.interrupted(deployed, &name);
-        let call = &mut self.store.data_mut().call;
-        call.end_late_span(Some(&error));
-        call.details.set_error(error);
+        let error = failure::dropped(deployed.context(), &guest.call);
+        guest.record_log("error", &error.message);
+        span_details::keep_failure(guest);
+        guest.call.end_late_span(Some(&error));
+        guest.call.details.set_error(error);
     }
 
     /// Returns true if the active call has called a handler, the queue or the state, or has sent a request.
@@ -445,7 +442,6 @@ impl Instance {
     /// Waits for a CPU permit before a call that is likely to be long. Returns false if the deadline passes first.
     pub(super) async fn acquire_cpu_permit(&mut self, executor: &Executor, turn: Option<Place>) -> bool {
         let deadline = self.store.data().call.current_deadline();
-        self.is_serving = true;
         let came = executor.acquire_permit(&self.cpu_permit, deadline).await;
         self.cpu_permit.set_turn(turn.filter(|_| came));
         // The wait does not count as run time.

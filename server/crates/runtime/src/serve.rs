@@ -431,7 +431,6 @@ pub(super) async fn wait_for_cpu(
     };
     let is_long = turn.is_some() || deployed.load_score.is_long();
     if is_long && !Box::pin(instance.acquire_cpu_permit(&deployed.executor, turn)).await {
-        instance.note_drop(deployed);
         checkout.end(TerminationReason::Deadline);
         return Err(call.deadline_error());
     }

@@ -82,7 +82,8 @@ impl SpanDetails {
         }
     }
 
-    fn first_sample(&self) -> Option<Instant> {
+    /// Returns when the call was first seen computing.
+    pub(super) fn first_sample(&self) -> Option<Instant> {
         Some(self.0.as_ref()?.lock().profile.as_ref()?.first_at)
     }
 

@@ -8,7 +8,7 @@ use std::time::Instant;
 use cleave_call::telemetry::{OpenSpan, Propagated, fields, propagation};
 use cleave_protocol::http_call::TRACE_RECORDED;
 use cleave_protocol::span::Value;
-use cleave_protocol::{ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext};
+use cleave_protocol::{ErrorCode, HandlerName, Span, SpanKind, SpanStatus, TraceContext};
 use http::{HeaderName, HeaderValue, Request, Response};
 
 use super::functions::Protocol;
@@ -81,11 +81,8 @@ impl<'r> RequestSpan<'r> {
         record
             .attributes
             .push((fields::HTTP_RESPONSE_STATUS_CODE.into(), code));
-        let route = self.route(&status).map(|route| Value::Text(route.into()));
-        record
-            .attributes
-            .extend(route.map(|route| (fields::HTTP_ROUTE.into(), route)));
         record.status = status;
+        self.add_route(record);
 
         response
             .headers_mut()
@@ -143,6 +140,12 @@ impl<'r> RequestSpan<'r> {
         span
     }
 
+    fn add_route(&self, span: &mut Span) {
+        let route = self.route(&span.status).map(|route| Value::Text(route.into()));
+        span.attributes
+            .extend(route.map(|route| (fields::HTTP_ROUTE.into(), route)));
+    }
+
     /// Returns the route that the request has matched. A client must not be able to invent one, and only the handler of
     /// `/` knows its own.
     fn route(&self, status: &SpanStatus) -> Option<String> {
@@ -167,9 +170,13 @@ impl<'r> RequestSpan<'r> {
 
 impl Drop for RequestSpan<'_> {
     fn drop(&mut self) {
+        if self.has_ended {
+            return;
+        }
+
         // The client may have given up because the request was slow.
-        if !self.has_ended && !self.trace.sampled {
-            drop(self.open_if_kept(false));
+        if let Some(mut span) = self.span.take().or_else(|| self.open_if_kept(false)) {
+            self.add_route(span.span_mut());
         }
     }
 }

@@ -89,7 +89,7 @@ async fn caught_exception_and_memory_limit_explain_a_server_error() {
 }
 
 #[tokio::test]
-async fn call_that_is_dropped_just_before_its_deadline_has_missed_it() {
+async fn call_that_is_dropped_while_it_computes_has_a_stack_and_a_log_line() {
     let mut harness = Harness::without_router();
     let mut lines = harness.runtime.recorder.log_lines();
     harness.serve(
@@ -98,22 +98,21 @@ async fn call_that_is_dropped_just_before_its_deadline_has_missed_it() {
     );
 
     for request in [sampled(get("web")), get("web")] {
-        let request = with_timeout(request, Duration::from_secs(1));
-        let given_up = request.deadline - Duration::from_millis(50);
-        let _ = tokio::time::timeout_at(given_up.into(), harness.call(request)).await;
+        let has_computed = async {
+            lines.recv().await;
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        };
+        tokio::select! {
+            outcome = harness.call(with_timeout(request, Duration::from_secs(60))) => panic!("{:?}", outcome.err()),
+            () = has_computed => {}
+        }
 
         let span = tokio::time::timeout(WATCHDOG, harness.spans.recv())
             .await
             .unwrap()
             .unwrap();
         assert!(
-            matches!(
-                span.status,
-                SpanStatus::Failed {
-                    code: ErrorCode::Deadline,
-                    ..
-                }
-            ),
+            format!("{:?}", span.status).contains("before its deadline"),
             "{span:?}"
         );
         assert!(
