@@ -262,14 +262,16 @@ impl Side<'_> {
     }
 
     fn request_share(&self) -> f64 {
-        self.requests() as f64 / self.profile.requests.max(1) as f64
+        self.requests_with_statements() as f64 / self.profile.requests.max(1) as f64
     }
 
     pub(super) fn why_pointless(&self, facts: &SplitAdvice) -> Option<String> {
         if self.request_share() < self.profile.request_share_min() {
+            // Rounding up would reach the limit.
+            let percent = (self.request_share() * 100.0).floor().max(0.1);
             return Some(format!(
                 "only {} of the requests would use it",
-                share(self.request_share())
+                share(percent / 100.0)
             ));
         }
 

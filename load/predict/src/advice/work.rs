@@ -7,7 +7,7 @@ use cleave_load::format::{count, list, plural, size};
 use cleave_protocol::api::advice::{CalledFunction, WorkCause, WorkItem};
 
 use super::verdict::some_of;
-use super::{Access, ForeignUse, Side};
+use super::{Access, ForeignUse, MIDDLEWARE, Side};
 use crate::systems::file_and_line;
 
 impl Side<'_> {
@@ -99,6 +99,11 @@ impl Side<'_> {
                 table: table.table.clone(),
                 is_write: user.writes > 0,
             });
+            let within = if places.is_none() && user.module != MIDDLEWARE {
+                " in its middleware"
+            } else {
+                ""
+            };
             let others = places
                 .into_iter()
                 .flatten()
@@ -109,7 +114,11 @@ impl Side<'_> {
             WorkItem {
                 cause,
                 subject: table.table.clone(),
-                text: format!("{verb} by {}{owner}{}", user.module, also.unwrap_or_default()),
+                text: format!(
+                    "{verb} by {}{within}{owner}{}",
+                    user.module,
+                    also.unwrap_or_default()
+                ),
                 location,
                 example: Some(user.example),
             }

@@ -440,6 +440,7 @@ fn owner_of_a_table_has_the_statements_of_others_in_its_work_list() {
 fn headline_says_that_others_read_the_tables_of_its_candidate() {
     let read = [statement(10, 2, "SELECT 1 FROM cart_3")];
     let headline = rank(&[(20, route("cart", 5_001, &[])), (10, route("blog", 5_001, &read))]).headline;
+    assert!(headline.contains("100 % of the requests use it"), "{headline}");
     assert!(
         headline.ends_with("Other modules read the table cart_3."),
         "{headline}"
