@@ -174,8 +174,8 @@ impl Drop for RequestSpan<'_> {
             return;
         }
 
-        // The client may have given up because the request was slow.
-        if let Some(mut span) = self.span.take().or_else(|| self.open_if_kept(false)) {
+        // The client has given up, which fails the span.
+        if let Some(mut span) = self.span.take().or_else(|| self.open_if_kept(true)) {
             self.add_route(span.span_mut());
         }
     }

@@ -242,7 +242,9 @@ impl DetailTest {
             DetailField::Attribute(_) | DetailField::AnyAttribute => {
                 columns.flags[at] & flag::ATTRIBUTES != 0
             }
-            DetailField::Log => columns.flags[at] & flag::LOGS != 0,
+            DetailField::Log => {
+                columns.flags[at] & flag::LOGS != 0 || (columns.has_failed(at) && !self.op.is_negative())
+            }
             DetailField::Message | DetailField::Code => columns.has_failed(at),
         };
         (!has_part).then(|| holds_if_missing(self.op, &self.value))
@@ -325,7 +327,9 @@ impl BlockTest {
                 holds(test.op, &test.value, test.matcher.matches(code.as_str()))
             }),
             DetailField::Log => {
-                let any = record.logs.iter().any(|(_, _, message)| hit(*message));
+                // Cleave logs the error of a call for its handler, but stores it only once.
+                let lines = record.logs.iter().map(|(_, _, message)| *message);
+                let any = lines.chain(record.failure.map(|(_, message)| message)).any(hit);
                 holds(test.op, &test.value, any)
             }
             DetailField::AnyAttribute => {

@@ -139,6 +139,7 @@ fn each_field_matches_its_spans() {
         ("message =~ zero", vec![4]),
         ("message = \"it divided by zero\"", vec![4]),
         ("log =~ \"two in\"", vec![5]),
+        ("log =~ zero", vec![4]),
         ("log = \"and one out\"", vec![5]),
         ("log !~ \"two\"", vec![]),
         ("log != nil", vec![5]),
@@ -186,9 +187,9 @@ fn reads_blocks_only_when_columns_are_not_enough() {
     assert_eq!(find("status = error && handler = cart", &spans, 1).1, 0);
     // Three spans have attributes, one has log lines and one has failed.
     assert_eq!(find(".user.id = 42", &spans, 1).1, 3);
-    assert_eq!(find("log =~ x", &spans, 1).1, 1);
+    assert_eq!(find("log =~ x", &spans, 1).1, 2);
     assert_eq!(find("message =~ x || log =~ x", &spans, 1).1, 2);
-    assert_eq!(find("log =~ x && kind = client", &spans, 1).1, 0);
+    assert_eq!(find("log =~ x && duration > 3ms", &spans, 1).1, 0);
 }
 
 #[test]
