@@ -178,7 +178,7 @@ impl Side<'_> {
 
     fn why_library(&self) -> Option<String> {
         self.all(|part| part.is_library)
-            .then(|| "it has no route and no stored data".to_owned())
+            .then(|| "the recording shows no route and no stored data of it".to_owned())
     }
 
     fn tangle_of_data(&self, facts: &SplitAdvice) -> Option<String> {

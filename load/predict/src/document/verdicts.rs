@@ -50,7 +50,7 @@ const REASON: Column = ("reason", "The rule that decided the verdict.", |split| 
 });
 const REQUESTS: Column = (
     "#requests",
-    "The number of requests that ran code in it.",
+    "The number of requests that ran code in it, without copies such as middleware, and without others' statements on its tables.",
     |split| number(split.advice.requests as usize),
 );
 const TIME: Column = ("#time", "Its share of the time of all requests.", |split| {

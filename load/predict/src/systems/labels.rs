@@ -86,9 +86,9 @@ pub(super) fn is_route(span: &Span) -> bool {
     first_text(span, &["http.route", "rpc.method"]).is_some()
 }
 
-/// Returns the function of a span with its file and line, if the span has a file.
+/// Returns the function of a span with its file and line, if the span has a file. A recorded request has that of its view.
 pub(super) fn location(span: &Span) -> Option<String> {
-    let file = first_text(span, &["code.file.path", "code.filepath"])?;
+    let file = first_text(span, &["code.file.path", "code.filepath", "record.file"])?;
     let function = first_text(span, &["code.function.name", "code.function"]);
     let line = span
         .int_attribute("code.line.number")

@@ -192,7 +192,12 @@ impl Workload {
             let (entry, mut span) = (marks[parent].entry, *callee);
             if ends.kind == PricedEdgeKind::Database {
                 // A statement without a function of its own is in the one with which its module was entered.
-                span.location = span.location.or(trace.records[entry].location);
+                let around = if sender.is_middleware {
+                    sender.middleware
+                } else {
+                    trace.records[entry].location
+                };
+                span.location = span.location.or(around);
                 if trace.rules.is_in_helper(&span) {
                     span.location = trace.own_caller(parent, marks).or(span.location);
                 }
