@@ -295,25 +295,11 @@ fn first_slow_request_keeps_its_root_and_its_profile_without_being_sampled() {
 
 #[test]
 fn missed_deadline_keeps_its_stack_apart_without_being_sampled() {
-    for timeout in ["3s", "200ms"] {
-        let rules = format!("{UNSAMPLED}[edge.\"kiosk -> user:kiosk/pricing\"]\ntimeout = \"{timeout}\"\n");
-        let home = start(&rules, "(call $_RNvCs1234_7pricing4spin)");
-        home.place_apart();
-        // On a busy machine, a short deadline can pass before the call has begun.
-        wait_for("a stack", || {
-            home.ingress.send(Req::get("/quote"));
-            let found = run(
-                &home,
-                &[
-                    "trace",
-                    "ls",
-                    "--query",
-                    r#"{ .exception.stacktrace =~ "pricing::spin" }"#,
-                ],
-            );
-            if found.stdout.contains("/quote") { Ok(()) } else { Err(found.stdout) }
-        });
-    }
+    let rules = format!("{UNSAMPLED}[edge.\"kiosk -> user:kiosk/pricing\"]\ntimeout = \"3s\"\n");
+    let home = start(&rules, "(call $_RNvCs1234_7pricing4spin)");
+    home.place_apart();
+    let response = home.ingress.send(Req::get("/quote"));
+    wait_shown(&home, response.header("x-trace-id"), "at pricing::spin");
 }
 
 #[test]

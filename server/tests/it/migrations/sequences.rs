@@ -50,6 +50,9 @@ const STEPS: [Step; 12] = [
     Step::Adopt,
 ];
 
+/// Number of pending files that the status names.
+const NAMED_MAX: usize = 5;
+
 struct Operator {
     app: Application,
     /// The number of files in the folder, and the number of those that the database should have.
@@ -220,8 +223,15 @@ impl Operator {
         let named = status
             .split('`')
             .filter_map(|part| part.strip_suffix(".sql")?.parse().ok());
-        let pending = BTreeSet::from_iter(self.applied + 1..=self.files);
-        assert_eq!(BTreeSet::<u64>::from_iter(named), pending, "{status}");
+        let mut pending = self.applied + 1..=self.files;
+        let first = BTreeSet::from_iter(pending.by_ref().take(NAMED_MAX));
+        assert_eq!(BTreeSet::<u64>::from_iter(named), first, "{status}");
+        let more = pending.count();
+        assert_eq!(
+            status.contains(&format!(" and {more} more ")),
+            more > 0,
+            "{status}"
+        );
         assert!(!status.contains("accept-loss"), "{status}");
     }
 }
@@ -233,8 +243,7 @@ fn check_sequence(app: Application) {
 
     let mut operator = Operator::new(app);
     for step in steps {
-        // A message names at most 20 files.
-        if operator.files < 16 && random.random_bool(0.5) {
+        if random.random_bool(0.5) {
             operator.add_file();
         }
         eprintln!("{step:?} with {} of {} files", operator.applied, operator.files);

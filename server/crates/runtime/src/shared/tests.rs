@@ -455,7 +455,7 @@ async fn keeps_one_idle_instance_ready() {
     let harness = Harness::without_router();
     let tasks = Tasks::new();
     harness.runtime.start_maintenance(&tasks);
-    deploy_gate(&harness, Limits::default());
+    harness.serve_with_limits("gate", &guests::async_gate(), Limits::default());
     wait_until(|| harness.instance_stats().idle == 1).await;
     let (waited, ()) = tokio::join!(harness.value(gate("wait", 5)), async {
         wait_until(|| harness.instance_stats().busy == 1 && harness.instance_stats().idle == 1).await;

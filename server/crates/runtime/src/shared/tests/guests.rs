@@ -6,6 +6,23 @@
 /// `test:math/math.double`, and `ask-plain` the plain `test:old/old.double`. A waiting guest yields until another call
 /// of the same instance has opened the gate.
 pub(super) fn gate() -> Vec<u8> {
+    gate_with(
+        r#"(import "test:old/old@0.1.0" (instance $old (export "double" (func (param "x" u32) (result u32)))))
+        (core func $old (canon lower (func $old "double")))"#,
+    )
+}
+
+/// Returns a [`gate`] that has no import which could block its instance.
+pub(super) fn async_gate() -> Vec<u8> {
+    gate_with(
+        r#"(core module $plain (func (export "double") (param i32) (result i32) unreachable))
+        (core instance $plain (instantiate $plain))
+        (alias core export $plain "double" (core func $old))"#,
+    )
+}
+
+/// `old` defines the core function that `ask-plain` calls.
+fn gate_with(old: &str) -> Vec<u8> {
     let names = [
         "double",
         "wait",
@@ -41,7 +58,6 @@ pub(super) fn gate() -> Vec<u8> {
         (type $async (func async (param "x" u32) (result u32)))
         (import "test:math/math@0.1.0" (instance $math
             (export "double" (func async (param "x" u32) (result u32)))))
-        (import "test:old/old@0.1.0" (instance $old (export "double" (func (param "x" u32) (result u32)))))
         (import "spin:redis/redis@3.0.0" (instance $redis
             (export "connection" (type (sub resource))) (export "ping" (func async))))
         (core module $memory (memory (export "m") 1))
@@ -54,7 +70,7 @@ pub(super) fn gate() -> Vec<u8> {
         (core func $drop (canon subtask.drop))
         (core func $math (canon lower (func $math "double") async (memory (core memory $memory "m"))))
         (core func $ping (canon lower (func $redis "ping") async (memory (core memory $memory "m"))))
-        (core func $old (canon lower (func $old "double")))
+        {old}
         {CORE}
         (core instance $c (instantiate $m (with "" (instance
             (export "m" (memory $memory "m")) (export "return" (func $return)) (export "get" (func $get))
