@@ -116,7 +116,7 @@ fn modes_use_the_setup_over_https_and_store_no_secret() {
 fn grpc_steps_of_the_manual_use_reflection_and_have_traces() {
     let home = Home::shop().more_rules(PUBLIC_CATALOG).start();
     let directory = tempfile::tempdir().unwrap();
-    let manual = include_str!("../../../docs/measure/scenarios.md");
+    let manual = include_str!("../../../docs/measure/load-tests.md");
     let scenario = manual
         .split("```")
         .find(|block| block.contains("\ngrpc = "))

@@ -32,7 +32,7 @@ impl Inputs for Files {
 
 /// Returns the first scenario of the manual.
 fn documented() -> &'static str {
-    let manual = include_str!("../../../../../docs/measure/scenarios.md");
+    let manual = include_str!("../../../../../docs/measure/load-tests.md");
     manual
         .split("```toml\n")
         .nth(1)
