@@ -138,7 +138,13 @@ pub async fn upload<Q, B, T: DeserializeOwned>(
 /// Returns a problem as a sentence.
 pub fn problem_text(problem: impl Borrow<Problem>) -> String {
     let problem = problem.borrow();
-    format!("{}: {}.", problem.title, problem.detail.trim_end_matches('.'))
+    let detail = problem.detail.trim_end_matches('.');
+    match detail.split_at_checked(problem.title.len()) {
+        Some((start, rest)) if start.eq_ignore_ascii_case(&problem.title) => {
+            format!("{}{rest}.", problem.title)
+        }
+        _ => format!("{}: {detail}.", problem.title),
+    }
 }
 
 /// Converts an error response into a problem. If the session has ended, the user has to log in again.

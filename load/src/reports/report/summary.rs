@@ -54,19 +54,16 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
     for (comparison, (base, other)) in compared() {
         let ranked = answers::ranked(report, comparison);
         let operation = ranked.first();
-        let traced = operation.and_then(|operation| traced_cost(report, comparison, operation));
-        let mut costs = Vec::from_iter(
-            traced
-                .into_iter()
-                .chain(resources(report, comparison, base, other)),
-        );
+        let mut costs = Vec::from_iter(resources(report, comparison, base, other));
 
-        // With a network, the calls in sequence explain the result, so one screen must have them.
+        // With a network, the calls in sequence explain the result.
         let calls = operation.and_then(|operation| sequence(report, comparison, &operation.name));
         let at = if network(report, &other.name).is_some() { 0 } else { costs.len() };
         costs.splice(at..at, calls);
         sentences.extend(costs);
 
+        // What only an undecided run has comes later, so that it displaces none of these from one screen.
+        sentences.extend(operation.and_then(|operation| traced_cost(report, comparison, operation)));
         sentences.extend(operation.and_then(|operation| earlier_runs(operation)));
         sentences.extend(deliveries(base, other));
     }

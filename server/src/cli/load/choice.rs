@@ -92,6 +92,7 @@ impl LoadArgs {
             return error;
         }
         let server = client::for_server(&self.server);
+        let is_missed = matches!(error, Error::NotReached(_));
         let mut error = error;
         if self.has_own_node
             && let Ok(Some(cause)) = compare::possible_cause(&server).await
@@ -110,7 +111,12 @@ impl LoadArgs {
             );
         }
 
-        let failed = self.call.line().ok().flatten();
+        let sent = self
+            .target
+            .as_ref()
+            .and_then(|target| target.path.as_ref()?.parse().ok());
+        let named = self.call.line().ok().flatten().or(sent);
+        let failed = named.filter(|line| !is_missed || matches!(line, RequestLine::Call { .. }));
         let remedy = proposals::remedy(&server, &self.split.split, is_named, failed.as_ref()).await;
         Error::Scenario(format!("{error}{remedy}"))
     }

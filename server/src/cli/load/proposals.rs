@@ -72,7 +72,7 @@ pub(super) async fn usable(
 }
 
 /// Returns the lines that say how to name other requests. With `is_named`, the user's command has some already.
-/// They never offer the call that has `failed`.
+/// They never offer the request that has `failed`.
 pub(super) async fn remedy(
     server: &Client,
     handlers: &[HandlerName],
@@ -105,14 +105,16 @@ pub(super) async fn remedy(
         format!("cleave {} ", Vec::from_iter(words).join(" "))
     };
 
-    let mut text = String::new();
-    if needs_call && failed.is_none() {
+    let mut text = String::from(what_to_check(failed));
+    if needs_call && !matches!(failed, Some(RequestLine::Call { .. })) {
         text += &format!(
             "\nNo web handler calls {}, so no path can measure it.",
             list(handlers)
         );
     }
-    if let Some(RequestLine::Get(path)) = page.and_then(|page| page.request.parse().ok()) {
+    let has_body = matches!(failed, Some(RequestLine::Send { .. }));
+    let page = page.and_then(|page| page.request.parse().ok());
+    if let Some(RequestLine::Get(path)) = page.filter(|_| !has_body) {
         let folder = path
             .split('?')
             .next()
@@ -126,6 +128,18 @@ pub(super) async fn remedy(
     }
     text.push_str(&offer_calls(&reaching, &command, failed));
     text
+}
+
+/// Returns the line about the parts of a failed request that can be wrong.
+fn what_to_check(failed: Option<&RequestLine>) -> &'static str {
+    match failed {
+        Some(RequestLine::Call { .. }) => "\nCheck the function and the arguments in --call.",
+        Some(RequestLine::Send { .. }) => {
+            "\nCheck the method, the path and the JSON body in --target. Headers and forms need a --scenario."
+        }
+        Some(RequestLine::Get(_)) => "\nCheck the path and the query in --target.",
+        None => "",
+    }
 }
 
 /// Returns true if one of these handlers serves HTTP, or is called by one that does, directly or through others.
@@ -173,9 +187,6 @@ fn offer_calls(proposals: &[Proposal], command: &str, failed: Option<&RequestLin
     let calls = Vec::from_iter(calls.take(CALLS_MAX));
 
     let mut text = String::new();
-    if failed.is_some() {
-        text += "\nCheck the function and the arguments in --call.";
-    }
     let has_example_values = |(source, line): &(ProposalSource, RequestLine)| {
         *source == ProposalSource::Example
             && matches!(line, RequestLine::Call { arguments, .. } if !arguments.is_null())

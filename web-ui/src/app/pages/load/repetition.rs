@@ -5,6 +5,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::progress::{self, CurrentTest};
+use crate::app::live::live;
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
 use crate::route::Route;
@@ -19,12 +20,18 @@ impl MeasureAgain {
     }
 
     pub(super) fn button(self, run: u32, test: CurrentTest) -> AnyView {
+        let live = live();
         let is_blocked = move || {
-            test.with(progress::is_running)
-                && test.is_some_and(|test| !test.is_traffic && test.run != Some(run))
+            if test.with(progress::is_running) {
+                test.is_some_and(|test| !test.is_traffic && test.run != Some(run))
+            } else {
+                // A terminal or another page has started it.
+                live.status.is_some_and(|status| status.experiment.is_some())
+            }
         };
+        let reason = move || is_blocked().then_some("Another measurement is running");
         view! {
-            <button class="btn small go" data-action="measure-again" disabled=move || self.0.get() || is_blocked() on:click=move |_| self.request()>"Measure again"</button>
+            <button class="btn small go" data-action="measure-again" disabled=move || self.0.get() || is_blocked() title=reason on:click=move |_| self.request()>"Measure again"</button>
         }
         .into_any()
     }
