@@ -241,7 +241,7 @@ impl Side<'_> {
         let calls = repeated.sum::<u64>() / requests.max(1);
         (calls >= LOOP_MIN as u64).then(|| {
             format!(
-                "each request that uses it would make {} repeated remote calls",
+                "a request that uses it would make {} repeated remote calls on average",
                 count(calls)
             )
         })

@@ -28,7 +28,7 @@ struct Split<'p> {
 type Column = (&'static str, &'static str, fn(Split<'_>) -> Option<Cell>);
 
 const ABOUT_NAME: &str = "The module, or the group of modules, that would become a service.";
-const ABOUT_VERDICT: &str = "Whether it can be split off, is entangled with others, or is a library to copy.";
+const ABOUT_VERDICT: &str = "Whether it is a candidate, is free but not worth a service, is entangled with others, or is a library to copy.";
 
 const NAME: Column = ("module", ABOUT_NAME, |split| {
     Some(split.row.names.join(", ").into())
@@ -37,13 +37,12 @@ const SHORT_NAME: Column = ("module", ABOUT_NAME, |split| {
     Some(truncated(&split.row.names.join(", "), NAME_WIDTH).into())
 });
 const VERDICT: Column = ("verdict", ABOUT_VERDICT, |split| {
-    Some(Cell::new(split.advice.verdict.to_string(), tone(split.advice)))
+    Some(Cell::new(label(split.advice), tone(split.advice)))
 });
 const SHORT_VERDICT: Column = ("verdict", ABOUT_VERDICT, |split| {
-    Some(Cell::new(
-        split.advice.verdict.to_string().trim_end_matches(" to copy"),
-        tone(split.advice),
-    ))
+    let is_library = split.advice.verdict == SplitVerdict::Library;
+    let label = if is_library { "library".to_owned() } else { label(split.advice) };
+    Some(Cell::new(label, tone(split.advice)))
 });
 const REASON: Column = ("reason", "The rule that decided the verdict.", |split| {
     Some(split.advice.reason.as_str().into())
@@ -133,6 +132,13 @@ fn number(number: usize) -> Option<Cell> {
 
 fn listed(names: &[String]) -> Option<Cell> {
     (!names.is_empty()).then(|| list(names).into())
+}
+
+fn label(advice: &SplitAdvice) -> String {
+    match advice.verdict {
+        SplitVerdict::Candidate if !advice.is_worthwhile => "not worth it".to_owned(),
+        verdict => verdict.to_string(),
+    }
 }
 
 fn tone(advice: &SplitAdvice) -> Tone {
