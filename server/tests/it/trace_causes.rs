@@ -7,7 +7,7 @@ use std::fs;
 
 use cleave_protocol::api::traces::TraceDetail;
 use cleave_protocol::profile::Profile;
-use cleave_protocol::{Span, TraceId};
+use cleave_protocol::{Span, SpanStatus, TraceId};
 use serde_json::{Value, json};
 
 use crate::support::{CommandOutput, Home, Req, UserModules, cleave, componentize, wait_for};
@@ -271,7 +271,9 @@ fn first_slow_request_keeps_its_root_and_its_profile_without_being_sampled() {
     assert_eq!(response.status, 200);
 
     let id = response.header("x-trace-id");
+    // Each of the three nodes sends its spans by itself.
     wait_shown(&home, id, "Costliest functions of pricing");
+    wait_shown(&home, id, "kiosk user:kiosk/pricing.times-ten");
     let shown = wait_shown(&home, id, "ingress GET /report");
     assert!(
         shown.starts_with("GET /report") && shown.contains("was not sampled"),
@@ -299,7 +301,31 @@ fn missed_deadline_keeps_its_stack_apart_without_being_sampled() {
     let home = start(&rules, "(call $_RNvCs1234_7pricing4spin)");
     home.place_apart();
     let response = home.ingress.send(Req::get("/quote"));
-    wait_shown(&home, response.header("x-trace-id"), "at pricing::spin");
+    let id = response.header("x-trace-id");
+    wait_shown(&home, id, "Costliest functions of pricing");
+    let shown = wait_shown(&home, id, "kiosk user:kiosk/pricing.times-ten");
+    assert_eq!(shown.matches("at pricing::spin").count(), 1, "{shown}");
+}
+
+#[test]
+fn calls_that_are_given_up_while_they_wait_have_failed_spans() {
+    const CALLS: usize = 3;
+    let rules = "[traces]\nsampling = \"all\"\n[handler.pricing]\ninstances = 1\n";
+    let home = start(rules, "(call $_RNvCs1234_7pricing4spin)");
+    home.place_apart();
+
+    // The first call occupies the only instance for longer than the others wait.
+    std::thread::scope(|scope| {
+        scope.spawn(|| home.call_within("pricing", "times-ten", &json!([1]), Some(6_000)));
+        for _ in 0..CALLS {
+            let reply = home.call_within("pricing", "times-ten", &json!([1]), Some(1_000));
+            let id = trace_of(&reply.text());
+            let shown = wait_shown(&home, &id, "pricing user:kiosk/pricing.times-ten");
+            let is_failed = |span: &Span| matches!(span.status, SpanStatus::Failed { .. });
+            assert!(spans(&home, &id).iter().all(is_failed), "{shown}");
+            assert!(!shown.contains("clock skew"), "{shown}");
+        }
+    });
 }
 
 #[test]

@@ -83,9 +83,14 @@ impl Call {
 
     /// Returns the error for a deadline that passed before or during this call.
     pub fn deadline_error(&self) -> CallError {
+        // Nobody has written the function that carries HTTP requests.
+        let late: &dyn std::fmt::Display = match &self.handler {
+            Some(handler) if self.function.interface == *cleave_protocol::http_call::interface() => handler,
+            _ => &self.function,
+        };
         CallError::new(
             ErrorCode::Deadline,
-            format!("`{}` did not respond by its deadline", self.function),
+            format!("`{late}` did not respond by its deadline"),
         )
     }
 }

@@ -11,7 +11,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cleave_call::dispatch::{BodyStream, boxed_in_place};
+use cleave_call::dispatch::{BodyStream, boxed_in_place, check_result};
 use cleave_call::telemetry::http_status;
 use cleave_protocol::{CallError, CalleeStages, ErrorCode, http_call};
 use wasmtime::{AsContextMut as _, Store, UpdateDeadline};
@@ -285,6 +285,12 @@ impl Instance {
         let end = since.map(|_| Instant::now());
         self.store.data_mut().end_call();
         let finished = match outcome {
+            Some(Ok(lifted)) if let Err(error) = check_result(&function.path, &lifted.bytes) => {
+                let guest = self.store.data_mut();
+                guest.call.termination_reason = Some(TerminationReason::InvalidResult);
+                span_details::log_failure(guest, &error);
+                Err(error)
+            }
             Some(Ok(lifted)) => {
                 self.cpu_permit.release();
                 let outgoing = self.store.data().call.outgoing_time.total();
@@ -321,8 +327,7 @@ impl Instance {
     fn interrupted(&mut self, deployed: &Deployed, what: &str) -> CallError {
         let guest = self.store.data_mut();
         let error = failure::interrupted(deployed.context(), what);
-        guest.record_log("error", &error.message);
-        span_details::keep_failure(guest);
+        span_details::log_failure(guest, &error);
 
         match guest.call.details.last_stack() {
             Some(stack) => error.with_detail(guest.settings.redact(&stack)),
@@ -338,8 +343,7 @@ impl Instance {
         }
 
         let error = failure::dropped(deployed.context(), &guest.call);
-        guest.record_log("error", &error.message);
-        span_details::keep_failure(guest);
+        span_details::log_failure(guest, &error);
         guest.call.end_late_span(Some(&error));
         guest.call.details.set_error(error);
     }
@@ -361,7 +365,10 @@ impl Instance {
         self.count_use(deployed);
         let executor = &deployed.executor;
         let name = &deployed.name;
-        let proxy = deployed.proxy.as_ref().ok_or_else(|| failure::no_http(name))?;
+        let proxy = deployed
+            .proxy
+            .as_ref()
+            .ok_or_else(|| http_call::not_served(name))?;
         let deadline = self.store.data().call.moving_deadline();
         let active = ActiveRequest {
             handler: name.clone(),

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use bytes::Bytes;
-use cleave_call::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture, boxed_in_place, check_result};
+use cleave_call::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture, boxed_in_place};
 use cleave_call::telemetry::{OpenSpan, fields, http_status};
 use cleave_protocol::span::{Stages, Value};
 use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, SpanKind, SpanStatus, TypeHash};
@@ -143,11 +143,6 @@ async fn run_warm(mut checkout: Checkout, index: FunctionIndex, args: Bytes) -> 
     let outcome = instance
         .call(&deployed.executor, deployed, function, args, None)
         .await;
-    let mut is_spoiled = false;
-    let outcome = outcome.and_then(|finished| {
-        let matches = check_result(&function.path, &finished.value);
-        matches.inspect_err(|_| is_spoiled = true).map(|()| finished)
-    });
     match outcome {
         Ok(finished) => {
             let is_err = function.ty.returns_result() && finished.value.first() == Some(&1);
@@ -160,13 +155,7 @@ async fn run_warm(mut checkout: Checkout, index: FunctionIndex, args: Bytes) -> 
         Err(error) => {
             let own = instance.take_call().termination_reason;
             deployed.load_score.record_failure();
-            checkout.end(own.unwrap_or_else(|| {
-                if is_spoiled {
-                    TerminationReason::InvalidResult
-                } else {
-                    TerminationReason::from_error(&error)
-                }
-            }));
+            checkout.end(own.unwrap_or_else(|| TerminationReason::from_error(&error)));
             Err(error)
         }
     }
@@ -334,14 +323,6 @@ impl Runtime {
                 .call(&self.executor, deployed, function, call.args, since)
                 .await
         };
-        let mut spoiled = None;
-        let outcome = outcome.and_then(|finished| {
-            if let Err(error) = check_result(&call.function, &finished.value) {
-                spoiled = Some(finished.logs);
-                return Err(error);
-            }
-            Ok(finished)
-        });
         match outcome {
             Ok(mut finished) => {
                 finished.measure(arrived, parsed, since);
@@ -354,15 +335,11 @@ impl Runtime {
             }
             Err(error) => {
                 let own = instance.take_call();
-                let end = match &spoiled {
-                    Some(_) => TerminationReason::InvalidResult,
-                    None => own
-                        .termination_reason
-                        .unwrap_or_else(|| TerminationReason::from_error(&error)),
-                };
+                let end = own
+                    .termination_reason
+                    .unwrap_or_else(|| TerminationReason::from_error(&error));
                 if let Some(span) = span {
-                    // If only the result was invalid, the call's log lines were already taken.
-                    add_logs(span, spoiled.flatten().unwrap_or(own.logs));
+                    add_logs(span, own.logs);
                 }
                 deployed.load_score.record_failure();
                 checkout.end(end);

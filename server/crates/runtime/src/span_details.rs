@@ -111,6 +111,12 @@ pub(super) fn sample(store: &mut StoreContextMut<'_, StoreState>) {
     }
 }
 
+/// Logs the error of the current call, and keeps what explains it.
+pub(super) fn log_failure(guest: &mut StoreState, error: &CallError) {
+    guest.record_log("error", &error.message);
+    keep_failure(guest);
+}
+
 /// Gives an unsampled call that fails a span for its log lines and its samples. Its caller has neither.
 pub(super) fn keep_failure(guest: &mut StoreState) {
     let first_line = guest.call.logs.lines.first().map(|first| {
@@ -224,11 +230,10 @@ impl Collected {
     fn complete(self, span: &mut Span, recorder: &Recorder) {
         // Only a call that has returned says if it was cold.
         if span.status == SpanStatus::Ok && span.cold.is_none() {
-            match (&self.error, &self.profile) {
-                (Some(error), _) => span.status = SpanStatus::from(error),
-                (None, Some(_)) => span.status = abandoned(&span.handler),
-                (None, None) => {}
-            }
+            span.status = match &self.error {
+                Some(error) => SpanStatus::from(error),
+                None => abandoned(&span.handler),
+            };
         }
         self.explain(span);
         self.guest_spans.record(span, recorder);

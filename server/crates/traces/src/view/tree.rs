@@ -269,8 +269,9 @@ impl<'a> TreeBuilder<'a> {
             && spans.kind(child) == SpanKind::Server
             && !is_unsampled_call(spans, parent)
             && (spans.has_failed(child) || !spans.has_failed(parent));
-        // A server that is longer than its client goes on after its answer, so only its start is known to be within.
-        let latest_ns = if spare_ns < 0 { parent_ns } else { spare_ns };
+        // A server can go on after its answer, and it learns late of a cancellation. Then only its start is within.
+        let may_end_later = spare_ns < 0 || spans.has_failed(parent);
+        let latest_ns = if may_end_later { parent_ns } else { spare_ns };
         self.starts[child] = start;
         if after_ns < 0 || is_awaited && after_ns > latest_ns {
             self.starts[child] = self.starts[parent].saturating_add(spare_ns.max(0) / 2);
