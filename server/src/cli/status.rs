@@ -2,6 +2,7 @@
 
 use cleave_common::clock::Clock;
 use cleave_common::text::escape;
+use cleave_protocol::HandlerName;
 use cleave_protocol::api::handlers::HandlerState;
 use cleave_protocol::api::placement::PlacementStatus;
 use cleave_protocol::api::{Status, endpoints};
@@ -37,7 +38,7 @@ struct Summary {
 pub(super) async fn run(remote: &Remote) -> Result<(), Error> {
     let client = remote.client();
     let status = client.fetch(&endpoints::STATUS).await?;
-    let placement = client.fetch(&endpoints::PLACEMENT).await?;
+    let mut placement = client.fetch(&endpoints::PLACEMENT).await?;
     let handlers = client.fetch(&endpoints::HANDLERS).await?.items;
     let nodes = client.fetch(&endpoints::NODES).await?.items;
     // This fails if no engine answers, which the list below says.
@@ -47,6 +48,12 @@ pub(super) async fn run(remote: &Remote) -> Result<(), Error> {
         // A node of an earlier release has no such list.
         Err(error) => vec![format!("the state of the node is not known: {error}")],
     };
+    // The placement keeps the group of a removed handler for its return.
+    let is_known = |name: &HandlerName| handlers.iter().any(|handler| handler.name == *name);
+    let groups = &mut placement.actual.groups;
+    groups.iter_mut().for_each(|group| group.retain(is_known));
+    groups.retain(|group| !group.is_empty());
+
     let serving = handlers
         .iter()
         .filter(|handler| matches!(handler.state, HandlerState::Serving));

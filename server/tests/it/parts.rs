@@ -61,6 +61,8 @@ fn printed_command_takes_a_file_apart_and_its_parts_change_together() {
     assert_eq!(names(&home), ["shop", "shop-prices"]);
     home.place_apart();
     assert_eq!(result(&home, "shop", 0), 11);
+    let page = home.ingress.send(crate::support::Req::get("/~shop/")).text();
+    assert!(page.contains("does not serve HTTP"), "{page}");
     wait_for("the inner call in a trace", || {
         let traces = command(&home, "trace ls --handler shop-prices --json").stdout;
         traces.contains("shop").then_some(()).ok_or(traces)

@@ -262,6 +262,15 @@ fn check_confined_code(file: &File, report: &mut Report) {
                 format!("`{status}`: only `error.rs` of the ingress or the API chooses a failure status"),
             );
         }
+        let is_runtime = file.path.starts_with("server/crates/runtime/src/");
+        if is_runtime && !file.path.ends_with("/src/grants.rs") && code.contains("[handler.{") {
+            report.add(
+                file,
+                line,
+                "section",
+                "only `ConfigSection` knows the section of a part",
+            );
+        }
         if file.path != "server/crates/common/src/clock.rs" && code.contains("SystemTime::now") {
             report.add(file, line, "clock", "only clock.rs reads wall time");
         }
@@ -332,6 +341,11 @@ fn reports_code_confined_to_another_file() {
         [(3, "status")]
     );
     assert_eq!(violations("server/crates/ingress/src/error.rs", status), []);
+    let hint = "//! Head.\nlet hint = format!(\"raise it in [handler.{handler}]\");\n";
+    assert_eq!(
+        violations("server/crates/runtime/src/pool.rs", hint),
+        [(2, "section")]
+    );
     let linux = "//! Head.\nlet text = read(\"/proc/stat\");\n";
     assert_eq!(violations("load/src/x.rs", linux), [(2, "linux")]);
     assert_eq!(violations("server/crates/os/src/linux.rs", linux), []);

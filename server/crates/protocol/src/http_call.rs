@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::name::{FunctionPath, HandlerName, InterfaceName};
 use crate::value::{Reader, ValueError, put_bytes, put_leb};
+use crate::{CallError, ErrorCode};
 
 /// Maximum number of headers.
 pub const HEADERS_MAX: usize = 128;
@@ -60,6 +61,17 @@ pub const TRACE_RECORDED: &str = "x-trace-recorded";
 pub fn function() -> FunctionPath {
     let interface = InterfaceName::parse(INTERFACE).expect("the constant is an interface name");
     FunctionPath::new(interface, FUNCTION)
+}
+
+/// Returns the error for a request to a handler that only exports functions.
+pub fn not_served(handler: &HandlerName) -> CallError {
+    CallError::new(
+        ErrorCode::NotFound,
+        format!(
+            "`{handler}` does not serve HTTP: it exports neither `wasi:http/incoming-handler@0.2` nor \
+             `wasi:http/handler@0.3`"
+        ),
+    )
 }
 
 /// Returns the path of the function for calls, which share it.

@@ -182,7 +182,7 @@ impl Deployed {
         let starts_late = link_context.markers.has(&artifact.hash, Marker::LateStart);
         let pool = InstancePool::new(
             name.clone(),
-            policy.limits,
+            &policy,
             starts_late,
             Arc::clone(&stats),
             Arc::clone(link_context.prewarm_needed),
@@ -217,7 +217,7 @@ impl Deployed {
             None
         };
         Ok(Self {
-            turns: Turns::new(&name, policy.limits, shedding),
+            turns: Turns::new(&name, &policy, shedding),
             name,
             functions: index_functions(&artifact),
             is_for_spin: link_context.markers.has(&artifact.hash, Marker::SpinHeaders),

@@ -37,8 +37,7 @@ pub(super) fn call_error(
 ) -> CallError {
     let error = explain_call_error(context, what, guest, error);
     let error = redact_error(guest.settings.secrets(), error);
-    guest.record_log("error", &error.message);
-    span_details::keep_failure(guest);
+    span_details::log_failure(guest, &error);
     error
 }
 
@@ -166,11 +165,11 @@ fn denied_growth(context: HandlerContext<'_>, guest: &mut StoreState) -> Option<
     let limits = &context.policy.limits;
     Some(match guest.limiter.take_denied_growth()? {
         DeniedGrowth::Memory(bytes) => format!(
-            "it requested {bytes} bytes of memory, the limit is {}; raise `memory` in [handler.{section}]",
+            "it requested {bytes} bytes of memory, the limit is {}; raise `memory` in {section}",
             limits.memory_bytes_max
         ),
         DeniedGrowth::Tables(elements) => format!(
-            "it requested {elements} elements in tables, the limit is {}; raise `tables` in [handler.{section}]",
+            "it requested {elements} elements in tables, the limit is {}; raise `tables` in {section}",
             limits.table_elements_max
         ),
     })
@@ -198,7 +197,7 @@ fn exceeded_limit(
         .any(|cause| cause.to_string().contains(FUEL_EXHAUSTED));
     is_fuel.then(|| {
         format!(
-            "it passed more than {} bytes to the host at once; raise `host_call_bytes` in [handler.{section}]",
+            "it passed more than {} bytes to the host at once; raise `host_call_bytes` in {section}",
             limits.host_call_bytes_max
         )
     })
@@ -281,19 +280,8 @@ fn own_timeout(context: HandlerContext<'_>) -> String {
         .timeout_ms
         .map(|timeout_ms| duration(timeout_ms * 1_000_000));
     timeout
-        .map(|timeout| format!("; `timeout` in [handler.{section}] is {timeout}"))
+        .map(|timeout| format!("; `timeout` in {section} is {timeout}"))
         .unwrap_or_default()
-}
-
-/// Returns the error for an HTTP request to a handler that does not serve HTTP.
-pub(super) fn no_http(handler: &HandlerName) -> CallError {
-    CallError::new(
-        ErrorCode::NotFound,
-        format!(
-            "`{handler}` does not serve HTTP: it exports neither `wasi:http/incoming-handler@0.2` nor \
-             `wasi:http/handler@0.3`"
-        ),
-    )
 }
 
 /// Returns the error for a response with too many headers.

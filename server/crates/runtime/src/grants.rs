@@ -6,6 +6,8 @@
 
 mod suggestions;
 
+use std::fmt;
+
 use cleave_call::rejection::Rejection;
 use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::control::Limits;
@@ -24,10 +26,26 @@ pub struct HandlerPolicy {
     pub grants: Grants,
 }
 
+/// The section of `cleave.toml` with the limits and grants of a handler, as messages name it. A part of a composed file
+/// has that of its file.
+#[derive(Debug, Clone)]
+pub struct ConfigSection(HandlerName);
+
+impl ConfigSection {
+    pub(crate) fn of(handler: &HandlerName, grants: &Grants) -> Self {
+        Self(grants.section.as_ref().unwrap_or(handler).clone())
+    }
+}
+
+impl fmt::Display for ConfigSection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "[handler.{}]", self.0)
+    }
+}
+
 impl HandlerPolicy {
-    /// Returns the name of the section of `cleave.toml` that sets this policy of a handler.
-    pub(crate) fn section<'n>(&'n self, handler: &'n HandlerName) -> &'n HandlerName {
-        self.grants.section.as_ref().unwrap_or(handler)
+    pub(crate) fn section(&self, handler: &HandlerName) -> ConfigSection {
+        ConfigSection::of(handler, &self.grants)
     }
 }
 
@@ -53,11 +71,10 @@ pub fn check_imports(artifact: &Artifact, handler: &HandlerName, grants: &Grants
                 .map(InterfaceName::as_str)
                 .collect();
             list.push(name.unversioned());
+            let section = ConfigSection::of(handler, grants);
             return Err(Rejection::new(
-                format!("it imports `{name}`, which is not in `interfaces` of [handler.{handler}]"),
-                format!(
-                    "write `interfaces = {list:?}` under [handler.{handler}] in cleave.toml and deploy it again"
-                ),
+                format!("it imports `{name}`, which is not in `interfaces` of {section}"),
+                format!("write `interfaces = {list:?}` under {section} in cleave.toml and deploy it again"),
             ));
         }
     }

@@ -54,8 +54,8 @@ impl RemoteImport {
         let interface = &self.function.interface;
         if self.alternative.is_some() && !guest.policy.grants.allows_interface(interface) {
             let message = format!(
-                "`{interface}` is not in `interfaces` of [handler.{}]",
-                guest.handler
+                "`{interface}` is not in `interfaces` of {}",
+                guest.policy.section(&guest.handler)
             );
             return Err(CallError::new(ErrorCode::Rejected, message));
         }

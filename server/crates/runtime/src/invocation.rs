@@ -13,7 +13,6 @@ use cleave_protocol::value::ValueError;
 use cleave_protocol::{CallError, ErrorCode, http_call};
 
 use super::deployed::{Deployed, FunctionIndex};
-use super::failure;
 use super::host::Message;
 use super::program::ProgramCall;
 
@@ -34,7 +33,7 @@ impl Invocation {
     ) -> Result<Self, CallError> {
         if call.function.interface.as_str() == http_call::INTERFACE {
             if !deployed.artifact.http {
-                return Err(failure::no_http(&deployed.name));
+                return Err(http_call::not_served(&deployed.name));
             }
             let request = http_call::Request::decode(&call.args)
                 .map_err(|error| invalid_arguments_error("HTTP request", error))?;

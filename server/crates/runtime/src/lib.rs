@@ -114,8 +114,8 @@ pub enum Error {
     #[error("cannot unpack the folders in the component: {0}")]
     Folders(Box<dyn std::error::Error + Send + Sync>),
     /// The handler's instance policy does not match its component.
-    #[error("`policy = \"shared\"` is set in [handler.{handler}], but the component has no async functions")]
-    Policy { handler: HandlerName },
+    #[error("`policy = \"shared\"` is set in {section}, but the component has no async functions")]
+    Policy { section: grants::ConfigSection },
     /// The component does not link: an import is unknown or has another type.
     #[error("cannot link `{handler}`: {source:#}")]
     Link {
@@ -420,7 +420,7 @@ impl Runtime {
         let (base, executor) = match artifact.engine {
             EngineKind::Sync if policy.limits.policy == Some(InstancePolicy::Shared) => {
                 return Err(Error::Policy {
-                    handler: name.clone(),
+                    section: policy.section(name),
                 });
             }
             EngineKind::Sync => (&self.base, &self.executor),

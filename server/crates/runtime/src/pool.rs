@@ -18,13 +18,14 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use cleave_call::policy::Shedding;
-use cleave_protocol::control::{InstanceMetrics, InstancePolicy, Limits};
+use cleave_protocol::control::{InstanceMetrics, InstancePolicy};
 use cleave_protocol::format::plural;
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::deployed::Deployed;
+use super::grants::{ConfigSection, HandlerPolicy};
 use super::instance::Instance;
 use super::instance_stats::{InstanceStats, TerminationReason};
 use super::prewarm::PrewarmTarget;
@@ -41,6 +42,7 @@ pub(super) const LATE_START_IDLE_FOR_MAX: Duration = Duration::from_secs(300);
 /// The instances of one version of a handler.
 pub(super) struct InstancePool {
     handler: HandlerName,
+    section: ConfigSection,
     policy: InstancePolicy,
     /// True if each instance can answer only one request.
     is_single_use: AtomicBool,
@@ -71,21 +73,23 @@ impl InstancePool {
     /// Creates a pool that counts its instances in `stats`.
     pub(super) fn new(
         handler: HandlerName,
-        limits: Limits,
+        terms: &HandlerPolicy,
         starts_late: bool,
         stats: Arc<InstanceStats>,
         prewarm_needed: Arc<Notify>,
         shedding: &Arc<Shedding>,
     ) -> Self {
         stats.has_outgrown.store(false, Ordering::Relaxed);
+        let limits = terms.limits;
         let limit = limits.instances_max.min(limits.calls_max);
         let waiting_max = (limits.calls_max - limit) as usize;
         let policy = limits.policy.unwrap_or_default();
         Self {
             start_gate: (starts_late && policy != InstancePolicy::Fresh).then(Box::default),
-            permits: WaitQueue::new(&handler, limits, shedding, limit as usize, waiting_max),
+            permits: WaitQueue::new(&handler, terms, shedding, limit as usize, waiting_max),
             cold_starts: AtomicU32::new(0),
             prewarm_target: PrewarmTarget::new(limits, prewarm_needed),
+            section: terms.section(&handler),
             handler,
             policy,
             is_single_use: AtomicBool::new(false),
@@ -195,21 +199,26 @@ impl InstancePool {
                 ErrorCode::Deadline,
                 format!(
                     "no instance of `{}` became free before the deadline; each slow call, open stream and \
-                     recursive call occupies one: raise `instances` in [handler.{}], which is {}",
-                    self.handler, self.handler, self.limit
+                     recursive call occupies one: raise `instances` in {}, which is {}",
+                    self.handler, self.section, self.limit
                 ),
             )),
         }
     }
 
     fn overloaded(&self) -> CallError {
-        let Self { handler, limit, .. } = self;
+        let Self {
+            handler,
+            section,
+            limit,
+            ..
+        } = self;
         let calls = self.waiting_max as u64 + u64::from(*limit);
         CallError::new(
             ErrorCode::Overloaded,
             format!(
                 "`{handler}` has {} here, {limit} of them in instances, which is the maximum; raise `concurrency` or \
-                 `instances` in [handler.{handler}], or send less",
+                 `instances` in {section}, or send less",
                 plural(calls, "active call", "active calls")
             ),
         )
@@ -222,11 +231,11 @@ impl InstancePool {
         }
         if let Some(end) = instance.check_leaks(starts_late) {
             if end == TerminationReason::MemoryGrowth && !self.has_warned.swap(true, Ordering::Relaxed) {
-                let handler = &self.handler;
+                let Self { handler, section, .. } = self;
                 tracing::warn!(
                     %handler,
                     "instances of `{handler}` are replaced because their memory keeps growing and is near its limit; \
-                     look for a leak, or raise `memory` in [handler.{handler}]"
+                     look for a leak, or raise `memory` in {section}"
                 );
             }
             return Some(end);

@@ -16,11 +16,11 @@ use std::sync::{Arc, OnceLock};
 
 use cleave_call::dispatch::Call;
 use cleave_call::policy::Shedding;
-use cleave_protocol::control::Limits;
 use cleave_protocol::{CallError, HandlerName};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::grants::HandlerPolicy;
 use super::ticker::Resumption;
 use super::wait_queue::{NoPlace, Place, WaitQueue};
 
@@ -54,13 +54,13 @@ pub(super) const TURN_SLICES: u32 = 100;
 pub(super) struct Turns(Arc<WaitQueue>);
 
 impl Turns {
-    pub(super) fn new(handler: &HandlerName, limits: Limits, shedding: &Arc<Shedding>) -> Self {
+    pub(super) fn new(handler: &HandlerName, policy: &HandlerPolicy, shedding: &Arc<Shedding>) -> Self {
         // One more than there are permits, so that a permit never waits for the next call to wake up.
         let threads =
             tokio::runtime::Handle::try_current().map_or(0, |runtime| runtime.metrics().num_workers());
         Self(Arc::new(WaitQueue::new(
             handler,
-            limits,
+            policy,
             shedding,
             threads.max(2),
             usize::MAX,

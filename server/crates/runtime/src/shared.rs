@@ -190,7 +190,7 @@ impl SharedPool {
         let inner = PoolState {
             waiting: Arc::new(WaitQueue::new(
                 &spec.handler,
-                limits,
+                &spec.policy,
                 shedding,
                 first,
                 waiting_max - first,
@@ -510,11 +510,12 @@ impl PoolState {
 
     fn overloaded(&self) -> CallError {
         let handler = &self.spec.handler;
+        let section = self.spec.policy.section(handler);
         CallError::new(
             ErrorCode::Overloaded,
             format!(
                 "`{handler}` has {} waiting for {} with room for {} each; raise `concurrency`, `instance_calls` or \
-                 `instances` in [handler.{handler}], or send less",
+                 `instances` in {section}, or send less",
                 plural(self.waiting_max as u64, "call", "calls"),
                 plural(self.instances_max as u64, "instance", "instances"),
                 plural(self.concurrency as u64, "call", "calls")

@@ -382,7 +382,7 @@ impl StoreState {
             .settings
             .secrets()
             .redact_and_cut(object, denials::OBJECT_BYTES_MAX);
-        let remedy = denials::remedy(self.policy.section(&self.handler), line);
+        let remedy = denials::remedy(&self.policy.section(&self.handler), line);
         self.warn_once(&format!("{object} is denied; {remedy}"));
     }
 

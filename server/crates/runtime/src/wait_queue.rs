@@ -4,15 +4,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_call::policy::{Shedding, Ticket, WaitingLine};
-use cleave_protocol::control::Limits;
 use cleave_protocol::{CallError, HandlerName, format};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+
+use super::grants::{ConfigSection, HandlerPolicy};
 
 /// A number of places, and the calls that wait for one.
 #[derive(Debug)]
 pub(super) struct WaitQueue {
     handler: HandlerName,
+    section: ConfigSection,
     shedding: Arc<Shedding>,
     own_wait_max: Option<Duration>,
     waiting_max: usize,
@@ -37,15 +39,16 @@ pub(super) enum NoPlace {
 impl WaitQueue {
     pub(super) fn new(
         handler: &HandlerName,
-        limits: Limits,
+        policy: &HandlerPolicy,
         shedding: &Arc<Shedding>,
         places: usize,
         waiting_max: usize,
     ) -> Self {
         Self {
             handler: handler.clone(),
+            section: policy.section(handler),
             shedding: Arc::clone(shedding),
-            own_wait_max: limits.wait_ms_max.map(Duration::from_millis),
+            own_wait_max: policy.limits.wait_ms_max.map(Duration::from_millis),
             waiting_max,
             state: Mutex::new(State {
                 free: places,
@@ -114,11 +117,11 @@ impl WaitQueue {
     }
 
     fn shed_error(&self, waited: Duration) -> CallError {
-        let handler = &self.handler;
+        let Self { handler, section, .. } = self;
         let waited = format::duration(waited.as_nanos() as u64);
         CallError::shed(format!(
             "`{handler}` gets more calls than it can serve, so this one was shed after waiting {waited}; send less, \
-             add replicas, or raise `max_wait` in [handler.{handler}]"
+             add replicas, or raise `max_wait` in {section}"
         ))
     }
 }
@@ -165,7 +168,13 @@ mod tests {
 
     #[tokio::test]
     async fn no_place_is_lost_when_calls_leave() {
-        let queue = WaitQueue::new(&HandlerName::cli(), Limits::default(), &Arc::default(), 1, 3);
+        let queue = WaitQueue::new(
+            &HandlerName::cli(),
+            &HandlerPolicy::default(),
+            &Arc::default(),
+            1,
+            3,
+        );
         let deadline = Instant::now() + Duration::from_secs(600);
         assert!(queue.try_take() && !queue.try_take());
         let [mut first, mut second, mut third] = [(); 3].map(|()| Box::pin(queue.take(deadline)));

@@ -122,6 +122,10 @@ impl Imports {
             None => find_latest(compatible_types(functions, function), type_hash),
         }
     }
+
+    pub(super) fn has_handler(&self, handler: &HandlerName) -> bool {
+        self.handlers.contains_key(handler)
+    }
 }
 
 /// Types of a function, each with its id. Ids grow.

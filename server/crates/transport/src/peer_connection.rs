@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use cleave_protocol::frame::{FrameError, Hello, TABLE_ENTRIES_MAX, TableFrame};
-use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TypeHash};
+use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TypeHash, http_call};
 use parking_lot::Mutex;
 use quinn::{Connection, VarInt};
 use rustc_hash::FxHashMap;
@@ -246,20 +246,23 @@ impl PeerConnection {
             return Ok(id);
         }
         Box::pin(self.sync()).await?;
-        self.imports
-            .load()
-            .find(handler, function, type_hash)
-            .map_err(|missing| {
-                let node = &self.peer.node;
-                let reason = match missing {
-                    LookupError::UnknownFunction => "is not served",
-                    LookupError::TypeMismatch => "has another type",
-                };
-                CallError::new(
-                    ErrorCode::NotFound,
-                    format!("`{function}` of handler `{handler}` {reason} at node `{node}`"),
-                )
-            })
+        let imports = self.imports.load();
+        imports.find(handler, function, type_hash).map_err(|missing| {
+            let reason = match missing {
+                LookupError::UnknownFunction
+                    if function.interface == *http_call::interface() && imports.has_handler(handler) =>
+                {
+                    return http_call::not_served(handler);
+                }
+                LookupError::UnknownFunction => "is not served",
+                LookupError::TypeMismatch => "has another type",
+            };
+            let node = &self.peer.node;
+            CallError::new(
+                ErrorCode::NotFound,
+                format!("`{function}` of handler `{handler}` {reason} at node `{node}`"),
+            )
+        })
     }
 
     /// Waits until everything that the peer exported before this call is in the table.

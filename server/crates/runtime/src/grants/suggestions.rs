@@ -6,6 +6,7 @@
 use cleave_protocol::{Grants, HandlerName};
 
 use crate::artifact::Artifact;
+use crate::grants::ConfigSection;
 
 const SQLITE: [&str; 2] = ["spin:sqlite/", "fermyon:spin/sqlite@"];
 const POSTGRES: [&str; 2] = ["spin:postgres/", "fermyon:spin/postgres@"];
@@ -50,5 +51,6 @@ pub fn suggested_grants(artifact: &Artifact, handler: &HandlerName, grants: &Gra
         );
     }
 
-    (!lines.is_empty()).then(|| format!("[handler.{handler}]\n{}", lines.join("\n")))
+    let section = ConfigSection::of(handler, grants);
+    (!lines.is_empty()).then(|| format!("{section}\n{}", lines.join("\n")))
 }

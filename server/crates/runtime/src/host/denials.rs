@@ -4,8 +4,9 @@ use std::collections::{HashMap, HashSet};
 use std::panic::Location;
 use std::time::{Duration, Instant};
 
-use cleave_protocol::HandlerName;
 use parking_lot::Mutex;
+
+use crate::grants::ConfigSection;
 
 /// The maximum number of entries of one kind.
 const ENTRIES_MAX: usize = 64;
@@ -43,6 +44,6 @@ impl Denials {
 }
 
 /// Returns the remedy for a denial. `line` is the line of `cleave.toml` that allows it.
-pub(crate) fn remedy(handler: &HandlerName, line: &str) -> String {
-    format!("to allow it, write `{line}` under [handler.{handler}] in cleave.toml and deploy it again")
+pub(crate) fn remedy(section: &ConfigSection, line: &str) -> String {
+    format!("to allow it, write `{line}` under {section} in cleave.toml and deploy it again")
 }

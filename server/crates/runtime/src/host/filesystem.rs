@@ -24,6 +24,7 @@ use super::Capability;
 use super::open_files::OpenFiles;
 use crate::artifact::Artifact;
 use crate::engine::EngineKind;
+use crate::grants::ConfigSection;
 use crate::store_state::StoreState;
 use mounts::{Mounts, Problem};
 use quota::Quota;
@@ -48,10 +49,11 @@ impl Capability for Filesystem {
                 .map(|folder| &folder.path)
         };
         let all = || writable().chain(artifact.files.folders.iter().map(|folder| &folder.path));
+        let section = ConfigSection::of(handler, grants);
         match writable().find(|path| all().filter(|other| other == path).count() > 1) {
             Some(path) => Err(Rejection::new(
                 format!("it has two folders at `{path}`"),
-                format!("give `temp_folder` or `data_folder` in [handler.{handler}] another `path`"),
+                format!("give `temp_folder` or `data_folder` in {section} another `path`"),
             )),
             None => Ok(()),
         }

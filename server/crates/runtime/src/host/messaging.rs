@@ -18,6 +18,7 @@ use super::interface::Interface;
 use super::{Capability, functions, host_call_hook};
 use crate::artifact::Artifact;
 use crate::engine::EngineKind;
+use crate::grants::ConfigSection;
 use crate::store_state::StoreState;
 
 /// The interfaces that this module implements.
@@ -115,11 +116,13 @@ impl From<CallError> for MessagingError {
 }
 
 impl MessagingError {
-    fn from_fault(handler: &HandlerName, fault: QueueFault) -> Self {
+    fn from_fault(guest: &StoreState, fault: QueueFault) -> Self {
+        let handler = &guest.handler;
+        let section = guest.policy.section(handler);
         match fault {
             // A destination without a grant looks as if it did not exist.
             QueueFault::NoSuchQueue(name) => Self::PermissionDenied(format!(
-                "`{handler}` may not send to `{name}`; add it to `queues` or `topics` under [handler.{handler}] in \
+                "`{handler}` may not send to `{name}`; add it to `queues` or `topics` under {section} in \
                  cleave.toml and deploy it again"
             )),
             QueueFault::CallFailed(error) => error.into(),
@@ -146,10 +149,11 @@ impl Capability for Messaging {
     fn warnings(&self, artifact: &Artifact, handler: &HandlerName, grants: &Grants) -> Vec<String> {
         let mut warnings = Vec::new();
         if !grants.allows_messages() && artifact.uses(PRODUCER) {
+            let section = ConfigSection::of(handler, grants);
             warnings.push(format!(
                 "it imports `wasi:messaging/producer`, but has no grant for any queue or topic, so each message is \
                  denied; to allow some, write `queues = [\"NAME\"]` or `topics = [\"NAME\"]` under \
-                 [handler.{handler}] in cleave.toml and deploy it again"
+                 {section} in cleave.toml and deploy it again"
             ));
         }
         if artifact.uses(REQUEST_REPLY) {
@@ -327,7 +331,7 @@ async fn send(
     };
     Ok(match reply {
         Ok(Ok(_id)) => Ok(()),
-        Ok(Err(fault)) => Err(MessagingError::from_fault(&guest.handler, fault)),
+        Ok(Err(fault)) => Err(MessagingError::from_fault(guest, fault)),
         Err(error) => Err(MessagingError::Other(format!(
             "the reply of the queue cannot be decoded: {error}"
         ))),

@@ -39,6 +39,7 @@ use super::{Capability, Denials, host_call_hook};
 use crate::artifact::Artifact;
 use crate::deployed::HandlerContext;
 use crate::engine::EngineKind;
+use crate::grants::ConfigSection;
 use crate::grants::HandlerPolicy;
 use crate::outgoing_time::OutgoingTime;
 use crate::settings::Settings;
@@ -99,10 +100,11 @@ impl Capability for Http {
         {
             return Vec::new();
         }
+        let section = ConfigSection::of(handler, grants);
         vec![format!(
             "it imports outgoing HTTP, but may reach no host and no handler, so each request is denied; to allow some, \
              write `hosts = [\"example.org\"]` or add \"cleave:http/exchange\" to `interfaces` under \
-             [handler.{handler}] in cleave.toml and deploy it again"
+             {section} in cleave.toml and deploy it again"
         )]
     }
 
@@ -227,8 +229,8 @@ impl OutgoingHttp {
         let port = port(request.uri());
         let Some(grant) = self.policy.grants.find_host(host, port).cloned() else {
             let reason = format!(
-                "`hosts` under [handler.{}] in cleave.toml does not name it",
-                self.handler
+                "`hosts` under {} in cleave.toml does not name it",
+                self.policy.section(&self.handler)
             );
             return Err(self.deny(host, port, &reason));
         };

@@ -8,6 +8,7 @@ use cleave_protocol::{FunctionPath, Grants, HandlerName};
 
 use super::{Capability, functions};
 use crate::artifact::Artifact;
+use crate::grants::ConfigSection;
 
 pub(super) struct Queue;
 
@@ -16,11 +17,12 @@ impl Capability for Queue {
         if grants.allows_messages() || !artifact.uses(INTERFACE) {
             return Ok(());
         }
+        let section = ConfigSection::of(handler, grants);
         Err(Rejection::new(
             format!("it imports `{INTERFACE}`, but has no grant for any queue or topic"),
             format!(
                 "write `queues = [\"NAME\"]` or `topics = [\"NAME\"]`, with the names that it uses, under \
-                 [handler.{handler}] in cleave.toml and deploy it again"
+                 {section} in cleave.toml and deploy it again"
             ),
         ))
     }

@@ -145,8 +145,8 @@ fn deny(guest: &mut StoreState, name: &str) -> String {
     let line = format!("databases = {list:?}");
     guest.deny(&format!("the database [database.{name}]"), &line);
     format!(
-        "the database `{name}` is not in `databases` of [handler.{}]",
-        guest.handler
+        "the database `{name}` is not in `databases` of {}",
+        guest.policy.section(&guest.handler)
     )
 }
 

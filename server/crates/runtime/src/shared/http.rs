@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{BodyError, BodyStream};
-use cleave_protocol::http_call::Request;
+use cleave_protocol::http_call::{self, Request};
 use cleave_protocol::{CallError, ErrorCode};
 use tokio::sync::{mpsc, oneshot};
 use wasmtime::AsContextMut as _;
@@ -144,7 +144,7 @@ pub(super) fn start<'a>(
         Some(HttpExport::IncomingHandler(proxy)) => {
             start_incoming_handler(accessor, instance, proxy, (head, rest), exchange)
         }
-        None => Err(failure::no_http(&spec.handler).into()),
+        None => Err(http_call::not_served(&spec.handler).into()),
     }
 }
 

@@ -324,8 +324,7 @@ fn finish(
         if let Err(error) = &output
             && error.code != ErrorCode::Cancelled
         {
-            guest.record_log("error", &error.message);
-            span_details::keep_failure(guest);
+            span_details::log_failure(guest, error);
         }
         (active_calls::take(guest, started.id), guest.limiter.end_call())
     });
@@ -406,10 +405,11 @@ fn end_all(
     };
     // Retire the instance before the results are sent, so that a retry gets another one.
     pool.retire(id, end);
+    let section = pool.spec.policy.section(handler);
     let other_error = CallError::new(
         ErrorCode::Trapped,
         format!(
-            "`{handler}` failed with a call in the same instance: {}; `policy = \"pooled\"` in [handler.{handler}] \
+            "`{handler}` failed with a call in the same instance: {}; `policy = \"pooled\"` in {section} \
              gives each call its own instance",
             culprit_error.message
         ),

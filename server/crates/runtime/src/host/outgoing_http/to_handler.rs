@@ -22,6 +22,7 @@ use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::limits::RequestLimits;
 use super::{RequestError, ResponseWithIo};
+use crate::grants::ConfigSection;
 use crate::request_body::request_body;
 
 /// The longest body that is sent with the head of its request, and the time to wait for its end. A streamed body costs
@@ -69,8 +70,9 @@ pub(super) fn callee(
 
     let interface = http_call::interface();
     if !grants.allows_interface(interface) {
+        let section = ConfigSection::of(caller, grants);
         return Some(Err(format!(
-            "`interfaces` under [handler.{caller}] in cleave.toml does not have \"{}\"",
+            "`interfaces` under {section} in cleave.toml does not have \"{}\"",
             interface.unversioned()
         )));
     }

@@ -45,9 +45,9 @@ pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, engine: EngineKind)
 fn get(guest: &StoreState, name: &str) -> Result<String, VariableError> {
     guest.settings.get(name).map(str::to_owned).ok_or_else(|| {
         VariableError::Undefined(format!(
-            "the variable `{name}` is not set; add it to `settings` or `secrets` under [handler.{}] in cleave.toml and \
+            "the variable `{name}` is not set; add it to `settings` or `secrets` under {} in cleave.toml and \
              deploy it again",
-            guest.handler
+            guest.policy.section(&guest.handler)
         ))
     })
 }
