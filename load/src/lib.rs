@@ -11,6 +11,5 @@ pub mod reports;
 
 pub mod experiments;
 
-pub mod format;
 #[cfg(test)]
 mod open_loop_tests;

@@ -4,7 +4,6 @@
 pub mod calls;
 pub mod changed_answers;
 pub mod diff;
-pub mod document;
 pub mod faults;
 pub mod focus;
 pub mod peak;

@@ -10,4 +10,3 @@ pub mod statements;
 pub(crate) mod timeline;
 pub mod totals;
 pub mod traced_calls;
-pub mod waterfall;

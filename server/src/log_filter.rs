@@ -1,26 +1,30 @@
 //! Translates the aliases in a log filter, such as `server`, which stands for all crates of the server.
 
 /// The crate of each module below `server::`. A module with the name of its crate is the root of it.
-const CRATES: [(&str, &[&str]); 10] = [
+const CRATES: [(&str, &[&str]); 12] = [
     ("cleave_sqlite", &["db"]),
     ("cleave_transport", &["transport"]),
     ("cleave_runtime", &["runtime"]),
     ("cleave_router", &["router", "edges"]),
     ("cleave_placement", &["placement", "cluster"]),
     ("cleave_broker", &["queue", "state", "transactions"]),
-    ("cleave_traces", &["traces", "logs", "otlp"]),
+    ("cleave_traces", &["traces", "logs"]),
+    ("cleave_spans", &["otlp"]),
     ("cleave_ingress", &["https"]),
     ("cleave_api", &["load_tests", "map"]),
-    ("cleave_node", &["node", "config"]),
+    ("cleave_node", &["node"]),
+    ("cleave_config", &["config"]),
 ];
 
 /// Other names of crates. A name can stand for several.
-const ALIASES: [(&str, &[&str]); 7] = [
+const ALIASES: [(&str, &[&str]); 9] = [
     ("cleave_core", &["cleave_call", "cleave_common"]),
     ("cleave_db", &["cleave_sqlite"]),
     ("cleave_http", &["cleave_ingress", "cleave_api"]),
+    ("cleave_node::config", &["cleave_config"]),
     ("cleave_sql", &["cleave_handler_sql"]),
     ("cleave_storage", &["cleave_broker"]),
+    ("cleave_traces::otlp", &["cleave_spans::otlp"]),
     ("messaging", &["cleave_queue_engines"]),
     ("server::http", &["cleave_ingress", "cleave_api"]),
 ];

@@ -2,11 +2,11 @@
 
 mod verdicts;
 
-use cleave_load::format::{capitalized, count, duration, percent, plural, ratio};
-use cleave_load::reports::document::{Bar, BarGroup, Cell, Document, Section, Table, Tone};
 use cleave_protocol::api::predictions::{
     ChangeRange, PredictedOperation, Prediction, PricedEdgeKind, RankedBoundary,
 };
+use cleave_report::document::{Bar, BarGroup, Cell, Document, Section, Table, Tone};
+use cleave_report::format::{capitalized, count, duration, percent, plural, ratio};
 
 use crate::assumptions::Assumed;
 use crate::headline;

@@ -31,11 +31,11 @@ use self::traces::Stored;
 use crate::assumptions::Assumed;
 use crate::{P99_REQUESTS_MIN, REQUESTS_MIN};
 use cleave_load::experiments::run::Options;
-use cleave_load::format;
 use cleave_load::node::api::Api;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
 use cleave_protocol::api::predictions::Assumption;
+use cleave_report::format;
 
 /// Share of requests with calls of unknown cost from which on the 99th percentile is uncertain.
 const UNCERTAIN_MIN: f64 = 0.005;

@@ -1,12 +1,12 @@
 //! Puts the result of a prediction into sentences.
 
 use cleave_common::statistics::MARGIN;
-use cleave_load::format;
 use cleave_protocol::api::advice::{SplitAdvice, SplitVerdict, WorkCause, WorkItem};
 use cleave_protocol::api::predictions::{
     CallSum, ChangeRange, PredictedOperation, Prediction, RankedBoundary,
 };
 use cleave_protocol::format::rough_duration;
+use cleave_report::format;
 
 use crate::advice::{Distance, the_tables, written_across};
 use crate::engine::outcome::most_changed;

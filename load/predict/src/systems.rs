@@ -35,7 +35,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use cleave_protocol::api::predictions::{Prediction, PredictionRequest, ServiceModule};
 use cleave_protocol::{InvalidInput, edge_ends};
-use cleave_traces::service_calls::Name;
+use cleave_spans::service_calls::Name;
 
 use self::call_costs::CallCosts;
 use self::change::Change;

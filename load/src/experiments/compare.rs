@@ -22,11 +22,11 @@ use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::experiments::Overlay;
+use cleave_report::format::significant;
 
 use self::blocks::{Blocks, NodeBlocks};
 use crate::experiments::driver::{Driver, Outcome};
 use crate::experiments::run::Options;
-use crate::format::significant;
 use crate::node::lease::Lease;
 use crate::node::policies::FallbackCounter;
 use crate::node::query_counter::{QueryCounter, QueryCounts};

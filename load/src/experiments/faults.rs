@@ -23,7 +23,6 @@ pub use self::planning::RATE_MAX;
 use crate::experiments::driver::Driver;
 use crate::experiments::run::{Options, check_thresholds};
 use crate::experiments::trial::Trial;
-use crate::format::{self, plural};
 use crate::node::api::Api;
 use crate::node::lease::Lease;
 use crate::node::placement::PlacementSwitch;
@@ -33,6 +32,7 @@ use crate::reports::faults::{FaultKind, FaultReport, Impact};
 use crate::reports::plan::{FaultPlan, Measurement, RunPlan};
 use crate::reports::report::{PlacementResult, Report};
 use crate::statistics::totals::PlacementTotals;
+use cleave_report::format::{self, plural};
 
 /// Time to create instances after a placement change.
 const WARMUP: Duration = Duration::from_secs(1);

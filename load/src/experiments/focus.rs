@@ -12,11 +12,11 @@ use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::splitmix64;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::traces::TraceDetail;
+use cleave_report::format;
 
 use crate::experiments::once;
 use crate::experiments::run::{Options, prepare};
 use crate::experiments::runs::calls::perform;
-use crate::format;
 use crate::node::api::Api;
 use crate::node::side::Side;
 use crate::reports::focus::Focus;

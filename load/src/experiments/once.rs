@@ -14,12 +14,12 @@ use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::{Arrival, splitmix64};
 use cleave_load_model::secrets::{REDACTED, Secrets, hide_in_json, is_secret_name};
 use cleave_protocol::api::problem::Problem;
+use cleave_report::format;
 use http::HeaderMap;
 use regex::{Captures, Regex};
 use serde::Serialize;
 
 use super::run::{Options, workload};
-use crate::format;
 
 /// Longest line of a step that succeeded, in columns.
 const WIDTH_MAX: usize = 200;

@@ -16,10 +16,10 @@ use cleave_load_generator::progress::Event;
 use cleave_load_generator::timeline::SLICES_MAX;
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::api::experiments::Overlay;
+use cleave_report::format;
 
 use crate::experiments::driver::{Driver, Outcome};
 use crate::experiments::run::{Options, check_thresholds};
-use crate::format;
 use crate::node::lease::Lease;
 use crate::node::placement::PlacementSwitch;
 use crate::node::policies::FallbackCounter;

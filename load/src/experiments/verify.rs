@@ -21,13 +21,13 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop::Stop;
+use cleave_report::format::{list, plural, size};
 
 use self::analysis::{Observations, REPLAYS};
 use self::replay::{Exchange, Replay, ReplayPlan, Visitors};
 use self::report::VerifyReport;
 use crate::experiments::driver::Driver;
 use crate::experiments::run::Options;
-use crate::format::{list, plural, size};
 use crate::node::lease::Lease;
 use crate::node::placement::PlacementSwitch;
 use crate::node::side::Side;

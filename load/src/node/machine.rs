@@ -1,9 +1,8 @@
 //! Describes the machine that ran the measurement, because results depend on it.
 
 use cleave_os::system;
+use cleave_report::format;
 use serde::{Deserialize, Serialize};
-
-use crate::format;
 
 /// Machine of the load generator.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

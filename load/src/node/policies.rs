@@ -2,8 +2,8 @@
 
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
+use cleave_report::format;
 
-use crate::format;
 use crate::node::api::Api;
 use crate::node::query_counter::wait_for_reports;
 

@@ -2,9 +2,8 @@
 
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::HandlerName;
+use cleave_report::format;
 use serde::{Deserialize, Serialize};
-
-use crate::format;
 
 /// What a comparison spends its time on.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

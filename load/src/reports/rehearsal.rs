@@ -10,11 +10,11 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_common::statistics::{Difference, LOOKS_MAX, OBSERVATIONS_MIN, Test, Verdict, median};
+use cleave_report::document::{Bar, BarGroup, Document, Section, Table};
+use cleave_report::format::{self, plural};
 use serde::{Deserialize, Serialize};
 
-use super::document::{Bar, BarGroup, Document, Section, Table};
 use super::report::{ComparedMetric, ComparedOperation, Comparison, answers};
-use crate::format::{self, plural};
 use crate::statistics::rounds::PRECISION;
 
 /// Number of requests in each half between two looks at an operation.

@@ -1,4 +1,4 @@
-//! The result of a run, as JSON (schema 1) or as a [`Document`](crate::reports::document::Document) for people.
+//! The result of a run, as JSON (schema 1) or as a [`Document`](cleave_report::document::Document) for people.
 //!
 //! The JSON is stable: fields are added, never renamed. A value that was not measured is `null`, never 0. Missing fields
 //! have defaults, so reports of earlier versions can be read.
@@ -29,15 +29,17 @@ pub mod warnings;
 use std::collections::BTreeMap;
 
 use cleave_load_generator::client::Failure;
+use cleave_load_generator::progress::measured_duration;
 use cleave_load_generator::recorder::OperationRecord;
 use cleave_load_model::schedule::Arrivals;
 use cleave_protocol::TraceId;
 use cleave_protocol::api::Build;
 use cleave_protocol::api::experiments::OutsideChange;
+use cleave_report::format;
+use cleave_report::waterfall::Waterfall;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-use crate::format;
 use crate::node::machine::Machine;
 use crate::node::server_stats::Traffic;
 use crate::node::side::Side;
@@ -56,7 +58,6 @@ use crate::statistics::knee::KneeReport;
 use crate::statistics::timeline::{self, TimeSlice};
 use crate::statistics::totals::{BlockTotals, Parts, PlacementTotals};
 use crate::statistics::traced_calls::{AwaitedCalls, TracedCalls};
-use crate::statistics::waterfall::Waterfall;
 
 pub use comparison::{ComparedMetric, ComparedOperation, Comparison};
 pub use cores::Cores;
@@ -478,7 +479,7 @@ impl Latency {
     /// Formats p50, p90, p95, p99 and the maximum for a table, as dashes if they were not measured.
     fn cells(latency: Option<Self>) -> [String; 5] {
         let values = latency.map(|of| [Some(of.p50), Some(of.p90), of.p95, Some(of.p99), Some(of.max)]);
-        values.unwrap_or_default().map(format::measured_duration)
+        values.unwrap_or_default().map(measured_duration)
     }
 }
 

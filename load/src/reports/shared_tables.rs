@@ -1,7 +1,8 @@
 //! Describes the tables that both sides of a split use, in the same words in every report.
 
-use crate::format;
-use crate::reports::document::{Section, Table};
+use cleave_report::document::{Section, Table};
+use cleave_report::format;
+
 use crate::statistics::statements::SharedTable;
 
 /// Says what a shared table means, and how to avoid it.

@@ -10,8 +10,8 @@ use std::str::FromStr;
 
 use cleave_protocol::api::placement::Mode;
 use cleave_protocol::{InvalidInput, invalid, suggest};
+use cleave_report::format;
 
-use crate::format;
 use crate::reports::report::{Latency, OperationStats, PlacementResult, ThresholdResult};
 use crate::statistics::knee::Slo;
 

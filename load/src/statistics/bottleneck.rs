@@ -4,10 +4,10 @@ use cleave_common::open_files;
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::recorder::{Recorder, Times};
 use cleave_load_generator::worker_thread::BUSY_SHARE;
+use cleave_report::format;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-use crate::format;
 use crate::statistics::distribution::Distribution;
 use crate::statistics::totals::{BlockTotals, PlacementTotals};
 

@@ -11,9 +11,9 @@ use std::fmt;
 
 use cleave_common::statistics::{Difference, Estimate, Test};
 use cleave_load_generator::recorder::quantile_of_timed;
+use cleave_report::format;
 use serde::{Deserialize, Serialize};
 
-use crate::format;
 use crate::statistics::distribution::Distribution;
 use crate::statistics::totals::PlacementTotals;
 

@@ -13,9 +13,8 @@ use cleave_protocol::api::traces::TraceDetail;
 use cleave_protocol::name::RESERVED;
 use cleave_protocol::span::Stages;
 use cleave_protocol::{NodeName, SpanKind, Transport};
+use cleave_report::waterfall::Waterfall;
 use serde::{Deserialize, Serialize};
-
-use super::waterfall::Waterfall;
 
 /// Calls in the traced requests of a placement.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

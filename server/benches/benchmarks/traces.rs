@@ -14,7 +14,7 @@ use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::traces::FindQuery;
 use cleave_protocol::{NodeName, Span, TraceId};
-use cleave_traces::otlp::{self, Encoding, SpanConverter};
+use cleave_spans::otlp::{self, Encoding, SpanConverter};
 use cleave_traces::{Retention, Traces};
 use tokio::runtime::Runtime;
 

@@ -3,7 +3,7 @@
 
 #![no_main]
 
-use cleave_handler_sql::{Statement, System};
+use cleave_sql_text::{Statement, System};
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     for system in [System::Sqlite, System::Postgres] {

@@ -3,4 +3,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| cleave_traces::otlp::files::check_input(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| cleave_spans::otlp::files::check_input(bytes));

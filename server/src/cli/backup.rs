@@ -12,6 +12,7 @@ use cleave_common::error_chain;
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_node::backup::{self, Destination, Manifest, Progress, RestoreOptions};
 use cleave_node::quoted;
+use cleave_project::{DATA_FOLDER, NODE_FOLDER};
 use cleave_protocol::NodeName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::format::{plural, size};
@@ -19,7 +20,6 @@ use cleave_protocol::format::{plural, size};
 use super::Remote;
 use super::error::{Error, INTERRUPTED, failed, usage};
 use super::output::{eprint_line, list, print, print_json, time};
-use super::project::{DATA_FOLDER, NODE_FOLDER};
 
 /// Time between two lines about the same step.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use cleave_load::format::parse_percent;
 use cleave_protocol::api::canaries::{
     Canary, CanarySettings, CanaryShare, CanaryState, VersionStats, percent,
 };
 use cleave_protocol::api::endpoints;
 use cleave_protocol::format::count;
+use cleave_report::format::parse_percent;
 
 use super::error::{Error, usage};
 use super::handler::Selection;

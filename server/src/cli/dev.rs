@@ -6,16 +6,8 @@
 
 mod activity;
 mod batch;
-mod build;
-mod install;
-mod packages;
-mod rust_target;
 mod session;
-mod sources;
 mod start;
-mod support_files;
-mod tools;
-mod watcher;
 
 use std::path::{Path, PathBuf};
 
@@ -24,14 +16,15 @@ use cleave_common::error_chain;
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_node::NodeArgs;
 use cleave_node::dev::{self, DevNode};
+use cleave_project::dev::sources::{self, Sources};
+use cleave_project::dev::{build, prepare};
+use cleave_project::{CONFIG, Project, wit_deps};
 use cleave_protocol::HandlerName;
 
 use super::client;
-use super::error::{Error, INTERRUPTED, failed};
+use super::error::{Error, INTERRUPTED};
 use super::output::{eprint_line, list, print, write_with_folders};
-use super::project::{Build, CONFIG, Project, wit_deps};
 use session::{Session, Target};
-use sources::Sources;
 
 /// Arguments of `cleave dev`.
 #[derive(Debug, Args)]
@@ -137,44 +130,13 @@ async fn load(args: &DevArgs) -> Result<Project, Error> {
     let mut project = Project::load(&args.config)?;
     project.choose(&args.handlers)?;
 
-    // The programs of the machine come first, because they install those of the project.
-    let mut problems = Vec::new();
-    for build in project.chosen() {
-        let on_path = build.dev.tools.iter().filter(|tool| !tool.program.contains('/'));
-        if let Err(error) = tools::check(on_path, &build.root).await {
-            problems.push(build.locate(error).to_string());
-        }
-    }
-    if !problems.is_empty() {
-        return Err(Error::Failed(problems.join("\n")));
-    }
-
-    rust_target::add_missing(&project).await;
-    for build in project.chosen() {
-        support_files::update(build)?;
-        install::update(&project, build).await?;
-        check_installed(build)
-            .await
-            .map_err(|error| build.locate(error))?;
-    }
+    prepare(&project, eprint_line).await?;
     Ok(project)
-}
-
-/// Checks the tools inside the project, also those that its user installs.
-async fn check_installed(build: &Build) -> Result<(), Error> {
-    if packages::lacks_node_modules(build) {
-        return Err(failed!(
-            "the packages of `package.json` are not installed; install them with the package manager of this project"
-        ));
-    }
-
-    let in_project = build.dev.tools.iter().filter(|tool| tool.program.contains('/'));
-    tools::check(in_project, &build.root).await
 }
 
 /// Builds the chosen handlers, whether they have changed or not, and writes their components.
 async fn build_once(project: &Project, output: Option<&Path>) -> Result<(), Error> {
-    wit_deps::update(project)?;
+    wit_deps::update(project, eprint_line)?;
     let has_several = project.chosen().count() > 1;
     let is_directory = |path: &Path| has_several || path.is_dir() || path.to_string_lossy().ends_with('/');
     for build in project.chosen() {

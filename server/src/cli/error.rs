@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 pub(super) use cleave_client::Error as ApiError;
+use cleave_common::command_error;
 use cleave_load::experiments::focus::NotReached;
 use cleave_load_generator::workload::UnfitScenario;
 use cleave_protocol::InvalidInput;
@@ -19,7 +20,7 @@ pub(super) enum Error {
     Api(#[from] ApiError),
     /// `cleave.toml` cannot be used.
     #[error(transparent)]
-    Config(#[from] cleave_node::config::Error),
+    Config(#[from] cleave_config::Error),
     /// A stored run cannot be read or written.
     #[error(transparent)]
     Runs(#[from] cleave_load::experiments::runs::Error),
@@ -35,6 +36,9 @@ pub(super) enum Error {
     /// Any other failure.
     #[error("{0}")]
     Failed(String),
+    /// A failure with an exit code of its own.
+    #[error("{reason}")]
+    WithCode { code: u8, reason: String },
     /// The command failed, and the reason is already printed.
     #[error("")]
     AlreadyReported,
@@ -80,8 +84,18 @@ impl Error {
     pub(super) fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) | Self::Api(ApiError::Invalid(_)) => 2,
-            Self::Exited(code) => *code,
+            Self::Exited(code) | Self::WithCode { code, .. } => *code,
             _ => 1,
+        }
+    }
+}
+
+impl From<command_error::Error> for Error {
+    fn from(error: command_error::Error) -> Self {
+        match error {
+            command_error::Error::Usage(reason) => Self::Usage(reason),
+            command_error::Error::Failed(reason) => Self::Failed(reason),
+            command_error::Error::WithCode { code, reason } => Self::WithCode { code, reason },
         }
     }
 }

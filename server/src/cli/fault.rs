@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use cleave_load::format::parse_percent;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::faults::{Fault, FaultQuery, FaultSelection, HandlerFault};
+use cleave_report::format::parse_percent;
 
 use super::Remote;
 use super::edge;

@@ -7,8 +7,8 @@
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, Command, CommandFactory, arg};
-use cleave_load::reports::document::wrap;
 use cleave_protocol::suggest;
+use cleave_report::document::wrap;
 
 use super::Cli;
 

@@ -1,33 +1,21 @@
 //! `cleave new`: creates a project with one or two handlers, in one of several languages, or adds a handler to a project.
-//!
-//! A project consists of plain files: code, a test, WIT and a `cleave.toml` for `cleave dev`. It needs no file of this
-//! repository. Existing files are never overwritten.
 
-mod addition;
-mod application;
-mod language;
-mod names;
-mod scaffold;
-mod templates;
-
-use std::fs;
-use std::io;
 use std::path::Path;
 
-use anyhow::ensure;
 use clap::Args;
+use cleave_project::new::addition::{self, Addition};
+use cleave_project::new::language::Language;
+use cleave_project::new::scaffold::{Kind, Place, Scaffold};
+use cleave_project::new::{application, project_name, write};
+use cleave_project::wit_packages::{self, WitPackages};
+use cleave_project::{CONFIG, Project};
 use cleave_protocol::api::endpoints;
 use cleave_protocol::{HandlerName, InterfaceName, did_you_mean};
 use serde_json::json;
 
 use super::Remote;
 use super::error::{ApiError, Error, failed};
-use super::output::{Table, print, print_json, write_with_folders};
-use super::project::wit_packages::{self, WitPackages};
-use super::project::{CONFIG, Project};
-use addition::Addition;
-use language::Language;
-use scaffold::{Kind, Place, Scaffold};
+use super::output::{Table, eprint_line, print, print_json};
 
 /// Arguments of `cleave new`.
 #[derive(Debug, Args)]
@@ -119,7 +107,9 @@ pub(super) async fn run(args: &NewArgs) -> Result<(), Error> {
         .map(|(_, sections)| Addition::new(project.as_ref(), &sections))
         .transpose()?;
     write(Path::new(name.as_str()), &files)?;
-    addition.as_ref().map_or(Ok(()), Addition::write)?;
+    addition
+        .as_ref()
+        .map_or(Ok(()), |addition| addition.write(eprint_line))?;
     if args.remote.json {
         let paths: Vec<_> = files.into_iter().map(|(path, _)| path).collect();
         return print_files(name, language, &paths);
@@ -217,53 +207,3 @@ async fn find_on_node(remote: &Remote, interface: &InterfaceName, known: &[Strin
     };
     Ok(client.fetch(&endpoints::HANDLER.at(handler)).await?.wit)
 }
-
-/// Writes the files into a directory that must be new or empty.
-fn write(directory: &Path, files: &[(String, String)]) -> Result<(), Error> {
-    ensure_free(directory)?;
-    write_files(directory, files)
-}
-
-fn ensure_free(directory: &Path) -> Result<(), Error> {
-    let is_free = match fs::read_dir(directory) {
-        Ok(mut entries) => entries.next().is_none(),
-        Err(error) => error.kind() == io::ErrorKind::NotFound,
-    };
-    if !is_free {
-        return Err(failed!(
-            "`{}` already exists; choose another name, or delete it",
-            directory.display()
-        ));
-    }
-    Ok(())
-}
-
-fn write_files(directory: &Path, files: &[(String, String)]) -> Result<(), Error> {
-    for (path, text) in files {
-        write_with_folders(&directory.join(path), text)
-            .map_err(|error| failed!("{error}; run the command in a directory that you can write"))?;
-    }
-    Ok(())
-}
-
-/// Validates the name of a project. It is also the name of a WIT package and part of names in the code.
-fn project_name(text: &str) -> anyhow::Result<HandlerName> {
-    let name = HandlerName::parse(text)?;
-    ensure!(
-        !name.is_reserved(),
-        "Cleave uses this name itself; choose another one"
-    );
-    ensure!(
-        !names::is_keyword(text),
-        "this is a keyword of WIT or Rust; choose another name"
-    );
-    let is_word = |word: &str| word.starts_with(|c: char| c.is_ascii_lowercase());
-    ensure!(
-        text.split('-').all(is_word),
-        "each word between `-` must start with a letter"
-    );
-    Ok(name)
-}
-
-#[cfg(test)]
-mod tests;

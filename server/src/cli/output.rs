@@ -5,7 +5,6 @@
 
 use std::fmt::Display;
 use std::io::Write;
-use std::path::Path;
 
 use cleave_common::address::Address;
 use cleave_common::text::{escape, escape_json, escape_lines};
@@ -16,14 +15,14 @@ use serde::Serialize;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-pub(super) use cleave_load::format::truncated;
+pub(super) use cleave_common::output_file::{write_file, write_with_folders};
 pub(super) use cleave_protocol::format::{duration, size};
+pub(super) use cleave_report::format::truncated;
 
 pub(super) use super::table::Table;
 
 use super::client::SERVER_VARIABLE;
 use super::error::{Error, failed};
-use super::output_file::OutputFile;
 
 /// Writes text to standard output.
 pub(super) fn print(text: &str) -> Result<(), Error> {
@@ -55,20 +54,6 @@ fn write(text: &str) -> Result<(), Error> {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         written => written.map_err(|error| failed!("cannot write to standard output: {error}")),
     }
-}
-
-/// Writes a file that the user asked for. After a failure, an existing file has its old content.
-pub(super) fn write_file(path: &Path, content: impl AsRef<[u8]>) -> Result<(), Error> {
-    OutputFile::with_content(path, content.as_ref())
-        .and_then(OutputFile::finish)
-        .map_err(Error::writing(path))
-}
-
-/// Writes a file, and creates its folders if they are missing.
-pub(super) fn write_with_folders(path: &Path, content: impl AsRef<[u8]>) -> Result<(), Error> {
-    let created = path.parent().map_or(Ok(()), std::fs::create_dir_all);
-    created.map_err(Error::writing(path))?;
-    write_file(path, content)
 }
 
 /// Completes when the reader of standard output is gone. Never completes if that is impossible, as with a file.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use clap::Args;
-use cleave_node::config;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::placement::{Placement, PlacementStatus};
 use cleave_protocol::transport::{Bandwidth, Delay, Loss};
@@ -115,7 +114,7 @@ pub(super) async fn run(args: &PlaceArgs) -> Result<(), Error> {
     let named = args
         .placement
         .as_deref()
-        .map(config::placement_argument)
+        .map(cleave_config::placement_argument)
         .transpose()
         .map_err(Error::usage)?;
     let mut status = args.remote.client().fetch(&endpoints::PLACEMENT).await?;

@@ -70,7 +70,6 @@ mod tests {
     use cleave_protocol::api::placement::{HandlerPlace, Placement};
 
     use super::*;
-    use cleave_node::config;
     use cleave_placement::plan::{self, Member};
 
     const SHOP: [&str; 10] = [
@@ -125,7 +124,7 @@ mod tests {
         let readme = std::fs::read_to_string(folder.join("README.md")).unwrap();
         for (generation, file) in [(2, "apart.toml"), (3, "groups.toml"), (4, "together.toml")] {
             let path = folder.join(file);
-            let placement = config::placement_argument(path.to_str().unwrap()).unwrap();
+            let placement = cleave_config::placement_argument(path.to_str().unwrap()).unwrap();
             let output = summary(&settled(generation, placement));
             let step = format!("cleave place examples/placement/{file}\n```\n\n```text\n{output}```\n");
             assert!(readme.contains(&step), "{step}");

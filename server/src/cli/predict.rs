@@ -13,16 +13,15 @@ use clap::Args;
 use cleave_common::clock::Clock;
 use cleave_load::experiments::run::Options;
 use cleave_load::node::placement::requested_placement;
-use cleave_load::reports::document::Document;
 use cleave_load_generator::progress::Event;
 use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_predict::handlers::{Load, Places, Predict, Traffic};
-use cleave_node::config;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::load_requests::RequestLine;
 use cleave_protocol::api::placement::Placement;
+use cleave_report::document::Document;
 
 use self::boundaries::from_files;
 pub(super) use self::boundaries::usage_or_failure;
@@ -351,7 +350,7 @@ fn places(args: &PredictArgs, deployment: &Deployment) -> Result<(Places, Places
     let mut requested = match &args.placement {
         None => current.clone(),
         Some(text) => {
-            let wanted = config::placement_argument(text).map_err(Error::usage)?;
+            let wanted = cleave_config::placement_argument(text).map_err(Error::usage)?;
             requested_placement(&wanted, &current)
         }
     };

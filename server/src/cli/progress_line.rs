@@ -2,7 +2,7 @@
 
 use std::io::{Write as _, stderr};
 
-use cleave_load::format::truncated;
+use cleave_report::format::truncated;
 use unicode_width::UnicodeWidthStr;
 
 use super::output::to_safe;

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use clap::Args;
 use cleave_call::wit_interface::Interface;
+use cleave_common::output_file::OutputFile;
+use cleave_config::Config;
 use cleave_grpc::generate::{self, Changes};
 use cleave_grpc::proto_file::read_text;
-use cleave_node::config::Config;
 use cleave_node::folder::handler_name;
 use cleave_protocol::api::endpoints;
 use cleave_runtime::load_component::exported_interfaces;
@@ -18,7 +19,6 @@ use super::Remote;
 use super::check::configuration;
 use super::error::{Error, failed};
 use super::output::{eprint_line, print, print_json};
-use super::output_file::OutputFile;
 
 /// Arguments of `cleave proto`.
 #[derive(Debug, Args)]

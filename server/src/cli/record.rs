@@ -3,44 +3,29 @@
 //! Invariants: once the program has started, its exit code is that of the command, unless a baseline decides it. Only the
 //! program and the answer write to standard output.
 //!
-//! Not here: the tracers (`server/tracers`), and the estimates and verdicts (`cleave-load-predict`).
+//! Not here: the recording itself (`cleave-record`), and the estimates and verdicts (`cleave-load-predict`).
 
-mod baseline;
-mod dispatchers;
-mod folder;
-mod lines;
-mod log;
-mod modules;
-mod peer;
-mod probes;
-mod program;
 mod rehearsal;
 mod report;
-mod sources;
-mod tracers;
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_load::reports::report::EXIT_WORSE_THAN_BASELINE;
-use cleave_load_predict::systems::{FileModules, list, read_summary};
 use cleave_node::demo::DataDirectory;
-use cleave_os::system;
-use cleave_protocol::api::predictions::{Prediction, RecordingSummary};
-use cleave_protocol::format::plural;
+use cleave_protocol::api::predictions::Prediction;
+use cleave_record::baseline::Baseline;
+use cleave_record::completion::{complete, regroup};
+use cleave_record::folder::{self, Folder};
+use cleave_record::log::Log;
+use cleave_record::modules::Project;
+use cleave_record::probes::ProbeService;
+use cleave_record::program::Program;
+use cleave_record::tracers::{self, Language};
 
-use self::baseline::Baseline;
-use self::folder::Folder;
-use self::log::Log;
-use self::modules::Project;
-use self::probes::ProbeService;
-use self::program::Program;
-use self::tracers::Language;
 use super::error::{Error, failed};
 use super::output::eprint_line;
 use super::run_multi_threaded;
@@ -160,9 +145,9 @@ async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
         return rehearsal::run(args, project, temporary).await;
     }
 
-    let mut folder = Folder::open(&args.output)?;
-    let mut log = Log::create(&folder.path)?;
-    let probes = ProbeService::start(&temporary.join("probes"))?;
+    let mut folder = Folder::open(&args.output, say)?;
+    let mut log = Log::create(&folder.path, say)?;
+    let probes = ProbeService::start(&temporary.join("probes"), say)?;
     let variables = tracers::install(temporary, &project, &folder.path, &probes, None)?;
     let program = Program::start(&args.command, variables, args.json)?;
     let code = program.wait(|| {
@@ -177,7 +162,7 @@ async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
         // In a baseline without a version, a dispatcher is the caller of the views.
         let is_compatible = baseline.as_ref().is_none_or(|baseline| baseline.has_version);
         folder.resolve_dispatchers(is_compatible && log.interpreters.contains_key(&Language::Node))?;
-        complete(&folder, summary, &log, &mut project, temporary).await?;
+        complete(&folder, summary, &log, &mut project, temporary, say).await?;
         let prediction = report::predict(args, &folder.path)?;
         folder.replace_earlier()?;
         answer(prediction).await
@@ -206,97 +191,10 @@ fn last_recording(args: &RecordArgs) -> Result<Prediction, Error> {
     }
 
     if !args.modules.is_empty() {
-        let project = Project::find(&args.modules)?;
-        let mut summary = read_summary(recording)
-            .map_err(Error::failed)?
-            .unwrap_or_else(|| {
-                let kept = folder::requests(recording);
-                RecordingSummary {
-                    seen: kept,
-                    kept,
-                    ..RecordingSummary::default()
-                }
-            });
-        sources::describe(&mut summary, &project, &project.languages());
-        folder::write_summary(recording, &summary)?;
+        regroup(recording, &args.modules)?;
         say("the recording keeps these modules, until --modules names others or you record again");
     }
     report::predict(args, recording)
-}
-
-/// Adds the modules, the costs of calls and the summary. Fails if the recording has no request.
-async fn complete(
-    folder: &Folder,
-    mut summary: RecordingSummary,
-    log: &Log,
-    project: &mut Project,
-    tracers: &Path,
-) -> Result<(), Error> {
-    if summary.kept == 0 {
-        return Err(failed!(
-            "{} came, but no call was seen: {} matched no route, and {} ran no function of a module; name the \
-             folders of their code with --modules",
-            plural(summary.seen, "request", "requests"),
-            summary.without_route,
-            summary.without_module
-        ));
-    }
-    if is_machine_busy().await {
-        let warning = "The machine was busy, so the measured cost of a call is too high.";
-        summary.warnings.push(warning.to_owned());
-    }
-
-    let languages = Vec::from_iter(log.interpreters.keys().copied());
-    let mut costs = BTreeMap::new();
-    let mut interrupts = ShutdownSignals::listen().map_err(Error::failed)?;
-    for &language in &languages {
-        say(&format!("measuring the cost of a call in {language}"));
-        let runtime = log.runtime(language);
-        let measured = tokio::select! {
-            measured = runtime.measure_calls(tracers) => measured,
-            () = interrupts.next() => Err("interrupted".to_owned()),
-        };
-        if let Err(reason) = &measured {
-            say(&format!(
-                "cannot measure a call in {language}: {reason}; state its cost with `cleave predict --call-cost`"
-            ));
-        }
-        costs.insert(
-            language,
-            measured
-                .iter()
-                .flatten()
-                .map(|(key, text)| lines::attribute(key, text))
-                .collect(),
-        );
-    }
-
-    folder.add_statements(&log.statements)?;
-    if project.patterns.is_empty() {
-        project.choose_by_recording(&folder.path, &summary);
-    }
-    for &language in &languages {
-        let names = project.names(language);
-        let names = if names.is_empty() { "none".to_owned() } else { list(names) };
-        say(&format!("{language} modules: {names}{}", project.remark));
-    }
-
-    sources::describe(&mut summary, project, &languages);
-    let modules = FileModules::new(&summary.modules);
-    folder.rewrite(|line, _| lines::with_modules(line, &modules))?;
-    folder.add_attributes(&costs, &summary.warnings)?;
-    folder::write_summary(&folder.path, &summary)
-}
-
-/// Returns true if fewer than the two cores are free that a call needs for its client and its server.
-async fn is_machine_busy() -> bool {
-    let before = system().machine_time();
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    before.zip(system().machine_time()).is_some_and(|(before, now)| {
-        let share = (now.busy_seconds - before.busy_seconds) / (now.total_seconds - before.total_seconds);
-        let cores = std::thread::available_parallelism().map_or(1, usize::from) as f64;
-        share > 0.4 && (1.0 - share) * cores < 2.0
-    })
 }
 
 /// Writes to standard error, which the program shares.

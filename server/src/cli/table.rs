@@ -8,8 +8,8 @@ use std::fmt::Display;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cleave_common::text::escape;
-use cleave_load::format::truncated;
-use cleave_load::reports::document::wrap;
+use cleave_report::document::wrap;
+use cleave_report::format::truncated;
 use unicode_width::UnicodeWidthStr as _;
 
 /// Maximum cell width in columns that affects the column width. Longer cells overflow their column.

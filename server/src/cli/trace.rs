@@ -20,7 +20,7 @@ use cleave_protocol::api::logs::LINES_MAX;
 use cleave_protocol::api::traces::{TracePage, TraceQuery, TraceSort, TraceSummary};
 use cleave_protocol::format::noun;
 use cleave_protocol::{EdgePattern, HandlerName, TraceId};
-use cleave_traces::otlp::service_slug;
+use cleave_spans::otlp::service_slug;
 
 use export::export;
 pub(super) use import::import_for_map;

@@ -1,4 +1,4 @@
-//! Asks `cleave record` to put probes into a file. The other side is `server/src/cli/record/probes.rs`.
+//! Asks `cleave record` to put probes into a file. The other side is `server/crates/record/src/probes.rs`.
 "use strict";
 const { randomUUID } = require("node:crypto");
 const { closeSync, constants, existsSync, openSync, readFileSync, unlinkSync, writeFileSync, writeSync } = require("node:fs");

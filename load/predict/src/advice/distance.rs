@@ -4,9 +4,9 @@
 
 use std::cmp::Reverse;
 
-use cleave_load::format::{list, plural};
 use cleave_protocol::api::advice::{SplitVerdict, WorkCause, WorkItem};
 use cleave_protocol::api::predictions::RankedBoundary;
+use cleave_report::format::{list, plural};
 
 use super::Side;
 use super::verdict::{FUNCTIONS_MAX, TABLES_PER_TANGLE};

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use cleave_load::format::{count, list, noun, plural};
 use cleave_load::statistics::statements::LOOP_MIN;
 use cleave_protocol::api::advice::{CalledFunction, SplitAdvice, SplitVerdict};
+use cleave_report::format::{count, list, noun, plural};
 
 use super::{MIDDLEWARE, Part, Profile, Side};
 

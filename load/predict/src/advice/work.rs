@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use cleave_load::format::{count, list, plural, size};
 use cleave_protocol::api::advice::{CalledFunction, WorkCause, WorkItem};
+use cleave_report::format::{count, list, plural, size};
 
 use super::verdict::some_of;
 use super::{Access, ForeignUse, MIDDLEWARE, Side};

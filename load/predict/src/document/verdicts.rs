@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use cleave_load::format::{count, plural, ratio, truncated};
-use cleave_load::reports::document::{Cell, MapModule, ModuleMap, Section, Table, Tone};
 use cleave_protocol::api::advice::{SplitAdvice, SplitVerdict, WorkCause, WorkItem};
 use cleave_protocol::api::predictions::{Prediction, RankedBoundary};
+use cleave_report::document::{Cell, MapModule, ModuleMap, Section, Table, Tone};
+use cleave_report::format::{count, plural, ratio, truncated};
 
 use super::{CHANGES_MOST, ITS_P50, UNKNOWN, range};
 use crate::advice::share;

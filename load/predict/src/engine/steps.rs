@@ -9,7 +9,7 @@ use std::num::NonZeroU32;
 use std::ops::Range;
 
 use cleave_protocol::SpanKind;
-use cleave_traces::service_calls::{COARSE_NS, SpanFacts, TraceCalls};
+use cleave_spans::service_calls::{COARSE_NS, SpanFacts, TraceCalls};
 
 use crate::assumptions::TOLERANCE;
 

@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::bail;
-use cleave_load::format::{plural, sentences};
 use cleave_load::node::api::Api;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::api::predictions::{Prediction, PredictionRequest, RankedBoundary};
 use cleave_protocol::{HandlerName, NodeName, Transport};
+use cleave_report::format::{plural, sentences};
 
 use super::estimate::{self, Estimate, Input};
 use super::queueing::Usage;

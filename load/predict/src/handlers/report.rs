@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use cleave_common::statistics::median;
-use cleave_load::format::{duration, sentences, significant};
-use cleave_load::reports::document::{Cell, Document, Section};
 use cleave_load::reports::report::{indented_json, warnings};
 use cleave_load::statistics::statements::SharedTable;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::Build;
 use cleave_protocol::api::load_tests::LoadWarning;
 use cleave_protocol::api::predictions::{Assumption, ChangeRange, CommonTable, LatencyQuantiles, Prediction};
+use cleave_report::document::{Cell, Document, Section};
+use cleave_report::format::{duration, sentences, significant};
 use serde::Serialize;
 
 use super::Predict;
@@ -318,7 +318,7 @@ impl TransportRow {
         let source = match self.basis {
             Basis::Calls => format!(
                 "as in {} stored calls",
-                cleave_load::format::count(self.calls as u64)
+                cleave_report::format::count(self.calls as u64)
             ),
             Basis::Estimate => "as assumed from a benchmark".to_owned(),
         };

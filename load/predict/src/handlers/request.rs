@@ -10,7 +10,7 @@ use cleave_call::telemetry::fields;
 use cleave_protocol::api::traces::{SpanRow, TraceDetail};
 use cleave_protocol::span::Stages;
 use cleave_protocol::{EdgeName, HandlerName, NodeName, Span, SpanKind, SpanStatus, TraceId, Transport};
-use cleave_traces::service_calls::{Names, SpanFacts, TraceCalls};
+use cleave_spans::service_calls::{Names, SpanFacts, TraceCalls};
 
 use crate::engine::order::Order;
 use crate::engine::replay::Replay;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cleave_protocol::api::predictions::{PredictionRequest, PricedEdgeKind};
 use cleave_protocol::{InvalidInput, TraceId, invalid, suggest};
-use cleave_traces::service_calls::Name;
+use cleave_spans::service_calls::Name;
 
 use super::call_costs::{CallCosts, NewCost};
 use super::list;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use cleave_protocol::api::predictions::PricedEdgeKind;
-use cleave_traces::service_calls::Name;
+use cleave_spans::service_calls::Name;
 
 use super::workload::Workload;
 

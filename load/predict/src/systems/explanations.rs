@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use cleave_load::format::{count, significant, truncated};
 use cleave_protocol::api::predictions::{
     CallLoop, CommonTable, Finding, FindingKind, Prediction, PricedEdge, PricedEdgeKind,
 };
 use cleave_protocol::format::shell_word;
+use cleave_report::format::{count, significant, truncated};
 
 use super::change::HiddenGain;
 use super::workload::Workload;

@@ -13,13 +13,13 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use cleave_common::clock::Clock;
-use cleave_load::format::plural;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
 use cleave_protocol::{TraceId, invalid};
-use cleave_traces::otlp::files::{Documents, read_part};
-use cleave_traces::otlp::{Ingested, SpanConverter};
-use cleave_traces::service_calls::service_name;
+use cleave_report::format::plural;
+use cleave_spans::otlp::files::{Documents, read_part};
+use cleave_spans::otlp::{Ingested, SpanConverter};
+use cleave_spans::service_calls::service_name;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 

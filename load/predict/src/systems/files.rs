@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use cleave_common::clock::Clock;
-use cleave_load::format::{count, plural};
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_protocol::InvalidInput;
 use cleave_protocol::api::predictions::{Prediction, PredictionRequest, RecordingSummary};
-use cleave_traces::otlp::files::paths;
-use cleave_traces::otlp::{Ingested, SpanConverter};
+use cleave_report::format::{count, plural};
+use cleave_spans::otlp::files::paths;
+use cleave_spans::otlp::{Ingested, SpanConverter};
 use parking_lot::Mutex;
 
 use super::span_set::SpanSet;

@@ -7,7 +7,7 @@ use cleave_load::statistics::statements::{LOOP_MIN, TRANSACTION_CONTROL};
 use cleave_protocol::TraceId;
 use cleave_protocol::api::advice::CalledFunction;
 use cleave_protocol::api::predictions::{CallLoop, PricedEdgeKind};
-use cleave_traces::service_calls::{Name, Names};
+use cleave_spans::service_calls::{Name, Names};
 
 use super::labels::file_and_line;
 use super::span_set::Record;

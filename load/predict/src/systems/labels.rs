@@ -4,13 +4,13 @@ use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use cleave_call::telemetry::fields;
-use cleave_handler_sql::{Description, Statement, System};
-use cleave_load::format::truncated;
 use cleave_protocol::Span;
 use cleave_protocol::external::{
     DB_COLLECTION_NAME, DB_OPERATION_NAME, DB_QUERY_TEXT, DB_SYSTEM_NAME, DB_TABLES_READ, DB_TABLES_WRITTEN,
     TABLE_SEPARATOR,
 };
+use cleave_report::format::truncated;
+use cleave_sql_text::{Description, Statement, System};
 
 const STATEMENTS: &[&str] = &[DB_QUERY_TEXT, "db.statement", "sql.query"];
 const COLLECTIONS: &[&str] = &[
@@ -116,7 +116,7 @@ pub(super) fn is_from_device(span: &Span) -> bool {
 /// Returns the host that a span calls, with its port.
 pub(super) fn server(span: &Span) -> Option<Cow<'_, str>> {
     let Some(host) = first_text(span, &[fields::SERVER_ADDRESS, "net.peer.name"]) else {
-        return cleave_traces::service_calls::url_host(span).map(Cow::Borrowed);
+        return cleave_spans::service_calls::url_host(span).map(Cow::Borrowed);
     };
     let port = span
         .int_attribute("server.port")

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use cleave_call::telemetry::fields;
 use cleave_protocol::api::predictions::{ModuleAttribute, PredictionRequest, PricedEdgeKind, ServiceModule};
 use cleave_protocol::{InvalidInput, Span, SpanKind, invalid, suggest};
-use cleave_traces::service_calls::{Name, Names};
+use cleave_spans::service_calls::{Name, Names};
 
 use super::labels::first_text;
 use super::list;

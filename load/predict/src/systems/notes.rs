@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use cleave_load::format::{capitalized, count, plural};
 use cleave_protocol::api::predictions::{
     Finding, FindingKind, PredictedOperation, Prediction, PricedEdgeKind, TraceGapKind,
 };
+use cleave_report::format::{capitalized, count, plural};
 
 use super::ranking::RANKED_MAX;
 use super::simplify::Excluded;

@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use cleave_common::statistics::{median, percentile};
 use cleave_protocol::TraceId;
 use cleave_protocol::api::predictions::PricedEdgeKind;
-use cleave_traces::service_calls::Name;
+use cleave_spans::service_calls::Name;
 
 use super::workload::{Call, Ends, Workload};
 use crate::assumptions::{TOLERANCE, UNSEEN_FACTOR, WAITING_FACTOR};

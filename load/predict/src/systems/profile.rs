@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cleave_protocol::api::predictions::PricedEdgeKind;
-use cleave_traces::service_calls::Name;
+use cleave_spans::service_calls::Name;
 
 use super::modules::Modules;
 use super::span_set::SpanSet;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cleave_protocol::api::predictions::{PricedEdgeKind, RankedBoundary};
-use cleave_traces::service_calls::Name;
+use cleave_spans::service_calls::Name;
 
 use super::Analysis;
 use super::change::{Change, HiddenGain};

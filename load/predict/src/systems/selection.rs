@@ -77,7 +77,7 @@ impl Selection {
                 .iter()
                 .filter(|(key, _)| keys.iter().any(|wanted| wanted == key));
             (keys[0] == fields::SERVICE_NAME
-                && is_match(pattern, cleave_traces::service_calls::service_name(span)))
+                && is_match(pattern, cleave_spans::service_calls::service_name(span)))
                 || attributes.any(|(_, value)| is_match(pattern, &value.to_string()))
         };
         let bits = self.conditions.iter().enumerate();

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::{SpanId, SpanKind};
-use cleave_traces::service_calls::{Name, Party, PartyKind, TraceCalls};
+use cleave_spans::service_calls::{Name, Party, PartyKind, TraceCalls};
 
 use super::span_set::Record;
 

@@ -12,7 +12,7 @@ use cleave_common::splitmix64::mix;
 use cleave_protocol::api::predictions::{PredictionRequest, RecordingSummary};
 use cleave_protocol::span::Value;
 use cleave_protocol::{InvalidInput, Span, SpanKind, TraceId};
-use cleave_traces::service_calls::{Name, Names, PartyKind, SpanFacts};
+use cleave_spans::service_calls::{Name, Names, PartyKind, SpanFacts};
 
 use super::labels::{self, TableUse, first_text};
 use super::measured_costs::{MeasuredCosts, Payload};

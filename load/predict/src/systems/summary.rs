@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 
-use cleave_load::format::plural;
 use cleave_protocol::api::advice::SourceModule;
 use cleave_protocol::api::predictions::RecordingSummary;
 use cleave_protocol::format::shell_word;
+use cleave_report::format::plural;
 
 use super::{SpanSet, list};
 use crate::advice::Side;

@@ -7,8 +7,8 @@ use cleave_common::clock::Clock;
 use cleave_protocol::api::predictions::ModelTable;
 use cleave_protocol::external::DB_SYSTEM_NAME;
 use cleave_protocol::{Span, SpanId};
-use cleave_traces::otlp::SpanConverter;
-use cleave_traces::otlp::files::paths;
+use cleave_spans::otlp::SpanConverter;
+use cleave_spans::otlp::files::paths;
 
 use super::labels::{self, TableUse};
 use super::recorded::{self, Role};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use cleave_protocol::TraceId;
 use cleave_protocol::api::advice::{TableAccess, UsedTable};
 use cleave_protocol::api::predictions::CommonTable;
-use cleave_traces::service_calls::{Name, Names};
+use cleave_spans::service_calls::{Name, Names};
 
 use super::labels::{TableUse, file_and_line};
 use super::modules::Modules;

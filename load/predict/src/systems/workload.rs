@@ -17,7 +17,7 @@ use std::ops::Range;
 
 use cleave_protocol::api::predictions::{LatencyQuantiles, PricedEdge, PricedEdgeKind, TraceGapKind};
 use cleave_protocol::{SpanKind, TraceId};
-use cleave_traces::service_calls::{COARSE_NS, Name, Names, SpanFacts, TraceCalls};
+use cleave_spans::service_calls::{COARSE_NS, Name, Names, SpanFacts, TraceCalls};
 
 pub(super) use self::effects::Rules;
 use self::marks::Mark;

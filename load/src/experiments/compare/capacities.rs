@@ -1,10 +1,10 @@
 //! Measures the capacity of each side of a comparison, from which its higher loads follow.
 
 use anyhow::bail;
+use cleave_report::format::plural;
 
 use super::Run;
 use super::blocks::Blocks;
-use crate::format::plural;
 
 impl<B: Blocks> Run<'_, B> {
     /// Runs the closed loop of every side twice, in ABBA order. Returns the smallest capacity, or 0 if it is unknown.

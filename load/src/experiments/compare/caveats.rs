@@ -2,8 +2,8 @@
 
 use cleave_common::statistics::OBSERVATIONS_MIN;
 use cleave_load_generator::recorder::SHED_SHARE_MAX;
+use cleave_report::format;
 
-use crate::format;
 use crate::reports::report::Report;
 
 /// Returns the reasons to distrust the result.

@@ -61,7 +61,10 @@ impl<B: Blocks> Run<'_, B> {
         let options = self.driver.options;
         let timing = self.compare.timing;
         let name = &self.compare.sides[side].name;
-        let label = format!("{name}, {slo} at {}/s", crate::format::significant(rate_per_s));
+        let label = format!(
+            "{name}, {slo} at {}/s",
+            cleave_report::format::significant(rate_per_s)
+        );
         let mut totals = PlacementTotals::new(name, options.scenario.operations.len());
         for (round, warmup) in [warmup, timing.block_warmup].into_iter().enumerate() {
             let plan = OpenLoopPlan {

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use cleave_load_generator::progress::Event;
 use cleave_load_generator::workload::Workload;
+use cleave_report::format;
 
 use super::blocks::Blocks;
 use super::{COUNTED_ROUNDS, Run};
 use crate::experiments::trial::{Speed, usual_rate};
-use crate::format;
 use crate::node::query_counter::QueryCounter;
 use crate::reports::plan::{ComparisonPlan, Load, Stage};
 use crate::reports::report::{Comparison, levels};

@@ -12,8 +12,8 @@ use cleave_common::statistics::{
 use cleave_load_generator::open_loop::PARTS;
 use cleave_protocol::api::load_tests::LoadWarningKind;
 use cleave_protocol::{HandlerName, InvalidInput, invalid};
+use cleave_report::format;
 
-use crate::format;
 use crate::reports::calls::OperationCalls;
 use crate::reports::diff::{CallsDiff, Change, CostChange, Metric, MetricDiff, PlacementDiff, RunDiff};
 use crate::reports::report::{PlacementResult, Report};

@@ -73,7 +73,7 @@ async fn every_placement_is_measured_and_the_original_restored() {
     let measured = scale.variants[2].throughput_per_core / scale.variants[4].throughput_per_core;
     let headline = format!(
         "3 × catalog instead of 3 × monolith: {} times",
-        crate::format::significant(measured)
+        cleave_report::format::significant(measured)
     );
     assert!(
         stored.summary().title.starts_with(&headline),

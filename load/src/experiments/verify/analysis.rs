@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_load_generator::workload::Workload;
+use cleave_report::format::plural;
 
 use super::answer::{self, AnswerChange, AnswerResult, Comparison};
 use super::calls::CallCounts;
 use super::finding::{AffectedRequests, Finding, FindingKind};
 use super::replay::{Replay, ReplayPlan, describe_request};
-use crate::format::plural;
 
 /// Smallest number of complete traces per placement that shows whether a number of calls is stable.
 const TRACES_MIN: usize = 2;

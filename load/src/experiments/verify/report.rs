@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use cleave_protocol::api::Build;
+use cleave_report::document::{Document, Section, Table};
+use cleave_report::format::{plural, sentences};
 use serde::Serialize;
 
 use super::finding::{Finding, FindingKind};
-use crate::format::{plural, sentences};
-use crate::reports::document::{Document, Section, Table};
 use crate::reports::report::{EXIT_DIFFERENCES, indented_json};
 use crate::reports::shared_tables;
 use crate::statistics::statements::SharedTable;

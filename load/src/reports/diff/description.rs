@@ -1,10 +1,10 @@
 //! Describes a comparison of runs for people.
 
 use cleave_common::statistics::Verdict;
+use cleave_report::document::{Cell, Document, Section, Table, Tone};
+use cleave_report::format;
 
 use super::{CallsDiff, Change, Metric, MetricDiff, PlacementDiff, RunDiff};
-use crate::format;
-use crate::reports::document::{Cell, Document, Section, Table, Tone};
 use crate::reports::report::Report;
 
 /// Most open metrics that the summary names, so that it fits on a screen.

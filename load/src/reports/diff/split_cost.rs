@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 
 use cleave_protocol::name::RESERVED;
+use cleave_report::document::{Bar, BarGroup};
+use cleave_report::format;
 use serde::{Deserialize, Serialize};
 
-use crate::format;
-use crate::reports::document::{Bar, BarGroup};
 use crate::reports::report::{Comparison, PlacementResult, Report};
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

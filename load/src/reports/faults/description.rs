@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use cleave_common::statistics::{Verdict, mean};
 use cleave_protocol::HandlerName;
+use cleave_report::document::{Cell, Section, Table, Tone};
+use cleave_report::format;
 
 use super::{FaultKind, FaultReport, Impact, Recovery, judge_shares};
-use crate::format;
-use crate::reports::document::{Cell, Section, Table, Tone};
 
 /// Most names of operations in a cell.
 const NAMES_MAX: usize = 2;

@@ -2,10 +2,10 @@
 
 use cleave_common::statistics::Verdict;
 use cleave_protocol::api::load_tests::{OperationAnswer, OperationChange};
+use cleave_report::document::{Bar, BarGroup};
+use cleave_report::format::{self, MeasuredChange};
 
 use super::{ComparedMetric, ComparedOperation, Comparison, PlacementResult, Report, edges};
-use crate::format::{self, MeasuredChange};
-use crate::reports::document::{Bar, BarGroup};
 use crate::statistics::distribution::has_quantile;
 
 const TOO_FEW: &str = "too few samples";

@@ -2,15 +2,15 @@
 
 use cleave_common::statistics::Verdict;
 use cleave_protocol::api::load_tests::{LoadSummary, LoadWarningKind};
+use cleave_report::document::{Document, Section};
+use cleave_report::format;
 
 use super::warnings::{headline, texts};
 use super::{
     Comparison, PlacementResult, Report, answers, edges, loads, operations, over_time, peak, pictures,
     placements, quality, queries, shed, summary,
 };
-use crate::format;
 use crate::reports::diff::RunDiff;
-use crate::reports::document::{Document, Section};
 use crate::reports::faults::FaultReport;
 use crate::reports::scale;
 

@@ -3,10 +3,10 @@
 mod rows;
 
 use cleave_common::statistics::Verdict;
+use cleave_report::document::{BarPart, Cell, Section, Table, Tone};
+use cleave_report::format;
 
 use super::{Comparison, PlacementResult, Report};
-use crate::format;
-use crate::reports::document::{BarPart, Cell, Section, Table, Tone};
 use crate::statistics::traced_calls::AwaitedCalls;
 
 /// Number of edges in the answer of a plain run, those that cost most.

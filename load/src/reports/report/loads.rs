@@ -1,8 +1,9 @@
 //! The metrics of all requests, compared at each load.
 
+use cleave_report::document::{Section, Table};
+use cleave_report::format;
+
 use super::Report;
-use crate::format;
-use crate::reports::document::{Section, Table};
 
 /// Returns a table for each other placement.
 pub(super) fn sections(report: &Report) -> Vec<Section> {

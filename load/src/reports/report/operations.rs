@@ -1,8 +1,9 @@
 //! Results of each operation of the scenario: the time that a user waits for it.
 
+use cleave_report::document::{Section, Table};
+use cleave_report::format;
+
 use super::{Latency, PlacementResult, Report};
-use crate::format;
-use crate::reports::document::{Section, Table};
 
 const POOLED: &str = "p50 is the median that the comparison uses. The other percentiles are of all rounds together, and \
                       can differ from those of the comparison.";

@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
+use cleave_load_generator::progress::measured_duration;
 use cleave_load_generator::recorder::nanos;
+use cleave_report::document::{Section, Series, Style, Table};
+use cleave_report::format;
 
 use super::{Report, over_time};
-use crate::format;
-use crate::reports::document::{Section, Series, Style, Table};
 use crate::reports::peak::{PeakReport, PeakSide};
 use crate::statistics::timeline::TimeSlice;
 
@@ -87,7 +88,7 @@ fn side_by_side(sides: &[PeakSide]) -> String {
             "{} failed {} of the requests, and the p99 was {}",
             side.name,
             format::percent(failed_share(&side.during)),
-            format::measured_duration(side.during.p99_ns)
+            measured_duration(side.during.p99_ns)
         )
     });
     format!("During the peak, {}.", results.collect::<Vec<_>>().join("; "))
@@ -178,8 +179,8 @@ pub(super) fn section(report: &Report, peak: &PeakReport) -> Section {
                 format!("{}, {time}", side.name),
                 format::count(slice.requests),
                 format::count(slice.errors),
-                format::measured_duration(slice.p50_ns),
-                format::measured_duration(slice.p99_ns),
+                measured_duration(slice.p50_ns),
+                measured_duration(slice.p99_ns),
                 deepest.map_or_else(
                     || "—".to_owned(),
                     |messages| format!("up to {}", format::count(messages)),

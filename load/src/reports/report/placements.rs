@@ -1,8 +1,9 @@
 //! The load that each placement answered and the resources that it needed, side by side.
 
+use cleave_report::document::{Section, Table};
+use cleave_report::format;
+
 use super::{PlacementResult, Report};
-use crate::format;
-use crate::reports::document::{Section, Table};
 
 const MEMORY: &str = "Memory is the proportional set size (PSS). Other Cleave processes on the machine share the \
                       program's code, and so lower it.";

@@ -1,8 +1,9 @@
 //! The facts that show whether the numbers can be trusted: errors, thresholds, load generator and machine.
 
+use cleave_report::document::{Cell, Section, Table, Tone};
+use cleave_report::format;
+
 use super::Report;
-use crate::format;
-use crate::reports::document::{Cell, Section, Table, Tone};
 use crate::reports::focus::Focus;
 
 pub(super) fn section(report: &Report) -> Section {

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use cleave_protocol::HandlerName;
+use cleave_report::document::{Section, Table};
+use cleave_report::format;
 use serde::{Deserialize, Serialize};
 
 use super::Report;
-use crate::format;
-use crate::reports::document::{Section, Table};
 use crate::reports::shared_tables;
 use crate::statistics::statements::{LOOP_MIN, QueryLoop, SharedTable};
 use crate::statistics::totals::PlacementTotals;

@@ -4,9 +4,9 @@
 //! look better.
 
 use cleave_load_generator::recorder::{SHED_SHARE_MAX, quantile_of_timed};
+use cleave_report::format;
 
 use super::{PlacementResult, Report};
-use crate::format;
 
 impl PlacementResult {
     pub(crate) fn shed_share(&self) -> f64 {

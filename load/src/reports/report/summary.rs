@@ -5,10 +5,10 @@
 use cleave_common::statistics::Verdict;
 use cleave_protocol::TransportOptions;
 use cleave_protocol::api::placement::Mode;
+use cleave_report::format;
 
 use super::comparison::CPU;
 use super::{ComparedOperation, Comparison, PlacementResult, Report, answers, edges, peak};
-use crate::format;
 use crate::reports::scale;
 use crate::statistics::traced_calls::AwaitedCalls;
 

@@ -5,9 +5,9 @@
 use cleave_load_generator::client::Failure;
 use cleave_protocol::api::experiments::OutsideChange;
 use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind as Kind};
+use cleave_report::format;
 
 use super::{PlacementResult, Report, cores};
-use crate::format;
 use crate::node::machine::Machine;
 use crate::reports::changed_answers;
 

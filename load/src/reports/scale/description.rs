@@ -1,8 +1,9 @@
 //! Describes a measurement of replicas for people: the answer in sentences, then the tables.
 
+use cleave_report::document::{Cell, Section, Table, Tone};
+use cleave_report::format::{percent, plural, significant, size};
+
 use super::{RatioAnswer, ScaleReport, Variant, VariantResult};
-use crate::format::{percent, plural, significant, size};
-use crate::reports::document::{Cell, Section, Table, Tone};
 use crate::reports::report::Report;
 
 /// Largest number of rows in the table of CPU time.
@@ -69,7 +70,7 @@ pub(in crate::reports) fn details(run: &Report, report: &ScaleReport) -> String 
         plural(run.rounds as u64, "round", "rounds"),
         run.block_seconds,
         plural(report.users as u64, "user", "users"),
-        crate::format::scenario(&run.scenario),
+        cleave_report::format::scenario(&run.scenario),
         run.machine.run_details(run.seed, run.interrupted)
     )
 }

@@ -11,7 +11,7 @@ use cleave_chromium::Page;
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::Span;
-use cleave_traces::otlp::{Encoding, encode, traces_data};
+use cleave_spans::otlp::{Encoding, encode, traces_data};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;

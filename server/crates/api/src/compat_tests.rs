@@ -160,7 +160,7 @@ async fn serves_grafana_tempo_source() {
             bytes = rest;
         }
         let bytes = bytes::Bytes::copy_from_slice(bytes);
-        let decoded = cleave_traces::otlp::decode(bytes, cleave_traces::otlp::Encoding::Protobuf).unwrap();
+        let decoded = cleave_spans::otlp::decode(bytes, cleave_spans::otlp::Encoding::Protobuf).unwrap();
         let trace = harness
             .context
             .traces
@@ -168,7 +168,7 @@ async fn serves_grafana_tempo_source() {
             .await
             .unwrap()
             .unwrap();
-        assert_eq!(decoded.data, cleave_traces::otlp::traces_data(&trace.spans));
+        assert_eq!(decoded.data, cleave_spans::otlp::traces_data(&trace.spans));
     }
 }
 

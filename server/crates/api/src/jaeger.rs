@@ -15,17 +15,16 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use cleave_protocol::api::traces::TraceSummary;
+use cleave_spans::otlp::{self, Encoding, TracesData};
 use cleave_traces::SpanColumns;
-use cleave_traces::otlp::{self, Encoding, TracesData};
 use http::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
 use super::request_guard;
 use super::state::AppState;
 use super::trace_search::{self, MatchedTrace, TraceSearch};
-use params::{QueryPairs, parse_v3_search};
-
 use crate::ApiError;
+use params::{QueryPairs, parse_v3_search};
 
 /// Returns the router for all paths below `/jaeger`.
 pub(super) fn router() -> Router<AppState> {

@@ -27,8 +27,8 @@ use cleave_ingress::blocking::run_blocking;
 use cleave_ingress::body;
 use cleave_ingress::connections::{self, ClientKind, Protocol};
 use cleave_protocol::format::plural;
+use cleave_spans::otlp::{self, BODY_BYTES_MAX, Encoding, SpanConverter};
 use cleave_traces::Traces;
-use cleave_traces::otlp::{self, BODY_BYTES_MAX, Encoding, SpanConverter};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, Method, Request, StatusCode};
 use hyper::body::Incoming;
@@ -39,9 +39,8 @@ use tokio::time::Instant;
 
 use super::request_guard;
 use super::state::AppState;
-use decompress::decompress;
-
 use crate::ApiError;
+use decompress::decompress;
 
 /// Paths of OTLP over HTTP.
 const PATHS: [&str; 3] = ["/v1/traces", "/v1/logs", "/v1/metrics"];

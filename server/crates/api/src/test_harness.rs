@@ -27,9 +27,9 @@ use cleave_protocol::{
     Transport, http_call,
 };
 use cleave_router::{RouteTable, Target};
+use cleave_spans::otlp::SpanConverter;
 use cleave_traces::Retention;
 use cleave_traces::logs::{self, Logs};
-use cleave_traces::otlp::SpanConverter;
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;

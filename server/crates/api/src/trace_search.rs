@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::api::traces::{TraceQuery, TraceSummary};
 use cleave_protocol::{HandlerName, Span, TraceId};
-use cleave_traces::otlp::model::{self, KeyValue, Value};
-use cleave_traces::otlp::{self, TracesData, span_name, traces_data};
-use cleave_traces::service_calls::service_name;
+use cleave_spans::otlp::model::{self, KeyValue, Value};
+use cleave_spans::otlp::{self, TracesData, span_name, traces_data};
+use cleave_spans::service_calls::service_name;
 use cleave_traces::{Column, Condition, Field, FullTrace, KINDS, Literal, Op, Query, SpanColumns, Traces};
 
 use crate::ApiError;

@@ -9,41 +9,24 @@
 //! - A session that has lost its transaction runs no further statement before `ROLLBACK`.
 //! - A statement reaches only its own database, and its result has a limit.
 //!
-//! Not here: the interfaces of guests, grants and spans (`cleave-runtime`), and `cleave.toml` (`cleave-node`).
+//! Not here: the text of statements (`cleave-sql-text`), and the interfaces of guests, grants and spans (`cleave-runtime`).
 
+mod checks;
 mod connection;
 pub mod migrations;
 mod pool;
 mod postgres;
 mod session;
 mod sqlite;
-mod statement;
 mod store_id;
 mod value;
 
+pub use cleave_sql_text::{Statement, System};
 pub use pool::{Database, Pools, Probe};
 pub use session::Session;
 pub use sqlite::math::register_math_functions;
-pub use statement::{Description, Statement};
 pub use store_id::{Contents, Identity, Inspector};
 pub use value::{Bound, Column, DataType, Date, Rows, Time, Value};
-
-/// The kind of a database.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum System {
-    Sqlite,
-    Postgres,
-}
-
-impl System {
-    /// Returns OpenTelemetry's name.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Sqlite => "sqlite",
-            Self::Postgres => "postgresql",
-        }
-    }
-}
 
 /// The reason why a statement has no result. Only [`Error::Refused`] can contain values.
 #[derive(Debug, Clone, thiserror::Error)]

@@ -31,8 +31,6 @@ use history::{History, Tables};
 use plan::Plan;
 use run::Run;
 
-/// The table in which sqlx records the applied migrations.
-pub(crate) const MIGRATIONS_TABLE: &str = "_sqlx_migrations";
 /// Maximum size of a file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The first line of a file whose statement cannot run in a transaction.

@@ -13,12 +13,13 @@ use std::sync::Arc;
 
 use cleave_postgres::{Connector, InvalidUrl, Obstacle};
 use cleave_protocol::builtin::settings::DatabaseSettings;
+use cleave_sql_text::TransactionChange;
 use futures_util::TryStreamExt as _;
 use sqlx::postgres::{PgArguments, PgColumn, PgConnection, PgDatabaseError, PgRow, PgSeverity};
 use sqlx::{Arguments as _, Column as _, Connection as _, Either, Executor as _, Row as _};
 use sqlx::{AssertSqlSafe, SqlSafeStr as _, Statement as _, TypeInfo as _, ValueRef as _};
 
-use crate::statement::{TransactionChange, check_parameter_count};
+use crate::checks::check_parameter_count;
 use crate::value::ResultLimit;
 use crate::{Column, Error, Refusal, Rows, Statement, Value};
 

@@ -1,7 +1,9 @@
 //! `Session`: the statements of one user, on one connection. It takes the connection with the first statement.
 
+use cleave_sql_text::{Effect, TransactionChange};
+
+use crate::checks::check_statement;
 use crate::pool::Lease;
-use crate::statement::{Effect, TransactionChange};
 use crate::{Database, Error, Rows, Statement, Value};
 
 /// Statements that share transactions and settings. Dropping it rolls back and forgets these.
@@ -31,7 +33,7 @@ impl Session {
 
     /// Runs a statement and returns its whole result.
     pub async fn execute(&mut self, statement: &Statement, parameters: Vec<Value>) -> Result<Rows, Error> {
-        statement.check()?;
+        check_statement(statement)?;
         let is_rollback = statement.transaction == Some(TransactionChange::RollsBack);
         // The future owns the connection, so that dropping the future closes it.
         let mut lease = match self.lease.take() {

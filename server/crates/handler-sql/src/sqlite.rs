@@ -19,12 +19,11 @@ use rusqlite::{Batch, OpenFlags, ffi};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
-use guard::Guard;
-
+use crate::checks::check_parameter_count;
 use crate::pool::WAIT_MAX;
-use crate::statement::check_parameter_count;
 use crate::value::ResultLimit;
 use crate::{Column, DataType, Error, Refusal, Rows, Statement, Value};
+use guard::Guard;
 
 /// Number of statements that a connection keeps prepared.
 const PREPARED_MAX: usize = 100;

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_call::wit_type::FunctionType;
+use cleave_config::Config;
 use cleave_protocol::HandlerName;
 use cleave_protocol::control::Affinity;
 use cleave_protocol::encoding_layout::EncodingLayout;
 use cleave_runtime::artifact::Artifact;
 
 use super::handlers::Handlers;
-use crate::config::Config;
 
 /// Resolved affinities of all handlers.
 #[derive(Default)]

@@ -19,9 +19,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use cleave_common::document::Backup;
+use cleave_config::{DATA_FOLDERS, DATABASES_FOLDER};
 use cleave_protocol::format::size;
 
-use crate::config::{DATA_FOLDERS, DATABASES_FOLDER};
 use crate::databases::MIGRATED_FOLDER;
 use crate::documents;
 

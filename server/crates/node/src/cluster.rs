@@ -19,6 +19,7 @@ use anyhow::Context as _;
 use cleave_call::telemetry::Recorder;
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
+use cleave_config::Config;
 use cleave_placement::children::{NodeCommand, RestartPolicy};
 use cleave_placement::cluster::{
     ClusterData, ClusterStore, Document, DocumentStorage, FileStorage, HomeRecord,
@@ -39,7 +40,6 @@ use super::event_log::EventLog;
 use super::local_node::LocalNode;
 use super::nodes::NodeRegistry;
 use super::services::{Services, built_in_exports};
-use crate::config::Config;
 use crate::origin::Directory;
 use home::ClusterHome;
 use join::MachineJoins;

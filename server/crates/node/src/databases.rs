@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use cleave_call::rejection::Rejection;
 use cleave_common::shutdown::Tasks;
+use cleave_config::{Config, DATABASES_FOLDER};
 use cleave_handler_sql::{Error, Inspector, Probe, System};
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::builtin::settings::DatabaseSettings;
@@ -23,7 +24,6 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-use crate::config::{Config, DATABASES_FOLDER};
 use crate::handler_files::HandlerFiles;
 use crate::handlers::last_good_file;
 use crate::stores::{StoreMonitor, WatchedDatabase};

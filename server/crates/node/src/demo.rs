@@ -17,12 +17,12 @@ use std::time::Duration;
 
 use cleave_common::console::print_line;
 use cleave_common::shutdown_signals::ShutdownSignals;
+use cleave_config::Config;
 
 use super::browser;
 use super::data_lock::DataLock;
 use super::home::{HomeConfig, initial_placement};
 use super::listen::listen_near;
-use crate::config::Config;
 pub use args::DemoArgs;
 
 pub use content::Content;

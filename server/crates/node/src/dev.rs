@@ -11,6 +11,7 @@ use anyhow::Context as _;
 use cleave_common::console::print_line;
 use cleave_common::document::{Backup, Declaration, Document, SetAside};
 use cleave_common::shutdown_signals::ShutdownSignals;
+use cleave_config::Config;
 use cleave_embedded as embedded;
 use cleave_protocol::HandlerName;
 
@@ -18,7 +19,6 @@ use super::data_lock::DataLock;
 use super::demo;
 use super::home::{HomeConfig, initial_placement};
 use super::listen::listen_near;
-use crate::config::Config;
 use crate::former_names::NAME_LINES;
 use crate::handler_files::HandlerFiles;
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Dispatcher;
+use cleave_config::Config;
 use cleave_grpc::service::Service;
 use cleave_protocol::HandlerName;
 use cleave_protocol::control::ServiceRoute;
@@ -19,7 +20,6 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::bindings_file::{BindingsFile, SERVICE_BINDINGS};
-use crate::config::Config;
 use bindings::{Bindings, Component};
 use callers::NodeCallers;
 

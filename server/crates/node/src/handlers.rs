@@ -26,6 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use cleave_call::rejection::Rejection;
 use cleave_common::clock::Clock;
+use cleave_config::{Config, EdgeName, EdgeRule};
 use cleave_grpc::public::PublicApi;
 use cleave_placement::{DeployedHandler, Inventory, PlacementController, plan};
 use cleave_protocol::api::attention::Concern;
@@ -46,7 +47,6 @@ use super::databases::Databases;
 use super::event_log::EventLog;
 use super::grpc_services::GrpcServices;
 use super::local_node::LocalNode;
-use crate::config::{Config, EdgeName, EdgeRule};
 use crate::handler_files::HandlerFiles;
 use file_names::MisnamedFile;
 use last_good::LastGood;

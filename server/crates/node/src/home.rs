@@ -61,9 +61,9 @@ use crate::cluster::home::ClusterHome;
 use crate::cluster::machine_placement::MachinePlacement;
 use crate::cluster::machines::MachineRegistry;
 use crate::cluster::{ClusterConfig, open_cluster_store};
-use crate::config::{self, Config};
 use crate::folder::Folder;
 use crate::policies::HomePolicies;
+use cleave_config::{self, Config};
 
 /// Maximum time for listeners to finish requests in progress.
 const LISTENER_DRAIN_MAX: Duration = Duration::from_secs(10);
@@ -75,7 +75,7 @@ pub(super) fn initial_placement(config: &Config, argument: Option<&str>) -> anyh
     let Some(text) = argument else {
         return Ok(config.placement.clone());
     };
-    let requested = config::placement_argument(text)?;
+    let requested = cleave_config::placement_argument(text)?;
     let edges = if requested.edges.is_empty() {
         config.placement.edges.clone()
     } else {

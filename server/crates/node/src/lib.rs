@@ -2,11 +2,10 @@
 //!
 //! `home` is the node that the user starts, with listeners, databases and placement. `child` is a node that home
 //! starts; it only runs handlers. Both follow home's routes with the same code, `local_node`. `cluster` is home's side
-//! of the other machines, and `agent` is the node on each of them. [`config`] reads `cleave.toml`.
+//! of the other machines, and `agent` is the node on each of them.
 //!
 //! Invariants:
 //! - This is the only crate that knows more than one implementation of `Dispatch`.
-//! - All problems of a configuration are reported together, each with its line and the nearest known name.
 //! - A deployed handler is stored for the next home node before its user gets an answer.
 //! - The key of a cluster is never in a database without encryption.
 //! - No key, handler or state is replaced by that of another node without a copy.
@@ -21,7 +20,6 @@ mod cert_rotation;
 mod child;
 mod cluster;
 mod code_cleanup;
-pub mod config;
 mod data_lock;
 mod databases;
 pub mod demo;

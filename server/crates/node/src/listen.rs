@@ -4,11 +4,10 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::{Context as _, anyhow, bail};
+use cleave_config::{CertificatePaths, Config};
 use cleave_ingress::https::{self, CertificateFiles, CertificateSource, TlsListener};
 use cleave_ingress::{IpNetwork, Listener};
 use tokio::net::TcpListener;
-
-use crate::config::{CertificatePaths, Config};
 
 /// Number of ports tried after a default port that is in use. After that, the system chooses a port.
 const PORT_ATTEMPTS: u16 = 20;

@@ -3,6 +3,7 @@
 //! The API, the log and `cleave check` all show these steps.
 
 use cleave_call::json::example_arguments;
+use cleave_config::Config;
 use cleave_protocol::api::handlers::{Import, MissingImport, NextStep, NextStepKind, describe_unsupported};
 use cleave_protocol::builtin::program::is_run;
 use cleave_protocol::builtin::websocket;
@@ -13,8 +14,6 @@ use cleave_runtime::catalog::Resolution;
 use cleave_runtime::describe::describe_missing;
 use cleave_runtime::grants::suggested_grants;
 use cleave_runtime::message_consumer::is_consumer;
-
-use crate::config::Config;
 
 /// Maximum number of interfaces that get an example call.
 const CALLS_MAX: usize = 3;

@@ -12,10 +12,10 @@ use std::time::UNIX_EPOCH;
 use anyhow::ensure;
 use cleave_broker::queue::EngineAddress;
 use cleave_common::document::{self, Backup, Declaration, Document, Format, RefuseStart};
+use cleave_config::Config;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::RESTORING;
-use crate::config::Config;
 
 pub(crate) const ORIGIN: Document<Origin, RefuseStart> = Document {
     declaration: Declaration {

@@ -7,16 +7,16 @@ use cleave_api::{OtlpReceiver, serve_otlp};
 use cleave_common::clock::Clock;
 use cleave_common::connector::TlsClient;
 use cleave_common::shutdown::Tasks;
+use cleave_config::{Config, Otlp};
 use cleave_protocol::api;
+use cleave_spans::otlp::SpanConverter;
+use cleave_spans::otlp::export::{Environment, ExportStats, Exporter};
 use cleave_traces::ExportSubscription;
-use cleave_traces::otlp::SpanConverter;
-use cleave_traces::otlp::export::{Environment, ExportStats, Exporter};
 use http::Uri;
 use tokio::net::TcpListener;
 
 use super::listen::bind_on_loopback;
 use super::stores::Stores;
-use crate::config::{Config, Otlp};
 
 /// Open sockets of the enabled listeners, and the variables of the export. Both can prevent the start.
 #[derive(Debug, Default)]

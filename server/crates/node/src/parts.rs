@@ -6,13 +6,12 @@ use std::path::Path;
 
 use cleave_call::rejection::Rejection;
 use cleave_composition::{Composed, Error, Part, append_section, without_request};
+use cleave_config::Config;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::composition::Composition;
 use cleave_runtime::host::is_reserved;
 use cleave_runtime::host::names::NAMES;
 use cleave_runtime::load_component::read_file;
-
-use crate::config::Config;
 
 /// The custom section of the first part with the hash of the whole file. So its version changes with every part.
 const WHOLE_SECTION: &str = "cleave:whole";

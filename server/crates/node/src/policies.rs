@@ -27,10 +27,10 @@ use parking_lot::Mutex;
 use self::activity::Activity;
 
 pub use self::resolve::{ResolvedPolicies, resolve_policies};
-use crate::config::{Config, EdgeName, PolicySwitches};
 use crate::handlers::Handlers;
 use crate::nodes::NodeRegistry;
 use crate::queued_edges::{edge_timeouts, resolve_queued_edges};
+use cleave_config::{Config, EdgeName, PolicySwitches};
 
 /// Maximum time for all nodes to apply a change, which waits for a change of the placement that is in progress.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(15);

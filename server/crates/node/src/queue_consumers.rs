@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use cleave_broker::queue::{HandlerProblem, Receiver};
+use cleave_config::Config;
 use cleave_protocol::builtin::program::is_async_run;
 use cleave_protocol::{HandlerName, QueueName};
 use cleave_runtime::message_consumer::{consumer_interface, consumer_problem};
 
-use super::config::Config;
 use super::handlers::{Handlers, Version};
 
 /// Returns the queues whose handler does not exist or cannot receive messages, with the reason. While files are loaded,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use cleave_broker::queue::{EdgeSettings, ErrorFormatter, ImmediateReply};
 use cleave_call::json;
 use cleave_call::wit_type::WitType;
+use cleave_config::{ATTEMPT_TIMEOUT_DEFAULT, EdgeName, EdgeRule};
 use cleave_protocol::api::edges::Delivery;
 use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::control::{EdgeTimeout, QueuedEdge};
@@ -20,7 +21,6 @@ use cleave_transport::ExportEntry;
 
 use super::affinity::exported_functions;
 use super::handlers::{Handlers, Version};
-use crate::config::{ATTEMPT_TIMEOUT_DEFAULT, EdgeName, EdgeRule};
 
 /// Maximum size of an error value that is stored as JSON.
 const ERROR_JSON_BYTES_MAX: usize = 64 * 1_024;

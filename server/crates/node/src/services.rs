@@ -7,6 +7,7 @@ use std::sync::Arc;
 use cleave_broker::queue::{QueueDispatch, QueueEdge};
 use cleave_broker::state::StateDispatch;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, ReplyFuture};
+use cleave_config::Config;
 use cleave_ingress::WebsocketService;
 use cleave_protocol::builtin::settings::DatabaseSettings;
 use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TypeHash, builtin};
@@ -17,7 +18,6 @@ use cleave_transport::ExportEntry;
 use parking_lot::RwLock;
 
 use super::stores::Stores;
-use crate::config::Config;
 
 /// For each inner part of a composed file, the handler of that file.
 pub(super) type FileOwners = Arc<RwLock<BTreeMap<HandlerName, HandlerName>>>;

@@ -30,8 +30,8 @@ use self::monitor::Occasion;
 pub(crate) use self::monitor::StoreMonitor;
 use self::registry::Registry;
 use crate::cluster::home::ClusterHome;
-use crate::config::Config;
 use crate::origin::Origin;
+use cleave_config::Config;
 
 /// Maximum time for the writers to finish.
 const CLOSE_MAX: Duration = Duration::from_secs(10);

@@ -1,5 +1,4 @@
-//! Trace storage: stores finished spans and answers queries about them. [`logs`] stores the log lines of handlers, and
-//! [`otlp`] converts spans from and to OpenTelemetry.
+//! Trace storage: stores finished spans and answers queries about them. [`logs`] stores the log lines of handlers.
 //!
 //! One task writes the SQLite file in batches; readers use their own connections.
 //!
@@ -10,20 +9,20 @@
 //! - Stored traces survive a restart. Blocks are validated when they are read, and an error names a damaged one.
 //! - The size of an answer does not grow with the trace.
 //! - Every log line is stored, whether its call is sampled or not. Only the size of all lines is limited, not their age.
-//! - An exported Cleave span is imported unchanged. A foreign span is exported as it arrived, within counted limits.
 //!
-//! Not here: head sampling and the recording of spans (`cleave-call`), counters of all calls (`cleave-router`).
+//! Not here: head sampling and the recording of spans (`cleave-call`), counters of all calls (`cleave-router`), and the
+//! formats of other systems (`cleave-spans`).
 
 mod ingest;
 pub mod logs;
 mod numbers;
-pub mod otlp;
 mod query;
-pub mod service_calls;
-mod stages;
 mod store;
 #[cfg(test)]
 mod test_harness;
+#[cfg(test)]
+#[path = "../../spans/src/test_spans.rs"]
+mod test_spans;
 #[cfg(test)]
 mod tests;
 mod view;

@@ -26,7 +26,6 @@ pub(super) mod retention;
 mod row;
 pub(super) mod sample;
 pub(super) mod span_columns;
-pub(super) mod span_limits;
 mod strings;
 pub(super) mod summary;
 pub(super) mod typical_stages;
@@ -40,13 +39,13 @@ use std::time::Duration;
 use cleave_common::api_cpu;
 use cleave_protocol::api::traces::TraceSummary;
 use cleave_protocol::{Span, TraceId};
+use cleave_spans::span_limits;
 use cleave_sqlite::{self as db, Connection, Db, Migration, SqlError, Synchronous, Writer};
 use rustc_hash::FxHashMap;
 
 use crate::numbers::saturating_i64;
 use crate::store::block::{BLOCK_SPANS_MAX, StringIds};
 use crate::store::retention::TRACE_SPANS_MAX;
-
 use active::{ActiveTrace, ActiveTraces};
 use change_log::ChangeLog;
 use confirmed_time::ConfirmedTime;

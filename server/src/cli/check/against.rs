@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use cleave_call::rejection::Rejection;
-use cleave_node::config::Config;
+use cleave_config::Config;
 use cleave_node::folder;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
+use cleave_config::Config;
 use cleave_grpc::public::PublicApi;
-use cleave_node::config::Config;
 use cleave_node::next_steps::NextSteps;
 use cleave_node::quoted;
 use cleave_placement::plan::ineffective_groups;

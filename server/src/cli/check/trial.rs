@@ -10,7 +10,7 @@ use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, ReplyFuture};
 use cleave_call::rejection::Rejection;
 use cleave_call::telemetry::{Propagated, unsampled_context};
-use cleave_node::config::Config;
+use cleave_config::Config;
 use cleave_protocol::builtin::settings;
 use cleave_protocol::{CallError, ErrorCode, Grants, HandlerName, InterfaceName, http_call};
 use cleave_runtime::artifact::Artifact;

@@ -7,15 +7,15 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use cleave_common::atomic_file;
-use cleave_node::config::Config;
+use cleave_config::Config;
+use cleave_project::Build;
+use cleave_project::dev::build;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_runtime::files::add_folders;
 
-use super::build;
 use crate::cli::client::Client;
 use crate::cli::error::Error;
-use crate::cli::project::Build;
 
 /// Maximum time until the node has accepted or refused the files. It has compiled them already.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -6,8 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Instant;
 
+use cleave_config::Config;
 use cleave_embedded::is_shop_interface;
-use cleave_node::config::Config;
+use cleave_project::dev::sources::Sources;
+use cleave_project::dev::watcher::{Change, Watcher};
+use cleave_project::dev::{build, install};
+use cleave_project::{Build, NODE_FOLDER, Project, wit_deps};
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::endpoints;
@@ -16,14 +20,11 @@ use cleave_protocol::api::next_steps::describe_steps;
 use cleave_runtime::describe::describe_missing;
 
 use super::activity::Activity;
-use super::sources::Sources;
-use super::watcher::{Change, Watcher};
-use super::{DevArgs, batch, build, install, load, start};
+use super::{DevArgs, batch, load, start};
 use crate::cli::client::{Client, default_server, for_server, option_for};
 use crate::cli::deploy;
 use crate::cli::error::{ApiError, Error};
 use crate::cli::output::{eprint_line, list, log_text, print};
-use crate::cli::project::{Build, NODE_FOLDER, Project, wit_deps};
 
 /// The node that serves a project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,7 +107,7 @@ impl<'p> Session<'p> {
         // The file was not watched while the node started.
         changes.insert(Change::Config);
         loop {
-            if let Err(error) = wit_deps::update(self.project) {
+            if let Err(error) = wit_deps::update(self.project, eprint_line) {
                 eprint_line(&error.to_string());
             }
             changes.extend(watcher.settled().await);
@@ -154,7 +155,7 @@ impl<'p> Session<'p> {
         for build in self.project.chosen().filter(is_changed) {
             let name = &build.handler;
             // This can write a lock file, which is one of the sources.
-            if let Err(error) = install::update(self.project, build).await {
+            if let Err(error) = install::update(self.project, build, eprint_line).await {
                 eprint_line(&error.to_string());
                 has_failed = true;
                 continue;
@@ -242,7 +243,7 @@ impl<'p> Session<'p> {
         let name = &build.handler;
         let deployed = match build::component(build) {
             Ok(component) => deploy::upload(&self.client, name, component, &DeployQuery::default()).await,
-            Err(error) => Err(error),
+            Err(error) => Err(error.into()),
         };
         match deployed {
             Ok(handler) => {

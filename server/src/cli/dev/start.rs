@@ -6,14 +6,14 @@
 
 use bytes::Bytes;
 use cleave_load_generator::client::{Connection, Target};
+use cleave_project::Build;
+use cleave_project::dev::build;
 use cleave_protocol::ErrorCode;
 use cleave_protocol::api::problem::Problem;
 use http::Request;
 use regex::bytes::Regex;
 
-use super::build;
 use crate::cli::load::default_target;
-use crate::cli::project::Build;
 
 const PATH: &str = "/.cleave-start";
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use cleave_common::text;
+use cleave_config::CONFIG_BYTES_MAX;
 use cleave_load::node::side::Side;
 use cleave_load_generator::client::Target;
-use cleave_node::config::CONFIG_BYTES_MAX;
 use cleave_protocol::InvalidInput;
 use cleave_protocol::api::placement::Mode;
 use cleave_protocol::file_kind::FileKind;

@@ -7,11 +7,11 @@ use std::time::Duration;
 use clap::Args;
 use cleave_load::experiments::runs::diff::{Baseline, TOLERANCE};
 use cleave_load::experiments::runs::{Store, junit};
-use cleave_load::format::parse_percent;
 use cleave_load::reports::plan::Measurement;
 use cleave_load::reports::report::Report;
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::{InvalidInput, invalid};
+use cleave_report::format::parse_percent;
 
 use super::LoadArgs;
 use super::saving::{FolderArgs, is_file};
@@ -60,7 +60,7 @@ impl CheckArgs {
         let Some(path) = &self.junit else {
             return Ok(());
         };
-        write_file(path, junit::render(report))
+        Ok(write_file(path, junit::render(report))?)
     }
 }
 

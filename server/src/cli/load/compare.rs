@@ -8,7 +8,6 @@ use std::time::Duration;
 use clap::{Args, FromArgMatches as _};
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_load::experiments::verify::concurrent::ComposedFile;
-use cleave_load::format::list;
 use cleave_load::node::side::Side;
 use cleave_load::reports::report::Report;
 use cleave_load_generator::progress::{Event, Sink};
@@ -18,6 +17,7 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{HandlerState, NextStep, NextStepKind};
 use cleave_protocol::api::placement::Mode;
 use cleave_protocol::transport::Delay;
+use cleave_report::format::list;
 use cleave_runtime::artifact::PLAIN_FUNCTIONS;
 
 use super::choice::CallArg;

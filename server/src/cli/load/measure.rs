@@ -10,7 +10,6 @@ use cleave_load::experiments::focus::NotReached;
 use cleave_load::experiments::run::{self, Options, active_faults};
 use cleave_load::experiments::runs::calls;
 use cleave_load::experiments::{faults, peak, preflight, scale};
-use cleave_load::format::list;
 use cleave_load::node::api::Api;
 use cleave_load::node::lease::Lease;
 use cleave_load::reports::plan::Measurement;
@@ -21,6 +20,7 @@ use cleave_load_generator::progress::Event;
 use cleave_load_generator::stop::Stop;
 use cleave_load_model::scenario::{Operation, Scenario};
 use cleave_protocol::api::experiments::{ExperimentKind, NewExperiment};
+use cleave_report::format::list;
 
 use super::check_answers::{self, Findings};
 use super::{LoadArgs, options};

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use cleave_load::experiments::once;
 use cleave_load::experiments::run::Options;
-use cleave_load::format::list;
 use cleave_load::node::api::Api;
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::HandlerName;
@@ -12,6 +11,7 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::load_requests::{Proposal, ProposalSource, REDACTED, RequestLine};
 use cleave_protocol::format::shell_word;
+use cleave_report::format::list;
 
 use super::Requests;
 use crate::cli::client::Client;

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cleave_config::CONFIG_BYTES_MAX;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::secrets;
-use cleave_node::config::CONFIG_BYTES_MAX;
 
 use super::arg_values::url;
 use super::scenario_file::{read_scenario, read_untrusted};

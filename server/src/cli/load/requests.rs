@@ -73,7 +73,7 @@ impl Requests {
                 .map(|operation| format!("\"{}\"", operation.name)),
         );
         let operations = match names.len() {
-            ..=NAMES_MAX => cleave_load::format::list(&names),
+            ..=NAMES_MAX => cleave_report::format::list(&names),
             many => plural(many as u64, "operation", "operations"),
         };
         format!("Requests: {operations} from {}.", self.origin)

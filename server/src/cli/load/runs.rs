@@ -211,7 +211,7 @@ fn show(args: &ShowArgs) -> Result<(), Error> {
         return print_json_text(&report.to_json());
     }
     if let Some(path) = &args.html {
-        return write_file(path, report.to_document().to_html());
+        return Ok(write_file(path, report.to_document().to_html())?);
     }
     let mut text = document_text(&report.to_document(), args.details);
     if let Some(run) = &report.run {
@@ -246,7 +246,7 @@ fn diff(args: &DiffArgs) -> Result<(), Error> {
     };
     let document = diff.into_document(run, &name);
     if let Some(path) = &args.html {
-        return write_file(path, document.to_html());
+        return Ok(write_file(path, document.to_html())?);
     }
     print(&if args.markdown {
         document.to_markdown()

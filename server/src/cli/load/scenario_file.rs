@@ -5,8 +5,8 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use cleave_common::text;
+use cleave_config::CONFIG_BYTES_MAX;
 use cleave_load_model::scenario::{Inputs, Problems, Scenario};
-use cleave_node::config::CONFIG_BYTES_MAX;
 use cleave_protocol::file_kind::FileKind;
 use cleave_protocol::{InvalidInput, invalid};
 

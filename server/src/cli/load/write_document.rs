@@ -1,11 +1,11 @@
 //! Writes a report that is a `Document` to the requested files and to standard output.
 
-use cleave_load::reports::document::Document;
+use cleave_common::output_file::OutputFile;
+use cleave_report::document::Document;
 
 use super::{LoadArgs, ResultArgs};
 use crate::cli::error::Error;
 use crate::cli::output::{print, print_json_text, write_file};
-use crate::cli::output_file::OutputFile;
 
 impl ResultArgs {
     /// Fails if one of the output files cannot be written, so that no measurement is lost.
@@ -32,9 +32,8 @@ pub(super) fn write_document(args: &LoadArgs, document: &Document, json: &str) -
         .markdown
         .iter()
         .try_for_each(|path| write_file(path, document.to_markdown()));
-    write_report(args, &document_text(document, args.results.details), json)
-        .and(html)
-        .and(markdown)
+    write_report(args, &document_text(document, args.results.details), json)?;
+    Ok(html.and(markdown)?)
 }
 
 /// Prints a report as text, or as JSON if `--json` names no file.
@@ -47,7 +46,8 @@ pub(super) fn write_report(args: &LoadArgs, text: &str, json: &str) -> Result<()
         .json
         .iter()
         .try_for_each(|path| write_file(path, json));
-    print(text).and(written)
+    print(text)?;
+    Ok(written?)
 }
 
 /// Returns the whole document, or one screen of it.

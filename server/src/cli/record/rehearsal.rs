@@ -14,61 +14,22 @@ use cleave_protocol::api::advice::SplitVerdict;
 use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
 use cleave_protocol::format::plural;
 use cleave_protocol::suggest;
-use serde::Serialize;
+use cleave_record::completion::is_machine_busy;
+use cleave_record::folder::Folder;
+use cleave_record::log::Log;
+use cleave_record::modules::Project;
+use cleave_record::peer::{Peer, Runtime};
+use cleave_record::probes::ProbeService;
+use cleave_record::program::Program;
+use cleave_record::tracer_plan::TracerPlan;
+use cleave_record::tracers::{self, Language};
 
-use super::dispatchers::Dispatchers;
-use super::folder::{self, Folder};
-use super::log::Log;
-use super::modules::Project;
-use super::peer::{Peer, Runtime};
-use super::probes::ProbeService;
-use super::program::Program;
-use super::tracers::Language;
-use super::{RecordArgs, is_machine_busy, report, say, tracers};
+use super::{RecordArgs, report, say};
 use crate::cli::error::{Error, failed, usage};
 use crate::cli::load::progress_sink;
 
 const WITHOUT_RECORDING: &str = "There is no recording with these modules, so statements on the other side's tables are not \
                                  rehearsed. Record the application first.";
-
-/// What the tracers need to know.
-#[derive(Serialize)]
-pub(super) struct TracerPlan<'p> {
-    modules: &'p [String],
-    shared: &'p [String],
-    round_trip_ms: f64,
-    /// The owner of each table, by its name in lower case and without its schema.
-    owners: BTreeMap<String, &'p str>,
-    /// The functions that another module has called, as `MODULE:NAME`. Other callbacks are copied.
-    functions: BTreeSet<String>,
-    dispatchers: Dispatchers,
-}
-
-impl<'p> TracerPlan<'p> {
-    fn new(plan: &'p RehearsalPlan, recorded: &'p Prediction, recording: &Path) -> Self {
-        let owners = recorded.tables.iter().filter_map(|table| {
-            let is_module = |owner: &&String| {
-                recorded.modules.iter().any(|module| module.name == **owner) && !plan.shared.contains(owner)
-            };
-            Some((
-                table.table.rsplit('.').next()?.to_lowercase(),
-                table.owner.as_ref().filter(is_module)?.as_str(),
-            ))
-        });
-        Self {
-            modules: &plan.split,
-            shared: &plan.shared,
-            round_trip_ms: 2.0 * plan.delay_ns as f64 / 1e6,
-            owners: owners.collect(),
-            dispatchers: folder::dispatchers(recording),
-            functions: recorded
-                .functions
-                .iter()
-                .map(|call| format!("{}:{}", call.callee, call.function))
-                .collect(),
-        }
-    }
-}
 
 /// Returns the exit code of the program.
 pub(super) async fn run(args: &RecordArgs, mut project: Project, temporary: &Path) -> Result<u8, Error> {
@@ -84,9 +45,9 @@ pub(super) async fn run(args: &RecordArgs, mut project: Project, temporary: &Pat
         say(WITHOUT_RECORDING);
     }
 
-    let folder = Folder::open(&temporary.join("rehearsal"))?;
-    let mut log = Log::create(&folder.path)?;
-    let probes = ProbeService::start(&temporary.join("probes"))?;
+    let folder = Folder::open(&temporary.join("rehearsal"), say)?;
+    let mut log = Log::create(&folder.path, say)?;
+    let probes = ProbeService::start(&temporary.join("probes"), say)?;
     let variables = tracers::install(
         temporary,
         project,
@@ -134,7 +95,7 @@ pub(super) async fn run(args: &RecordArgs, mut project: Project, temporary: &Pat
 
     let shown = match log.rehearsal.report(plan, servers, summary.warnings) {
         Some(result) => report::show(args, &result.to_document(), &result),
-        None => log.check_seen(project, summary.seen, code).and_then(|()| {
+        None => log.check_seen(project, summary.seen, code).map_err(Error::from).and_then(|()| {
             Err(failed!(
                 "none of {} had a call across this boundary, so the split adds nothing to them; a route moves with \
                  its module, and middleware is copied",

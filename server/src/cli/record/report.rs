@@ -3,18 +3,18 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use cleave_load::reports::document::Document;
+use cleave_config::Config;
 use cleave_load_predict::document::describe;
 use cleave_load_predict::systems::predict_files;
-use cleave_node::config::Config;
 use cleave_node::dev::{self, DevNode, RECORDING_LINK};
 use cleave_node::quoted;
 use cleave_protocol::api::predictions::{Prediction, PredictionRequest};
 use cleave_protocol::format::shell_word;
+use cleave_record::baseline::{self, Baseline};
+use cleave_record::modules::Project;
+use cleave_report::document::Document;
 use serde::Serialize;
 
-use super::baseline::{self, Baseline};
-use super::modules::Project;
 use super::{OUTPUT_DEFAULT, RecordArgs, say};
 use crate::cli::error::{Error, failed};
 use crate::cli::load::{document_text, progress_sink};
@@ -73,7 +73,7 @@ pub(super) fn answer(
     }
 
     if let Some(file) = &args.save_baseline {
-        baseline::save(prediction, file)?;
+        baseline::save(prediction, file, say)?;
         if let Some(name) = only_module {
             say(&format!(
                 "warning: `{name}` has all recorded routes, so the baseline can miss dependencies between them; divide it \
@@ -81,7 +81,10 @@ pub(super) fn answer(
             ));
         }
     }
-    baseline.map_or(Ok(()), |baseline| baseline.check(prediction, &args.output))
+    if let Some(baseline) = baseline {
+        baseline.check(prediction, &args.output, &progress_sink(true), say)?;
+    }
+    Ok(())
 }
 
 fn module_with_all_routes(prediction: &Prediction) -> Option<&String> {
@@ -109,7 +112,7 @@ fn print_answer(args: &RecordArgs, document: &Document, json: &impl Serialize) -
 fn write_page(args: &RecordArgs, document: &Document) -> Result<(), Error> {
     args.html
         .as_ref()
-        .map_or(Ok(()), |file| write_file(file, document.to_html()))
+        .map_or(Ok(()), |file| Ok(write_file(file, document.to_html())?))
 }
 
 /// Shows the recording in the web UI of a new node, until Ctrl-C.

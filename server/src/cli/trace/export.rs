@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use cleave_common::output_file::OutputFile;
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_protocol::TraceId;
 use cleave_protocol::api::endpoints;
@@ -10,7 +11,6 @@ use cleave_protocol::format::plural;
 use crate::cli::Remote;
 use crate::cli::error::{Error, failed};
 use crate::cli::output::eprint_line;
-use crate::cli::output_file::OutputFile;
 
 /// Writes traces to a file, one per line.
 pub(super) async fn export(remote: &Remote, traces: &[TraceId], to: &Path) -> Result<(), Error> {

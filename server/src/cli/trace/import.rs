@@ -10,8 +10,8 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::foreign_edges::TimeRange;
 use cleave_protocol::api::traces::Imported;
 use cleave_protocol::format::{count, plural};
-use cleave_traces::otlp::files::paths::{self, FileError};
-use cleave_traces::otlp::files::{Document, PART_BYTES};
+use cleave_spans::otlp::files::paths::{self, FileError};
+use cleave_spans::otlp::files::{Document, PART_BYTES};
 use serde::Serialize;
 
 use crate::cli::Remote;

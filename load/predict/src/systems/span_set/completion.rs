@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use cleave_protocol::{InvalidInput, SpanKind, invalid};
-use cleave_traces::service_calls::{Name, Party, PartyKind, TraceCalls};
+use cleave_spans::service_calls::{Name, Party, PartyKind, TraceCalls};
 
 use super::{Record, SpanSet};
 use crate::names;

@@ -4,8 +4,8 @@
 use std::collections::HashMap;
 
 use cleave_common::statistics::MARGIN;
-use cleave_load::format::plural;
-use cleave_traces::service_calls::Name;
+use cleave_report::format::plural;
+use cleave_spans::service_calls::Name;
 
 use super::{Request, Workload};
 use crate::advice::share;

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::SpanKind;
-use cleave_traces::service_calls::{Name, Names};
+use cleave_spans::service_calls::{Name, Names};
 
 use super::Trace;
 use crate::systems::modules::Modules;

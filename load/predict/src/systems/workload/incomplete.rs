@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use cleave_protocol::api::predictions::TraceGapKind;
-use cleave_traces::service_calls::Name;
+use cleave_spans::service_calls::Name;
 
 use super::{Request, Workload};
 use crate::REQUESTS_MIN;

@@ -5,7 +5,7 @@
 //! module is a call of that module. `rehearsal.py` and `rehearsal.cjs` have the same rules.
 
 use cleave_protocol::api::predictions::{PricedEdgeKind, TraceGapKind};
-use cleave_traces::service_calls::{Lack, Name, PartyKind, ServiceCall};
+use cleave_spans::service_calls::{Lack, Name, PartyKind, ServiceCall};
 
 use super::effects::Effects;
 use super::{Boundary, Call, Edge, Ends, StepName, Trace, Workload};

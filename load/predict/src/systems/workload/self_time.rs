@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use cleave_protocol::SpanKind;
-use cleave_traces::service_calls::COARSE_NS;
+use cleave_spans::service_calls::COARSE_NS;
 
 use super::{Trace, Workload};
 use crate::systems::selection::is_scrape;

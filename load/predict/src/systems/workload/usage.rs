@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cleave_protocol::SpanKind;
-use cleave_traces::service_calls::Name;
+use cleave_spans::service_calls::Name;
 
 use super::marks::Mark;
 use super::{Trace, Workload};

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::reports::document::BarPart;
+use cleave_report::document::BarPart;
+
 use crate::statistics::traced_calls::AwaitedCalls;
 
 /// Number of named rows that a screen has room for.

@@ -6,12 +6,11 @@ use axum::Json;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use cleave_ingress::blocking::run_blocking;
-
 use cleave_protocol::TraceId;
 use cleave_protocol::api::foreign_edges::TimeRange;
 use cleave_protocol::api::traces::Imported;
-use cleave_traces::otlp::files::{self, Damage, Documents};
-use cleave_traces::otlp::{self, Encoding, Ingested, SpanConverter};
+use cleave_spans::otlp::files::{self, Damage, Documents};
+use cleave_spans::otlp::{self, Encoding, Ingested, SpanConverter};
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 
 use super::extract::{PathParam, read_typed_body};

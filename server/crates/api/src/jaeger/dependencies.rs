@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cleave_protocol::api::foreign_edges::ForeignEdgesQuery;
-use cleave_traces::otlp::parse_rfc3339;
+use cleave_spans::otlp::parse_rfc3339;
 use serde_json::{Value, json};
 
 use super::params::{QueryPairs, invalid_param, param_alias};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use cleave_call::telemetry::fields;
-use cleave_traces::otlp::conventions::SCOPE;
-use cleave_traces::otlp::{handler_name_for_service, parse_rfc3339};
+use cleave_spans::otlp::conventions::SCOPE;
+use cleave_spans::otlp::{handler_name_for_service, parse_rfc3339};
 use cleave_traces::{Column, Condition, Field, KINDS, Literal, Op, Query};
 use serde::Deserialize;
 

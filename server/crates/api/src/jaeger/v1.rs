@@ -6,10 +6,8 @@ use axum::Json;
 use axum::extract::{Path, Query};
 use axum::response::{IntoResponse, Response};
 use cleave_call::telemetry::fields;
-use cleave_traces::otlp::handler_name_for_service;
-use cleave_traces::otlp::model::{
-    self, Event, InstrumentationScope, KeyValue, Resource, ResourceSpans, Span,
-};
+use cleave_spans::otlp::handler_name_for_service;
+use cleave_spans::otlp::model::{self, Event, InstrumentationScope, KeyValue, Resource, ResourceSpans, Span};
 use serde_json::{Value, json};
 
 use super::params::{QueryPairs, parse_v1_search};

@@ -2,9 +2,9 @@
 
 use cleave_load::experiments::runs::diff::{Baseline, TOLERANCE};
 use cleave_load::reports::diff::RunDiff;
-use cleave_load::reports::document::{Cell, Section, Table, Tone};
 use cleave_load::reports::report::Report;
 use cleave_protocol::api::load_runs::{LoadDiff, LoadDiffCell, LoadDiffColumn, LoadDiffSection};
+use cleave_report::document::{Cell, Section, Table, Tone};
 
 use super::Error;
 

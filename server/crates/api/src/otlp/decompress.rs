@@ -4,7 +4,7 @@ use std::io::Read;
 
 use bytes::Bytes;
 use cleave_ingress::blocking::run_blocking;
-use cleave_traces::otlp::BODY_BYTES_MAX;
+use cleave_spans::otlp::BODY_BYTES_MAX;
 use flate2::read::MultiGzDecoder;
 use http::HeaderValue;
 

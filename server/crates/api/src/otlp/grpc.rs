@@ -8,7 +8,7 @@ use bytes::Bytes;
 use cleave_grpc::{Code, Status, frame};
 use cleave_ingress::blocking::run_blocking;
 use cleave_ingress::body;
-use cleave_traces::otlp::{self, BODY_BYTES_MAX, Encoding};
+use cleave_spans::otlp::{self, BODY_BYTES_MAX, Encoding};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method, Request};
 use http_body_util::{BodyExt as _, Full};

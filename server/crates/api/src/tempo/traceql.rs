@@ -8,8 +8,8 @@
 
 use cleave_call::telemetry::fields;
 use cleave_protocol::{InvalidInput, invalid};
-use cleave_traces::otlp::conventions::LOG_EVENT;
-use cleave_traces::otlp::handler_name_for_service;
+use cleave_spans::otlp::conventions::LOG_EVENT;
+use cleave_spans::otlp::handler_name_for_service;
 use cleave_traces::{Column, Condition, Field, Literal, Op, Query};
 
 use super::trace_search::{attribute_compares, name_compares};

@@ -7,8 +7,8 @@
 use cleave_call::telemetry::fields;
 use cleave_protocol::api::placement::Mode;
 use cleave_protocol::{HandlerName, Transport};
-use cleave_traces::otlp::conventions::SYSTEM;
-use cleave_traces::otlp::handler_name_for_service;
+use cleave_spans::otlp::conventions::SYSTEM;
+use cleave_spans::otlp::handler_name_for_service;
 use cleave_traces::{Column, Condition, Field, Literal, Op};
 
 use super::equals;

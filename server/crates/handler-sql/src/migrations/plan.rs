@@ -1,10 +1,10 @@
 //! `Plan`: what the files of a folder would do to a database with a certain history. Pure.
 
 use cleave_protocol::{InvalidInput, invalid};
+use cleave_sql_text::{UpSection, split_script};
 
 use super::history::History;
 use super::{MigrationFile, Migrations};
-use crate::statement::{UpSection, split_script};
 use crate::{Contents, System};
 
 /// The baseline of a database whose tables come from none of the files.

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use cleave_protocol::builtin::settings::DatabaseSettings;
+use cleave_sql_text::{Commits, MIGRATIONS_TABLE, UpSection, split_script};
 use sqlx::migrate::{Migrate, MigrateError, Migration};
 use sqlx::{
     AssertSqlSafe, Connection, Executor as _, PgConnection, SqlSafeStr as _, SqlStr, SqliteConnection,
@@ -13,8 +14,7 @@ use sqlx::{
 
 use super::history::{History, Tables, how_to_go_on};
 use super::plan::Plan;
-use super::{MIGRATIONS_TABLE, MigrationFile, Migrations, explain_sqlite, store};
-use crate::statement::{Commits, UpSection, split_script};
+use super::{MigrationFile, Migrations, explain_sqlite, store};
 use crate::{Error, System, postgres, sqlite};
 
 /// Postgres's code for a lock that was not free in time.

@@ -1,9 +1,9 @@
 //! Statements on the records of migrations, and on their lock.
 
+use cleave_sql_text::MIGRATIONS_TABLE;
 use crc::{CRC_32_ISO_HDLC, Crc};
 use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr as _, SqlStr, SqliteConnection};
 
-use super::MIGRATIONS_TABLE;
 use super::history::{Row, Tables};
 
 pub(super) const BEGIN: SqlStr = SqlStr::from_static("BEGIN");

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use cleave_sql_text::MIGRATIONS_TABLE;
 use rusqlite::config::DbConfig;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
 use rusqlite::{Connection, ffi};
 
-use crate::migrations::MIGRATIONS_TABLE;
 use crate::pool::WAIT_MAX;
 use crate::store_id::ID_TABLE;
 

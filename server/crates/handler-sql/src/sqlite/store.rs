@@ -1,8 +1,7 @@
 //! Cleave's own statements on the connections of handlers and of migrations.
 
 use cleave_protocol::builtin::settings::DatabaseSettings;
-
-use crate::migrations::MIGRATIONS_TABLE;
+use cleave_sql_text::MIGRATIONS_TABLE;
 
 /// Size of the pages of files that Cleave creates.
 const PAGE_BYTES: u64 = 4_096;

@@ -4,9 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::Args;
+use cleave_config::{CLUSTER_PORT, cluster_address};
 use cleave_protocol::{InvalidInput, MachineName, invalid};
-
-use crate::config::{CLUSTER_PORT, cluster_address};
 
 /// Arguments of `cleave join`.
 #[derive(Debug, Clone, Args)]

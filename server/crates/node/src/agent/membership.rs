@@ -13,6 +13,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow, bail};
 use cleave_common::atomic_file;
 use cleave_common::clock::Clock;
+use cleave_config::CLUSTER_PORT;
 use cleave_placement::cluster::Token;
 use cleave_protocol::control::Credentials;
 use cleave_protocol::machine::{JoinReply, JoinRequest};
@@ -24,7 +25,6 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::args::JoinArgs;
-use crate::config::CLUSTER_PORT;
 use crate::listen::hostname;
 
 /// Environment variable for the token. Other users of the machine can see the arguments of a process.

@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, anyhow};
 use cleave_broker::queue::import_state;
 use cleave_common::clock::Clock;
 use cleave_common::error_chain;
+use cleave_config::{Config, Store};
 use cleave_placement::cluster::{self, ClusterStore, Document, DocumentStorage};
 use cleave_queue_engines::postgres::home::{HomeFiles, HomeLease, HomeStore};
 use cleave_runtime::inspect::inspect;
@@ -21,7 +22,6 @@ use super::sealing_key::SealingKey;
 use crate::agent::components::ComponentReceiver;
 use crate::cluster::cluster_document;
 use crate::cluster::files::{ClusterFiles, OtherCluster};
-use crate::config::{Config, Store};
 use crate::listen::hostname;
 
 /// Interval at which a node that stands by gets changed handlers.

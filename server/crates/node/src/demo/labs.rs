@@ -223,7 +223,7 @@ backoff_growth = \"fixed\"
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
+    use cleave_config::Config;
 
     #[test]
     fn every_participant_has_a_component_and_a_timer() {

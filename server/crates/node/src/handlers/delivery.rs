@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use cleave_call::rejection::Rejection;
+use cleave_config::{EdgeName, EdgeRule, Problem, known_edges};
 use cleave_protocol::api::edges::Delivery;
 use cleave_protocol::{EdgePattern, HandlerName, InterfaceName, InvalidInput, KnownEdge, invalid};
 
 use super::Handlers;
-use crate::config::{EdgeName, EdgeRule, Problem, known_edges};
 use crate::queued_edges;
 
 /// The deliveries of experiments.

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 use cleave_call::rejection::Rejection;
 use cleave_composition::Wire;
+use cleave_config::Config;
 use cleave_protocol::{EdgeName, HandlerName, InterfaceName};
 use cleave_runtime::HandlerPolicy;
 use cleave_runtime::artifact::routed_interface;
 use cleave_runtime::catalog::Wiring;
 
 use super::{Entry, HandlerTable, Handlers, Version};
-use crate::config::Config;
 
 /// An inner part of a version.
 #[derive(Clone)]

@@ -6,12 +6,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use cleave_config::{Config, PublicSections};
 use cleave_grpc::public::PublicApi;
 use parking_lot::{Mutex, RwLock};
 
 use super::HandlerTable;
 use crate::bindings_file::{BindingsFile, PUBLIC_BINDINGS};
-use crate::config::{Config, PublicSections};
 use crate::protos_file::ProtosFile;
 
 /// The public interfaces of a home node.

@@ -12,6 +12,7 @@ use cleave_call::dispatch::Dispatcher;
 use cleave_call::rejection::Rejection;
 use cleave_call::telemetry::Recorder;
 use cleave_common::error_chain;
+use cleave_config::{Config, Database};
 use cleave_protocol::builtin::settings::HandlerSettings;
 use cleave_protocol::{DatabaseName, Grants, HandlerName};
 use cleave_runtime::HandlerPolicy;
@@ -20,7 +21,6 @@ use tokio::task::spawn_blocking;
 
 use super::loading::unexpected_failure;
 use super::{Handlers, Version};
-use crate::config::{Config, Database};
 use crate::origin::{self, Origin};
 use crate::services::{FileOwners, Services};
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cleave_common::console::print_line;
 use cleave_common::text::escape;
+use cleave_config::Config;
 use cleave_ingress::HomeState as _;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::handlers::Handler;
@@ -14,7 +15,6 @@ use cleave_runtime::compile_queue::CompileProgress;
 use super::api_backend::{has_version, is_serving};
 use super::{Home, args};
 use crate::browser;
-use crate::config::Config;
 use crate::next_steps::NextSteps;
 
 /// Maximum time for which an announcement waits until calls reach its handler, which may lack a machine.

@@ -4,8 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-
-use crate::config::cluster_address;
+use cleave_config::cluster_address;
 
 /// Arguments of `cleave up`.
 #[derive(Debug, Clone, Args)]

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::bail;
 use cleave_common::shutdown_signals::ShutdownSignals;
+use cleave_config::Config;
 use cleave_placement::PlacementController;
 use cleave_placement::cluster::{ClusterData, ClusterStore};
 use cleave_protocol::api::placement::Placement;
 
 use super::Home;
 use crate::cluster::home::ClusterHome;
-use crate::config::Config;
 
 /// Time to end requests and to store traces after another node has become home.
 const STEP_DOWN_MAX: Duration = Duration::from_secs(5);

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cleave_config::Problem;
 use cleave_runtime::compile_queue::CompileProgress;
 
 use super::Home;
 use crate::affinity::resolve_affinities;
-use crate::config::Problem;
 use crate::folder::Folder;
 use crate::former_names;
 use crate::queued_edges::resolve_queued_edges;

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use cleave_call::wit_type::FunctionType;
+use cleave_config::{Config, EdgeName, EdgeRule};
 use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::policy::{ALL_FUNCTIONS, ConstantResult, EdgePolicy, EdgePolicyRoute, Fallback};
 use cleave_protocol::{
@@ -15,7 +16,6 @@ use cleave_protocol::{
 use cleave_runtime::catalog::{self, Artifacts};
 
 use super::constants;
-use crate::config::{Config, EdgeName, EdgeRule};
 
 /// The methods by which a policy refers to HTTP requests.
 const METHODS: [&str; 8] = [

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
+use cleave_config::DATABASES_FOLDER;
 use cleave_handler_sql::{Contents, Error, Identity, Inspector, System};
 use cleave_protocol::builtin::settings::DatabaseSettings;
 use cleave_queue_engines::StoreId;
 
 use super::registry::{Entry, Found, Loss, Place, WITH_TABLES, WITHOUT_TABLES};
-use crate::config::DATABASES_FOLDER;
 
 /// Returns the name that a database has among the stores.
 pub(super) fn store_name(database: &str) -> String {

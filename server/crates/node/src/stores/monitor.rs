@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use cleave_api::ApiError;
 use cleave_broker::queue::{QueueStore, Queues};
 use cleave_common::document;
+use cleave_config::DATA_FOLDERS;
 use cleave_protocol::api::attention::Concern;
 use cleave_queue_engines::StoreId;
 use futures_util::future::join_all;
@@ -24,7 +25,6 @@ use super::registry::{
 };
 use super::{WatchedDatabase, document_id, folder_id};
 use crate::backup::OBJECTS;
-use crate::config::DATA_FOLDERS;
 use crate::documents;
 
 /// Pause between two regular checks.

@@ -6,9 +6,9 @@ use std::convert::Infallible;
 
 use cleave_call::telemetry::fields;
 use cleave_protocol::HandlerName;
+use cleave_spans::otlp::service_slug;
 
 use super::{Column, Condition, Field, Literal, Op, Query};
-use crate::otlp::service_slug;
 use crate::store::StringTable;
 
 /// Maximum number of services that one slug stands for.

@@ -1,12 +1,12 @@
 //! Marks traces that came from outside, and selects those with spans of other programs.
 
 use cleave_protocol::Span;
+use cleave_spans::otlp::is_foreign;
 use cleave_sqlite::{Connection, SqlError};
 use sqlx::sqlite::SqliteConnection;
 
 use super::versions::TraceVersion;
 use crate::numbers::saturating_i64;
-use crate::otlp::is_foreign;
 
 /// Time between the end of a span and its arrival, from which its age counts from the arrival.
 const LATE_NS: u64 = 60_000_000_000;

@@ -6,6 +6,7 @@
 use cleave_call::telemetry::fields;
 use cleave_protocol::span::{Attribute, Link, Stages, Value};
 use cleave_protocol::{ErrorCode, Span, SpanKind, SpanStatus, TraceId, Transport};
+use cleave_spans::stages;
 use cleave_sqlite::{Connection, Row, SqlError};
 
 use super::active::ActiveTrace;
@@ -13,7 +14,6 @@ use super::insert;
 use super::pending_blocks::PendingBlocks;
 use super::row::{corrupt_value, handler, node, span_id, trace_id};
 use super::strings::StringTable;
-use crate::stages;
 use crate::store::block::BLOCK_SPANS_MAX;
 
 /// Number of spans that are packed in one transaction.

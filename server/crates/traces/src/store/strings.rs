@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cleave_protocol::{EdgeName, HandlerName, Span, SpanStatus};
+use cleave_spans::otlp::service_slug;
 use cleave_sqlite::{Connection, SqlError};
 use parking_lot::RwLock;
 use rustc_hash::FxHashMap;
 
-use crate::otlp::service_slug;
 use crate::store::block::StringIds;
 
 /// Maximum number of strings: thousands of handlers with dozens of edges each.

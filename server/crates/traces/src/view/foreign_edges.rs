@@ -13,12 +13,12 @@ use cleave_protocol::api::foreign_edges::{
     EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges, ForeignEdgesQuery, ForeignOverhead,
 };
 use cleave_protocol::{HandlerName, Span};
+use cleave_spans::otlp::printable_name;
+use cleave_spans::service_calls::{Names, Party, PartyKind, ServiceCall, SpanFacts, TraceCalls};
 
 use super::analysis_cache::AnalysisCache;
 use super::detail::run_blocking;
 use super::foreign_traces::{ForeignSample, unpack};
-use crate::otlp::printable_name;
-use crate::service_calls::{Names, Party, PartyKind, ServiceCall, SpanFacts, TraceCalls};
 use crate::store::StringTable;
 use crate::store::blocks::StoredBlock;
 use crate::store::versions::TraceVersion;

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use cleave_call::telemetry::fields;
 use cleave_protocol::span::{Attribute, Link, Log, Stages, Value};
 use cleave_protocol::{ErrorCode, HandlerName, NodeName, Span, SpanId, SpanStatus, TraceId};
+use cleave_spans::stages;
 use rustc_hash::FxHashMap;
 
 use super::StringIds;
 use super::bytes::{CorruptBlock, Dictionary, Reader, put_signed_varint, put_varint};
 use super::columns::flag;
 use super::head::Head;
-use crate::stages;
 
 const PART: &str = "its details section";
 
