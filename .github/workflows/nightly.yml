@@ -1,11 +1,10 @@
-# Runs what is too slow for each change, or needs the tools of other projects. A release waits for it too.
+# Runs what is too slow for each change, or needs the tools of other projects. It reports, and blocks no release.
 name: Nightly
 
 on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
-  workflow_call:
 
 permissions:
   contents: read

@@ -18,10 +18,27 @@ jobs:
       contents: read
     uses: ./.github/workflows/ci.yml
 
-  nightly:
+  upgrade:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
     permissions:
       contents: read
-    uses: ./.github/workflows/nightly.yml
+    container:
+      # As in ci.yml, which gives the reasons.
+      image: rust:1-bookworm
+      options: --privileged --init --shm-size 1g
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+          # The previous releases are built from the history.
+          fetch-depth: 0
+      - name: Prepare the container
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          apt-get update
+          rustup toolchain install
+      - run: cargo xtask soak upgrade
 
   build:
     strategy:
@@ -46,36 +63,20 @@ jobs:
         run: |
           # The checkout belongs to the user of the runner, and the packages get their time from git.
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          apt-get update
+          apt-get install --yes python3-venv
           rustup toolchain install
           rustup component add llvm-tools
-      - name: Compare the tag with the version
-        run: |
-          package=$(cargo pkgid --package cleave)
-          version=${package##*[#@]}
-          if [ "v$version" != "$GITHUB_REF_NAME" ]; then
-            echo "::error::The tag is $GITHUB_REF_NAME, but Cargo.toml has the version $version."
-            exit 1
-          fi
-      - run: cargo xtask train
-      - run: cargo xtask dist --pgo target/pgo/cleave.profdata
-      - run: cargo xtask image --pgo target/pgo/cleave.profdata
-      - name: Collect the files
-        run: |
-          mkdir release
-          cp target/dist/cleave* target/image/*.tar release/
-          # npm's launcher is the same for all machines, and two artifacts must not have the same file.
-          [ "$(uname -m)" = x86_64 ] || rm "release/cleave-cli-${GITHUB_REF_NAME#v}.tgz"
-          # Two trainings never count the same, so only this profile gives the same binary again.
-          gzip --no-name <target/pgo/cleave.profdata >release/cleave-${{ matrix.architecture }}.profdata.gz
+      - run: cargo xtask release "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v6
         with:
           name: release-${{ matrix.architecture }}
-          path: release/
+          path: target/publish/
           if-no-files-found: error
           retention-days: 7
 
   image:
-    needs: [test, nightly, build]
+    needs: [test, upgrade, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -100,7 +101,7 @@ jobs:
           docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
 
   pypi:
-    needs: [test, nightly, build]
+    needs: [test, upgrade, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     environment: release
@@ -116,7 +117,7 @@ jobs:
       - uses: pypa/gh-action-pypi-publish@release/v1
 
   npm:
-    needs: [test, nightly, build]
+    needs: [test, upgrade, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     environment: release

@@ -22,8 +22,8 @@ use anyhow::{Context, Result, ensure};
 
 use self::binary::{Binary, Requirements};
 use self::licenses::{Licenses, StandardTexts};
-pub use self::tree::GZIP_LEVEL;
-use self::tree::{Tree, gz};
+use self::tree::Tree;
+pub use self::tree::{GZIP_LEVEL, gz};
 pub use self::wheel::WHEEL;
 use crate::embedded::{self, Part};
 use crate::progress::{Progress, print_detail};
@@ -51,10 +51,10 @@ several GB of memory. With CARGO_PROFILE_COMPACT_LTO=thin it needs less.
 Needs `strip`, `objdump`, coreutils, npm and python3. Zig, cargo-zigbuild and wheel are installed
 from PyPI below target. See docs/install.md for the installation.";
 
-const CHECKSUMS: &str = "SHA256SUMS";
+pub const CHECKSUMS: &str = "SHA256SUMS";
 
 /// Name in PyPI and npm, where `cleave` belongs to others.
-const REGISTRY_NAME: &str = "cleave-cli";
+pub const REGISTRY_NAME: &str = "cleave-cli";
 const SUMMARY: &str = "Run modules together or apart, trace every call, and measure what a split costs";
 const DESCRIPTION: &str = include_str!("../../packaging/description.md");
 const LICENSE: &str = env!("CARGO_PKG_LICENSE");
@@ -116,7 +116,7 @@ pub fn run(project: &Project, options: &CompactOptions) -> Result<()> {
 }
 
 /// Fails early if the binary cannot be built, or would contain old files.
-fn check_requirements(project: &Project) -> Result<()> {
+pub fn check_requirements(project: &Project) -> Result<()> {
     server::check_c_compiler()?;
     let stale: Vec<&str> = embedded::stale(project)?.into_iter().map(Part::name).collect();
     ensure!(

@@ -33,6 +33,7 @@ mod needs;
 mod progress;
 mod project;
 mod python_tool;
+mod release;
 mod server;
 mod soak;
 mod standalone;
@@ -90,6 +91,8 @@ enum Command {
     /// Record a profile with which `dist` and `image` make a faster server
     #[command(after_help = train::HELP)]
     Train,
+    /// Make and try the files of a release
+    Release(release::Options),
     /// Check format, clippy and the licences of dependencies
     #[command(after_help = lint::HELP)]
     Lint,
@@ -140,6 +143,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Dist(options) => dist::run(&project, &options),
         Command::Image(options) => dist::image::run(&project, &options),
         Command::Train => train::run(&project),
+        Command::Release(options) => release::run(&project, &options),
         Command::Lint => lint::run(&project),
         Command::Bench(options) => bench::run(&project, &options),
         Command::Soak(options) => soak::run(&project, &options),

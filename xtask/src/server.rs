@@ -38,7 +38,7 @@ pub fn build(project: &Project, arguments: &[&str]) -> Result<()> {
 pub struct CompactOptions {
     /// Optimize the server with this profile of `cargo xtask train`
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
-    pgo: Option<PathBuf>,
+    pub pgo: Option<PathBuf>,
 }
 
 /// Parses an argument. The path becomes absolute, because cargo runs programs in the folders of their crates.

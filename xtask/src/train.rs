@@ -31,12 +31,17 @@ const TRAINING: [&str; 5] = ["load", "--demo", "--compare", "together,apart", "-
 /// Exit code of a load test whose generator was the bottleneck. Only its counts are needed.
 const GENERATOR_TOO_SLOW: i32 = 4;
 
+/// Returns the file that a training writes.
+pub fn profile(project: &Project) -> PathBuf {
+    project.target.join("pgo/cleave.profdata")
+}
+
 pub fn run(project: &Project) -> Result<()> {
     server::check_c_compiler()?;
     let merger = find_merger(project)?;
     let folder = project.target.join("pgo");
     let counts = folder.join("raw");
-    let profile = folder.join("cleave.profdata");
+    let profile = profile(project);
     let mut steps = Progress::new(3);
     let binary = steps.run("Build a server that counts", || {
         server::build_instrumented(project, &counts)
