@@ -368,14 +368,8 @@ pub fn utf16_offset(text: &str, byte: usize) -> usize {
     text.get(..byte).unwrap_or(text).encode_utf16().count()
 }
 
-/// Parses a syntax error of the server (`at character 14: …`). Returns the byte offset in the query, and the message.
-pub fn parse_error_position<'a>(detail: &'a str, query: &str) -> Option<(usize, &'a str)> {
-    let (_, message) = detail.split_once("at character ")?;
-    let (at, text) = message.split_once(": ")?;
-    let at: usize = at.parse().ok()?;
-    let byte = query
-        .char_indices()
-        .nth(at.checked_sub(1)?)
-        .map_or(query.len(), |(byte, _)| byte);
-    Some((byte, text))
+/// Converts a position in characters, from 1, to a byte offset.
+pub fn character_offset(text: &str, at: usize) -> usize {
+    let character = text.char_indices().nth(at.saturating_sub(1));
+    character.map_or(text.len(), |(byte, _)| byte)
 }

@@ -150,7 +150,7 @@ async fn wait_until_empty(client: &Client, name: &MachineName, timeout: Duration
         if nodes.is_empty() {
             return Ok(());
         }
-        if let Some(reason) = obstacle(client, name).await? {
+        if let Some(reason) = obstacle(client, &machine).await? {
             return Err(failed!(
                 "{} cannot leave `{name}`: {reason}; `cleave machine drain {name} --cancel` ends the drain",
                 list(&nodes)
@@ -173,9 +173,14 @@ async fn wait_until_empty(client: &Client, name: &MachineName, timeout: Duration
 }
 
 /// Returns the error of the placement if a handler may run on no other machine. Waiting does not help then.
-async fn obstacle(client: &Client, name: &MachineName) -> Result<Option<String>, Error> {
-    let error = client.fetch(&endpoints::PLACEMENT).await?.error;
-    Ok(error.filter(|error| error.contains(&format!("may run only on `{name}`, which"))))
+async fn obstacle(client: &Client, machine: &Machine) -> Result<Option<String>, Error> {
+    let placement = client.fetch(&endpoints::PLACEMENT).await?;
+    let stranded = placement.without_machine.iter();
+    let mut nodes = stranded
+        .filter_map(|handler| placement.handlers.get(handler))
+        .flat_map(|place| &place.nodes);
+    let is_stuck = nodes.any(|node| node.machine().as_ref() == Some(&machine.name));
+    Ok(placement.error.clone().filter(|_| is_stuck))
 }
 
 async fn find(client: &Client, name: &MachineName) -> Result<Machine, Error> {

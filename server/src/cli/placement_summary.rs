@@ -114,6 +114,7 @@ mod tests {
             file: Placement::default(),
             handlers: members.iter().map(place).collect(),
             notes: plan::warnings(&placement, &plan),
+            without_machine: Vec::new(),
             error: None,
         }
     }

@@ -213,6 +213,7 @@ fn own_problem(code: &str, title: &str, detail: &str) -> Problem {
         code: code.to_owned(),
         detail: detail.to_owned(),
         pointer: None,
+        syntax_error: None,
         trace_id: None,
         stack: None,
     }

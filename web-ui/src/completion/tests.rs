@@ -92,16 +92,7 @@ fn never_panics_on_odd_text_or_caret() {
 
 #[test]
 fn finds_error_position() {
-    let detail = "the query is not valid: at character 4: found `5`, expected a duration such as `5ms`";
-    assert_eq!(
-        parse_error_position(detail, "ü > 5"),
-        Some((4, "found `5`, expected a duration such as `5ms`"))
-    );
-    assert_eq!(
-        parse_error_position("at character 9: found the end", "abc"),
-        Some((3, "found the end"))
-    );
-    assert_eq!(parse_error_position("there is no trace", "abc"), None);
+    assert_eq!((character_offset("ü > 5", 4), character_offset("abc", 9)), (4, 3));
     assert_eq!(
         (byte_offset("aü\u{1f600}b", 4), utf16_offset("aü\u{1f600}b", 7)),
         (7, 4)

@@ -72,6 +72,8 @@ pub struct PublicInterface {
     pub service: Option<ServiceDescriptor>,
     /// What is left out, and why.
     pub notes: Vec<String>,
+    /// What this version has broken for existing clients.
+    pub breaks: Vec<String>,
 }
 
 /// A public function.
@@ -145,8 +147,7 @@ impl PublicApi {
                 continue;
             };
             if old.wit == now.wit {
-                now.notes
-                    .extend(old.notes.iter().filter(|note| note.starts_with(BREAKS)).cloned());
+                now.breaks.clone_from(&old.breaks);
                 continue;
             }
             for old in &old.functions {
@@ -159,7 +160,7 @@ impl PublicApi {
                     None => "it was removed".to_owned(),
                 };
                 if !reasons.is_empty() {
-                    now.notes
+                    now.breaks
                         .push(format!("{BREAKS} of `{}`: {reasons}; {REMEDY}", old.path));
                 }
             }
@@ -177,11 +178,12 @@ impl PublicApi {
                 .filter(is_own)
                 .eq(before.listed.iter().filter(is_own))
             {
-                old.notes.clear();
+                old.breaks.clear();
             }
         }
         retired.extend(before.interfaces.iter().map(|old| PublicInterface {
-            notes: vec![format!(
+            notes: Vec::new(),
+            breaks: vec![format!(
                 "no handler exports the public interface `{}` now, which breaks existing clients",
                 old.wit.name
             )],
@@ -248,7 +250,7 @@ impl PublicApi {
             .iter()
             .chain(&self.retired)
             .filter(move |interface| interface.handler == *handler)
-            .flat_map(|interface| &interface.notes)
+            .flat_map(PublicInterface::all_notes)
     }
 
     /// Returns the function of a gRPC path, or the reason why there is none.
@@ -342,6 +344,11 @@ impl PublicInterface {
             functions,
             service: service.ok(),
             notes,
+            breaks: Vec::new(),
         }
+    }
+
+    pub fn all_notes(&self) -> impl Iterator<Item = &String> {
+        self.notes.iter().chain(&self.breaks)
     }
 }

@@ -10,7 +10,7 @@ use cleave_call::policy::retry_after_s;
 use cleave_call::telemetry::new_span_id;
 use cleave_grpc::Code;
 use cleave_grpc::errors::{HIDDEN_EXCEPTION, HandlerError};
-use cleave_protocol::api::problem::Problem;
+use cleave_protocol::api::problem::{Problem, SyntaxError};
 use cleave_protocol::{CallError, ErrorCode, InvalidInput, TraceId};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -96,6 +96,7 @@ impl Failure {
             code: code.to_owned(),
             detail,
             pointer: None,
+            syntax_error: None,
             trace_id: None,
             stack: None,
         };
@@ -202,6 +203,13 @@ impl Failure {
         let id = new_span_id();
         tracing::error!(error.id = %id, %error, "request failed");
         Self::internal_error(format!("the log has the reason; search it for {id}"))
+    }
+
+    /// Adds the place of an error in a query.
+    #[must_use]
+    pub fn with_syntax_error(mut self, error: SyntaxError) -> Self {
+        self.problem.syntax_error = Some(Box::new(error));
+        self
     }
 
     /// Adds the JSON pointer to the invalid part of the request.

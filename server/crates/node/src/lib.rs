@@ -54,7 +54,6 @@ pub use agent::args::JoinArgs;
 pub use agent::join;
 pub use browser::open as open_browser;
 pub use child::child;
-pub use cleave_broker::queue::TARGET_LOST;
 pub use executor::executor;
 pub use home::args::{NodeArgs, UpArgs, quoted};
 pub use home::up::up;

@@ -61,6 +61,7 @@ mod tests {
             file: placement,
             handlers: std::collections::BTreeMap::new(),
             notes: Vec::new(),
+            without_machine: Vec::new(),
             error: None,
         };
         logger.observe(&status, false, &event_log);

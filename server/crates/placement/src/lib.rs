@@ -158,6 +158,7 @@ impl PlacementController {
             file,
             handlers: Default::default(),
             notes: Vec::new(),
+            without_machine: Vec::new(),
             error: None,
         };
         let (desired, desired_receiver) = watch::channel(DesiredState {

@@ -72,6 +72,8 @@ pub struct Reconciler<F> {
     aborted: Option<AbortedRequest>,
     /// Parts that the applied placement omits, with the reasons.
     omissions: Option<String>,
+    /// Handlers for which the last plan found no machine.
+    without_machine: Vec<HandlerName>,
     routes_generation: u64,
     retry_at: Option<Instant>,
     running_steps: RunningSteps,
@@ -186,6 +188,7 @@ impl<F: NodeManager> Reconciler<F> {
             drained_for_restart: BTreeMap::new(),
             aborted: None,
             omissions: None,
+            without_machine: Vec::new(),
             routes_generation: 0,
             retry_at: None,
             running_steps: FuturesUnordered::new(),
@@ -244,6 +247,7 @@ impl<F: NodeManager> Reconciler<F> {
                 &self.plan_nodes(&desired, &desired.placement, false).plan,
             )
         };
+        self.without_machine = planned.without_machine;
         let to_restart = self.nodes_to_restart(&desired, &planned.plan);
         let plan = planned
             .plan

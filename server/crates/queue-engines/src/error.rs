@@ -5,7 +5,6 @@ use std::error::Error as StdError;
 use cleave_protocol::QueueName;
 
 use crate::records::store::lacks_space;
-use crate::redis::failure::MEMORY_IS_FULL;
 use crate::{BODY_BYTES_MAX, Durability, EngineKind};
 
 /// Result of an operation of an engine.
@@ -55,7 +54,7 @@ impl Error {
 
     /// Returns true if a server has answered that it has reached its limit in bytes.
     pub fn is_lack_of_space(&self) -> bool {
-        lacks_space(self) || self.reason().contains(MEMORY_IS_FULL)
+        lacks_space(self)
     }
 
     /// Returns the text without the name of the engine.

@@ -215,6 +215,7 @@ pub(super) fn start_error(
         return interrupted(context, "its start");
     }
     if let Some(exceeded) = exceeded_limit(context, guest, error) {
+        guest.call.has_exceeded_limit = error.downcast_ref::<Trap>() != Some(&Trap::StackOverflow);
         return CallError::new(
             ErrorCode::Trapped,
             format!("`{handler}` could not start: {exceeded}"),

@@ -57,6 +57,8 @@ pub(super) struct FailedStart {
     /// True if the cause may be outside of the component: its settings or folders are not available, or it has called
     /// something.
     pub(super) may_be_external: bool,
+    /// True if it has needed more than a limit of its handler allows.
+    pub(super) has_exceeded_limit: bool,
     /// True if the guest has asked for its folders.
     pub(super) has_used_folders: bool,
 }
@@ -67,6 +69,7 @@ impl From<CallError> for FailedStart {
         Self {
             error,
             may_be_external: true,
+            has_exceeded_limit: false,
             has_used_folders: false,
         }
     }
@@ -176,6 +179,7 @@ impl Instance {
         Err(FailedStart {
             error,
             may_be_external: store.data().has_called(),
+            has_exceeded_limit: store.data().call.has_exceeded_limit,
             has_used_folders: store.data().folders.are_used(),
         })
     }

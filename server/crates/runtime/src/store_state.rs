@@ -159,6 +159,8 @@ pub(super) struct CallContext {
     pub(super) callee: Option<Box<Result<HandlerName, CallError>>>,
     /// The reason for dropping the instance, if it is neither a trap nor the deadline.
     pub(super) termination_reason: Option<TerminationReason>,
+    /// True if the start of an instance has needed more than a limit allows.
+    pub(super) has_exceeded_limit: bool,
     /// True if the guest has returned from an HTTP request without a complete response.
     pub(super) is_unanswered: bool,
     pub(super) program: Option<Arc<ProgramInput>>,
@@ -199,6 +201,7 @@ impl CallContext {
             has_called: false,
             callee: None,
             termination_reason: None,
+            has_exceeded_limit: false,
             is_unanswered: false,
             program: None,
             sessions: Sessions::default(),

@@ -12,11 +12,11 @@ use std::time::Instant;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, ReplyFuture};
 use cleave_call::rejection::Rejection;
 use cleave_protocol::builtin::settings;
-use cleave_protocol::{CallError, ErrorCode, HandlerName};
+use cleave_protocol::{ErrorCode, HandlerName};
 use tokio_util::sync::CancellationToken;
 
 use super::artifact::Artifact;
-use super::instance::Instance;
+use super::instance::{FailedStart, Instance};
 use super::store_state::CallContext;
 use super::{HandlerPolicy, Runtime, shared};
 
@@ -67,7 +67,7 @@ impl Runtime {
                 tracing::warn!(handler = %name, "deploying `{name}` without a successful trial: {}", failed.error);
                 Ok(())
             }
-            Some(Err(failed)) => Err(start_rejection(name, failed.error)),
+            Some(Err(failed)) => Err(start_rejection(name, failed)),
         }
     }
 }
@@ -93,13 +93,14 @@ impl Dispatch for TrialRouter {
     }
 }
 
-fn start_rejection(name: &HandlerName, error: CallError) -> Rejection {
+fn start_rejection(name: &HandlerName, failed: FailedStart) -> Rejection {
+    let error = failed.error;
     if let Some(detail) = &error.detail {
         tracing::debug!(handler = %name, "`{name}` cannot start: {detail}");
     }
     let remedy = match error.code {
         ErrorCode::Deadline => "do less in its initialization, or try again when the machine is less busy",
-        _ if error.message.contains("; raise `") => "change that limit in cleave.toml and deploy it again",
+        _ if failed.has_exceeded_limit => "change that limit in cleave.toml and deploy it again",
         _ => "correct it and build it again",
     };
     Rejection::new(error.message, remedy)

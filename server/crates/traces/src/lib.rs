@@ -120,6 +120,9 @@ pub enum Error {
     /// The query text has a syntax error.
     #[error("the query is not valid: {0}")]
     QuerySyntax(String),
+    /// The same, with its place.
+    #[error("the query is not valid: {0}")]
+    QueryAt(query::ParseError),
     /// The trace was deleted while it was read.
     #[error("trace {0} no longer exists: it was deleted as one of the oldest while it was read")]
     Deleted(TraceId),

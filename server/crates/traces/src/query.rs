@@ -90,12 +90,19 @@ pub enum Literal {
 
 /// A syntax error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("at character {at}: found {found}, expected {expected}")]
+#[error("at character {at}: {}", self.message())]
 pub struct ParseError {
     /// Position in characters, from 1.
     pub at: usize,
     pub found: String,
     pub expected: String,
+}
+
+impl ParseError {
+    /// Describes the error without its position.
+    pub fn message(&self) -> String {
+        format!("found {}, expected {}", self.found, self.expected)
+    }
 }
 
 impl Query {

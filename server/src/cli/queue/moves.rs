@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use cleave_node::TARGET_LOST;
 use cleave_protocol::QueueName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::queues::{MoveRequest, QueueMove};
@@ -72,13 +71,10 @@ pub(super) async fn run(args: &MoveArgs) -> Result<(), Error> {
 
 /// Fails if the new engine has lost its data, because waiting would not help.
 fn check_target(queue: &QueueName, state: &QueueMove) -> Result<(), Error> {
-    if state
-        .problem
-        .as_ref()
-        .is_some_and(|problem| problem.contains(TARGET_LOST))
-    {
+    if state.is_target_lost {
         return Err(failed!(
-            "`{queue}` has stopped moving to {}: {TARGET_LOST} ({} moved); the others are still in the former engine; \
+            "`{queue}` has stopped moving to {}: it was emptied or exchanged during the move, and has lost the messages \
+             that it had by then ({} moved); the others are still in the former engine; \
              put the data back, or run `cleave queue move {queue} --to {}`",
             state.to,
             count(state.copied),
@@ -123,6 +119,7 @@ mod tests {
             remaining: Some(7),
             is_complete: true,
             problem: Some("the server does not respond".into()),
+            is_target_lost: false,
             setting: Some("`engine = \"redis://host\"` under [queue.emails]".into()),
         };
         assert_eq!(

@@ -5,6 +5,7 @@ use cleave_call::rejection::Rejection;
 use cleave_placement as placement;
 use cleave_placement::cluster::{self, access};
 use cleave_protocol::InvalidInput;
+use cleave_protocol::api::problem::SyntaxError;
 use cleave_traces as traces;
 use cleave_traces::logs;
 
@@ -94,6 +95,14 @@ impl From<logs::Error> for ApiError {
 impl From<traces::Error> for ApiError {
     fn from(error: traces::Error) -> Self {
         match error {
+            traces::Error::QueryAt(ref fault) => {
+                let (at, message) = (fault.at, fault.message());
+                Self(
+                    Self::invalid(error)
+                        .0
+                        .with_syntax_error(SyntaxError { at, message }),
+                )
+            }
             traces::Error::Query { .. } | traces::Error::QuerySyntax(_) => Self::invalid(error),
             traces::Error::Deleted(_) => Self::not_found(error),
             traces::Error::TooLarge { .. } => Self::trace_too_large(error),

@@ -34,7 +34,7 @@ use super::settings::QueueSettings;
 
 pub(super) use connected::ConnectedEngine;
 pub(super) use features::check_queue;
-pub(super) use routes::{OldRoute, Routes};
+pub(super) use routes::{MoveProblem, OldRoute, Routes};
 
 use deferred::DeferredEngine;
 use plan::{EnginePlan, options_without_topics};

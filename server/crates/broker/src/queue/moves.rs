@@ -34,11 +34,10 @@ use cleave_queue_engines::{Error, QueueStatus, Result};
 
 use super::Queues;
 use super::engine_address::EngineAddress;
-use super::engines::{OpenError, Routes};
+use super::engines::{MoveProblem, OpenError, Routes};
 use super::settings::section;
 
 pub(super) use addresses::read_moves;
-pub use lost_store::TARGET_LOST;
 pub(super) use record::{MOVES, MOVES_FILE, MoveFile, MoveRecord};
 
 use copier::Copier;
@@ -116,7 +115,8 @@ impl Queues {
             copied: record.copied,
             remaining,
             is_complete: record.is_complete,
-            problem,
+            is_target_lost: problem.as_ref().is_some_and(|problem| problem.is_target_lost),
+            problem: problem.map(|problem| problem.reason),
             setting: self.missing_setting(queue, &record),
         })
     }
@@ -126,7 +126,7 @@ impl Queues {
         let mut stuck = Vec::new();
         for queue in routes.moving() {
             if let Some(old) = routes.old_route(queue)
-                && let Some(problem) = old.problem()
+                && let Some(MoveProblem { reason: problem, .. }) = old.problem()
                 && let Some(record) = self.shared.moves.get(queue).await
             {
                 let effect = if record.sections.hold_target() {
@@ -209,7 +209,10 @@ impl Queues {
                 match queues.finish_move(&copier).await {
                     Ok(()) | Err(Error::Closed) => return,
                     Err(_) if copier.old.has_ended() => return,
-                    Err(error) => copier.old.set_problem(Some(error.to_string())),
+                    Err(error) => copier.old.set_problem(Some(MoveProblem {
+                        reason: error.to_string(),
+                        is_target_lost: lost_store::is_target_lost(&error),
+                    })),
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
             }

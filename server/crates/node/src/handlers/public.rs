@@ -81,12 +81,12 @@ impl PublicInterfaces {
             !before
                 .interfaces
                 .iter()
-                .any(|interface| interface.notes.contains(note))
+                .any(|interface| interface.all_notes().any(|known| known == *note))
         };
         for note in api
             .interfaces
             .iter()
-            .flat_map(|interface| &interface.notes)
+            .flat_map(|interface| interface.all_notes())
             .filter(is_new)
         {
             tracing::warn!("{note}");

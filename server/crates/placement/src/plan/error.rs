@@ -75,6 +75,16 @@ pub enum PlanError {
     },
 }
 
+impl PlanError {
+    /// Returns the handlers that wait for a machine.
+    pub(crate) fn without_machine(&self) -> &[HandlerName] {
+        match self {
+            Self::NoMachine { handlers, .. } => handlers,
+            _ => &[],
+        }
+    }
+}
+
 fn quoted(names: &[impl std::fmt::Display]) -> String {
     let names: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
     names.join(", ")

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use cleave_protocol::api::placement::Placement;
-use cleave_protocol::{MachineName, NodeName};
+use cleave_protocol::{HandlerName, MachineName, NodeName};
 
 use super::{PendingNode, Reconciler, StartPhase};
 use crate::ineffective::ineffective_settings;
 use crate::node_manager::NodeManager;
-use crate::plan::{self, NodeSpec, Plan};
+use crate::plan::{self, NodeSpec, Plan, PlanError};
 use crate::routes::{self, NodesByHandler};
 use crate::{DesiredState, machines};
 
@@ -19,6 +19,7 @@ pub(super) struct PlannedNodes {
     pub(super) refused: Vec<String>,
     /// Handlers whose machines are not ready. They do not prevent a new placement.
     pub(super) waiting: Vec<String>,
+    pub(super) without_machine: Vec<HandlerName>,
 }
 
 /// What the status shows of a plan. It is computed once, because the status changes with every node.
@@ -70,6 +71,11 @@ impl<F: NodeManager> Reconciler<F> {
             plan: plan.avoid_name_clashes(&running),
             refused: refused.iter().map(ToString::to_string).collect(),
             waiting: waiting.iter().map(ToString::to_string).collect(),
+            without_machine: waiting
+                .iter()
+                .flat_map(PlanError::without_machine)
+                .cloned()
+                .collect(),
         }
     }
 

@@ -58,6 +58,7 @@ impl<F: NodeManager> Reconciler<F> {
                 file: status.file.clone(),
                 handlers,
                 notes: self.desired_nodes.notes.clone(),
+                without_machine: self.without_machine.clone(),
                 error,
             };
             let changed = *status != next;

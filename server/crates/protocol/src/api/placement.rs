@@ -258,6 +258,9 @@ pub struct PlacementStatus {
     /// Settings of the desired placement that have no effect, with the reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// Handlers for which none of their allowed machines is ready.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub without_machine: Vec<HandlerName>,
     /// Reason why the last change failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,

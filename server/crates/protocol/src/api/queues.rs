@@ -384,6 +384,9 @@ pub struct QueueMove {
     /// Reason why the move makes no progress. It continues by itself as soon as it can.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// True if the new engine has lost the messages that it had got. The move then does not continue by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_target_lost: bool,
     /// What to write into `cleave.toml`, unless it already names the new engine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub setting: Option<String>,

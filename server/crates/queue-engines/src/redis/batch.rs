@@ -9,7 +9,7 @@ use bytes::Bytes;
 use cleave_protocol::QueueName;
 use rand::Rng;
 
-use super::failure::{decode, failed};
+use super::failure::{decode, failed, full};
 use super::script;
 use super::settings::to_json;
 use super::shared::Shared;
@@ -68,6 +68,7 @@ async fn send(shared: Arc<Shared>, batch: Vec<Operation>) -> Vec<Result<Value>> 
         Ok(answers) => answers.into_iter().map(Ok).collect(),
         // Callers without an answer get this error.
         Err(Error::Closed) => Vec::new(),
+        Err(error) if error.is_lack_of_space() => batch.iter().map(|_| Err(full())).collect(),
         Err(error) => batch.iter().map(|_| Err(failed(&error.reason()))).collect(),
     }
 }

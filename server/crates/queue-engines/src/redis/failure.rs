@@ -3,11 +3,16 @@
 use ::redis::{ErrorKind, FromRedisValue, RedisError, Value};
 
 use crate::health::{Obstacle, SILENT};
+use crate::records::server::NoSpace;
 use crate::{EngineKind, Error, Result};
 
 /// Returns an error of the engine.
 pub(super) fn failed(reason: &str) -> Error {
     Error::failed(EngineKind::Redis, reason)
+}
+
+pub(super) fn full() -> Error {
+    Error::failed(EngineKind::Redis, NoSpace(MEMORY_IS_FULL))
 }
 
 pub(super) fn temporary(reason: &str) -> Obstacle {
@@ -90,16 +95,17 @@ pub(super) enum Consequence {
     None,
     /// The server accepts no new messages until its administrator helps.
     Refusing,
+    /// The same, until it has free memory.
+    Full,
     /// The connection must be replaced.
     Reconnect,
 }
 
-pub(crate) const MEMORY_IS_FULL: &str =
-    "its memory is full; raise `maxmemory`, or process or delete messages";
+const MEMORY_IS_FULL: &str = "its memory is full; raise `maxmemory`, or process or delete messages";
 
 /// Errors that concern the whole server: code, consequence and explanation.
 const SERVER_ERRORS: [(&str, Consequence, &str); 6] = [
-    ("OOM", Consequence::Refusing, MEMORY_IS_FULL),
+    ("OOM", Consequence::Full, MEMORY_IS_FULL),
     (
         "MISCONF",
         Consequence::Refusing,
@@ -156,7 +162,7 @@ mod tests {
         for (code, detail, expected) in [
             ("READONLY", "You can't write", Consequence::Reconnect),
             ("ERR", old, Consequence::Reconnect),
-            ("OOM", "command not allowed", Consequence::Refusing),
+            ("OOM", "command not allowed", Consequence::Full),
             ("ERR", "unknown command 'OOM'", Consequence::None),
         ] {
             assert_eq!(explain_server_error(code, detail).0, expected, "{code} {detail}");

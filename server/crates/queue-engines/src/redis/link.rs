@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use super::events::Events;
-use super::failure::{Consequence, explain, failed, temporary};
+use super::failure::{Consequence, explain, failed, full, temporary};
 use super::ids::Ids;
 use super::keys::{self, Keys};
 use super::replicas::{self, Replicas};
@@ -226,13 +226,16 @@ impl ServerLink {
         let (consequence, reason) = explain(error);
         match consequence {
             Consequence::None => {}
-            Consequence::Refusing => {
+            Consequence::Refusing | Consequence::Full => {
                 *self.refusal.lock() = Some(reason.clone());
                 self.events.free_space();
             }
             Consequence::Reconnect => self.interrupt(connection, &reason),
         }
-        failed(&reason)
+        match consequence {
+            Consequence::Full => full(),
+            _ => failed(&reason),
+        }
     }
 
     /// Gives up a connection, unless it was already replaced.

@@ -153,7 +153,7 @@ impl Inner {
     }
 
     fn parse_query(&self, text: &str) -> Result<Query, Error> {
-        let query = Query::parse(text).map_err(|fault| Error::QuerySyntax(fault.to_string()))?;
+        let query = Query::parse(text).map_err(Error::QueryAt)?;
         self.resolve_names(query)
     }
 

@@ -37,11 +37,12 @@ pub fn syntax_error(traces: TracesState) -> Option<(usize, String)> {
     let query = traces.query.with(|query| query.q.clone())?;
     traces.list.with(|list| match list {
         FetchState::Failed(problem) => {
-            let (at, text) = completion::parse_error_position(&problem.detail, &query)?;
+            let error = problem.syntax_error.as_ref()?;
+            let at = completion::character_offset(&query, error.at);
             let typed = ParsedQuery::parse(Some(&query)).typed;
             // Facets may have put braces around the typed text.
             let before = query.find(&typed).unwrap_or_default();
-            Some((at.saturating_sub(before).min(typed.len()), text.to_owned()))
+            Some((at.saturating_sub(before).min(typed.len()), error.message.clone()))
         }
         _ => None,
     })

@@ -29,6 +29,22 @@ pub(in crate::queue) struct Routes {
     pub(super) moving: HashMap<QueueName, Arc<OldRoute>>,
 }
 
+/// The reason why a move makes no progress.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::queue) struct MoveProblem {
+    pub(in crate::queue) reason: String,
+    pub(in crate::queue) is_target_lost: bool,
+}
+
+impl From<String> for MoveProblem {
+    fn from(reason: String) -> Self {
+        Self {
+            reason,
+            is_target_lost: false,
+        }
+    }
+}
+
 /// The way to the engine from which a queue is moving.
 #[derive(Debug)]
 pub(in crate::queue) struct OldRoute {
@@ -41,7 +57,7 @@ pub(in crate::queue) struct OldRoute {
     /// True if the move is complete or was reversed.
     has_ended: AtomicBool,
     /// Reason why the move makes no progress.
-    problem: Mutex<Option<String>>,
+    problem: Mutex<Option<MoveProblem>>,
 }
 
 impl OldRoute {
@@ -83,18 +99,18 @@ impl OldRoute {
     }
 
     /// Returns the reason why the move makes no progress.
-    pub(in crate::queue) fn problem(&self) -> Option<String> {
+    pub(in crate::queue) fn problem(&self) -> Option<MoveProblem> {
         self.problem.lock().clone()
     }
 
     /// Sets or clears this reason, and logs a new one.
-    pub(in crate::queue) fn set_problem(&self, problem: Option<String>) {
+    pub(in crate::queue) fn set_problem(&self, problem: Option<MoveProblem>) {
         let mut known = self.problem.lock();
         if let Some(problem) = &problem
             && known.as_ref() != Some(problem)
         {
             let queue = &self.queue;
-            tracing::warn!(queue.name = %queue, "`{queue}` cannot move to its new engine, trying again: {problem}");
+            tracing::warn!(queue.name = %queue, "`{queue}` cannot move to its new engine, trying again: {}", problem.reason);
         }
         *known = problem;
     }

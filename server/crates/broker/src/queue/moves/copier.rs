@@ -93,7 +93,7 @@ impl Copier {
 
     /// Reports why messages were left, and waits for the next pass.
     pub(super) async fn wait_for(&self, leftovers: &Leftovers) {
-        self.old.set_problem(leftovers.describe_refused());
+        self.old.set_problem(leftovers.describe_refused().map(Into::into));
         let pause = match leftovers.refused {
             0 => PASS_INTERVAL,
             _ => REFUSED_INTERVAL,
@@ -160,7 +160,7 @@ impl Copier {
 
             self.move_batch(section.side, movable, &mut leftovers).await?;
             if leftovers.moved + leftovers.refused > 0 {
-                self.old.set_problem(leftovers.describe_refused());
+                self.old.set_problem(leftovers.describe_refused().map(Into::into));
             }
         }
     }

@@ -8,9 +8,14 @@ use super::copier::Copier;
 use super::record::MoveRecord;
 use super::sections::Side;
 
-/// Part of the problem of a move that does not continue by itself.
-pub const TARGET_LOST: &str =
-    "it was emptied or exchanged during the move, and has lost the messages that it had by then";
+/// The problem of a move that does not continue by itself.
+#[derive(Debug, thiserror::Error)]
+#[error("it was emptied or exchanged during the move, and has lost the messages that it had by then")]
+struct TargetLost;
+
+pub(super) fn is_target_lost(error: &Error) -> bool {
+    matches!(error, Error::Failed { source, .. } if source.is::<TargetLost>())
+}
 
 impl Copier {
     /// Fails if the target is not the store to which the move began.
@@ -18,7 +23,7 @@ impl Copier {
         if self.is_lost(&self.record().await?, Side::Target).await? {
             return Err(Error::Failed {
                 engine: self.target.guarantee().engine,
-                source: TARGET_LOST.into(),
+                source: TargetLost.into(),
             });
         }
         Ok(())

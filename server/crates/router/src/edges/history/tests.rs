@@ -154,6 +154,7 @@ fn placement_status(handler: &str, node: &str) -> PlacementStatus {
         file: Placement::default(),
         handlers: BTreeMap::from([(HandlerName::parse(handler).unwrap(), place)]),
         notes: Vec::new(),
+        without_machine: Vec::new(),
         error: None,
     }
 }
