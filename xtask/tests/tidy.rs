@@ -1,7 +1,6 @@
 //! Tests the house style: headers, sizes, edges between crates, and code that is confined to one place.
 //!
-//! Promises: one run reports every violation as `file:line: rule`. An exception that is no longer needed is a violation
-//! itself.
+//! Promises: one run reports every violation as `file:line: rule`.
 //! Not here: rules that clippy can check (function length, `unwrap`, `tokio::spawn`).
 //! See `clippy.toml` and the lints of the workspace.
 
@@ -49,11 +48,6 @@ impl Report {
     }
 }
 
-/// Files that may violate a rule, with the reason. Remove an entry as soon as its file is fixed.
-const EXCEPTIONS: &[(&str, &str, &str)] = &[
-    // (rule, path, reason)
-];
-
 #[test]
 fn repository_follows_the_rules() {
     let tree = Tree::read();
@@ -72,14 +66,11 @@ fn repository_follows_the_rules() {
     }
     rules::check_examples(&tree, &mut report);
     crates::check(&tree, &mut report);
-    let unused = unused_exceptions(&report);
-    report.violations.retain(|violation| !is_excepted(violation));
     for note in &report.notes {
         println!("note: {note}");
     }
     let mut lines: Vec<String> = report.violations.iter().map(Violation::to_string).collect();
     lines.sort();
-    lines.extend(unused);
     assert!(
         lines.is_empty(),
         "{} violations of the house style:\n{}",
@@ -99,18 +90,4 @@ impl std::fmt::Display for Violation {
             self.what
         )
     }
-}
-
-fn is_excepted(violation: &Violation) -> bool {
-    EXCEPTIONS
-        .iter()
-        .any(|(rule, path, _)| *rule == violation.rule && *path == violation.path)
-}
-
-fn unused_exceptions(report: &Report) -> Vec<String> {
-    let is_used = |rule: &str, path: &str| report.violations.iter().any(|v| v.rule == rule && v.path == path);
-    let unused = EXCEPTIONS.iter().filter(|(rule, path, _)| !is_used(rule, path));
-    unused
-        .map(|(rule, path, _)| format!("{path}:1: {rule}: the exception is no longer needed; remove it"))
-        .collect()
 }

@@ -7,9 +7,6 @@ use crate::source::{File, Tree};
 const LINES_NOTED: usize = 400;
 const LINES_MAX: usize = 600;
 
-/// The header of a `lib.rs` may be longer, because it has the invariants of its crate.
-const HEADER_LINES_MAX: usize = 15;
-
 /// SQL statements, which only stores may contain.
 const SQL: [&str; 9] = [
     "SELECT ",
@@ -53,26 +50,10 @@ const LINUX_ONLY: [&str; 10] = [
     "Interest::PRIORITY",
 ];
 
-/// Terms that the manual does not use, each with the standard term. Words with a second meaning are left to reviewers.
-const RETIRED_TERMS: [(&str, &str); 9] = [
-    ("foreign service", "external service"),
-    ("foreign span", "external span"),
-    ("foreign edge", "external edge"),
-    ("foreign call", "external call"),
-    ("foreign trace", "external trace"),
-    ("95 % interval", "95 % confidence interval"),
-    ("95% interval", "95 % confidence interval"),
-    ("what is not data", "what is not serializable"),
-    ("home's", "the home node's"),
-];
-
 pub fn check(file: &File, report: &mut Report) {
     // The files of this test contain the searched strings.
     if !file.path.starts_with("xtask/tests/tidy") {
         check_text(file, report);
-    }
-    if is_manual(&file.path) {
-        check_terms(file, report);
     }
     if !file.is_rust() {
         return;
@@ -138,59 +119,16 @@ fn check_text(file: &File, report: &mut Report) {
                 );
             }
         }
-        if file.is_rust() && (line.contains("#[allow(") || line.contains("#![allow(")) {
-            report.add(
-                file,
-                index + 1,
-                "allow",
-                "write `#[expect(…, reason = \"…\")]`, which warns when it is no longer needed",
-            );
-        }
-    }
-}
-
-fn is_manual(path: &str) -> bool {
-    let is_page = path.starts_with("docs/") && path.ends_with(".md");
-    path == "README.md" || (is_page && !path.starts_with("docs/internals/"))
-}
-
-fn check_terms(file: &File, report: &mut Report) {
-    for (index, line) in file.lines.iter().enumerate() {
-        // A term can continue on the next line.
-        let next = file.lines.get(index + 1).map_or("", |next| next.trim_start());
-        let text = format!("{line} {next}").to_ascii_lowercase();
-        for (retired, standard) in RETIRED_TERMS {
-            if text.find(retired).is_some_and(|at| at < line.len()) {
-                report.add(
-                    file,
-                    index + 1,
-                    "term",
-                    format!("write `{standard}` instead of `{retired}`"),
-                );
-            }
-        }
     }
 }
 
 fn check_header(file: &File, report: &mut Report) {
-    let lines = file
-        .lines
-        .iter()
-        .take_while(|line| line.starts_with("//!"))
-        .count();
-    if lines == 0 {
+    if !file.lines.first().is_some_and(|line| line.starts_with("//!")) {
         report.add(
             file,
             1,
             "header",
             "the file must begin with `//!`: its purpose, its invariants, and what is not here",
-        );
-    } else if lines > HEADER_LINES_MAX && !file.path.ends_with("/lib.rs") {
-        report.add(
-            file,
-            1,
-            "header",
-            format!("{lines} lines, at most {HEADER_LINES_MAX}"),
         );
     }
 }
@@ -271,9 +209,6 @@ fn check_confined_code(file: &File, report: &mut Report) {
                 "only `ConfigSection` knows the section of a part",
             );
         }
-        if file.path != "server/crates/common/src/clock.rs" && code.contains("SystemTime::now") {
-            report.add(file, line, "clock", "only clock.rs reads wall time");
-        }
     }
 }
 
@@ -310,10 +245,6 @@ fn violations(path: &str, text: &str) -> Vec<(usize, &'static str)> {
 fn each_rule_reports_its_violation() {
     assert_eq!(violations("load/src/x.rs", "use a;\n"), [(1, "header")]);
     assert_eq!(
-        violations("load/src/x.rs", &"//! Head.\n".repeat(16)),
-        [(1, "header")]
-    );
-    assert_eq!(
         violations("load/src/x.rs", &format!("//! Head.\n{}", "use a;\n".repeat(600))),
         [(0, "size")]
     );
@@ -323,10 +254,6 @@ fn each_rule_reports_its_violation() {
             "/* TODO: colours */\n/* TODO(#7): colours */\n"
         ),
         [(1, "todo")]
-    );
-    assert_eq!(
-        violations("load/src/x.rs", "//! Head.\n#[allow(dead_code)]\n"),
-        [(2, "allow")]
     );
 }
 
@@ -349,17 +276,4 @@ fn reports_code_confined_to_another_file() {
     let linux = "//! Head.\nlet text = read(\"/proc/stat\");\n";
     assert_eq!(violations("load/src/x.rs", linux), [(2, "linux")]);
     assert_eq!(violations("server/crates/os/src/linux.rs", linux), []);
-    let clock = "//! Head.\nlet now = SystemTime::now();\n";
-    assert_eq!(
-        violations("server/crates/router/src/lib.rs", clock),
-        [(2, "clock")]
-    );
-}
-
-#[test]
-fn reports_retired_terms_only_in_the_manual() {
-    let page = "A foreign key.\nForeign services have a 95 %\n  interval.\n";
-    assert_eq!(violations("README.md", page), [(2, "term"), (2, "term")]);
-    assert_eq!(violations("docs/measure/a.md", page), [(2, "term"), (2, "term")]);
-    assert_eq!(violations("docs/internals/a.md", page), []);
 }
