@@ -78,7 +78,7 @@ pub struct RecordArgs {
     #[arg(long, value_name = "FILE")]
     save_baseline: Option<PathBuf>,
 
-    /// Folder of the recording; a successful one replaces the earlier one
+    /// Folder of the recording; a new one with requests replaces the earlier one
     #[arg(long, short, value_name = "DIR", default_value = OUTPUT_DEFAULT)]
     output: PathBuf,
 

@@ -3,6 +3,7 @@
 "use strict";
 const { randomInt } = require("node:crypto");
 const { existsSync, readFileSync } = require("node:fs");
+const { dirname } = require("node:path");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { connectBlocking } = require("./blocking.cjs");
 const { libraryFiles, log, logOnce, settings } = require("./project.cjs");
@@ -181,7 +182,8 @@ function begin(span, parent, args) {
   const module = definition?.module ?? "";
   const place = definition?.place ?? "";
   const dispatcher = operation.view?.definition;
-  if (dispatcher && parent.definition?.file === dispatcher.file && plan.dispatchers[dispatcher.place]?.includes(place)) {
+  const isDispatched = dispatcher && parent.definition && dirname(parent.definition.file) === dirname(dispatcher.file);
+  if (isDispatched && plan.dispatchers[dispatcher.place]?.includes(place)) {
     span.side = plan.modules.includes(module);
     return undefined;
   }

@@ -257,8 +257,9 @@ impl Side<'_> {
             .count();
         let has_most_tables = facts.tables.len() as f64 > MOST * owned as f64;
         let mut of_own_tables = self.foreign_uses().filter(|used| self.owns(used.table));
+        let is_central = has_most_tables || self.request_share() > MOST;
         facts.verdict == SplitVerdict::Entangled
-            && of_own_tables.any(|used| has_most_tables || used.user.module == MIDDLEWARE)
+            && of_own_tables.any(|used| is_central || used.user.module == MIDDLEWARE)
     }
 
     fn request_share(&self) -> f64 {

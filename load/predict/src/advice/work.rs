@@ -81,7 +81,11 @@ impl Side<'_> {
     }
 
     fn tables(&self) -> Vec<WorkItem> {
-        let items = self.foreign_uses().map(|ForeignUse { table, user }| {
+        // A library's table decides no verdict.
+        let mut uses = Vec::from_iter(self.foreign_uses());
+        uses.sort_by_key(|used| self.profile.library_tables.contains(&used.table.table));
+
+        let items = uses.into_iter().map(|ForeignUse { table, user }| {
             let (cause, verb) = if user.writes > 0 {
                 (WorkCause::ForeignWrite, "written")
             } else {

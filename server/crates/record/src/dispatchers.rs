@@ -3,6 +3,8 @@
 //! The tracer takes such a function for the view. Only the whole recording shows that it is a framework, and which of its
 //! callees is the real view: of those that few routes share, the one with the most spans.
 
+mod chain;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -61,8 +63,10 @@ impl OwnSpans {
 impl ViewCalls {
     /// Adds a line of a recording.
     pub(crate) fn add(&mut self, line: &str) -> Option<()> {
-        let request: Value = serde_json::from_str(line).ok()?;
-        let spans = request.pointer(SPANS)?.as_array()?;
+        let mut request: Value = serde_json::from_str(line).ok()?;
+        let spans = request.pointer_mut(SPANS)?.as_array_mut()?;
+        chain::flatten(spans);
+        let spans = &*spans;
         let view = spans.iter().find(|span| text(span, ROLE) == Some("view"))?;
         let route = spans.first()?["name"].to_string();
 
@@ -133,6 +137,7 @@ impl Dispatchers {
             .clone();
         let views = self.0.get(&function(&dispatcher)?)?;
 
+        chain::flatten(spans);
         let own = OwnSpans::of(&dispatcher, spans);
         let is_view = |span: &Value| own.callee(span).is_some_and(|function| views.contains(&function));
         let view = spans.iter().find(|span| is_view(span))?.clone();

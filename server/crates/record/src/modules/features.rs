@@ -141,9 +141,16 @@ impl Features {
     /// Gives the folders and files of a layer to the features that they name.
     fn cut(&self, layer: &Entry, modules: &mut Vec<Module>) {
         for entry in &layer.children {
-            match self.named_in(&entry.key) {
-                Some(name) => modules.push(Module::feature(&entry.path, name)),
-                None => self.cut(entry, modules),
+            let Some(name) = self.named_in(&entry.key) else {
+                self.cut(entry, modules);
+                continue;
+            };
+            modules.push(Module::feature(&entry.path, name));
+
+            // A feature can have its files in the folders of a larger one, as `models/shop/cart.py` is.
+            for inner in entry.walk().skip(1).filter(|inner| inner.seen > 0) {
+                let other = self.0.get(&inner.key).filter(|other| *other != name);
+                modules.extend(other.map(|other| Module::feature(&inner.path, other)));
             }
         }
     }

@@ -48,11 +48,19 @@ pub(super) fn find<'t>(root: &'t Entry, tables: &'t BTreeSet<Key>) -> Vec<Part<'
     let mut open = vec![root];
     while let Some(parent) = open.pop() {
         let features = search.repeated_views(parent);
-        for entry in &parent.children {
+        // The other files of such a folder belong to its own feature.
+        let is_feature = parent.path != root.path && is_feature_around_others(parent);
+        let children = parent.children.iter();
+        for entry in children.filter(|entry| !is_feature || has_own_purpose(entry)) {
             let part = Part { entry, parent };
-            if (!features.contains(&entry.key) || is_version(entry)) && search.is_divided(part) {
+            let is_one_feature = features.contains(&entry.key)
+                && !is_version(entry)
+                && search.views_of_tables(entry).len() < 2;
+            let is_divided = !is_one_feature && search.is_divided(part);
+            if is_divided {
                 open.push(entry);
-            } else {
+            }
+            if !is_divided || is_feature_around_others(entry) {
                 parts.push(part);
             }
         }
@@ -107,14 +115,29 @@ impl<'t> Search<'t> {
             }
         }
 
-        let as_tables = names().filter(|name| self.tables.contains(*name)).collect();
         elsewhere
             .into_values()
-            .chain([as_tables])
+            .chain([self.views_of_tables(folder)])
             .filter(|names| names.len() > 1)
             .flatten()
             .collect()
     }
+
+    /// Returns the names of a folder's views that are also those of tables.
+    fn views_of_tables(&self, folder: &'t Entry) -> BTreeSet<&'t Key> {
+        let names = folder.with_views().map(|child| &child.key);
+        names.filter(|name| self.tables.contains(*name)).collect()
+    }
+}
+
+/// Returns true if a folder has whole features in it, and also files with views and models of its own.
+fn is_feature_around_others(folder: &Entry) -> bool {
+    let files = || folder.children.iter().filter(|child| !child.is_folder());
+    has_whole_features(folder) && files().any(|file| file.views > 0) && files().any(|file| file.has_models)
+}
+
+fn has_own_purpose(entry: &Entry) -> bool {
+    entry.is_folder() && (entry.views > 0 || entry.has_models)
 }
 
 /// Returns true if several folders in it are packages, or have both views and models.

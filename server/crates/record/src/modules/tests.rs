@@ -205,6 +205,46 @@ fn layers_are_cut_by_the_names_that_repeat() {
     );
 }
 
+#[track_caller]
+fn check_modules(expected: &[(&str, &str)]) {
+    let files = Vec::from_iter(expected.iter().map(|(file, _)| *file)).join(" ");
+    let project = project(&format!("package.json {files}"), "", &[]).unwrap();
+    for (file, module) in expected {
+        let path = file.split(':').next().unwrap();
+        assert_eq!(module_of(&project, path), Some(*module), "{file}");
+    }
+}
+
+#[test]
+fn feature_with_features_in_it_keeps_its_own_files() {
+    check_modules(&[
+        ("app/posts/views.js:view", "posts"),
+        ("app/posts/models.js:model=posts", "posts"),
+        ("app/posts/forms.js:ran", "posts"),
+        ("app/posts/text/links.js:ran", "posts"),
+        ("app/posts/likes/views.js:view", "likes"),
+        ("app/posts/likes/models.js:model=likes", "likes"),
+        ("app/posts/polls/views.js:view", "polls"),
+        ("app/posts/polls/models.js:model=polls", "polls"),
+        ("app/people/views.js:view", "people"),
+        ("app/people/models.js:model=people", "people"),
+    ]);
+}
+
+#[test]
+fn folder_of_views_that_are_named_after_tables_is_divided() {
+    check_modules(&[
+        ("routes/shop/carts.js:view", "carts"),
+        ("routes/shop/coupons.js:view", "coupons"),
+        ("routes/users/login.js:view", "users"),
+        ("routes/pages/show.js:view", "pages"),
+        ("store/shop/cart.js:model=carts", "carts"),
+        ("store/users/coupon.js:model=coupons", "coupons"),
+        ("store/users/account.js:model=accounts", "users"),
+        ("store/pages/text.js:model=texts", "pages"),
+    ]);
+}
+
 #[test]
 fn patterns_make_one_module_with_a_name_and_several_without() {
     let files =
