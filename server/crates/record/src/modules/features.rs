@@ -58,7 +58,12 @@ pub(super) fn choose(root: &Path, files: &[&Path], seen: &Seen) -> Choice {
         tables: tables.len(),
         has_layers: !layers.is_empty(),
         features: &features,
-        in_features: choice.modules.iter().map(|module| module.path.clone()).collect(),
+        in_features: BTreeMap::from_iter(
+            choice
+                .modules
+                .iter()
+                .map(|module| (module.path.clone(), module.name.clone())),
+        ),
     };
     let is_shared = |part: Part<'_>| layers.contains(part.entry.path.as_path()) || effects.is_shared(part);
 
@@ -170,7 +175,8 @@ struct Effects<'s> {
     tables: usize,
     has_layers: bool,
     features: &'s Features,
-    in_features: BTreeSet<PathBuf>,
+    /// The feature of each folder or file that has one.
+    in_features: BTreeMap<PathBuf, String>,
 }
 
 impl Effects<'_> {
@@ -183,8 +189,13 @@ impl Effects<'_> {
             return false;
         }
 
+        let callees = facts.iter().flat_map(|facts| &facts.callees);
+        let feature_of = |file: &PathBuf| file.ancestors().find_map(|path| self.in_features.get(path));
+        let called = BTreeSet::from_iter(callees.filter_map(feature_of));
+
         let is_data_layer = tables.len() > 1 && tables.len() * 2 > self.tables;
-        if is_data_layer && self.features.0.len() > 1 {
+        let is_framework = called.len() * 2 > self.features.0.len();
+        if (is_data_layer || is_framework) && self.features.0.len() > 1 {
             return true;
         }
 
@@ -206,13 +217,8 @@ impl Effects<'_> {
                     .children
                     .iter()
                     .any(|other| other.is_folder() && other.seen > 0));
-        let mut called = facts
-            .iter()
-            .flat_map(|facts| &facts.callees)
-            .flat_map(|file| file.ancestors());
         // With a single feature, the other parts are all that could be split off.
-        let is_glue = self.features.0.len() > 1
-            && (!tables.is_empty() || called.any(|path| self.in_features.contains(path)));
+        let is_glue = self.features.0.len() > 1 && (!tables.is_empty() || !called.is_empty());
         is_loose_file || is_glue
     }
 }

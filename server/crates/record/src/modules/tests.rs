@@ -3,14 +3,14 @@
 use super::*;
 
 /// Creates the files, and finds the project from the folder `from`. A file that ran has its facts after colons: `view`,
-/// `ran`, `model=TABLE` or `writes=TABLE`.
+/// `ran`, `model=TABLE`, `writes=TABLE` or `calls=FILE`.
 fn project(files: &str, from: &str, given: &[&str]) -> Result<Project, Error> {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path().canonicalize().unwrap();
     let mut recorded = BTreeMap::new();
     for file in files.split_whitespace() {
         let (file, facts) = file.split_once(':').unwrap_or((file, ""));
-        let tables = |kind| {
+        let values = |kind| -> BTreeSet<String> {
             facts
                 .split(':')
                 .filter_map(|fact| fact.strip_prefix(kind))
@@ -20,8 +20,9 @@ fn project(files: &str, from: &str, given: &[&str]) -> Result<Project, Error> {
         if !facts.is_empty() {
             let facts = FileFacts {
                 has_view: facts.starts_with("view"),
-                models: tables("model="),
-                written: tables("writes="),
+                models: values("model="),
+                written: values("writes="),
+                callees: BTreeSet::from_iter(values("calls=").into_iter().map(PathBuf::from)),
                 ..FileFacts::default()
             };
             recorded.insert(file.into(), facts);
@@ -110,6 +111,8 @@ fn part_without_a_view_is_a_module_if_it_has_data_of_its_own() {
     for (facts, expected) in [
         ("ran", "cart other tax"),
         ("writes=events", "cart other tax"),
+        ("writes=events:calls=cart/a.py", "cart other tax"),
+        ("writes=events:calls=cart/a.py:calls=tax/a.py", "cart tax"),
         ("model=events", "cart other tax"),
         ("writes=carts", "cart tax"),
         ("model=carts:model=taxes:model=events", "cart tax"),
