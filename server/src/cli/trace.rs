@@ -215,7 +215,7 @@ async fn recent(args: &ListArgs) -> Result<(), Error> {
         return print_json(&found);
     }
     if found.is_nothing() {
-        return print("no traces found: none yet, none that match, or sampling is off\n");
+        return print("no traces found: none match, or their requests were not sampled\n");
     }
 
     print(&table(&found.page.items))?;

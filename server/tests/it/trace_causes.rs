@@ -329,6 +329,34 @@ fn calls_that_are_given_up_while_they_wait_have_failed_spans() {
 }
 
 #[test]
+fn unsampled_call_says_that_it_has_waited_for_an_instance() {
+    let rules = format!(
+        "{UNSAMPLED}[ingress]\ntimeout = \"3s\"\n[handler.pricing]\ninstances = 1\nmax_wait = \"1h\"\n"
+    );
+    let home = start(&rules, "(call $_RNvCs1234_7pricing4spin)");
+
+    // One of the two never gets the instance.
+    let request = || {
+        home.ingress
+            .send(Req::get("/quote"))
+            .header("x-trace-id")
+            .to_owned()
+    };
+    let ids = std::thread::scope(|scope| {
+        [scope.spawn(request), scope.spawn(request)].map(|sent| sent.join().unwrap())
+    });
+
+    wait_for("the wait in a trace", || {
+        let shown = ids
+            .each_ref()
+            .map(|id| run(&home, &["trace", "show", id]).stdout)
+            .concat();
+        let says = "for a free instance; `instances` in [handler.pricing] is 1";
+        shown.contains(says).then_some(()).ok_or(shown)
+    });
+}
+
+#[test]
 #[ignore = "needs components"]
 fn failure_without_sampling_is_found_by_its_request_to_another_host_and_by_its_log_lines() {
     let closed = std::net::TcpListener::bind("127.0.0.1:0")

@@ -4,7 +4,7 @@ use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Reply;
-use cleave_protocol::{CallError, SpanStatus, Transport, http_call};
+use cleave_protocol::{CallError, HandlerName, SpanStatus, Transport, http_call};
 
 use super::Router;
 use super::spans::{SpanFields, missed_deadline};
@@ -68,7 +68,9 @@ impl Drop for OpenCall<'_> {
             latency,
         );
 
-        if !self.fields.trace.sampled && counters.keeps_span(is_late, latency) {
+        // A request whose client has left is kept, and a search by its edge needs this span.
+        let is_problem = is_late || *self.fields.caller == HandlerName::ingress();
+        if !self.fields.trace.sampled && counters.keeps_span(is_problem, latency) {
             let status = if is_late { missed_deadline(self.fields.function) } else { SpanStatus::Ok };
             self.router.record_standalone_span(
                 self.fields,

@@ -4,7 +4,7 @@
 //! known cause of this call: an exceeded limit, the exception of the guest's language, its last logged error, or else
 //! the trap's name. The detail is the guest's stack.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cleave_call::telemetry::redact_error;
 use cleave_protocol::format::duration;
@@ -24,6 +24,10 @@ use super::instance_stats::TerminationReason;
 use super::memory_limiter::DeniedGrowth;
 use super::span_details;
 use super::store_state::{CallContext, StoreState};
+
+/// A call from another node gets the time that was left when it was sent, so its deadline is later by its way. A caller
+/// that leaves so shortly before it has most likely reached its own.
+pub(super) const DEADLINE_LAG: Duration = Duration::from_millis(50);
 
 /// wasmtime's message if one host call transfers more than its fuel allows. The error's type is not public.
 const FUEL_EXHAUSTED: &str = "fuel allocated for hostcalls has been exhausted";
@@ -260,9 +264,10 @@ pub(super) fn interrupted(context: HandlerContext<'_>, what: &str) -> CallError 
 /// Returns the error for a running call whose caller no longer waits.
 pub(super) fn dropped(context: HandlerContext<'_>, call: &CallContext) -> CallError {
     let (handler, what) = (context.handler, call.name.to_text());
-    let Some(left) = call.current_deadline().checked_duration_since(Instant::now()) else {
+    let left = call.current_deadline().saturating_duration_since(Instant::now());
+    if left <= DEADLINE_LAG {
         return interrupted(context, &what);
-    };
+    }
 
     let message = format!(
         "the caller stopped waiting for `{handler}` in `{what}`, {} before its deadline{}",

@@ -288,7 +288,7 @@ impl Instance {
         deployed.load_score.record_call(&self.cpu_permit);
         let end = since.map(|_| Instant::now());
         self.store.data_mut().end_call();
-        let finished = match outcome {
+        let mut finished = match outcome {
             Some(Ok(lifted)) if let Err(error) = check_result(&function.path, &lifted.bytes) => {
                 let guest = self.store.data_mut();
                 guest.call.termination_reason = Some(TerminationReason::InvalidResult);
@@ -323,7 +323,7 @@ impl Instance {
             },
             None => Err(self.interrupted(deployed, &function.path.to_string())),
         };
-        self.store.data_mut().call.end_late_span(finished.as_ref().err());
+        self.store.data_mut().call.end_late_span(finished.as_mut().err());
         finished
     }
 
@@ -346,9 +346,9 @@ impl Instance {
             return;
         }
 
-        let error = failure::dropped(deployed.context(), &guest.call);
+        let mut error = failure::dropped(deployed.context(), &guest.call);
         span_details::log_failure(guest, &error);
-        guest.call.end_late_span(Some(&error));
+        guest.call.end_late_span(Some(&mut error));
         guest.call.details.set_error(error);
     }
 
@@ -409,7 +409,7 @@ impl Instance {
         self.store.data_mut().end_call();
         let details = self.store.data().call.details.clone();
         let mut error_lines = Vec::new();
-        let answered = match outcome {
+        let mut answered = match outcome {
             Some(Ok(mut handled)) => {
                 error_lines.extend(self.store.data_mut().call.error_lines.drain(..));
                 self.cpu_permit.release();
@@ -435,7 +435,7 @@ impl Instance {
         };
 
         let guest = self.store.data_mut();
-        let response = answered.as_ref().and_then(Result::as_ref);
+        let response = answered.as_mut().and_then(Result::as_mut);
         match response.map(|finished| http_call::failure_status(&finished.value)) {
             Ok(Some(status)) => {
                 span_details::keep_failure(guest);

@@ -42,6 +42,7 @@ mod kill_switch;
 mod line_recorder;
 pub mod load_component;
 pub mod local_dispatch;
+mod long_wait;
 mod maintenance;
 mod markers;
 mod memory_limiter;

@@ -80,7 +80,7 @@ impl Runtime {
         }
         let context = CallContext {
             program: Some(program.input),
-            ..CallContext::from_call(&call, SpanDetails::of(span.as_deref_mut()))
+            ..CallContext::from_call(&call, SpanDetails::of(span.as_deref_mut(), call.deadline))
         };
         let cold = begin_call(&mut checkout, context).await?;
         wait_for_cpu(&mut checkout, turn, &call).await?;

@@ -23,6 +23,7 @@ use super::instance::{FinishedCall, Instance};
 use super::instance_stats::TerminationReason;
 use super::invocation::Invocation;
 use super::line_recorder::SpanLogs;
+use super::long_wait::{Awaited, LongWait};
 use super::pool::{Checkout, InstancePool};
 use super::shared;
 use super::span_details::SpanDetails;
@@ -226,7 +227,7 @@ impl Runtime {
         bound: Option<&BoundFunction>,
         mut call: Call,
     ) -> Result<Reply, CallError> {
-        let arrived = Instant::now();
+        let (arrived, deadline) = (Instant::now(), call.deadline);
         let mut span = self.open_span(&deployed, bound, &call);
         if let Some(span) = &span {
             call.trace = span.context();
@@ -238,7 +239,7 @@ impl Runtime {
                     deployed,
                     call,
                     arrived: Some(arrived),
-                    details: SpanDetails::of(span.as_mut()),
+                    details: SpanDetails::of(span.as_mut(), deadline),
                     span,
                 };
                 return boxed_in_place(|| self.serve_http(exchange, request)).await;
@@ -305,7 +306,7 @@ impl Runtime {
             return Box::pin(self.run_program(deployed, program, call, arrived, span)).await;
         }
         let parsed = arrived.map(|arrived| arrived.elapsed());
-        let context = CallContext::from_call(&call, SpanDetails::of(span.as_deref_mut()));
+        let context = CallContext::from_call(&call, SpanDetails::of(span.as_deref_mut(), call.deadline));
         let (mut checkout, turn) = admit(deployed, &call, span.as_deref_mut()).await?;
         let cold = begin_call(&mut checkout, context).await?;
         wait_for_cpu(&mut checkout, turn, &call).await?;
@@ -355,9 +356,15 @@ pub(super) async fn admit(
     call: &Call,
     span: Option<&mut OpenSpan>,
 ) -> Result<(Checkout, Option<Place>), CallError> {
+    let wait = LongWait::begin(deployed, call, Awaited::Instance);
     let checkout = InstancePool::check_out(deployed, call.deadline).await?;
+    drop(wait);
+
     let turn = match deployed.inject_fault(call, span).await {
-        Ok(()) if deployed.load_score.is_long() => Box::pin(deployed.turns.take(call)).await,
+        Ok(()) if deployed.load_score.is_long() => {
+            let _wait = LongWait::begin(deployed, call, Awaited::Core);
+            Box::pin(deployed.turns.take(call)).await
+        }
         injected => injected.map(|()| None),
     };
     match turn {
@@ -407,7 +414,10 @@ pub(super) async fn wait_for_cpu(
         return Err(handler_unloaded());
     };
     let is_long = turn.is_some() || deployed.load_score.is_long();
-    if is_long && !Box::pin(instance.acquire_cpu_permit(&deployed.executor, turn)).await {
+    let wait = is_long.then(|| LongWait::begin(deployed, call, Awaited::Core));
+    let has_core = !is_long || Box::pin(instance.acquire_cpu_permit(&deployed.executor, turn)).await;
+    drop(wait);
+    if !has_core {
         checkout.end(TerminationReason::Deadline);
         return Err(call.deadline_error());
     }

@@ -16,6 +16,7 @@ use cleave_stacks::Samples;
 use parking_lot::Mutex;
 use wasmtime::{StoreContextMut, WasmBacktrace};
 
+use super::failure::DEADLINE_LAG;
 use super::guest_stack;
 use super::store_state::{CallName, StoreState};
 
@@ -47,7 +48,7 @@ struct Profiler {
 
 impl SpanDetails {
     /// Creates the details that complete the span of a sampled call.
-    pub(super) fn of(span: Option<&mut OpenSpan>) -> Self {
+    pub(super) fn of(span: Option<&mut OpenSpan>, deadline: Instant) -> Self {
         let Some(span) = span else { return Self::default() };
         let collected = Arc::new(Mutex::new(Collected {
             span_id: Some(span.context().span_id),
@@ -55,7 +56,9 @@ impl SpanDetails {
         }));
 
         let shared = Arc::clone(&collected);
-        span.on_end(move |span, recorder| std::mem::take(&mut *shared.lock()).complete(span, recorder));
+        span.on_end(move |span, recorder| {
+            std::mem::take(&mut *shared.lock()).complete(span, recorder, deadline)
+        });
         Self(Some(collected))
     }
 
@@ -117,7 +120,7 @@ pub(super) fn log_failure(guest: &mut StoreState, error: &CallError) {
     keep_failure(guest);
 }
 
-/// Gives an unsampled call that fails a span for its log lines and its samples. Its caller has neither.
+/// Gives an unsampled call that fails a span for its stack, its log lines and its samples, if its start is known.
 pub(super) fn keep_failure(guest: &mut StoreState) {
     let first_line = guest.call.logs.lines.first().map(|first| {
         let age = Duration::from_nanos(guest.recorder.clock().unix_ns().saturating_sub(first.unix_ns));
@@ -127,6 +130,7 @@ pub(super) fn keep_failure(guest: &mut StoreState) {
     let Some(first) = first_line
         .into_iter()
         .chain(guest.call.details.first_sample())
+        .chain(guest.call.progress.as_ref().map(|progress| progress.began()))
         .min()
     else {
         return;
@@ -227,11 +231,17 @@ impl Collected {
         }
     }
 
-    fn complete(self, span: &mut Span, recorder: &Recorder) {
+    fn complete(self, span: &mut Span, recorder: &Recorder, deadline: Instant) {
         // Only a call that has returned says if it was cold.
         if span.status == SpanStatus::Ok && span.cold.is_none() {
+            let now = Instant::now();
             span.status = match &self.error {
                 Some(error) => SpanStatus::from(error),
+                // The deadline of a request with a body may have moved since.
+                None if now.max(deadline) - now.min(deadline) <= DEADLINE_LAG => SpanStatus::Failed {
+                    code: ErrorCode::Deadline,
+                    message: format!("`{}` did not respond by its deadline", span.handler),
+                },
                 None => abandoned(&span.handler),
             };
         }

@@ -208,9 +208,15 @@ impl CallContext {
         }
     }
 
-    /// Records the span of an unsampled call, if it has got one.
-    pub(super) fn end_late_span(&mut self, error: Option<&CallError>) {
-        self.end_late_span_as(|| error.map_or(SpanStatus::Ok, SpanStatus::from));
+    /// Records the span of an unsampled call, if it has got one. That span takes the stack, so that no caller repeats it.
+    pub(super) fn end_late_span(&mut self, mut error: Option<&mut CallError>) {
+        if let Some((span, error)) = self.late_span.as_mut().zip(error.as_deref_mut()) {
+            span.span_mut().fail(error);
+            if error.stack().is_some() {
+                error.detail = None;
+            }
+        }
+        self.end_late_span_as(|| error.map_or(SpanStatus::Ok, |error| SpanStatus::from(&*error)));
     }
 
     pub(super) fn end_late_span_as(&mut self, status: impl FnOnce() -> SpanStatus) {

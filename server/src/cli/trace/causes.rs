@@ -7,8 +7,8 @@ use cleave_common::text::escape;
 use cleave_protocol::api::traces::SpanRow;
 use cleave_protocol::format::plural;
 use cleave_protocol::profile::Profile;
-use cleave_protocol::span::{STACKTRACE, Span, Value};
-use cleave_protocol::{ErrorCode, SpanKind, SpanStatus};
+use cleave_protocol::span::{Span, Value};
+use cleave_protocol::{ErrorCode, SpanStatus};
 
 use crate::cli::output::{Table, log_text};
 
@@ -21,22 +21,7 @@ const PROFILES_MAX: usize = 3;
 pub(in crate::cli) fn stack_traces(rows: &[SpanRow]) -> String {
     let mut known = BTreeSet::new();
     let mut text = String::new();
-    let spans = || rows.iter().rev().map(|row| &row.span);
-    // Without sampling, a caller keeps the stack of its callee, which may have no span.
-    let explained = BTreeSet::from_iter(
-        spans()
-            .filter(|span| span.kind == SpanKind::Server && span.text_attribute(STACKTRACE).is_some())
-            .map(|span| &span.handler),
-    );
-    let repeats = |span: &Span| {
-        span.kind == SpanKind::Client
-            && span.is_unsampled()
-            && span
-                .peer
-                .as_ref()
-                .is_some_and(|callee| explained.contains(callee))
-    };
-    for span in spans().filter(|span| !repeats(span)) {
+    for span in rows.iter().rev().map(|row| &row.span) {
         for (name, value) in &span.attributes {
             if let Value::Text(stack) = value
                 && name.ends_with(".stacktrace")

@@ -156,7 +156,7 @@ fn steps(span: &Span, stages: &CallerStages, trace: &[SpanRow]) -> String {
         )
     });
     format!(
-        "\nSlowest call by self time: {} -> {peer} {}, {}\n{}{}",
+        "\nSlowest call by self time: {} -> {peer} {}, {} in all\n{}{}",
         span.handler,
         escape(&span.name),
         duration(span.duration_ns),

@@ -423,11 +423,11 @@ fn end_all(
 
 fn send_result(
     mut active_call: ActiveCall,
-    outcome: Result<FinishedCall, CallError>,
+    mut outcome: Result<FinishedCall, CallError>,
     since: Option<Instant>,
     cold: bool,
 ) {
-    active_call.call.end_late_span(outcome.as_ref().err());
+    active_call.call.end_late_span(outcome.as_mut().err());
     let Some(sender) = active_call.answer.take() else {
         return;
     };

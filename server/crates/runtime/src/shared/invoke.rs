@@ -48,7 +48,7 @@ pub(crate) async fn call(
     };
     let parsed = arrived.map(|arrived| arrived.elapsed());
     deployed.inject_fault(&call, span.as_deref_mut()).await?;
-    let details = SpanDetails::of(span.as_deref_mut());
+    let details = SpanDetails::of(span.as_deref_mut(), call.deadline);
     let start = || {
         let work = JobWork::Function {
             index: function.index,
