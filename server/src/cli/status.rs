@@ -48,11 +48,12 @@ pub(super) async fn run(remote: &Remote) -> Result<(), Error> {
         // A node of an earlier release has no such list.
         Err(error) => vec![format!("the state of the node is not known: {error}")],
     };
-    // The placement keeps the group of a removed handler for its return.
+    // The placement keeps the group and the replicas of a removed handler for its return.
     let is_known = |name: &HandlerName| handlers.iter().any(|handler| handler.name == *name);
     let groups = &mut placement.actual.groups;
     groups.iter_mut().for_each(|group| group.retain(is_known));
     groups.retain(|group| !group.is_empty());
+    placement.actual.replicas.retain(|name, _| is_known(name));
 
     let serving = handlers
         .iter()

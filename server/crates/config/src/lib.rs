@@ -133,6 +133,8 @@ pub struct Config {
     pub is_dev: bool,
     /// Handlers whose files `cleave up --parts` takes apart.
     pub given_as_parts: BTreeSet<HandlerName>,
+    /// The handlers whose sections have limits or grants, even if only with their default values.
+    pub with_terms: BTreeSet<HandlerName>,
     /// The file from which each deployment reads the section of its handler. It need not exist. `cleave dev` has none,
     /// because it restarts the node after each change.
     pub reloaded_file: Option<PathBuf>,
@@ -433,7 +435,13 @@ impl Config {
             .map(|handler_ref| {
                 let name = &handler_ref.value;
                 let folder = folder.display();
-                let (reason, nearest) = if former.contains(name) {
+                let is_its_file = |whole: &&HandlerName| name.as_str().starts_with(&format!("{whole}-"));
+                let (reason, nearest) = if let Some(whole) = known.iter().find(is_its_file).filter(|_| former.contains(name)) {
+                    let reason = format!(
+                        "the handler `{name}` is gone; deploy it again, with `--parts` if it was a part of `{whole}`, or remove this entry"
+                    );
+                    (reason, None)
+                } else if former.contains(name) {
                     let reason = format!(
                         "the handler `{name}` was deleted; put `{name}.wasm` back into `{folder}` or remove this entry"
                     );

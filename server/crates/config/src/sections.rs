@@ -183,6 +183,15 @@ fn handlers(root: &mut Section<'_, '_>, config: &mut Config) {
         if is_private {
             config.ingress.private.insert(handler.clone());
         }
+        let is_about_its_place = |key| {
+            matches!(
+                key,
+                "replicas" | "affinity" | "machines" | "keep_prefix" | "private" | "wit"
+            )
+        };
+        if !section.items().all(|(key, _)| is_about_its_place(key)) {
+            config.with_terms.insert(handler.clone());
+        }
         config.files.insert(handler.clone(), files);
         config.handlers.insert(handler, limits);
     }

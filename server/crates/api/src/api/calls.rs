@@ -240,7 +240,7 @@ fn find_in_handler(
 ) -> Result<CallableFunction, ApiError> {
     let handlers = context.home.handlers();
     let handler = handlers.iter().find(|known| known.name == *name);
-    if let Some(reason) = handler.and_then(still_loading) {
+    if let Some(reason) = handler.and_then(|handler| still_loading(context, handler)) {
         return Err(ApiError::not_found(reason));
     }
 
@@ -269,10 +269,12 @@ fn find_in_handler(
     }
 }
 
-/// Returns the reason if the functions of a handler are not known yet.
-fn still_loading(handler: &Handler) -> Option<String> {
+/// Returns the reason if a handler cannot be called yet.
+fn still_loading(context: &Context, handler: &Handler) -> Option<String> {
     let name = &handler.name;
-    (handler.state == HandlerState::Loading && handler.exports.is_empty())
+    let is_unplaced =
+        handler.state == HandlerState::Serving && handler.nodes.is_empty() && !context.home.is_ready();
+    (is_unplaced || (handler.state == HandlerState::Loading && handler.exports.is_empty()))
         .then(|| format!("`{name}` is still loading; try again when `cleave handler ls` shows it as serving"))
 }
 
@@ -295,23 +297,38 @@ fn suggest_alternatives(
         return format!("there is no handler `{name}`; see `cleave handler ls`{hint}");
     }
     let named = handlers.iter().find(|known| Some(&known.name) == handler);
-    if let Some(reason) = named.and_then(still_loading) {
+    if let Some(reason) = named.and_then(|handler| still_loading(context, handler)) {
         return reason;
     }
 
     let of = handlers
         .iter()
         .filter(|known| handler.is_none_or(|name| known.name == *name));
+    let is_wanted = |export: &Export| {
+        export.interface.unversioned() == interface.unversioned() && has_function(export, function)
+    };
+    if let Some(part) = of
+        .clone()
+        .find(|known| known.part_of.is_some() && known.exports.iter().any(is_wanted))
+        && handler.is_none()
+    {
+        let part = &part.name;
+        return format!(
+            "`{interface}` belongs to a part of a file; name that handler, as in `cleave call {part} {function}`"
+        );
+    }
+
     let exports: Vec<_> = of.flat_map(|known| &known.exports).collect();
     let same: Vec<_> = exports
         .iter()
         .filter(|export| export.interface.unversioned() == interface.unversioned())
         .collect();
-    let others: Vec<_> = same
+    let mut others: Vec<_> = same
         .iter()
         .filter(|export| has_function(export, function))
         .map(|export| format!("`{}`", export.interface))
         .collect();
+    others.dedup();
     if !others.is_empty() {
         // The function exists only in incompatible versions of the interface.
         return format!(

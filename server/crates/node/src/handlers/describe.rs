@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use cleave_protocol::api::handlers::{Caller, Handler, HandlerState, RefusedFile};
-use cleave_protocol::control::{InstancePolicy, Limits};
-use cleave_protocol::{Grants, HandlerName, InterfaceName};
+use cleave_protocol::control::InstancePolicy;
+use cleave_protocol::{HandlerName, InterfaceName};
 use cleave_runtime::catalog::Resolution;
 use cleave_runtime::{HandlerPolicy, describe, grants};
 
@@ -80,9 +80,7 @@ impl Handlers {
     }
 
     fn ignored_section_warning(&self, part: &HandlerName, whole: &HandlerName) -> Option<String> {
-        let has_terms =
-            self.config.limits(part) != Limits::default() || self.config.grants(part) != Grants::default();
-        has_terms.then(|| {
+        self.config.with_terms.contains(part).then(|| {
             format!("the limits and grants in [handler.{part}] have no effect; a part has those of [handler.{whole}]")
         })
     }
