@@ -75,10 +75,7 @@ impl Api {
         let Some(unknown) = named.iter().find(|name| !serving.contains(name)) else {
             return Ok(serving);
         };
-        // The name of a part begins with that of its file.
-        let names = || serving.iter().map(HandlerName::as_str);
-        let part = names().find(|name| name.ends_with(&format!("-{unknown}")));
-        match part.or_else(|| suggest(unknown.as_str(), names())) {
+        match suggest(unknown.as_str(), serving.iter().map(HandlerName::as_str)) {
             Some(near) => bail!("no handler `{unknown}` is serving; did you mean `{near}`?"),
             None => bail!("no handler `{unknown}` is serving; see `cleave handler ls`"),
         }

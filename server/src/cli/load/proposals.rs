@@ -112,6 +112,11 @@ pub(super) async fn remedy(
             list(handlers)
         );
     }
+    if matches!(failed, Some(RequestLine::Send { .. }))
+        && let Some(hint) = prefix_hint(server, handlers).await
+    {
+        text += &format!("\n{hint}");
+    }
     let has_body = matches!(failed, Some(RequestLine::Send { .. }));
     let page = page.and_then(|page| page.request.parse().ok());
     if let Some(RequestLine::Get(path)) = page.filter(|_| !has_body) {

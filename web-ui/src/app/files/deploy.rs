@@ -406,7 +406,8 @@ impl Deploy {
         let button = composition.can_come_apart().then(|| {
             view! {
                 <p><button class="btn go" type="button" data-action="take-apart" disabled=move || self.is_busy.get()
-                    on:click=move |_| self.take_apart(id, name.clone())>"Deploy as parts"</button></p>
+                    on:click=move |_| self.take_apart(id, name.clone())>"Deploy as parts"</button>
+                    <span class="small soft">" Then you can measure their split."</span></p>
             }
         });
         view! { <p data-parts="">{sentence(composition.describe())}</p> {caveat} {button} }.into_any()

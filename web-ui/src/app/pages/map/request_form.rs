@@ -55,7 +55,7 @@ pub fn form(traffic: Traffic, question: &Question, problem: Option<String>) -> A
             <h2>{format!("Compare {} with these requests", question.subject)}</h2>
             {move || problem.get().map(|text| view! { <p class="small bad traffic-error" role="alert">{prose::with_code(&text)}</p> })}
             <p class="small soft">"Each line is GET /path, POST /path JSON, or a handler with its function and JSON."</p>
-            <ul>{move || (0..count.get()).map(|index| row(rows, index)).collect_view()}</ul>
+            <ul>{move || (0..count.get()).map(|index| row(rows, index, problem)).collect_view()}</ul>
             <p class="small warn" data-changes-data="" hidden=move || !has_calls()>"These are sent many times, which may change data."</p>
             <p class="small soft">"After the costs, Cleave kills and slows down handlers, to show what the split brings."</p>
             <p class="buttons">
@@ -93,10 +93,14 @@ fn fetch_rows(
     });
 }
 
-fn row(rows: RwSignal<Vec<RequestRow>>, index: usize) -> AnyView {
+fn row(rows: RwSignal<Vec<RequestRow>>, index: usize, problem: RwSignal<Option<String>>) -> AnyView {
     let RequestRow { text, note, .. } = rows.with_untracked(|rows| rows[index].clone());
     let toggle = move |event| rows.update(|rows| rows[index].is_chosen = event_target_checked(&event));
+    // The note and the problem were about the former text.
+    let note = RwSignal::new(note);
     let edit = move |event| {
+        note.set(String::new());
+        problem.set(None);
         rows.update(|rows| {
             rows[index].text = event_target_value(&event);
             rows[index].is_chosen = true;
