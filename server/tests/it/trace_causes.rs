@@ -351,8 +351,10 @@ fn unsampled_call_says_that_it_has_waited_for_an_instance() {
             .each_ref()
             .map(|id| run(&home, &["trace", "show", id]).stdout)
             .concat();
-        let says = "for a free instance; `instances` in [handler.pricing] is 1";
-        shown.contains(says).then_some(()).ok_or(shown)
+        shown
+            .contains("pricing wait for a free instance")
+            .then_some(())
+            .ok_or(shown)
     });
 }
 

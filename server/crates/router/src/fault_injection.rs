@@ -16,6 +16,7 @@ use cleave_protocol::{CallError, ErrorCode};
 
 use super::bound_route::BoundRoute;
 use super::open_call::OpenCall;
+use super::spans::mark_answered;
 use super::{Attempt, AttemptResult, History, Router};
 
 /// Share of the calls that are late if a fault reorders them.
@@ -114,6 +115,7 @@ impl Router {
         let dispatcher = Arc::clone(&copy.target.dispatcher);
         copy.open.discard();
         let mut span = copy.span;
+        span.iter_mut().for_each(mark_answered);
         self.copies.spawn("copied call", async move {
             let outcome = dispatcher.dispatch(prepared).await;
             if let (Err(error), Some(span)) = (&outcome, &mut span) {

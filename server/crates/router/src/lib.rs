@@ -51,7 +51,7 @@ use decisions::NodeDecisions;
 use edge_policy::PolicyStage;
 use open_call::OpenCall;
 pub use replica::Target;
-use spans::{SpanFields, add_decision, close_span};
+use spans::{SpanFields, add_decision, close_span, mark_answered};
 use table::Route;
 pub use table::RouteTable;
 
@@ -346,6 +346,7 @@ impl Router {
         }
         let mut span = attempt.span.take();
         if let Some(span) = &mut span {
+            mark_answered(span);
             add_decision(span, attempt.history.decision.as_ref());
             attempt
                 .target

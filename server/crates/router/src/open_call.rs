@@ -4,10 +4,10 @@ use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Reply;
-use cleave_protocol::{CallError, HandlerName, SpanStatus, Transport, http_call};
+use cleave_protocol::{CallError, HandlerName, Transport, http_call};
 
 use super::Router;
-use super::spans::{SpanFields, missed_deadline};
+use super::spans::{SpanFields, given_up};
 use super::table::Route;
 use crate::edges::{CallStatus, CompletedCall};
 
@@ -21,7 +21,7 @@ impl Route {
     }
 }
 
-/// A call on its way. If it is dropped, the call was cancelled. That is a failure only after its deadline.
+/// A call on its way. If it is dropped, the call was cancelled. Its edge counts a failure only after the deadline.
 pub(super) struct OpenCall<'r> {
     pub(super) router: &'r Router,
     pub(super) fields: SpanFields<'r>,
@@ -71,7 +71,7 @@ impl Drop for OpenCall<'_> {
         // A request whose client has left is kept, and a search by its edge needs this span.
         let is_problem = is_late || *self.fields.caller == HandlerName::ingress();
         if !self.fields.trace.sampled && counters.keeps_span(is_problem, latency) {
-            let status = if is_late { missed_deadline(self.fields.function) } else { SpanStatus::Ok };
+            let status = given_up(self.fields.function, is_late);
             self.router.record_standalone_span(
                 self.fields,
                 Some((self.route, self.transport)),

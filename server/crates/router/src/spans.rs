@@ -62,9 +62,7 @@ impl Router {
         // The caller has the same deadline, and can be ended before this call notices it.
         let deadline = call.deadline;
         span.on_end(move |span, _| {
-            if span.status == SpanStatus::Ok && span.stages.is_none() && Instant::now() >= deadline {
-                span.status = missed_deadline(&span.name);
-            }
+            span.status = given_up(&span.name, Instant::now() >= deadline);
         });
         Some(span)
     }
@@ -135,12 +133,25 @@ impl<'a> SpanFields<'a> {
     }
 }
 
-/// Returns the status of a call that was dropped after its deadline.
-pub(super) fn missed_deadline(function: &dyn std::fmt::Display) -> SpanStatus {
-    SpanStatus::Failed {
-        code: ErrorCode::Deadline,
-        message: format!("`{function}` did not respond by its deadline"),
-    }
+/// Returns the status of a call that was dropped before its outcome.
+pub(super) fn given_up(function: &dyn std::fmt::Display, is_late: bool) -> SpanStatus {
+    let (code, message) = if is_late {
+        (
+            ErrorCode::Deadline,
+            format!("`{function}` did not respond by its deadline"),
+        )
+    } else {
+        (
+            ErrorCode::Cancelled,
+            format!("the caller stopped waiting for `{function}`"),
+        )
+    };
+    SpanStatus::Failed { code, message }
+}
+
+/// Notes that a call has its outcome, so that the end of its span is no cancellation.
+pub(super) fn mark_answered(span: &mut OpenSpan) {
+    span.on_end(|_, _| ());
 }
 
 pub(super) fn add_decision(span: &mut OpenSpan, decision: Option<&Arc<str>>) {

@@ -813,16 +813,27 @@ async fn duplicated_call_runs_twice() {
 }
 
 #[tokio::test]
-async fn cancelled_call_counts_without_a_failure() {
-    let harness = harness();
+async fn cancelled_call_counts_without_a_failure_but_its_span_has_failed() {
+    let mut harness = harness();
     let callee = fake_dispatch(|_| std::future::pending());
     harness.router.swap(table(1, callee as Dispatcher, None));
     tokio::select! {
         biased;
-        _ = harness.call(call(false)) => panic!("the callee never answers"),
+        _ = harness.call(call(true)) => panic!("the callee never answers"),
         () = std::future::ready(()) => {}
     }
     assert_eq!(harness.counts(), Some((1, 0, 0)));
+    let status = harness.spans.try_recv().unwrap().status;
+    assert!(
+        matches!(
+            status,
+            SpanStatus::Failed {
+                code: ErrorCode::Cancelled,
+                ..
+            }
+        ),
+        "{status:?}"
+    );
 }
 
 #[tokio::test]

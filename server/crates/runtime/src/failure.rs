@@ -137,7 +137,10 @@ pub(super) fn callee_error(
 fn with_cause(code: ErrorCode, message: &str, guest: &StoreState, failed: &FailedCall) -> CallError {
     let error = CallError::new(code, guest.settings.redact(message));
     match failed.error.stack() {
-        Some(stack) => error.with_detail(guest.settings.redact(stack)),
+        Some(stack) => {
+            guest.call.details.mark_stack_of_callee();
+            error.with_detail(guest.settings.redact(stack))
+        }
         None => error,
     }
 }

@@ -1,75 +1,65 @@
-//! `LongWait`: logs that a call has waited long before it could run.
+//! `LongWait`: gives a span to the time that a call has waited before it could run, if that was long.
 //!
-//! Only a sampled call that succeeds has steps. The line tells any other trace that the time was not that of the guest.
+//! Only a sampled call that succeeds has steps. In any other trace, the wait would look like the work of a guest.
 
 use std::time::Instant;
 
 use cleave_call::dispatch::Call;
-use cleave_call::telemetry::ALWAYS_SLOW;
-use cleave_protocol::format::duration;
-use cleave_protocol::log_record::LogRecord;
+use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan};
+use cleave_protocol::{CallError, SpanKind, SpanStatus};
 
 use super::deployed::Deployed;
+use super::span_details::given_up;
 
-/// What a call waits for.
-#[derive(Clone, Copy)]
-pub(super) enum Awaited {
-    Instance,
-    Core,
-}
+pub(super) const FOR_INSTANCE: &str = "wait for a free instance";
+pub(super) const FOR_CORE: &str = "wait for a core";
 
-/// A wait that lasts until this is dropped, also by a caller that gives up.
+/// A wait that ends when this is dropped, also by a caller that gives up.
 pub(super) struct LongWait<'w> {
     deployed: &'w Deployed,
     call: &'w Call,
-    awaited: Awaited,
+    name: &'static str,
     began: Instant,
+    status: Option<SpanStatus>,
 }
 
 impl<'w> LongWait<'w> {
-    pub(super) fn begin(deployed: &'w Deployed, call: &'w Call, awaited: Awaited) -> Self {
+    pub(super) fn begin(deployed: &'w Deployed, call: &'w Call, name: &'static str) -> Self {
         Self {
             deployed,
             call,
-            awaited,
+            name,
             began: Instant::now(),
+            status: None,
         }
+    }
+
+    pub(super) fn end<T>(mut self, outcome: Result<T, CallError>) -> Result<T, CallError> {
+        self.status = Some(outcome.as_ref().err().map_or(SpanStatus::Ok, SpanStatus::from));
+        outcome
     }
 }
 
 impl Drop for LongWait<'_> {
     fn drop(&mut self) {
-        let Deployed {
-            name,
-            policy,
-            recorder,
-            ..
-        } = self.deployed;
-        let waited = self.began.elapsed();
-        if waited <= ALWAYS_SLOW || !recorder.problem_budget().admits_slow() {
+        let Deployed { name, recorder, .. } = self.deployed;
+        let trace = &self.call.trace;
+        if self.began.elapsed() <= ALWAYS_SLOW || !(trace.sampled || recorder.problem_budget().admits_slow())
+        {
             return;
         }
 
-        let waited = duration(waited.as_nanos() as u64);
-        let message = match self.awaited {
-            Awaited::Instance => format!(
-                "the call waited {waited} for a free instance; `instances` in {} is {}",
-                policy.section(name),
-                policy.limits.instances_max
-            ),
-            Awaited::Core => format!("the call waited {waited} for a core, while other long calls ran"),
-        };
-        let trace = self.call.trace;
-        recorder.record_log(LogRecord {
-            unix_ns: recorder.clock().unix_ns(),
-            level: "info".into(),
-            message,
-            handler: name.clone(),
-            node: recorder.node().clone(),
-            function: self.call.function.to_string().into(),
-            trace_id: trace.trace_id,
-            span_id: trace.span_id,
-            sampled: trace.sampled,
-        });
+        let mut span = OpenSpan::begin_at(
+            recorder,
+            trace,
+            SpanKind::Internal,
+            name,
+            &self.name.into(),
+            self.began,
+        );
+        span.span_mut().status = self
+            .status
+            .take()
+            .unwrap_or_else(|| given_up(name, self.call.deadline));
     }
 }

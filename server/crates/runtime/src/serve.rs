@@ -23,7 +23,7 @@ use super::instance::{FinishedCall, Instance};
 use super::instance_stats::TerminationReason;
 use super::invocation::Invocation;
 use super::line_recorder::SpanLogs;
-use super::long_wait::{Awaited, LongWait};
+use super::long_wait::{FOR_CORE, FOR_INSTANCE, LongWait};
 use super::pool::{Checkout, InstancePool};
 use super::shared;
 use super::span_details::SpanDetails;
@@ -356,14 +356,13 @@ pub(super) async fn admit(
     call: &Call,
     span: Option<&mut OpenSpan>,
 ) -> Result<(Checkout, Option<Place>), CallError> {
-    let wait = LongWait::begin(deployed, call, Awaited::Instance);
-    let checkout = InstancePool::check_out(deployed, call.deadline).await?;
-    drop(wait);
+    let wait = LongWait::begin(deployed, call, FOR_INSTANCE);
+    let checkout = wait.end(InstancePool::check_out(deployed, call.deadline).await)?;
 
     let turn = match deployed.inject_fault(call, span).await {
         Ok(()) if deployed.load_score.is_long() => {
-            let _wait = LongWait::begin(deployed, call, Awaited::Core);
-            Box::pin(deployed.turns.take(call)).await
+            let wait = LongWait::begin(deployed, call, FOR_CORE);
+            wait.end(Box::pin(deployed.turns.take(call)).await)
         }
         injected => injected.map(|()| None),
     };
@@ -413,15 +412,14 @@ pub(super) async fn wait_for_cpu(
     let (deployed, Some(instance)) = checkout.parts() else {
         return Err(handler_unloaded());
     };
-    let is_long = turn.is_some() || deployed.load_score.is_long();
-    let wait = is_long.then(|| LongWait::begin(deployed, call, Awaited::Core));
-    let has_core = !is_long || Box::pin(instance.acquire_cpu_permit(&deployed.executor, turn)).await;
-    drop(wait);
-    if !has_core {
-        checkout.end(TerminationReason::Deadline);
-        return Err(call.deadline_error());
+    if turn.is_none() && !deployed.load_score.is_long() {
+        return Ok(());
     }
-    Ok(())
+
+    let wait = LongWait::begin(deployed, call, FOR_CORE);
+    let has_core = Box::pin(instance.acquire_cpu_permit(&deployed.executor, turn)).await;
+    let outcome = wait.end(has_core.then_some(()).ok_or_else(|| call.deadline_error()));
+    outcome.inspect_err(|_| checkout.end(TerminationReason::Deadline))
 }
 
 /// A successful call.

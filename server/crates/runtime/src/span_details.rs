@@ -37,6 +37,8 @@ struct Collected {
     cause: Option<CallError>,
     /// Why the call was dropped, if that is known.
     error: Option<CallError>,
+    /// True if the stack of its error is that of a callee, whose own span has it.
+    has_stack_of_callee: bool,
 }
 
 struct Profiler {
@@ -82,6 +84,13 @@ impl SpanDetails {
     pub(super) fn set_error(&self, error: CallError) {
         if let Some(collected) = &self.0 {
             collected.lock().error = Some(error);
+        }
+    }
+
+    /// Notes that the call fails with the stack of its callee.
+    pub(super) fn mark_stack_of_callee(&self) {
+        if let Some(collected) = &self.0 {
+            collected.lock().has_stack_of_callee = true;
         }
     }
 
@@ -171,6 +180,19 @@ fn late_span(guest: &StoreState, began: Instant) -> Box<OpenSpan> {
     Box::new(span)
 }
 
+/// Returns the status of a call that was dropped without a known reason.
+pub(super) fn given_up(handler: &HandlerName, deadline: Instant) -> SpanStatus {
+    // Long after it, the deadline of a request with a body must have moved.
+    let now = Instant::now();
+    if now.max(deadline) - now.min(deadline) > DEADLINE_LAG {
+        return abandoned(handler);
+    }
+    SpanStatus::Failed {
+        code: ErrorCode::Deadline,
+        message: format!("`{handler}` did not respond by its deadline"),
+    }
+}
+
 fn abandoned(handler: &HandlerName) -> SpanStatus {
     SpanStatus::Failed {
         code: ErrorCode::Cancelled,
@@ -234,18 +256,15 @@ impl Collected {
     fn complete(self, span: &mut Span, recorder: &Recorder, deadline: Instant) {
         // Only a call that has returned says if it was cold.
         if span.status == SpanStatus::Ok && span.cold.is_none() {
-            let now = Instant::now();
             span.status = match &self.error {
                 Some(error) => SpanStatus::from(error),
-                // The deadline of a request with a body may have moved since.
-                None if now.max(deadline) - now.min(deadline) <= DEADLINE_LAG => SpanStatus::Failed {
-                    code: ErrorCode::Deadline,
-                    message: format!("`{}` did not respond by its deadline", span.handler),
-                },
-                None => abandoned(&span.handler),
+                None => given_up(&span.handler, deadline),
             };
         }
         self.explain(span);
+        if self.has_stack_of_callee {
+            span.attributes.retain(|(name, _)| name != STACKTRACE);
+        }
         self.guest_spans.record(span, recorder);
     }
 }
