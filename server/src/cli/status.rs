@@ -48,12 +48,18 @@ pub(super) async fn run(remote: &Remote) -> Result<(), Error> {
         // A node of an earlier release has no such list.
         Err(error) => vec![format!("the state of the node is not known: {error}")],
     };
-    // The placement keeps the group and the replicas of a removed handler for its return.
+    // The placement keeps the group of a removed handler for its return, and replicas that its mode does not run.
     let is_known = |name: &HandlerName| handlers.iter().any(|handler| handler.name == *name);
     let groups = &mut placement.actual.groups;
     groups.iter_mut().for_each(|group| group.retain(is_known));
     groups.retain(|group| !group.is_empty());
-    placement.actual.replicas.retain(|name, _| is_known(name));
+    let has_replicas = |name: &HandlerName| {
+        placement
+            .handlers
+            .get(name)
+            .is_some_and(|place| place.desired_nodes.len() > 1)
+    };
+    placement.actual.replicas.retain(|name, _| has_replicas(name));
 
     let serving = handlers
         .iter()

@@ -108,6 +108,14 @@ fn printed_command_takes_a_file_apart_and_its_parts_change_together() {
 }
 
 #[test]
+fn call_of_an_inner_interface_names_its_part() {
+    let home = Home::with(&[]).start();
+    deploy(&home, &shop(10), "shop.wasm --parts").ok();
+    let refusal = command(&home, "call test:numbers/prices f 1").failed(1).stderr;
+    assert!(refusal.contains("cleave call shop-prices f"), "{refusal}");
+}
+
+#[test]
 fn parts_serve_only_their_own_file() {
     let home = Home::with(&[]).rules("[public.\"test:numbers/prices\"]").start();
     deploy(&home, &shop(10), "one.wasm --parts").ok();

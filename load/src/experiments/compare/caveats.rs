@@ -12,7 +12,7 @@ pub(super) fn caveats(report: &Report) -> Vec<String> {
     let mut caveats: Vec<String> = limited
         .map(|level| {
             let rate = format::significant(level.rate_per_s);
-            format!("no verdict at {rate} requests/s: the load generator was the bottleneck")
+            format!("the result at {rate} requests/s is not valid: the load generator was the bottleneck")
         })
         .collect();
     for level in &report.levels {

@@ -112,7 +112,7 @@ pub(super) async fn remedy(
             list(handlers)
         );
     }
-    if matches!(failed, Some(RequestLine::Send { .. }))
+    if matches!(failed, Some(RequestLine::Send { .. } | RequestLine::Get(_)))
         && let Some(hint) = prefix_hint(server, handlers).await
     {
         text += &format!("\n{hint}");
@@ -164,23 +164,31 @@ fn is_behind_web_handler(handlers: &[HandlerName], known: &[Handler]) -> bool {
     handlers.is_empty()
 }
 
-/// Says how the paths begin that lead to these handlers, if another web handler has `/`.
+/// Says how the paths begin that lead to these handlers, or to any, if another web handler has `/`.
 pub(super) async fn prefix_hint(server: &Client, handlers: &[HandlerName]) -> Option<String> {
-    let reaching = Api::new(server)
-        .proposals(handlers)
-        .await
-        .ok()
-        .filter(|_| !handlers.is_empty())?;
-    let page = reaching
+    let reaching = Api::new(server).proposals(handlers).await.ok()?;
+    let pages = reaching
         .iter()
-        .find(|one| one.source == ProposalSource::StartPage)?;
-    match page.request.parse().ok()? {
-        RequestLine::Get(prefix) if prefix != "/" => Some(format!(
-            "The paths that lead to {} begin with {prefix}",
-            list(handlers)
-        )),
+        .filter(|one| one.source == ProposalSource::StartPage);
+    let mut prefixes = pages.filter_map(|page| match page.request.parse().ok()? {
+        RequestLine::Get(prefix) => Some(prefix),
         _ => None,
+    });
+
+    if handlers.is_empty() {
+        let others = Vec::from_iter(prefixes.filter(|prefix| prefix != "/"));
+        return (!others.is_empty()).then(|| {
+            format!(
+                "The paths of web handlers also begin with {}",
+                others.join(" or ")
+            )
+        });
     }
+    let prefix = prefixes.next().filter(|prefix| prefix != "/")?;
+    Some(format!(
+        "The paths that lead to {} begin with {prefix}",
+        list(handlers)
+    ))
 }
 
 fn offer_calls(proposals: &[Proposal], command: &str, failed: Option<&RequestLine>) -> String {

@@ -222,6 +222,18 @@ pub(super) fn find_function(
         .map_err(ApiError::invalid)?;
     let interface = InterfaceName::parse(interface).map_err(ApiError::invalid)?;
     let found = context.home.function(handler.as_ref(), &interface, function);
+    if !context.home.is_ready() {
+        let handlers = context.home.handlers();
+        let may_export = |known: &&Handler| {
+            let name = found.as_ref().map(|found| &found.handler).or(handler.as_ref());
+            name.is_none_or(|name| known.name == *name)
+        };
+        let mut exporters = handlers.iter().filter(may_export);
+        if let Some(reason) = exporters.find_map(|known| still_loading(context, known)) {
+            return Err(ApiError::not_found(reason));
+        }
+    }
+
     found.ok_or_else(|| {
         ApiError::not_found(suggest_alternatives(
             context,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::handlers::{Caller, Handler, HandlerState, RefusedFile};
 use cleave_protocol::control::InstancePolicy;
 use cleave_protocol::{HandlerName, InterfaceName};
@@ -72,10 +73,12 @@ impl Handlers {
     }
 
     /// Returns a warning for each part that has limits or grants in a section of its own.
-    pub(crate) fn ignored_sections(&self) -> Vec<String> {
+    pub(crate) fn ignored_sections(&self) -> Vec<Concern> {
         let table = self.table.read();
-        let warning =
-            |(name, entry): (_, &Entry)| self.ignored_section_warning(name, entry.part_of.as_ref()?);
+        let warning = |(name, entry): (_, &Entry)| {
+            let text = self.ignored_section_warning(name, entry.part_of.as_ref()?)?;
+            Some(Concern::new("handler", name, text))
+        };
         table.entries.iter().filter_map(warning).collect()
     }
 

@@ -496,6 +496,7 @@ impl HomeApi for Home {
                 .chain(databases)
                 .chain(instances)
                 .chain(self.handlers.wiring_concerns())
+                .chain(self.handlers.ignored_sections())
                 .collect()
         }
         .boxed()

@@ -103,7 +103,12 @@ impl Home {
         let is_complete = self.handlers.loading().is_empty();
         self.publish_inventory();
         if is_complete && !self.handlers.is_initial_scan_done() {
-            for warning in self.handlers.ignored_sections() {
+            for warning in self
+                .handlers
+                .ignored_sections()
+                .into_iter()
+                .map(|concern| concern.text)
+            {
                 tracing::warn!("{warning}");
             }
         }
