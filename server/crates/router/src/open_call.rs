@@ -4,7 +4,7 @@ use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Reply;
-use cleave_protocol::{CallError, HandlerName, Transport, http_call};
+use cleave_protocol::{CallError, Transport, http_call};
 
 use super::Router;
 use super::spans::{SpanFields, given_up};
@@ -68,9 +68,7 @@ impl Drop for OpenCall<'_> {
             latency,
         );
 
-        // A request whose client has left is kept, and a search by its edge needs this span.
-        let is_problem = is_late || *self.fields.caller == HandlerName::ingress();
-        if !self.fields.trace.sampled && counters.keeps_span(is_problem, latency) {
+        if !self.fields.trace.sampled && counters.keeps_span(true, latency) {
             let status = given_up(self.fields.function, is_late);
             self.router.record_standalone_span(
                 self.fields,

@@ -819,7 +819,7 @@ async fn cancelled_call_counts_without_a_failure_but_its_span_has_failed() {
     harness.router.swap(table(1, callee as Dispatcher, None));
     tokio::select! {
         biased;
-        _ = harness.call(call(true)) => panic!("the callee never answers"),
+        _ = harness.call(call(false)) => panic!("the callee never answers"),
         () = std::future::ready(()) => {}
     }
     assert_eq!(harness.counts(), Some((1, 0, 0)));

@@ -25,9 +25,8 @@ use super::memory_limiter::DeniedGrowth;
 use super::span_details;
 use super::store_state::{CallContext, StoreState};
 
-/// A call from another node gets the time that was left when it was sent, so its deadline is later by its way. A caller
-/// that leaves so shortly before it has most likely reached its own.
-pub(super) const DEADLINE_LAG: Duration = Duration::from_millis(50);
+/// The longest way from another node that [`is_at_deadline`] allows for.
+const WAY_MAX: Duration = Duration::from_millis(50);
 
 /// wasmtime's message if one host call transfers more than its fuel allows. The error's type is not public.
 const FUEL_EXHAUSTED: &str = "fuel allocated for hostcalls has been exhausted";
@@ -264,11 +263,21 @@ pub(super) fn interrupted(context: HandlerContext<'_>, what: &str) -> CallError 
     )
 }
 
+/// Returns true if a caller that has left this near to a call's deadline has most likely reached its own. A call from
+/// another node gets the time that was left when it was sent, so its deadline is later by its way.
+pub(super) fn is_at_deadline(distance: Duration, lasted: Duration) -> bool {
+    distance <= WAY_MAX.min(lasted / 10)
+}
+
 /// Returns the error for a running call whose caller no longer waits.
 pub(super) fn dropped(context: HandlerContext<'_>, call: &CallContext) -> CallError {
     let (handler, what) = (context.handler, call.name.to_text());
     let left = call.current_deadline().saturating_duration_since(Instant::now());
-    if left <= DEADLINE_LAG {
+    let lasted = call
+        .details
+        .first_sample()
+        .map_or(Duration::ZERO, |first| first.elapsed());
+    if is_at_deadline(left, lasted) {
         return interrupted(context, &what);
     }
 

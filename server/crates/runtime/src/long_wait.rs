@@ -44,8 +44,8 @@ impl Drop for LongWait<'_> {
     fn drop(&mut self) {
         let Deployed { name, recorder, .. } = self.deployed;
         let trace = &self.call.trace;
-        if self.began.elapsed() <= ALWAYS_SLOW || !(trace.sampled || recorder.problem_budget().admits_slow())
-        {
+        let waited = self.began.elapsed();
+        if waited <= ALWAYS_SLOW || !(trace.sampled || recorder.problem_budget().admits_slow()) {
             return;
         }
 
@@ -60,6 +60,6 @@ impl Drop for LongWait<'_> {
         span.span_mut().status = self
             .status
             .take()
-            .unwrap_or_else(|| given_up(name, self.call.deadline));
+            .unwrap_or_else(|| given_up(name, self.call.deadline, waited));
     }
 }

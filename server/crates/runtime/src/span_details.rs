@@ -16,7 +16,7 @@ use cleave_stacks::Samples;
 use parking_lot::Mutex;
 use wasmtime::{StoreContextMut, WasmBacktrace};
 
-use super::failure::DEADLINE_LAG;
+use super::failure::is_at_deadline;
 use super::guest_stack;
 use super::store_state::{CallName, StoreState};
 
@@ -181,10 +181,10 @@ fn late_span(guest: &StoreState, began: Instant) -> Box<OpenSpan> {
 }
 
 /// Returns the status of a call that was dropped without a known reason.
-pub(super) fn given_up(handler: &HandlerName, deadline: Instant) -> SpanStatus {
+pub(super) fn given_up(handler: &HandlerName, deadline: Instant, lasted: Duration) -> SpanStatus {
     // Long after it, the deadline of a request with a body must have moved.
     let now = Instant::now();
-    if now.max(deadline) - now.min(deadline) > DEADLINE_LAG {
+    if !is_at_deadline(now.max(deadline) - now.min(deadline), lasted) {
         return abandoned(handler);
     }
     SpanStatus::Failed {
@@ -258,7 +258,7 @@ impl Collected {
         if span.status == SpanStatus::Ok && span.cold.is_none() {
             span.status = match &self.error {
                 Some(error) => SpanStatus::from(error),
-                None => given_up(&span.handler, deadline),
+                None => given_up(&span.handler, deadline, Duration::from_nanos(span.duration_ns)),
             };
         }
         self.explain(span);
