@@ -41,7 +41,7 @@ pub(crate) struct Part {
     pub source: Option<SourceModule>,
 }
 
-/// The transactions in which the same parts write.
+/// The transactions in which the same parts write the same tables.
 #[derive(Debug)]
 pub(crate) struct Transaction {
     pub writers: BTreeSet<Writer>,

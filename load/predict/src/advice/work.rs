@@ -97,7 +97,6 @@ impl Side<'_> {
                 .map(|owner| format!(", owned by {owner}"))
                 .unwrap_or_default();
 
-            let location = place(user.location.as_deref());
             let places = self.profile.places.get(&Access {
                 module: user.module.clone(),
                 table: table.table.clone(),
@@ -108,11 +107,9 @@ impl Side<'_> {
             } else {
                 ""
             };
-            let others = places
-                .into_iter()
-                .flatten()
-                .filter(|other| Some(*other) != location.as_ref());
-            let others = Vec::from_iter(others);
+            let mut places = in_order(place(user.location.as_deref()), places).into_iter();
+            let location = places.next();
+            let others = Vec::from_iter(places);
             let also = (!others.is_empty()).then(|| format!("; also at {}", some_of(others)));
 
             WorkItem {
@@ -183,4 +180,15 @@ impl Side<'_> {
 
 fn place(function: Option<&str>) -> Option<String> {
     function.map(|function| file_and_line(function).to_owned())
+}
+
+/// Lists each place once, the first one first. A statement of the framework has only a file, which says less than a line.
+fn in_order(first: Option<String>, all: Option<&BTreeSet<String>>) -> Vec<String> {
+    let others = all
+        .into_iter()
+        .flatten()
+        .filter(|other| Some(*other) != first.as_ref());
+    let mut places = Vec::from_iter(first.iter().chain(others).cloned());
+    places.sort_by_key(|place| !place.contains(':'));
+    places
 }

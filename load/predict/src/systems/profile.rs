@@ -57,7 +57,7 @@ pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> 
         tables,
         places: workload.statements.places(names, &set.tables),
         library_tables,
-        transactions: workload.statements.transactions(names, &set.tables),
+        transactions: workload.statements.transactions(names),
         requests: workload.all_requests,
         needs: needs(workload),
         requests_min: workload.requests_min as u64,

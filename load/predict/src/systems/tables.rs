@@ -49,23 +49,26 @@ struct Runs {
 /// The writes of one module in a transaction.
 #[derive(Debug)]
 struct Writes {
-    statements: BTreeSet<Name>,
+    tables: BTreeSet<String>,
     location: Option<Name>,
 }
 
-/// The transactions in which the same modules write.
+/// The first transaction of a kind.
 #[derive(Debug)]
 struct Shared {
     writers: BTreeMap<Name, Writes>,
     example: TraceId,
 }
 
+/// Transactions are of one kind if the same modules write the same tables.
+type Kind = Vec<(Name, BTreeSet<String>)>;
+
 #[derive(Debug, Default)]
 pub(super) struct Statements {
     runs: HashMap<Statement, Runs>,
     /// The transactions of the current trace.
     open: BTreeMap<u32, BTreeMap<Name, Writes>>,
-    shared: HashMap<Vec<Name>, Shared>,
+    shared: HashMap<Kind, Shared>,
 }
 
 /// The owners of the tables, which decide what crosses a boundary in a recording.
@@ -177,11 +180,11 @@ impl Statements {
             let writer = self.open.entry(id).or_default().entry(writer);
             writer
                 .or_insert(Writes {
-                    statements: BTreeSet::new(),
+                    tables: BTreeSet::new(),
                     location,
                 })
-                .statements
-                .insert(label);
+                .tables
+                .extend(written(tables, label).cloned());
         }
     }
 
@@ -190,31 +193,20 @@ impl Statements {
             .into_values()
             .filter(|writers| writers.len() > 1)
         {
-            let modules = writers.keys().copied().collect();
-            let shared = self.shared.entry(modules).or_insert(Shared {
-                writers: BTreeMap::new(),
-                example,
-            });
-            for (module, writes) in writers {
-                let known = shared.writers.entry(module).or_insert(Writes {
-                    statements: BTreeSet::new(),
-                    ..writes
-                });
-                known.statements.extend(writes.statements);
-            }
+            let kind = writers
+                .iter()
+                .map(|(module, writes)| (*module, writes.tables.clone()));
+            self.shared
+                .entry(kind.collect())
+                .or_insert(Shared { writers, example });
         }
     }
 
     /// Returns the transactions with several writers.
-    pub(super) fn transactions(&self, names: &Names, tables: &TablesOf) -> Vec<Transaction> {
+    pub(super) fn transactions(&self, names: &Names) -> Vec<Transaction> {
         let writer = |(module, writes): (&Name, &Writes)| Writer {
             module: names.text(*module).to_owned(),
-            tables: writes
-                .statements
-                .iter()
-                .flat_map(|label| written(tables, *label))
-                .cloned()
-                .collect(),
+            tables: writes.tables.clone(),
             location: writes.location.map(|location| names.text(location).to_owned()),
         };
         let mut transactions = Vec::from_iter(self.shared.values().map(|shared| Transaction {

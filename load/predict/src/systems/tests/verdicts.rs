@@ -498,4 +498,30 @@ fn statement_of_the_framework_has_the_file_of_its_view() {
     ];
     let work = rank(&[(10, page.to_vec()), (20, route("cart", 5_001, &[]))]).work;
     assert_eq!(work[0].location.as_deref(), Some("blog.py"), "{work:?}");
+
+    let with_line = statement(3, 1, "SELECT 2 FROM cart_3") + " code.file.path=blog.py code.line.number=7";
+    let page = [&page[..], &[with_line]].concat();
+    let work = rank(&[(10, page), (20, route("cart", 5_001, &[]))]).work;
+    assert_eq!(work[0].location.as_deref(), Some("blog.py:7"), "{work:?}");
+}
+
+#[test]
+fn transactions_with_different_tables_are_items_of_their_own() {
+    let writes = [(1, "cart_3"), (1, "blog_3"), (2, "cart_4"), (2, "blog_4")];
+    let writes = writes.into_iter().zip(10..).map(|((transaction, table), id)| {
+        statement(id, 2, &format!("DELETE FROM {table}"))
+            + &format!(" record.transaction={transaction} code.file.path=cart.py code.line.number={id}")
+    });
+    let routes = [
+        (10, route("cart", 5_001, &Vec::from_iter(writes))),
+        (10, route("blog", 5_001, &[])),
+    ];
+    assert_eq!(of_cart(&routes).shared_transactions, 2);
+
+    let work = rank(&routes).work;
+    let transactions = work.iter().filter(|item| item.subject == "blog and cart");
+    assert_eq!(
+        Vec::from_iter(transactions.map(|item| item.text.as_str())),
+        ["writes to blog_3 and cart_3", "writes to blog_4 and cart_4"]
+    );
 }
