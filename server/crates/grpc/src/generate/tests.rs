@@ -255,8 +255,7 @@ fn version_that_breaks_clients_has_a_note() {
             &serve(&[&users], &[], &first),
         );
         let has_note = api.interfaces[0]
-            .notes
-            .iter()
+            .all_notes()
             .any(|note| note.contains("breaks existing clients"));
         assert_eq!(has_note, breaks, "{params:?}");
     }
