@@ -149,7 +149,7 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Error> {
 
 fn warn_about_gaps(manifest: &Manifest) {
     for gap in &manifest.gaps {
-        eprint_line(&format!("warning: the backup lacks {gap}"));
+        eprint_line(&format!("warning: the backup {gap}"));
     }
 }
 

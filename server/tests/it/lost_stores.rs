@@ -301,6 +301,10 @@ fn check_shared_database(mut home: Home, address: &str) {
     assert_eq!(lost(&home), ["database.app"]);
     assert!(run_by_hand(address, "CREATE TABLE items (id bigint)"));
     assert_eq!(lost(&home), ["database.app"], "the rows are still lost");
+    if !address.starts_with("postgres") {
+        let said = back_up(&home).ok().stderr;
+        assert!(said.contains("may lack database.app"), "{said}");
+    }
     run(&home, &["accept-loss", "database.app"]).ok();
     assert_eq!((lost(&home).len(), has_id()), (0, false));
 }

@@ -118,6 +118,11 @@ impl Migrations {
                 create_file(Path::new(&settings.address)).map_err(|error| {
                     Error::Misconfigured(format!("`{}` cannot be created: {error}", settings.address))
                 })?;
+                // The settings change the header of the file, which a refused database must keep.
+                if !self.by_number.is_empty() {
+                    self.pending(settings).await?;
+                }
+
                 let mut run = sqlite_run(settings).await?;
                 let script = AssertSqlSafe(sqlite::store::migration_settings(settings));
                 let prepared = run.connection.execute(script).await;

@@ -28,7 +28,7 @@ struct Conditions {
     #[arg(long, value_name = "TEXT", value_parser = non_empty)]
     error: Option<String>,
 
-    /// Only messages sent after this: an age (`10m`) or a time
+    /// Only messages sent at or after this: an age (`10m`) or a time
     #[arg(long, value_name = "WHEN", value_parser = parse_time)]
     since: Option<u64>,
 

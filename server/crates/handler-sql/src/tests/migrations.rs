@@ -382,6 +382,23 @@ async fn check_adoption(database: &Database) {
 }
 
 #[tokio::test]
+async fn refused_sqlite_file_keeps_its_bytes() {
+    let (folder, database) = sqlite().await;
+    let file = folder.path().join("other.db");
+    let other = rusqlite::Connection::open(&file).unwrap();
+    other.execute_batch("CREATE TABLE t (id)").unwrap();
+    let before = std::fs::read(&file).unwrap();
+
+    let settings = DatabaseSettings {
+        address: file.display().to_string(),
+        ..database.settings().clone()
+    };
+    let error = migrate(&settings, &[TABLE]).await.unwrap_err();
+    assert!(error.contains("no record of migrations"), "{error}");
+    assert!(std::fs::read(&file).unwrap() == before);
+}
+
+#[tokio::test]
 async fn sqlite_with_tables_but_without_records_needs_a_baseline() {
     let (_folder, database) = sqlite().await;
     check_adoption(&database).await;

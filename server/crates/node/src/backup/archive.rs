@@ -54,6 +54,9 @@ pub struct Manifest {
 pub struct Gap {
     pub name: String,
     pub reason: String,
+    /// True if the data may be back, which the node cannot tell.
+    #[serde(default)]
+    pub is_uncertain: bool,
 }
 
 impl Gap {
@@ -61,13 +64,16 @@ impl Gap {
         Self {
             name: name.to_owned(),
             reason,
+            is_uncertain: false,
         }
     }
 }
 
+/// Continues a sentence whose subject is the backup.
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.name, self.reason)
+        let verb = if self.is_uncertain { "may lack" } else { "lacks" };
+        write!(f, "{verb} {}: {}", self.name, self.reason)
     }
 }
 

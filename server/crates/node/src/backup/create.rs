@@ -76,7 +76,10 @@ pub fn create(
     copy_files(data, &copies)?;
     found.extend(gaps::remove_damaged_documents(&copies)?);
     replace_refused_files(data, &copies)?;
-    if data.join(DATABASES_FOLDER).is_dir() {
+    if databases
+        .iter()
+        .any(|(name, _)| name.starts_with(DATABASES_FOLDER))
+    {
         create_private_folder(&copies.join(DATABASES_FOLDER))?;
     }
     let snapshots = databases.iter().flat_map(|(_, snapshot)| snapshot);

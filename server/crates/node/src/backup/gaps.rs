@@ -26,7 +26,10 @@ pub(super) fn lost_stores(data: &Path) -> Vec<Gap> {
             _ if entry.is_unused => entry.loss,
             _ => entry.compare(&find(data, entry).unwrap_or(Found::NoAnswer)),
         };
-        Some(Gap::new(&entry.name, entry.explain(loss?)))
+        Some(Gap {
+            is_uncertain: loss == Some(Loss::Replaced) && !entry.has_id(),
+            ..Gap::new(&entry.name, entry.explain(loss?))
+        })
     };
     let local = stores.iter().filter(|entry| entry.place.is_local());
     local.filter_map(gap).collect()
@@ -92,13 +95,13 @@ pub(super) fn check_replaceable(path: &Path, gaps: &[Gap], has_handlers: bool) -
         !is_left_out && former.gaps.iter().all(|known| known.name != gap.name)
     };
     let mut new = Vec::from_iter(gaps.iter().filter(is_new).map(Gap::to_string));
-    new.extend((former.content.handlers > 0 && !has_handlers).then(|| "all handlers".to_owned()));
+    new.extend((former.content.handlers > 0 && !has_handlers).then(|| "lacks all handlers".to_owned()));
     if new.is_empty() {
         return Ok(());
     }
     bail!(
-        "`{shown}` is not replaced, because it is more complete than a new backup; choose another name. The new one \
-         lacks {}",
+        "`{shown}` is not replaced, because it may be more complete than a new backup; choose another name. The new \
+         one {}",
         new.join("; and ")
     )
 }
