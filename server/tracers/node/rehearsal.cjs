@@ -182,8 +182,8 @@ function begin(span, parent, args) {
   const module = definition?.module ?? "";
   const place = definition?.place ?? "";
   const dispatcher = operation.view?.definition;
-  const isDispatched = dispatcher && parent.definition && dirname(parent.definition.file) === dirname(dispatcher.file);
-  if (isDispatched && plan.dispatchers[dispatcher.place]?.includes(place)) {
+  const isDispatched = dispatcher && plan.dispatchers[dispatcher.place]?.includes(place);
+  if (isDispatched && dirname(parent.definition?.path ?? "") === dirname(dispatcher.path ?? "")) {
     span.side = plan.modules.includes(module);
     return undefined;
   }
