@@ -39,7 +39,9 @@ pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> 
         .flat_map(|summary| &summary.tables)
         .filter(|model| model.file == LIBRARY_FILE);
     let library_tables: BTreeSet<String> = of_libraries.map(|model| model.table.to_lowercase()).collect();
-    let mut tables = workload.statements.tables(names, &set.tables, &models);
+    let mut tables = workload
+        .statements
+        .tables(names, &set.tables, &models, &library_tables);
     for table in tables
         .iter_mut()
         .filter(|table| table.users.len() > 1 && library_tables.contains(&table.table))

@@ -283,6 +283,7 @@ impl Statements {
         names: &Names,
         tables: &TablesOf,
         models: &HashMap<String, &str>,
+        library_tables: &BTreeSet<String>,
     ) -> Vec<UsedTable> {
         let mut servers: HashMap<Name, HashSet<Name>> = HashMap::new();
         for statement in self.runs.keys() {
@@ -326,12 +327,14 @@ impl Statements {
             }
         }
 
+        let own = users.keys().map(|(_, table)| *table);
+        let namespace = namespace(own.filter(|table| !library_tables.contains(*table)));
         let table = |((database, table), users): ((String, &str), BTreeMap<&str, TableAccess>)| {
             let users = Vec::from_iter(users.into_values());
             UsedTable {
                 database,
                 table: table.to_owned(),
-                owner: owner(table, &users, models).map(str::to_owned),
+                owner: owner(table, namespace.as_deref(), &users, models).map(str::to_owned),
                 users,
             }
         };
@@ -344,12 +347,33 @@ fn written(tables: &TablesOf, statement: Name) -> impl Iterator<Item = &String> 
     used.filter(|used| used.is_written).map(|used| &used.table)
 }
 
+/// Returns the word with which all tables begin, as those of one Django app do. It says nothing about their owners.
+fn namespace<'t>(tables: impl Iterator<Item = &'t str>) -> Option<String> {
+    let tables = Vec::from_iter(tables.map(|table| words(without_schema(table))));
+    let first = tables.first()?.first()?;
+    let has_it = |table: &Vec<String>| table.len() > 1 && table[0] == *first;
+    tables.iter().all(has_it).then(|| first.clone())
+}
+
+fn without_schema(table: &str) -> &str {
+    table.rsplit('.').next().unwrap_or(table)
+}
+
 /// Returns the module of a table's model, or else the user with its name, or its main writer.
-fn owner<'t>(table: &str, users: &'t [TableAccess], models: &HashMap<String, &'t str>) -> Option<&'t str> {
-    let table = table.rsplit('.').next().unwrap_or(table);
+fn owner<'t>(
+    table: &str,
+    namespace: Option<&str>,
+    users: &'t [TableAccess],
+    models: &HashMap<String, &'t str>,
+) -> Option<&'t str> {
+    let table = without_schema(table);
     let modules = || users.iter().filter(|user| user.module != MIDDLEWARE);
 
-    let namesakes = modules().filter(|user| words(table).starts_with(&words(&user.module)));
+    let mut name = words(table);
+    if namespace.is_some() && name.first().map(String::as_str) == namespace {
+        name.remove(0);
+    }
+    let namesakes = modules().filter(|user| name.starts_with(&words(&user.module)));
     let user = namesakes.max_by_key(|user| user.module.len()).or_else(|| {
         modules()
             .filter(|user| user.writes > 0)

@@ -525,3 +525,23 @@ fn transactions_with_different_tables_are_items_of_their_own() {
         ["writes to blog_3 and cart_3", "writes to blog_4 and cart_4"]
     );
 }
+
+#[test]
+fn prefix_of_all_tables_gives_no_ownership() {
+    let with = |module: &str, statements: &[&str]| {
+        let mut lines = route(module, 5_001, &[]);
+        lines.truncate(2);
+        lines.extend(
+            statements
+                .iter()
+                .zip(3..)
+                .map(|(text, id)| statement(id, 2, text)),
+        );
+        (10, lines)
+    };
+    let cart = of_cart(&[
+        with("shop", &["DELETE FROM shop_item", "SELECT 1 FROM shop_line"]),
+        with("cart", &["DELETE FROM shop_line"]),
+    ]);
+    assert_eq!(cart.tables, ["shop_line"]);
+}
