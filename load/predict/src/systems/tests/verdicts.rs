@@ -545,3 +545,33 @@ fn prefix_of_all_tables_gives_no_ownership() {
     ]);
     assert_eq!(cart.tables, ["shop_line"]);
 }
+
+#[test]
+fn store_of_a_library_s_middleware_is_used_by_no_module() {
+    let session = [
+        "9 1 client shop 91 1 server.address=store server.port=6379 record.unknown_protocol=redis".to_owned(),
+    ];
+    let ranking = rank(&[
+        (10, route("cart", 5_001, &session)),
+        (10, route("blog", 5_001, &session)),
+    ]);
+    let warnings = describe(&ranking).warnings;
+    assert!(warnings[0].starts_with("(middleware) talks to"), "{warnings:?}");
+}
+
+#[test]
+fn lazy_query_on_a_foreign_table_is_a_call_in_sequence() {
+    let lazy = [
+        "8 2 internal shop 1001 101 module=cart name=query".to_owned(),
+        "9 2 internal shop 2001 2001 module=cart name=render".to_owned(),
+        "10 8 client shop 2101 101 db.system=sqlite db.statement=SELECT~1~FROM~blog_3".to_owned(),
+    ];
+    let ranking = rank(&[(10, route("cart", 5_001, &lazy)), (10, route("blog", 5_001, &[]))]);
+    let row = ranking.splits.iter().find(|row| row.names == ["cart"]).unwrap();
+    let sum = row
+        .operation
+        .as_ref()
+        .and_then(|operation| operation.sum.as_ref())
+        .unwrap();
+    assert_eq!((sum.in_sequence, sum.in_parallel), (1.0, 0.0));
+}

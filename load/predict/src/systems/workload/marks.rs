@@ -42,7 +42,7 @@ pub(super) struct Mark {
     /// What it calls outside of its process.
     pub callee: Option<StepName>,
     remote_call: Option<Call>,
-    /// A function has at most one, and a statement one for each other module whose tables it uses.
+    /// Its call as a function, and one for each other module whose tables its statement or its lazy query uses.
     pub module_calls: Vec<Call>,
 }
 
@@ -212,13 +212,20 @@ impl Workload {
                     &set.tables,
                 );
             }
-            let is_middleware = sender.is_middleware;
+            // A library's middleware has no span, so what it writes to its store is directly below the request.
+            let is_of_library =
+                span.unknown_protocol.is_some() && trace.records[parent].role == Role::Framework;
+            let is_middleware = sender.is_middleware || is_of_library;
             if ends.kind == PricedEdgeKind::Database && !is_middleware {
                 let others = trace
                     .rules
                     .owners_of(callee)
                     .iter()
                     .filter(|owner| **owner != caller);
+                // A lazy query runs after the function that has returned it, which is no sign of parallel work.
+                let function = &trace.records[parent].facts;
+                let is_lazy = trace.records[first].facts.start_ns > function.start_ns + function.duration_ns;
+                let waiting = if is_lazy && !marks[first].is_background { parent } else { first };
                 for owner in others {
                     let ends = Ends {
                         kind: PricedEdgeKind::Module,
@@ -227,7 +234,9 @@ impl Workload {
                     };
                     self.foreign_statements
                         .add_calls(trace.entry(entry), ends, &span, trace.id);
-                    marks[first].module_calls.push(self.statement_call(ends, callee));
+                    marks[waiting]
+                        .module_calls
+                        .push(self.statement_call(ends, callee));
                 }
             }
 
