@@ -279,6 +279,38 @@ class OrmTest(TracerTest):
         self.assertEqual(calls(spans)[1:], ["show > prices", "prices > SELECT", "show > UPDATE"])
         self.assertEqual(self.reports("model"), [{"table": "shop_price", "file": "b.py", "module": "b"}])
 
+    def test_django_query_belongs_to_the_code_that_adds_a_join(self):
+        main = """
+            import django, django.conf, django.db
+            database = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
+            django.conf.settings.configure(DATABASES={"default": database}); django.setup()
+            import a, b
+            with django.db.connection.schema_editor() as editor:
+                editor.create_model(b.Shop); editor.create_model(b.Price)
+            request(a.show)
+            """
+        model = """
+            from django.db import models
+            class Shop(models.Model):
+                name = models.TextField()
+                class Meta: app_label = "shop"
+            class Price(models.Model):
+                shop = models.ForeignKey(Shop, models.CASCADE)
+                class Meta: app_label = "shop"
+            def prices(): return Price.objects.all()
+            def named(): return Price.objects.filter(shop__name="x")
+            """
+        view = """
+            import b
+            def show():
+                list(b.named().filter(shop__name="y"))
+                list(b.prices().filter(shop__name="y"))
+                list(b.prices().select_related("shop"))
+            """
+        (spans,) = self.record(main, a=view, b=model)
+        senders = [span["parent"] for span in spans if "db.query.text" in span]
+        self.assertEqual(senders, ["named", "show", "show"])
+
     def test_sqlalchemy_has_owners_of_tables(self):
         model = """
             from sqlalchemy import Column, Integer, orm

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from .hooks import HOOKS, Call, around, patch, run_in
@@ -10,9 +10,17 @@ from .output import log_once
 from .project import file_of_module, source_of
 from .spans import Span, current
 
+
+class Origin(NamedTuple):
+    """The call that has returned a lazy query, and what the query used then."""
+
+    span: Span
+    relations: set[str]
+
+
 query_types: tuple[type, ...] = ()
 # An attribute would be pickled with the query.
-ORIGINS: WeakKeyDictionary[Any, Span] = WeakKeyDictionary()
+ORIGINS: WeakKeyDictionary[Any, Origin] = WeakKeyDictionary()
 # By their ids, because a hash could run code of the program.
 MODELS: WeakValueDictionary[int, type] = WeakValueDictionary()
 
@@ -98,28 +106,41 @@ def has_identity(query: Any) -> bool:
     return method is object.__hash__
 
 
-def origin_of(query: Any) -> Span | None:
-    span = ORIGINS.get(query) if has_identity(query) else None
-    running = span and current()
-    return span if span and running and span.operation is running.operation else None
+def relations_of(query: Any) -> set[str]:
+    """What a query uses besides its own table, which has the first alias."""
+    sql = query.query
+    joins = list(sql.alias_map.items())[1:]
+    relations = {join.table_name for alias, join in joins if sql.alias_refcount[alias]}
+    if sql.select_related:
+        relations.add(repr(sql.select_related))
+    return relations | {getattr(lookup, "prefetch_to", lookup) for lookup in query._prefetch_related_lookups}
+
+
+def origin_of(query: Any) -> Origin | None:
+    """Code that adds a relation to a query takes it over."""
+    origin = ORIGINS.get(query) if has_identity(query) else None
+    running = origin and current()
+    if not (origin and running and origin.span.operation is running.operation):
+        return None
+    return origin if relations_of(query) <= origin.relations else None
 
 
 def note_query(span: Span, query: object) -> None:
     """The first function that returns a query has made it."""
     if has_identity(query) and not origin_of(query):
-        ORIGINS[query] = span
+        ORIGINS[query] = Origin(span, relations_of(query))
 
 
 def clone(original: Call, query: Any, /, *args: Any, **kwargs: Any) -> Any:
     copy = original(query, *args, **kwargs)
-    if span := origin_of(query):
-        ORIGINS[copy] = span
+    if origin := origin_of(query):
+        ORIGINS[copy] = origin
     return copy
 
 
 def read(original: Call, query: Any, /, *args: Any, **kwargs: Any) -> Any:
-    if span := origin_of(query):
-        return run_in(span, original, query, *args, **kwargs)
+    if origin := origin_of(query):
+        return run_in(origin.span, original, query, *args, **kwargs)
     return original(query, *args, **kwargs)
 
 
