@@ -61,8 +61,8 @@ pub(crate) struct Writer {
 pub(crate) struct Needs<N> {
     /// Those in which it runs code.
     pub code: BTreeSet<N>,
-    /// Those whose tables it uses from other parts.
-    pub tables: BTreeSet<N>,
+    /// Those that it calls, which includes using their tables from other parts.
+    pub callees: BTreeSet<N>,
 }
 
 /// How one module uses one table.
@@ -199,7 +199,7 @@ impl<'p> Side<'p> {
 
     /// Also counts the requests that use only its tables.
     fn requests_with_statements(&self) -> u64 {
-        self.count_requests(|needs| self.has_any(&needs.code) || self.has_any(&needs.tables))
+        self.count_requests(|needs| self.has_any(&needs.code) || self.has_any(&needs.callees))
     }
 
     fn count_requests(&self, is_counted: impl Fn(&Needs<String>) -> bool) -> u64 {
@@ -227,6 +227,10 @@ impl<'p> Side<'p> {
     fn remote_calls(&self) -> impl Iterator<Item = &'p CalledFunction> {
         let statements = self.profile.statements.iter();
         (self.interface()).chain(statements.filter(|call| self.is_crossed_by(&call.caller, &call.callee)))
+    }
+
+    pub(crate) fn has_remote_calls(&self) -> bool {
+        self.remote_calls().next().is_some()
     }
 
     fn crossing_loops(&self) -> impl Iterator<Item = &'p CallLoop> {

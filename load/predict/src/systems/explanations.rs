@@ -148,8 +148,10 @@ fn batch_option(prediction: &Prediction, CallLoop { caller, callee, .. }: &CallL
             && !edge.changed
             && [&edge.caller, &edge.callee] == [caller, callee]
     };
+    // `cleave record` does not have the option.
+    let command = if prediction.recording.is_some() { "cleave predict --traces … " } else { "" };
     (!is_batched && !prediction.edges.iter().any(is_in_process))
-        .then(|| format!("--batch {}", shell_word(&edge)))
+        .then(|| format!("{command}--batch {}", shell_word(&edge)))
 }
 
 fn of_loop(

@@ -76,8 +76,8 @@ fn needs(workload: &Workload) -> Vec<(Needs<String>, u64)> {
             .collect()
     };
     let needs = workload.needs.iter().map(|(needs, count)| {
-        let (code, tables) = (texts(&needs.code), texts(&needs.tables));
-        (Needs { code, tables }, *count)
+        let (code, callees) = (texts(&needs.code), texts(&needs.callees));
+        (Needs { code, callees }, *count)
     });
     needs.collect()
 }

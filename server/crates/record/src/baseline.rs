@@ -37,6 +37,12 @@ pub struct Baseline {
     pub has_version: bool,
 }
 
+#[derive(Clone, Copy)]
+struct Rename<'n> {
+    now: &'n str,
+    stored: &'n str,
+}
+
 impl Baseline {
     pub fn read(file: &Path) -> Result<Self, Error> {
         let invalid = |reason: String| {
@@ -119,8 +125,39 @@ impl Baseline {
         self.lines.contains(line) || line.starts_with(MODULE) || line.strip_prefix(READ).is_some_and(may_read)
     }
 
+    /// Returns the only module that is new, if exactly one is gone. A module can have the name of a single file.
+    fn rename<'n>(&'n self, prediction: &'n Prediction) -> Option<Rename<'n>> {
+        let stored = BTreeSet::from_iter(self.lines.iter().filter_map(|line| line.strip_prefix(MODULE)));
+        let recorded = BTreeSet::from_iter(prediction.modules.iter().map(|module| module.name.as_str()));
+        let sources = prediction.recording.iter().flat_map(|summary| &summary.modules);
+        let layers = BTreeSet::from_iter(
+            sources
+                .clone()
+                .filter(|module| module.is_layer)
+                .map(|module| &*module.name),
+        );
+
+        let new = recorded
+            .difference(&stored)
+            .filter(|name| !layers.contains(*name));
+        let gone = stored
+            .difference(&recorded)
+            .filter(|name| sources.clone().all(|module| module.name != **name));
+        match (&Vec::from_iter(new)[..], &Vec::from_iter(gone)[..]) {
+            ([now], [stored]) => Some(Rename { now, stored }),
+            _ => None,
+        }
+    }
+
     fn compare(&self, prediction: &Prediction, say: Say) -> Result<(), Error> {
-        let found = lines(prediction);
+        let rename = self.rename(prediction);
+        if let Some(Rename { now, stored }) = rename {
+            say(&format!(
+                "the new module `{now}` is checked as `{stored}`, which is gone"
+            ));
+        }
+
+        let found = lines(prediction, rename);
         let new = Vec::from_iter(found.iter().filter(|(line, _)| !self.allows(line)));
         // A module that writes a table has no line for its reads.
         let is_written = |access: &str| found.contains_key(&format!("{WRITE}{access}"));
@@ -179,7 +216,7 @@ fn without_file(line: &str) -> &str {
 
 pub fn save(prediction: &Prediction, file: &Path, say: Say) -> Result<(), Error> {
     // A layer has no boundary, and may be a single file that is renamed.
-    let mut lines = lines(prediction);
+    let mut lines = lines(prediction, None);
     let modules = prediction.recording.iter().flat_map(|summary| &summary.modules);
     for layer in modules.filter(|module| module.is_layer) {
         lines.remove(&format!("{MODULE}{}", layer.name));
@@ -196,24 +233,28 @@ pub fn save(prediction: &Prediction, file: &Path, say: Say) -> Result<(), Error>
 }
 
 /// Returns the lines of a recording, each with its place in the code.
-fn lines(prediction: &Prediction) -> BTreeMap<String, Option<&str>> {
+fn lines<'p>(prediction: &'p Prediction, rename: Option<Rename<'_>>) -> BTreeMap<String, Option<&'p str>> {
     // The code outside of all modules is named after the project's folder, which differs between checkouts.
     let modules = BTreeSet::from_iter(prediction.modules.iter().map(|module| &module.name));
     let service = prediction.modules.first().map(|module| &module.service);
     let name = |part: &String| {
         let is_rest = part.ends_with(REST) || (Some(part) == service && !modules.contains(part));
-        if is_rest { REST.to_owned() } else { part.clone() }
+        match rename {
+            _ if is_rest => REST.to_owned(),
+            Some(Rename { now, stored }) if now == part => stored.to_owned(),
+            _ => part.clone(),
+        }
     };
 
     let mut lines = BTreeMap::new();
     for module in &modules {
-        lines.insert(format!("{MODULE}{module}"), None);
+        lines.insert(format!("{MODULE}{}", name(module)), None);
     }
     for call in &prediction.functions {
         let line = format!(
             "{CALL}{} -> {}: {}",
             name(&call.caller),
-            call.callee,
+            name(&call.callee),
             call.function
         );
         lines.insert(line, call.location.as_deref());

@@ -323,6 +323,7 @@ fn is_source(entry: &DirEntry) -> bool {
     let stem = name.split('.').next().unwrap_or_default();
     let is_other = stem.is_empty()
         || stem.starts_with("test_")
+        || stem.starts_with("tests_")
         || SKIPPED.contains(&stem)
         || NOT_SOURCE.contains(&name)
         || RARELY_SOURCE.contains(&name) && !entry.path().join("__init__.py").exists()

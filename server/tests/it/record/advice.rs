@@ -327,3 +327,36 @@ fn baseline_fails_only_for_a_new_use_of_a_table_or_too_few_tests() {
     assert_has(&with("--baseline").failed(5).stderr, "saw too little");
     record(&project, &["--baseline", "boundaries.txt", "--", "true"]).failed(5);
 }
+
+#[test]
+#[ignore = "needs python3"]
+fn baseline_follows_a_renamed_module() {
+    let _slot = Slot::take();
+    let project = application(BY_FEATURE);
+    let with = |option| record(&project, &[&[option, "boundaries.txt"][..], &TESTS].concat());
+    with("--save-baseline").ok();
+
+    let shop = project.path().join("shop");
+    fs::rename(shop.join("reviews"), shop.join("opinions")).unwrap();
+    for file in [
+        "test_shop.py",
+        "shop/opinions/routes.py",
+        "shop/opinions/services.py",
+    ] {
+        edit(&project, file, "shop.reviews", "shop.opinions");
+    }
+    assert_has(
+        &with("--baseline").ok().stderr,
+        "`opinions` is checked as `reviews`",
+    );
+
+    append(
+        &project,
+        "shop/opinions/services.py",
+        "; DB.execute('DELETE FROM orders')",
+    );
+    assert_has(
+        &with("--baseline").failed(5).stderr,
+        "new: write reviews -> orders",
+    );
+}

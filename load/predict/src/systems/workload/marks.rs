@@ -8,6 +8,7 @@ use cleave_protocol::api::predictions::{PricedEdgeKind, TraceGapKind};
 use cleave_spans::service_calls::{Lack, Name, PartyKind, ServiceCall};
 
 use super::effects::Effects;
+use super::usage::around;
 use super::{Boundary, Call, Edge, Ends, StepName, Trace, Workload};
 use crate::advice::MIDDLEWARE;
 use crate::engine::steps::{ANCESTORS_MAX, is_streamed};
@@ -192,12 +193,12 @@ impl Workload {
             let (entry, mut span) = (marks[parent].entry, *callee);
             if ends.kind == PricedEdgeKind::Database {
                 // A statement without a function of its own is in the one with which its module was entered.
-                let around = if sender.is_middleware {
+                let function = if sender.is_middleware {
                     sender.middleware
                 } else {
                     trace.records[entry].location
                 };
-                span.location = span.location.or(around);
+                span.location = span.location.or(function);
                 if trace.rules.is_in_helper(&span) {
                     span.location = trace.own_caller(parent, marks).or(span.location);
                 }
@@ -223,8 +224,7 @@ impl Workload {
                     .iter()
                     .filter(|owner| **owner != caller);
                 // A lazy query runs after the function that has returned it, which is no sign of parallel work.
-                let function = &trace.records[parent].facts;
-                let is_lazy = trace.records[first].facts.start_ns > function.start_ns + function.duration_ns;
+                let is_lazy = around(trace, parent, first) != parent;
                 let waiting = if is_lazy && !marks[first].is_background { parent } else { first };
                 for owner in others {
                     let ends = Ends {

@@ -81,12 +81,10 @@ impl Workload {
             }
         }
 
-        let statements = tree
-            .iter()
-            .filter(|span| trace.spans[**span].kind == SpanKind::Client);
         let needs = Needs {
             code: times.keys().copied().collect(),
-            tables: statements
+            callees: tree
+                .iter()
                 .flat_map(|span| &marks[*span].module_calls)
                 .map(|call| self.boundaries[call.boundary as usize].ends.callee)
                 .collect(),
@@ -107,7 +105,7 @@ impl Workload {
 }
 
 /// Returns the span whose time includes that of another one. A lazy query runs after its parent has returned.
-fn around(trace: &Trace<'_>, parent: usize, span: usize) -> usize {
+pub(super) fn around(trace: &Trace<'_>, parent: usize, span: usize) -> usize {
     let inner = &trace.spans[span];
     let was_running = |above: &usize| {
         let outer = &trace.spans[*above];
