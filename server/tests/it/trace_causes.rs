@@ -420,3 +420,43 @@ fn load_report_names_a_trace_for_each_kind_of_error() {
     assert!(kind.contains("502"), "{traces}");
     wait_shown(&home, id.as_str().unwrap(), "injected fault (errors 50%)");
 }
+
+#[test]
+fn unsampled_call_shows_the_injected_fault_that_has_delayed_or_failed_it() {
+    let home = start(UNSAMPLED, "");
+    for (fault, shown) in [
+        (["--delay", "300ms"], "delay 300ms"),
+        (["--errors", "100%"], "errors"),
+    ] {
+        run(&home, &[&["fault", "set", "pricing"][..], &fault].concat()).ok();
+        let response = home.ingress.send(Req::get("/quote"));
+        let id = response.header("x-trace-id");
+        wait_shown(&home, id, "pricing injected fault");
+
+        let spans = spans(&home, id);
+        let mut faults = spans
+            .iter()
+            .filter_map(|span| span.text_attribute("cleave.fault"));
+        assert!(faults.any(|fault| fault.contains(shown)), "{spans:?}");
+    }
+}
+
+#[test]
+fn late_call_names_the_timeout_of_its_handler_only_if_that_has_ended_it() {
+    let rules = "[handler.pricing]\ntimeout = \"2s\"\n";
+    let home = start(rules, "(call $_RNvCs1234_7pricing4spin)");
+    for mode in ["together", "apart"] {
+        home.place(&json!({ "mode": mode }));
+        for (timeout_ms, is_named) in [(500, false), (60_000, true)] {
+            let reply = home
+                .call_within("pricing", "times-ten", &json!([1]), Some(timeout_ms))
+                .text();
+            assert!(reply.contains("by its deadline"), "{reply}");
+            assert_eq!(
+                reply.matches("`timeout` in [handler.pricing]").count(),
+                usize::from(is_named),
+                "{reply}"
+            );
+        }
+    }
+}

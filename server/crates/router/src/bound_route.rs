@@ -75,6 +75,7 @@ impl BoundRoute {
         if validate(&call, entered).is_err() || call.check_args().is_err() {
             return Err(call);
         }
+        let deadline_of_caller = call.deadline;
         if let Some(timeout) = route.timeout {
             call.deadline = call.deadline.min(entered + timeout);
         }
@@ -98,8 +99,11 @@ impl BoundRoute {
                 entered,
                 deadline,
             };
-            let outcome = reply.await;
+            let mut outcome = reply.await;
             let latency = entered.elapsed();
+            if let Err(error) = &mut outcome {
+                route.name_timeout(error, deadline_of_caller - entered);
+            }
             open.finish(&outcome, latency, bytes_in);
             if !route.counters.keeps_span(outcome.is_err(), latency) {
                 return outcome;

@@ -316,6 +316,7 @@ impl Router {
             handler: resolved.handler.clone(),
             replicas: Arc::clone(resolved.replicas),
             timeout: resolved.timeout,
+            timeout_section: resolved.timeout_section.cloned(),
             usual_time: table.usual_time(&call.caller, resolved.timeout),
             faults,
             policy: table
@@ -382,7 +383,8 @@ impl Router {
                 reply.body = reply.body.map(|body| count_body(body, Arc::clone(counters)));
                 Ok(reply)
             }
-            Err(error) => {
+            Err(mut error) => {
+                attempt.route.name_timeout(&mut error, call.deadline - entered);
                 match &mut span {
                     Some(span) => span.span_mut().status = (&error).into(),
                     None if counters.keeps_span(true, latency) => {

@@ -4,7 +4,8 @@ use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Reply;
-use cleave_protocol::{CallError, Transport, http_call};
+use cleave_protocol::format::duration;
+use cleave_protocol::{CallError, ErrorCode, Transport, http_call};
 
 use super::Router;
 use super::spans::{SpanFields, given_up};
@@ -18,6 +19,18 @@ impl Route {
         self.counters
             .record_empty(transport, CallStatus::Failed, Duration::ZERO);
         transport
+    }
+
+    /// Adds the callee's own timeout to the error of a late call, unless its caller had less time than that.
+    pub(super) fn name_timeout(&self, error: &mut CallError, time_of_caller: Duration) {
+        let own = self.timeout.filter(|timeout| *timeout < time_of_caller);
+        if let Some((timeout, section)) = own.zip(self.timeout_section.as_ref())
+            && error.code == ErrorCode::Deadline
+        {
+            let timeout = duration(timeout.as_nanos() as u64);
+            let message = format!("{}; `timeout` in [handler.{section}] is {timeout}", error.message);
+            error.message = CallError::new(error.code, message).message;
+        }
     }
 }
 

@@ -37,6 +37,8 @@ pub(super) struct Resolved<'t> {
     pub(super) replicas: &'t Arc<Replicas>,
     /// The shorter of the timeouts configured for the edge and the callee.
     pub(super) timeout: Option<Duration>,
+    /// The handler in whose section that is set, unless it is the edge's.
+    pub(super) timeout_section: Option<&'t HandlerName>,
 }
 
 /// The route of an edge's calls, resolved in one table.
@@ -52,6 +54,7 @@ pub(super) struct Route {
     pub(super) faults: Vec<Arc<ActiveFault>>,
     pub(super) policy: Option<Arc<EdgePolicyRoute>>,
     pub(super) timeout: Option<Duration>,
+    pub(super) timeout_section: Option<HandlerName>,
     /// Time that the callee must have had before a missed deadline counts against it.
     pub(super) usual_time: Duration,
     pub(super) counters: Arc<EdgeCounters>,
@@ -69,6 +72,8 @@ pub(super) struct Route {
 struct ServedHandler {
     replicas: Arc<Replicas>,
     timeout: Option<Duration>,
+    /// For a part of a composed file, the handler whose settings it has.
+    section: Option<HandlerName>,
 }
 
 /// The route of an edge that uses a queue.
@@ -226,6 +231,7 @@ impl RouteTable {
                     .or_insert_with(|| ServedHandler {
                         replicas: Arc::new(Replicas::new(self.default_policies)),
                         timeout: handler.limits.timeout_ms.map(Duration::from_millis),
+                        section: handler.grants.section.clone(),
                     });
                 let process = (incarnations.get(&handler.node).copied(), handler.artifact.clone());
                 served.replicas_mut().push_process(&handler.node, process, target);
@@ -396,6 +402,7 @@ impl RouteTable {
                 handler: &route.queue,
                 replicas: &route.replicas,
                 timeout: None,
+                timeout_section: None,
             });
         }
         let callee = self.provider(&call.caller, interface).ok_or_else(|| {
@@ -422,11 +429,14 @@ impl RouteTable {
         let edge = find_edge(&self.timeouts, &call.caller, &call.function.interface).copied();
         let transport_override = find_edge(&self.override_index, &call.caller, &call.function.interface);
         let replicas = transport_override.and_then(|index| self.transport_overrides.get(*index)?.get(callee));
+        let timeout = edge.into_iter().chain(served.timeout).min();
+        let section = served.section.as_ref().unwrap_or(callee);
         Resolved {
             callee,
             handler: callee,
             replicas: replicas.unwrap_or(&served.replicas),
-            timeout: edge.into_iter().chain(served.timeout).min(),
+            timeout,
+            timeout_section: (timeout == served.timeout).then_some(section),
         }
     }
 }

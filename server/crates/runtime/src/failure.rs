@@ -256,10 +256,7 @@ pub(super) fn interrupted(context: HandlerContext<'_>, what: &str) -> CallError 
 
     CallError::new(
         ErrorCode::Deadline,
-        format!(
-            "`{handler}` did not finish `{what}` by its deadline{}",
-            own_timeout(context)
-        ),
+        format!("`{handler}` did not finish `{what}` by its deadline"),
     )
 }
 
@@ -282,24 +279,10 @@ pub(super) fn dropped(context: HandlerContext<'_>, call: &CallContext) -> CallEr
     }
 
     let message = format!(
-        "the caller stopped waiting for `{handler}` in `{what}`, {} before its deadline{}",
-        duration(left.as_nanos() as u64),
-        own_timeout(context)
+        "the caller stopped waiting for `{handler}` in `{what}`, {} before its deadline",
+        duration(left.as_nanos() as u64)
     );
     CallError::new(ErrorCode::Cancelled, message)
-}
-
-/// Names the handler's own limit of time as the end of a message, if it has one.
-fn own_timeout(context: HandlerContext<'_>) -> String {
-    let section = context.policy.section(context.handler);
-    let timeout = context
-        .policy
-        .limits
-        .timeout_ms
-        .map(|timeout_ms| duration(timeout_ms * 1_000_000));
-    timeout
-        .map(|timeout| format!("; `timeout` in {section} is {timeout}"))
-        .unwrap_or_default()
 }
 
 /// Returns the error for a response with too many headers.

@@ -16,6 +16,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::deployed::Deployed;
 use super::engine::TICK;
+use super::long_wait::LongWait;
 use super::scheduling::{CpuPermit, TURN_SLICES};
 
 impl Deployed {
@@ -24,7 +25,7 @@ impl Deployed {
     pub(super) async fn inject_fault(
         &self,
         call: &Call,
-        mut span: Option<&mut OpenSpan>,
+        span: Option<&mut OpenSpan>,
     ) -> Result<(), CallError> {
         let Some(active) = self.faults.in_handler(&self.name) else {
             return Ok(());
@@ -36,10 +37,28 @@ impl Deployed {
         if !fails && !fault.freeze && fault.delay_ms == 0 && fault.cpu_ms == 0 {
             return Ok(());
         }
-        if let Some(span) = &mut span {
-            let text = Value::Text(fault.to_string().into());
+
+        let text = Value::Text(fault.to_string().into());
+        // Boxed, because this future is a part of every call's future.
+        Box::pin(async {
+            let Some(span) = span else {
+                let wait = LongWait::for_fault(self, call, text);
+                return wait.end(self.apply_fault(&active, fails, call, None).await);
+            };
             span.span_mut().attributes.push((fields::FAULT.into(), text));
-        }
+            self.apply_fault(&active, fails, call, Some(span)).await
+        })
+        .await
+    }
+
+    async fn apply_fault(
+        &self,
+        active: &ActiveFault,
+        fails: bool,
+        call: &Call,
+        span: Option<&mut OpenSpan>,
+    ) -> Result<(), CallError> {
+        let fault = &active.in_handler;
         if fails {
             let message = format!(
                 "`{}` has an injected fault ({fault}); end it with `{}`",
@@ -48,22 +67,20 @@ impl Deployed {
             );
             return Err(CallError::new(ErrorCode::Overloaded, message));
         }
-        // Boxed, because this future is a part of every call's future.
-        let is_in_time = Box::pin(async {
-            let began = Instant::now();
-            let is_in_time = tokio::select! {
-                is_in_time = self.slow_down(&active, call) => is_in_time,
-                // A call of a killed handler fails afterwards.
-                () = self.kill_switch.stopped() => Ok(true),
-            };
-            if let Some(span) = span {
-                span.record_fault_delay(began);
-            }
-            is_in_time
-        });
-        if is_in_time.await? {
+
+        let began = Instant::now();
+        let is_in_time = tokio::select! {
+            is_in_time = self.slow_down(active, call) => is_in_time,
+            // A call of a killed handler fails afterwards.
+            () = self.kill_switch.stopped() => Ok(true),
+        };
+        if let Some(span) = span {
+            span.record_fault_delay(began);
+        }
+        if is_in_time? {
             return Ok(());
         }
+
         let message = format!(
             "`{}` did not respond by its deadline, because `{}` has an injected fault ({fault})",
             call.function, self.name

@@ -1,11 +1,12 @@
-//! `LongWait`: gives a span to the time that a call has waited before it could run, if that was long.
+//! `LongWait`: gives a span to the time that a call has waited before it could run, if that was long or a fault ended it.
 //!
 //! Only a sampled call that succeeds has steps. In any other trace, the wait would look like the work of a guest.
 
 use std::time::Instant;
 
 use cleave_call::dispatch::Call;
-use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan};
+use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, fields};
+use cleave_protocol::span::Value;
 use cleave_protocol::{CallError, SpanKind, SpanStatus};
 
 use super::deployed::Deployed;
@@ -13,6 +14,7 @@ use super::span_details::given_up;
 
 pub(super) const FOR_INSTANCE: &str = "wait for a free instance";
 pub(super) const FOR_CORE: &str = "wait for a core";
+const FOR_FAULT: &str = "injected fault";
 
 /// A wait that ends when this is dropped, also by a caller that gives up.
 pub(super) struct LongWait<'w> {
@@ -21,6 +23,7 @@ pub(super) struct LongWait<'w> {
     name: &'static str,
     began: Instant,
     status: Option<SpanStatus>,
+    fault: Option<Value>,
 }
 
 impl<'w> LongWait<'w> {
@@ -31,7 +34,15 @@ impl<'w> LongWait<'w> {
             name,
             began: Instant::now(),
             status: None,
+            fault: None,
         }
+    }
+
+    /// Begins the time in an injected fault, for a call without a span of its own.
+    pub(super) fn for_fault(deployed: &'w Deployed, call: &'w Call, fault: Value) -> Self {
+        let mut wait = Self::begin(deployed, call, FOR_FAULT);
+        wait.fault = Some(fault);
+        wait
     }
 
     pub(super) fn end<T>(mut self, outcome: Result<T, CallError>) -> Result<T, CallError> {
@@ -45,7 +56,13 @@ impl Drop for LongWait<'_> {
         let Deployed { name, recorder, .. } = self.deployed;
         let trace = &self.call.trace;
         let waited = self.began.elapsed();
-        if waited <= ALWAYS_SLOW || !(trace.sampled || recorder.problem_budget().admits_slow()) {
+        let budget = recorder.problem_budget();
+        let is_kept = if self.fault.is_some() && self.status != Some(SpanStatus::Ok) {
+            budget.admits_failure()
+        } else {
+            waited > ALWAYS_SLOW && (trace.sampled || budget.admits_slow())
+        };
+        if !is_kept {
             return;
         }
 
@@ -57,7 +74,11 @@ impl Drop for LongWait<'_> {
             &self.name.into(),
             self.began,
         );
-        span.span_mut().status = self
+        let record = span.span_mut();
+        record
+            .attributes
+            .extend(self.fault.take().map(|fault| (fields::FAULT.into(), fault)));
+        record.status = self
             .status
             .take()
             .unwrap_or_else(|| given_up(name, self.call.deadline, waited));

@@ -235,7 +235,16 @@ impl Collected {
         }
 
         let Some(profiler) = &self.profile else { return };
-        if let Some(profile) = profiler.samples.profile() {
+        // An interpreter that has crashed was mostly seen printing its traceback.
+        let is_trap = matches!(
+            span.status,
+            SpanStatus::Failed {
+                code: ErrorCode::Trapped,
+                ..
+            }
+        );
+        let is_telling = !(is_trap && profiler.samples.interpreter.is_some());
+        if let Some(profile) = profiler.samples.profile().filter(|_| is_telling) {
             span.attributes
                 .push((PROFILE.into(), Value::Text(profile.to_json().into())));
         }

@@ -8,7 +8,6 @@ use cleave_protocol::api::traces::SpanRow;
 use cleave_protocol::format::plural;
 use cleave_protocol::profile::Profile;
 use cleave_protocol::span::{Span, Value};
-use cleave_protocol::{ErrorCode, SpanStatus};
 
 use crate::cli::output::{Table, log_text};
 
@@ -46,8 +45,6 @@ pub(super) fn profiles(rows: &[SpanRow]) -> String {
         rows.iter()
             .filter_map(|row| Some((&row.span, Profile::of(&row.span)?))),
     );
-    // An interpreter that has crashed was mostly seen printing its traceback.
-    all.retain(|(span, profile)| profile.note.is_none() || !is_trap(span));
     all.sort_by_key(|(_, profile)| Reverse(profile.samples));
 
     let mut text = String::new();
@@ -74,16 +71,6 @@ pub(super) fn profiles(rows: &[SpanRow]) -> String {
         text += &format!("{more} a profile too, in the web UI and with --json.\n");
     }
     text
-}
-
-fn is_trap(span: &Span) -> bool {
-    matches!(
-        span.status,
-        SpanStatus::Failed {
-            code: ErrorCode::Trapped,
-            ..
-        }
-    )
 }
 
 /// Names the code that a span is about. In an unsampled trace, only the caller records a failed call.
