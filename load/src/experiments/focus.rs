@@ -109,7 +109,12 @@ impl Focus {
                 .iter()
                 .any(|trial| trial.handlers.is_empty() || trial.handlers.contains(name))
         };
+        let uses_at_most_one = |trial: &Trial| {
+            let used = handlers.iter().filter(|name| trial.handlers.contains(name));
+            !trial.handlers.is_empty() && used.count() <= 1
+        };
         Self {
+            has_no_inner_call: trials.iter().all(uses_at_most_one),
             unreached: handlers.iter().filter(|name| !may_reach(name)).cloned().collect(),
             weights: shares
                 .map(|share| (share * WEIGHTS).round().max(1.0) as u32)

@@ -21,6 +21,9 @@ pub struct Focus {
     pub untraced: Vec<String>,
     /// Weights that replace those of the scenario, by index of the operation.
     pub weights: Vec<u32>,
+    /// True if no trial has used more than one of the handlers.
+    #[serde(skip)]
+    pub has_no_inner_call: bool,
 }
 
 impl Focus {

@@ -163,8 +163,8 @@ fn check_sections(component: &[u8]) -> Result<(), Rejection> {
 fn extract_wit<'a>(component: Cow<'a, [u8]>, wit_folder: Option<&Path>) -> Result<Inspected<'a>, Rejection> {
     let mut decoded = wit_component::decode(&component).map_err(|error| {
         Rejection::new(
-            format!("its WIT cannot be read: {error:#}"),
-            "copy or build it again",
+            format!("it is no valid component: {error:#}"),
+            "build it again with a current toolchain; drafts of WASI 0.3 had another encoding",
         )
     })?;
     if let DecodedWasm::Component(resolve, _) = &mut decoded {

@@ -6,7 +6,7 @@ use cleave_load::experiments::run::Options;
 use cleave_load::experiments::verify::concurrent;
 use cleave_load::reports::changed_answers::{self, ChangedAnswers};
 use cleave_load::reports::report::{EXIT_DIFFERENCES, Report};
-use cleave_load_generator::progress::Event;
+use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::logs::{LogQuery, Severity};
@@ -20,11 +20,16 @@ use crate::cli::output::eprint_line;
 #[derive(Default)]
 pub(super) struct Findings {
     changed: Vec<ChangedAnswers>,
+    /// Says that no answer has changed. That means nothing until the requests are known to cross the split.
+    reassurance: Option<String>,
     logged_warnings: Vec<String>,
 }
 
 impl Findings {
-    pub(super) fn add_to(&self, report: &mut Report) {
+    pub(super) fn add_to(&self, report: &mut Report, sink: &Sink) {
+        if let Some(text) = &self.reassurance {
+            sink(&Event::Notice(text.clone()));
+        }
         report.changed_answers.clone_from(&self.changed);
         report.notes.extend_from_slice(&self.logged_warnings);
     }
@@ -48,25 +53,26 @@ pub(super) async fn run(args: &LoadArgs, options: &Options, stop: &Stop) -> Resu
     }
     let checked = checked?;
 
-    let notice = if !checked.changed.is_empty() {
-        "The split changes the answers; an example follows.".to_owned()
+    let reassurance = if !checked.changed.is_empty() {
+        let notice = "The split changes the answers; an example follows.";
+        sink(&Event::Notice(notice.to_owned()));
+        None
     } else if checked.compared > 0 {
         let exception = if checked.has_varying_values {
             ", except for values that also vary without it"
         } else {
             ""
         };
-        format!(
+        Some(format!(
             "{} concurrent requests got the same answers after the split{exception}.",
             checked.compared
-        )
+        ))
     } else {
         // The comparison names a failure. It has none if only the parts serve the requests.
         let notice = "The answers are not checked, because no request has succeeded without the split.";
         sink(&Event::Notice(notice.to_owned()));
         return Ok(Findings::default());
     };
-    sink(&Event::Notice(notice));
 
     let logged_warnings = logged_warnings(&options.server).await?;
     for warning in &logged_warnings {
@@ -74,6 +80,7 @@ pub(super) async fn run(args: &LoadArgs, options: &Options, stop: &Stop) -> Resu
     }
     Ok(Findings {
         changed: checked.changed,
+        reassurance,
         logged_warnings,
     })
 }

@@ -119,7 +119,7 @@ pub(super) async fn measure(args: &LoadArgs, scenario: Scenario, stop: &Stop) ->
     let new = args.experiment(&options.scenario);
     let measuring = async |lease: &Lease| {
         let mut report = measure_with(args, &options, lease).await?;
-        findings.add_to(&mut report);
+        findings.add_to(&mut report, &lease.sink);
         add_benefits(args, &options, &mut report, lease).await;
         Ok(report)
     };
@@ -289,7 +289,7 @@ async fn compare_costs(args: &LoadArgs, options: Options, lease: &Lease) -> anyh
     // A start page often calls nobody, and then shows only the way from the ingress.
     if let Some(focus) = compare.focus.as_ref().filter(|focus| !focus.unreached.is_empty())
         && args.has_proposed_requests
-        && focus.handlers.len() == focus.unreached.len() + 1
+        && focus.has_no_inner_call
         && !args.split.is_requested()
     {
         bail!(NotReached {

@@ -146,6 +146,15 @@ fn composed_file_with_a_callee_that_remembers_is_reported_before_its_cost() {
 fn start_page_that_calls_nobody_is_not_measured() {
     let workspace = Workspace::new();
     UserModules::Web.write(&workspace.work(), 0);
+    std::fs::copy(
+        workspace.work().join("kiosk.wasm"),
+        workspace.work().join("stall.wasm"),
+    )
+    .unwrap();
+    let of_two = finish(&mut compare(&workspace, "kiosk.wasm stall.wasm pricing.wasm")).failed(1);
+    assert!(of_two.stderr.contains("reaches pricing"), "{of_two:?}");
+    assert!(!of_two.stderr.contains("same answers"), "{of_two:?}");
+
     let refused = finish(&mut compare(&workspace, "kiosk.wasm pricing.wasm"))
         .failed(1)
         .stderr;
