@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 /// Number of equal statements in one call of a handler from which on they are a loop.
 pub const LOOP_MIN: usize = 5;
 /// Operations that only accompany the statements of a loop.
-pub const TRANSACTION_CONTROL: &[&str] = &["BEGIN", "COMMIT", "ROLLBACK", "SAVEPOINT", "RELEASE"];
+pub const TRANSACTION_CONTROL: &[&str] = &["BEGIN", "START", "COMMIT", "ROLLBACK", "SAVEPOINT", "RELEASE"];
 
 /// A statement that one call of a handler runs many times, with any values.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -167,7 +167,8 @@ async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
         folder.replace_earlier()?;
         answer(prediction).await
     };
-    let code = if baseline.is_some() && EXIT_STOPPED.contains(&code) { 0 } else { code };
+    let is_for_baseline = baseline.is_some() || args.save_baseline.is_some();
+    let code = if is_for_baseline && EXIT_STOPPED.contains(&code) { 0 } else { code };
     let Err(error) = outcome.await else {
         return Ok(code);
     };

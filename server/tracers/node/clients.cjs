@@ -24,10 +24,12 @@ function beginStatement(parent, system, connection, sql) {
 }
 
 // A cursor or a stream of pg would get its rows in the context in which the pool has opened the connection.
-/** @param {any} cursor */
-function bindCursor(cursor) {
-  for (const key of ["handleDataRow", "handlePortalSuspended", "handleCommandComplete", "handleReadyForQuery", "handleError"]) {
-    if (typeof cursor[key] === "function") cursor[key] = bound(cursor[key]);
+// It never calls the callback of its query if it succeeds.
+/** @param {any} cursor @param {() => void} end */
+function bindCursor(cursor, end) {
+  const last = ["handleCommandComplete", "handleReadyForQuery", "handleError"];
+  for (const key of ["handleDataRow", "handlePortalSuspended", ...last]) {
+    if (typeof cursor[key] === "function") cursor[key] = bound(cursor[key], last.includes(key) ? end : undefined);
   }
 }
 
@@ -51,7 +53,7 @@ function hookStatements(type, system, keys, textKey) {
       const { span, owners } = statement;
       const end = () => span.end();
       const trips = (rehearsal && guarded(() => rehearsal.tripsOfStatement(parent, owners))) ?? [];
-      if (system === "postgresql" && query.submit) guarded(() => bindCursor(query));
+      if (system === "postgresql" && query.submit) guarded(() => bindCursor(query, end));
       // The pools of MySQL pass a query that holds its callback.
       const holder = ["_callback", "onResult"].find((name) => system === "mysql" && query[name]);
       if (holder) query[holder] = bound(query[holder], end);

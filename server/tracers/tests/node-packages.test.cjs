@@ -180,6 +180,17 @@ for (const [name, { open, run, values = "'it''s secret', 1.5e-3" }] of Object.en
   });
 }
 
+test("a stream of rows ends with its last one", () => {
+  const { spans } = record({
+    "a/index.js": `const knex = (exports.knex = require("knex")({ client: "pg", connection: ${POSTGRES} }));
+      exports.show = async () => { for await (const row of knex("pg_am").stream()) void row; };`,
+    "main.js": `const a = require("./a"); require("./serve.cjs")(() => a.show().then(() => a.knex.destroy()));`,
+  });
+  const statement = spans.find((span) => span["db.query.text"]?.includes("pg_am"));
+  assert.ok(statement.endTimeUnixNano <= spans[0].endTimeUnixNano);
+  assert.equal(statement["record.background"], undefined);
+});
+
 test("a lazy query of Knex belongs to the function that has returned it", () => {
   const { spans } = record({
     "b/index.js": `const knex = (exports.knex = require("knex")({ client: "better-sqlite3", connection: { filename: ":memory:" }, useNullAsDefault: true }));

@@ -149,7 +149,14 @@ fn batch_option(prediction: &Prediction, CallLoop { caller, callee, .. }: &CallL
             && [&edge.caller, &edge.callee] == [caller, callee]
     };
     // `cleave record` does not have the option.
-    let command = if prediction.recording.is_some() { "cleave predict --traces … " } else { "" };
+    let command = match (&prediction.recording, &prediction.request.split[..]) {
+        (None, _) => String::new(),
+        (Some(_), []) => "cleave predict --traces RECORDING ".to_owned(),
+        (Some(_), split) => format!(
+            "cleave predict --traces RECORDING --split {} ",
+            shell_word(&split.join(","))
+        ),
+    };
     (!is_batched && !prediction.edges.iter().any(is_in_process))
         .then(|| format!("{command}--batch {}", shell_word(&edge)))
 }

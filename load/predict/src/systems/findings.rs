@@ -26,7 +26,7 @@ pub(super) struct Entry {
 struct Callee {
     ends: Ends,
     label: Name,
-    /// Its file and line, because functions of several files can have one name.
+    /// Its file and line, because functions of several files can have one name, and several lines can run one statement.
     function: Option<Name>,
 }
 
@@ -85,7 +85,9 @@ impl Findings {
         let callee = Callee {
             ends,
             label: span.label,
-            function: span.location.filter(|_| ends.kind == PricedEdgeKind::Module),
+            function: span
+                .location
+                .filter(|_| matches!(ends.kind, PricedEdgeKind::Module | PricedEdgeKind::Database)),
         };
         if matches!(ends.kind, PricedEdgeKind::Module | PricedEdgeKind::Service) {
             let totals = self.functions.entry(callee).or_insert(Totals {

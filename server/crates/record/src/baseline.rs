@@ -197,6 +197,11 @@ impl Baseline {
             ));
             return Ok(());
         };
+        if rename.is_some() || lacks_module {
+            say(
+                "the names of files decide the modules; if you have renamed some, --modules groups them as before",
+            );
+        }
         Err(Error::WithCode {
             code: EXIT_WORSE_THAN_BASELINE,
             reason: format!("{failure}, or accept this with --save-baseline"),

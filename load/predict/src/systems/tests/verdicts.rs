@@ -575,3 +575,17 @@ fn lazy_query_on_a_foreign_table_is_a_call_in_sequence() {
         .unwrap();
     assert_eq!((sum.in_sequence, sum.in_parallel), (1.0, 0.0));
 }
+
+#[test]
+fn loop_of_statements_has_the_line_that_repeats() {
+    let read = |id: u64| {
+        let line = if id == 10 { 1 } else { 2 };
+        statement(id, 2, "SELECT 1 FROM cart_3") + &format!(" code.file.path=cart.py code.line.number={line}")
+    };
+    let loops = rank(&[(10, route("cart", 5_001, &Vec::from_iter((10..16).map(read))))]).loops;
+    assert_eq!(loops[0].repeats, 5.0);
+    assert!(
+        loops[0].location.as_ref().unwrap().ends_with("(cart.py:2)"),
+        "{loops:?}"
+    );
+}
