@@ -110,7 +110,7 @@ impl Focus {
                 .any(|trial| trial.handlers.is_empty() || trial.handlers.contains(name))
         };
         let uses_at_most_one = |trial: &Trial| {
-            let used = handlers.iter().filter(|name| trial.handlers.contains(name));
+            let used = handlers.iter().filter(|name| trial.handlers.contains(*name));
             !trial.handlers.is_empty() && used.count() <= 1
         };
         Self {

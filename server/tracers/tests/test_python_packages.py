@@ -347,6 +347,23 @@ class OrmTest(TracerTest):
         senders = {span["db.query.text"].split()[0]: span["parent"] for span in spans if "db.query.text" in span}
         self.assertEqual([senders[word] for word in ("INSERT", "UPDATE", "DELETE")], ["add", "work", "remove"])
 
+    def test_sqlalchemy_write_keeps_its_author_if_a_listener_flushes_another_session(self):
+        b = """
+            from sqlalchemy import Column, Integer, create_engine, event, orm
+            class Price(orm.declarative_base()):
+                __tablename__ = "prices"
+                id = Column(Integer, primary_key=True)
+            session, audit = (orm.Session(create_engine("sqlite://")) for _ in range(2))
+            for each in session, audit: Price.metadata.create_all(each.bind)
+            @event.listens_for(session, "before_flush")
+            def log(*_): audit.add(Price()); audit.flush()
+            def prices(): return session.query(Price).all()
+            """
+        a = "import b\ndef work(): b.session.add(b.Price()); b.prices()"
+        (spans,) = self.record("import a; request(a.work)", a=a, b=b)
+        senders = [span["parent"] for span in spans if span.get("db.query.text", "").startswith("INSERT")]
+        self.assertEqual(senders[1:], ["work"])
+
 
 class ToolTest(TracerTest):
     def test_pytest_with_branch_coverage(self):

@@ -268,11 +268,13 @@ impl Side<'_> {
 
     pub(super) fn why_pointless(&self, facts: &SplitAdvice) -> Option<String> {
         if self.request_share() < self.profile.request_share_min() {
-            // Rounding up would reach the limit.
-            let percent = (self.request_share() * 100.0).floor().max(0.1);
+            // Rounding up could reach the limit.
+            let percent = self.request_share() * 100.0;
+            let is_near = percent.round() >= self.profile.request_share_min() * 100.0;
+            let percent = if is_near { percent.floor() } else { percent };
             return Some(format!(
                 "only {} of the requests would use it",
-                share(percent / 100.0)
+                share(percent.max(0.1) / 100.0)
             ));
         }
 

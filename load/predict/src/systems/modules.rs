@@ -500,7 +500,7 @@ fn unknown_module(
             .copied()
             .collect();
         return invalid!(
-            "the recording has no module `{name}`{near}; its modules are {}",
+            "the recording has no request that ran a module `{name}`{near}; its modules are {}",
             list(&modules)
         );
     }

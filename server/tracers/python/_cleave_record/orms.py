@@ -66,14 +66,18 @@ def note_addition(original: Call, session: Any, state: Any, /, *args: Any, **kwa
 
 @around("sqlalchemy.orm.session:Session._flush")
 def flush(original: Call, /, *args: Any, **kwargs: Any) -> Any:
-    """A flush changes entities itself, for example their foreign keys."""
-    if span := current():
-        span.operation.flushed, span.operation.changers = span.operation.changers, {}
+    """A flush changes entities itself, for example their foreign keys. Its listeners can flush another session."""
+    span = current()
+    if not span:
+        return original(*args, **kwargs)
+
+    operation = span.operation
+    outer = operation.flushed
+    operation.flushed, operation.changers = operation.changers, {}
     try:
         return original(*args, **kwargs)
     finally:
-        if span:
-            span.operation.flushed, span.operation.changers = {}, {}
+        operation.flushed, operation.changers = outer, {}
 
 
 def write(original: Call, mapper: Any, states: Any, /, *args: Any, **kwargs: Any) -> Any:
