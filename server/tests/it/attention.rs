@@ -28,7 +28,7 @@ pub(crate) fn wait_concern(home: &Home, kind: &str, name: &str, text: &str) {
 }
 
 #[track_caller]
-fn wait_all_is_well(home: &Home) {
+pub(crate) fn wait_all_is_well(home: &Home) {
     wait_for("an empty list", || {
         let status = cleave(&["status", "--server", &home.url()]).ok().stdout;
         if status.contains("Nothing needs attention") { Ok(()) } else { Err(status) }

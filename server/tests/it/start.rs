@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
+use crate::attention::{wait_all_is_well, wait_concern};
 use crate::support::{CommandOutput, Home, children_of, cleave_in, is_alive, wait_for};
 
 /// Runs a start that must fail.
@@ -184,18 +185,18 @@ fn reports_unknown_handlers_at_start() {
             "line 12: `ingress.root` = \"frontend\"",
         ],
     );
-    let groups = "[placement]\nmode = \"groups\"\ngroups = [[\"recomendation\"]]\n";
-    std::fs::write(directory.path().join("groups.toml"), groups).unwrap();
-    std::fs::write(directory.path().join("cleave.toml"), "").unwrap();
-    let ran = start_expecting_failure(directory.path(), &["--placement", "groups.toml"]);
-    assert_mentions(
-        &ran,
-        &[
-            "`--placement`",
-            "`recomendation`",
-            "did you mean `recommendation`?",
-        ],
-    );
+}
+
+#[test]
+fn unknown_name_that_is_similar_to_a_handler_needs_attention_but_prevents_no_start() {
+    let mut home = Home::with(&["ad"]).rules("[handler.ads]\ntimeout = '2s'").start();
+    home.kill();
+    home.restart();
+    home.wait_logged("did you mean `ad`?");
+    wait_concern(&home, "handler", "ad", "there is no handler `ads`");
+
+    home.install_component("ads", "currency");
+    wait_all_is_well(&home);
 }
 
 #[test]

@@ -497,6 +497,7 @@ impl HomeApi for Home {
                 .chain(instances)
                 .chain(self.handlers.wiring_concerns())
                 .chain(self.handlers.ignored_sections())
+                .chain(self.misspelled_handlers())
                 .collect()
         }
         .boxed()

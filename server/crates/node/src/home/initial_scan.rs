@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cleave_config::Problem;
+use cleave_protocol::api::attention::Concern;
 use cleave_runtime::compile_queue::CompileProgress;
 
 use super::Home;
@@ -117,9 +118,13 @@ impl Home {
         }
     }
 
-    /// Checks names and edges of the configuration against the loaded handlers. Returns the names of deleted handlers,
-    /// which do not prevent the start.
-    fn check_config(&self) -> anyhow::Result<Vec<Problem>> {
+    /// Returns the entries of the configuration that may be meant for a deployed handler with a similar name.
+    pub(super) fn misspelled_handlers(&self) -> impl Iterator<Item = Concern> {
+        let concern = |problem: Problem| Some(Concern::new("handler", problem.nearest.as_ref()?, &problem));
+        self.unknown_handlers().into_iter().filter_map(concern)
+    }
+
+    fn unknown_handlers(&self) -> Vec<Problem> {
         let mut known = BTreeSet::from_iter(self.handlers.names());
         // The parts of a file are listed only when it is loaded.
         for loading in self.handlers.loading() {
@@ -127,14 +132,17 @@ impl Home {
             let named = self.config.named_handlers();
             known.extend(named.filter(|name| name.as_str().starts_with(&prefix)).cloned());
         }
+
         let folder = self.handlers_folder();
         let placement = self.placement.status().desired;
         let former = former_names::read(&self.data);
-        let unknown = self.config.unknown_handlers(&placement, &known, &former, &folder);
-        // A name without a similar one is not a typing error: its file was deleted, and the other handlers can run
-        // without it.
-        let (mut problems, mut gone): (Vec<_>, Vec<_>) =
-            unknown.into_iter().partition(|problem| problem.nearest.is_some());
+        self.config.unknown_handlers(&placement, &known, &former, &folder)
+    }
+
+    /// Checks names and edges of the configuration against the loaded handlers. Returns the missing handlers and
+    /// interfaces. They do not prevent the start, because they can be deployed later, and the others run without them.
+    fn check_config(&self) -> anyhow::Result<Vec<Problem>> {
+        let mut missing = self.unknown_handlers();
         if self.handlers.loading().is_empty() {
             let handlers = self.handlers.list();
             let exported: Vec<_> = handlers
@@ -142,7 +150,7 @@ impl Home {
                 .flat_map(|handler| &handler.exports)
                 .map(|export| &export.interface)
                 .collect();
-            gone.extend(self.config.unknown_public_interfaces(&exported));
+            missing.extend(self.config.unknown_public_interfaces(&exported));
         }
 
         let known_edges = self.handlers.known_edges();
@@ -151,16 +159,17 @@ impl Home {
         }
         let queued = resolve_queued_edges(&self.handlers).problems.into_iter();
         let edges = queued.chain(self.policies.resolve().problems);
-        problems.extend(edges.map(|(edge, reason)| self.config.edge_problem(&edge, &known_edges, reason)));
+        let mut problems =
+            Vec::from_iter(edges.map(|(edge, reason)| self.config.edge_problem(&edge, &known_edges, reason)));
         let unknown = resolve_affinities(&self.config, &self.handlers).unknown_parameters;
         problems.extend(unknown.iter().filter_map(|(handler, parameters)| {
             let parameters = parameters.iter().map(String::as_str).collect();
             self.config.affinity_problem(handler, &parameters)
         }));
         if problems.is_empty() {
-            return Ok(gone);
+            return Ok(missing);
         }
-        problems.extend(gone);
+        problems.extend(missing);
         self.config.check_problems(problems)?;
         Ok(Vec::new())
     }
