@@ -151,6 +151,9 @@ fn renamed_database_needs_attention_until_its_file_follows() {
         }
         home.restart();
         assert_eq!(lost(&home), losses, "{name} {moved:?}");
+
+        let said = back_up(&home).ok().stderr;
+        assert!(!said.contains("lack"), "{said}");
     }
 }
 

@@ -23,11 +23,13 @@ pub(super) fn lost_stores(data: &Path) -> Vec<Gap> {
         let loss = match entry.loss {
             // Until it restarts, the node can have another file open than the one that is there now.
             Some(Loss::Missing) => entry.loss,
+            // The archive also has the files to which `cleave.toml` no longer leads.
+            Some(Loss::Abandoned) if find(data, entry) == Some(Found::Id(entry.id.clone())) => None,
             _ if entry.is_unused => entry.loss,
             _ => entry.compare(&find(data, entry).unwrap_or(Found::NoAnswer)),
         };
         Some(Gap {
-            is_uncertain: loss == Some(Loss::Replaced) && !entry.has_id(),
+            is_uncertain: loss != Some(Loss::Missing) && !entry.has_id(),
             ..Gap::new(&entry.name, entry.explain(loss?))
         })
     };
