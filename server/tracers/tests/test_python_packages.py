@@ -347,6 +347,22 @@ class OrmTest(TracerTest):
         senders = {span["db.query.text"].split()[0]: span["parent"] for span in spans if "db.query.text" in span}
         self.assertEqual([senders[word] for word in ("INSERT", "UPDATE", "DELETE")], ["add", "work", "remove"])
 
+    def test_sqlalchemy_insert_belongs_to_the_caller_of_a_constructor(self):
+        b = """
+            from sqlalchemy import Column, Integer, create_engine, orm
+            class Price(orm.declarative_base()):
+                __tablename__ = "prices"
+                id = Column(Integer, primary_key=True)
+                def __init__(self, number): self.id = number
+            session = orm.Session(create_engine("sqlite://"))
+            Price.metadata.create_all(session.bind)
+            def commit(): session.commit()
+            """
+        a = "import b\ndef work(): b.session.add(b.Price(1)); b.commit()"
+        (spans,) = self.record("import a; request(a.work)", a=a, b=b)
+        senders = [span["parent"] for span in spans if span.get("db.query.text", "").startswith("INSERT")]
+        self.assertEqual(senders, ["work"])
+
     def test_sqlalchemy_write_keeps_its_author_if_a_listener_flushes_another_session(self):
         b = """
             from sqlalchemy import Column, Integer, create_engine, event, orm

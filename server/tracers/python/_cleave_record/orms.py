@@ -53,8 +53,15 @@ def sqlalchemy_model(original: Call, mapper: Any, /, *args: Any, **kwargs: Any) 
 @around("sqlalchemy.orm.state:InstanceState._modified_event")
 def note_change(original: Call, state: Any, /, *args: Any, **kwargs: Any) -> Any:
     if span := current():
-        span.operation.changers[id(state)] = span
+        span.operation.changers[id(state)] = outside_constructors(span)
     return original(state, *args, **kwargs)
+
+
+def outside_constructors(span: Span) -> Span:
+    """A new entity belongs to the code that asks for it, whether or not its model has a constructor of its own."""
+    while span.parent and span.function and span.function.is_model_method and span.function.code.co_name == "__init__":
+        span = span.parent
+    return span
 
 
 @around("sqlalchemy.orm.session:Session._save_impl", "sqlalchemy.orm.session:Session._delete_impl")
