@@ -7,7 +7,7 @@ use std::fs;
 
 use cleave_protocol::api::traces::TraceDetail;
 use cleave_protocol::profile::Profile;
-use cleave_protocol::{Span, SpanStatus, TraceId};
+use cleave_protocol::{Span, SpanKind, SpanStatus, TraceId};
 use serde_json::{Value, json};
 
 use crate::support::{CommandOutput, Home, Req, UserModules, cleave, componentize, wait_for};
@@ -459,4 +459,44 @@ fn late_call_names_the_timeout_of_its_handler_only_if_that_has_ended_it() {
             );
         }
     }
+}
+
+#[test]
+fn late_request_names_the_timeout_of_the_edge_or_the_ingress_that_has_ended_it() {
+    let settings = [
+        (
+            "[edge.'kiosk -> user:kiosk/pricing']",
+            "`timeout` of the edge `kiosk -> user:kiosk/pricing` is 2",
+        ),
+        ("[ingress]", "`timeout` in [ingress] is 2"),
+    ];
+    for (section, named) in settings {
+        let home = start(
+            &format!("{section}\ntimeout = '2s'\n"),
+            "(call $_RNvCs1234_7pricing4spin)",
+        );
+        for mode in ["together", "apart"] {
+            home.place(&json!({ "mode": mode }));
+            let response = home.ingress.send(Req::get("/quote"));
+            wait_shown(&home, response.header("x-trace-id"), named);
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs components"]
+fn unsampled_call_that_waits_and_then_crashes_has_its_whole_duration() {
+    let home = Home::with(&[])
+        .copies("guests/call-graph", &["api", "worker"])
+        .rules(UNSAMPLED)
+        .start();
+    let response = home
+        .ingress
+        .send(Req::get("/~api/call.worker(sleep.400()get.denied.invalid())"));
+    let id = response.header("x-trace-id");
+    wait_shown(&home, id, "Stack trace of worker ");
+
+    let is_call = |span: &Span| span.handler.as_str() == "worker" && span.kind == SpanKind::Server;
+    let call = spans(&home, id).into_iter().find(is_call).unwrap();
+    assert!(call.duration_ns >= 400_000_000, "{call:?}");
 }

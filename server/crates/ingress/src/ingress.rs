@@ -27,8 +27,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cleave_call::dispatch::{Call, Dispatch, Reply, boxed_in_place};
+use cleave_call::telemetry::http_status;
 use cleave_call::telemetry::propagation::TRACESTATE;
-use cleave_call::telemetry::{http_status, redact_error};
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::START_ID_HEADER;
 use cleave_protocol::http_call::{self, FORWARDED_PREFIX, HEADERS_MAX, KEPT_PREFIX};
@@ -250,7 +250,7 @@ async fn forward_to_handler(exchange: Exchange<'_>, incoming: Incoming) -> Reque
     if let Err(error) = context.admission.check(&context.router, request, &call, began) {
         return RequestOutcome::Failed(Failure::from_call_error(&error), Some(error));
     }
-    match dispatch(context, call, client.as_deref(), is_for_default_root).await {
+    match dispatch(context, call, began, client.as_deref(), is_for_default_root).await {
         Ok(reply) => match HandlerResponse::from_reply(reply) {
             Ok(answer) => RequestOutcome::Answered(answer),
             Err(failure) => failure.into(),
@@ -293,6 +293,7 @@ fn handler_headers(
 async fn dispatch(
     context: &Context,
     call: Call,
+    began: Instant,
     client: Option<&ClientState>,
     is_for_default_root: bool,
 ) -> Result<Reply, RequestOutcome> {
@@ -314,7 +315,7 @@ async fn dispatch(
         }
     };
     answered.map_err(|error| {
-        let mut error = redact_error(context.recorder.secrets(), error);
+        let mut error = context.request_error(error, began);
         // The router would name the default of `root`, which the user has never heard of.
         if error.code == ErrorCode::NotFound
             && was_ready

@@ -23,7 +23,7 @@ mod websocket;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub use ingress::{Admission, CallTokens, DEFAULT_ROOT, IngressRoutes, Origins, RouteLimits, RoutePattern};
 pub use ip_network::{IpNetwork, any_contains};
@@ -32,7 +32,7 @@ pub use websocket::{WebsocketLimits, WebsocketService};
 
 use cleave_broker::queue::Queues;
 use cleave_call::dispatch::boxed_in_place;
-use cleave_call::telemetry::{Recorder, Sampler};
+use cleave_call::telemetry::{Recorder, Sampler, redact_error};
 use cleave_call::wit_type::FunctionType;
 use cleave_common::secrets::Secrets;
 use cleave_common::shutdown::Tasks;
@@ -41,6 +41,7 @@ use cleave_grpc::errors::HIDDEN_EXCEPTION;
 use cleave_grpc::public::PublicApi;
 use cleave_protocol::api::Status;
 use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::format::duration;
 use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, TraceId};
 use cleave_router::Router;
 use futures_util::future::{BoxFuture, join_all};
@@ -83,6 +84,17 @@ pub struct Context {
 }
 
 impl Context {
+    /// Returns the error of the call for a request without its secrets, and with the ingress's timeout if that has passed.
+    fn request_error(&self, error: CallError, began: Instant) -> CallError {
+        let mut error = redact_error(self.recorder.secrets(), error);
+        if error.code == ErrorCode::Deadline && began.elapsed() >= self.ingress_timeout {
+            let timeout = duration(self.ingress_timeout.as_nanos() as u64);
+            let message = format!("{}; `timeout` in [ingress] is {timeout}", error.message);
+            error.message = CallError::new(error.code, message).message;
+        }
+        error
+    }
+
     /// Returns what a client of a public function or a WebSocket may know about an error.
     fn client_error(&self, error: &CallError) -> CallError {
         match error.code {

@@ -21,16 +21,23 @@ impl Route {
         transport
     }
 
-    /// Adds the callee's own timeout to the error of a late call, unless its caller had less time than that.
+    /// Adds the timeout of the callee or the edge to the error of a late call, unless its caller had less time than that.
     pub(super) fn name_timeout(&self, error: &mut CallError, time_of_caller: Duration) {
-        let own = self.timeout.filter(|timeout| *timeout < time_of_caller);
-        if let Some((timeout, section)) = own.zip(self.timeout_section.as_ref())
-            && error.code == ErrorCode::Deadline
-        {
-            let timeout = duration(timeout.as_nanos() as u64);
-            let message = format!("{}; `timeout` in [handler.{section}] is {timeout}", error.message);
-            error.message = CallError::new(error.code, message).message;
-        }
+        let is_late = error.code == ErrorCode::Deadline;
+        let Some(timeout) = self
+            .timeout
+            .filter(|timeout| is_late && *timeout < time_of_caller)
+        else {
+            return;
+        };
+
+        let timeout = duration(timeout.as_nanos() as u64);
+        let setting = match &self.timeout_section {
+            Some(section) => format!("`timeout` in [handler.{section}]"),
+            None => format!("`timeout` of the edge `{}`", self.edge),
+        };
+        error.message =
+            CallError::new(error.code, format!("{}; {setting} is {timeout}", error.message)).message;
     }
 }
 

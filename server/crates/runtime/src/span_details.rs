@@ -119,7 +119,7 @@ pub(super) fn sample(store: &mut StoreContextMut<'_, StoreState>) {
     // The trace keeps the request and the caller's span of so slow a call. Only this span can say why it is slow.
     let is_slow = count >= LATE_SPAN_SAMPLES_MIN && first_at.elapsed() > ALWAYS_SLOW;
     if is_slow && lacks_span(guest) {
-        guest.call.late_span = Some(late_span(guest, first_at));
+        guest.call.late_span = Some(late_span(guest));
     }
 }
 
@@ -129,24 +129,10 @@ pub(super) fn log_failure(guest: &mut StoreState, error: &CallError) {
     keep_failure(guest);
 }
 
-/// Gives an unsampled call that fails a span for its stack, its log lines and its samples, if its start is known.
+/// Gives an unsampled call that fails a span for its stack, its log lines and its samples.
 pub(super) fn keep_failure(guest: &mut StoreState) {
-    let first_line = guest.call.logs.lines.first().map(|first| {
-        let age = Duration::from_nanos(guest.recorder.clock().unix_ns().saturating_sub(first.unix_ns));
-        let now = Instant::now();
-        now.checked_sub(age).unwrap_or(now)
-    });
-    let Some(first) = first_line
-        .into_iter()
-        .chain(guest.call.details.first_sample())
-        .chain(guest.call.progress.as_ref().map(|progress| progress.began()))
-        .min()
-    else {
-        return;
-    };
-
     if lacks_span(guest) && guest.recorder.problem_budget().admits_failure() {
-        guest.call.late_span = Some(late_span(guest, first));
+        guest.call.late_span = Some(late_span(guest));
     }
 }
 
@@ -154,15 +140,18 @@ fn lacks_span(guest: &StoreState) -> bool {
     !guest.call.trace.sampled && guest.call.late_span.is_none()
 }
 
-/// Opens a span for an unsampled call, from the first moment at which it was seen. Only a request knows its start.
-fn late_span(guest: &StoreState, began: Instant) -> Box<OpenSpan> {
+/// Opens a span for an unsampled call that is already running.
+fn late_span(guest: &StoreState) -> Box<OpenSpan> {
     let StoreState {
         recorder,
         handler,
         call,
         ..
     } = guest;
-    let began = call.progress.as_ref().map_or(began, |progress| progress.began());
+    let began = call
+        .progress
+        .as_ref()
+        .map_or(call.began, |progress| progress.began());
     let name = call.name.to_text();
     let mut span = OpenSpan::begin_at(recorder, &call.trace, SpanKind::Server, handler, &name, began);
     let record = span.span_mut();

@@ -137,6 +137,7 @@ impl MovingDeadline {
 /// The context of one call.
 pub(super) struct CallContext {
     pub(super) name: CallName,
+    pub(super) began: Instant,
     /// The first deadline. [`Self::moving_deadline`] has the current one.
     pub(super) deadline: Instant,
     /// The progress of an HTTP exchange.
@@ -144,7 +145,7 @@ pub(super) struct CallContext {
     pub(super) trace: TraceContext,
     pub(super) propagated: Propagated,
     pub(super) details: SpanDetails,
-    /// The span of an unsampled call that has computed for long, or has failed after it computed or logged.
+    /// The span of an unsampled call that has computed for long, or has failed.
     pub(super) late_span: Option<Box<OpenSpan>>,
     pub(super) hop: u8,
     pub(super) outgoing_time: OutgoingTime,
@@ -187,6 +188,7 @@ impl CallContext {
     pub(super) fn new(name: CallName, deadline: Instant, trace: TraceContext, hop: u8) -> Self {
         Self {
             name,
+            began: Instant::now(),
             deadline,
             progress: None,
             trace,

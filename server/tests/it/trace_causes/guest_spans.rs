@@ -3,7 +3,7 @@
 use cleave_protocol::SpanKind;
 use serde_json::json;
 
-use super::{deploy, spans, trace_of, wait_shown};
+use super::{deploy, run, spans, trace_of, wait_shown};
 use crate::support::{Home, adding, componentize};
 
 /// Cleave reads values by the names of their fields, so these few are enough.
@@ -11,17 +11,18 @@ const OTEL: &str = "package wasi:otel@0.2.0-rc.2;
     interface tracing {
         record span-context { trace-id: string, span-id: string }
         record key-value { key: string, value: string }
-        record span-data { span-context: span-context, name: string, attributes: list<key-value> }
+        record event { name: string, attributes: list<key-value> }
+        record span-data { span-context: span-context, name: string, attributes: list<key-value>, events: list<event> }
         on-start: func(context: span-context);
         on-end: func(span: span-data);
         outer-span-context: func() -> span-context;
     }
     interface metrics { %export: func(name: string) -> result<_, string>; }";
 
-/// Calls `prices` within a span `quote`, and exports a metric. Returns the first digit of its trace id.
+/// Calls `prices` within a span `quote` with an event `miss`, and exports a metric. Returns the first digit of its trace id.
 const MODULE: &str = r#"(module
     (import "wasi:otel/tracing@0.2.0-rc.2" "on-start" (func $start (param i32 i32 i32 i32)))
-    (import "wasi:otel/tracing@0.2.0-rc.2" "on-end" (func $end (param i32 i32 i32 i32 i32 i32 i32 i32)))
+    (import "wasi:otel/tracing@0.2.0-rc.2" "on-end" (func $end (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32)))
     (import "wasi:otel/tracing@0.2.0-rc.2" "outer-span-context" (func $outer (param i32)))
     (import "wasi:otel/metrics@0.2.0-rc.2" "export" (func $metric (param i32 i32 i32)))
     (import "test:numbers/prices" "f" (func $prices (param i32) (result i32)))
@@ -31,10 +32,12 @@ const MODULE: &str = r#"(module
         (global.get $free) (global.set $free (i32.add (global.get $free) (i32.const 64))))
     (data (i32.const 0) "a1quoteitems3")
     (data (i32.const 16) "\07\00\00\00\05\00\00\00\0c\00\00\00\01\00\00\00")
+    (data (i32.const 32) "\30\00\00\00\04\00\00\00\10\00\00\00\01\00\00\00miss")
     (func (export "test:numbers/app#f") (param i32) (result i32)
         (call $start (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 2))
         (drop (call $prices (local.get 0)))
-        (call $end (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 2) (i32.const 2) (i32.const 5) (i32.const 16) (i32.const 1))
+        (call $end (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 2) (i32.const 2) (i32.const 5)
+            (i32.const 16) (i32.const 1) (i32.const 32) (i32.const 1))
         (drop (call $prices (local.get 0)))
         (call $metric (i32.const 2) (i32.const 5) (i32.const 64))
         (call $outer (i32.const 128))
@@ -81,5 +84,20 @@ fn own_span_lies_between_its_call_and_the_calls_within_it() {
         );
         let parents = Vec::from_iter(of_app(SpanKind::Client).map(|span| span.parent_id.unwrap()));
         assert_eq!(parents, [own.span_id, call.span_id]);
+
+        let found = run(
+            &home,
+            &["trace", "ls", "--json", "--query", "{ event.items = 3 }"],
+        )
+        .ok();
+        assert!(found.stdout.contains(&id), "{found:?}");
+        let exported = run(&home, &["trace", "show", &id, "--export", "/dev/stdout"])
+            .ok()
+            .stdout;
+        assert!(
+            exported.contains(r#""name":"miss","attributes":[{"key":"items""#),
+            "{exported}"
+        );
+        assert!(!exported.contains("cleave.event"), "{exported}");
     }
 }

@@ -3,6 +3,8 @@
 //! They are recorded when the call ends. Whatever the guest reports, they lie below its call and within its time, have
 //! ids of their own, and cannot pass for calls between handlers.
 
+use std::iter;
+
 use cleave_protocol::span::{Attribute, Log, Value};
 use cleave_protocol::{ErrorCode, Span, SpanId, SpanKind, SpanStatus};
 
@@ -33,9 +35,17 @@ pub struct ReportedSpan {
     pub end_unix_ns: u64,
     pub attributes: Vec<Attribute>,
     pub dropped_attributes: usize,
-    pub events: Vec<Log>,
+    pub events: Vec<ReportedEvent>,
     pub dropped_events: usize,
     pub error: Option<String>,
+}
+
+/// An event of a [`ReportedSpan`].
+#[derive(Debug)]
+pub struct ReportedEvent {
+    pub name: String,
+    pub unix_ns: u64,
+    pub attributes: Vec<Attribute>,
 }
 
 /// A span that has started or ended.
@@ -56,13 +66,58 @@ pub struct GuestSpans {
 
 impl ReportedSpan {
     fn detail_bytes(&self) -> usize {
-        let attributes = self.attributes.iter().map(|(key, value)| match value {
-            Value::Text(text) => key.len() + text.len(),
-            _ => key.len(),
-        });
+        let of_events = self.events.iter().flat_map(|event| &event.attributes);
+        let attributes = self
+            .attributes
+            .iter()
+            .chain(of_events)
+            .map(|(key, value)| match value {
+                Value::Text(text) => key.len() + text.len(),
+                _ => key.len(),
+            });
         attributes
-            .chain(self.events.iter().map(|event| event.message.len()))
+            .chain(self.events.iter().map(|event| event.name.len()))
             .sum()
+    }
+}
+
+impl ReportedEvent {
+    /// Returns its readable form, with a time between the start and the end of its span.
+    fn to_log(&self, start: u64, end: u64) -> Log {
+        let pairs = self
+            .attributes
+            .iter()
+            .map(|(key, value)| format!(" {key}={value}"));
+        let mut message = String::from_iter(iter::once(self.name.clone()).chain(pairs));
+        message.truncate(message.floor_char_boundary(TEXT_BYTES_MAX));
+        Log {
+            unix_ns: self.unix_ns.clamp(start, end),
+            level: "event".into(),
+            message,
+        }
+    }
+}
+
+/// Adds the names and attributes of events to those of their span, as for the spans of other programs. Queries and the
+/// export read them there.
+fn add_event_details(attributes: &mut Vec<Attribute>, events: Vec<ReportedEvent>) {
+    let detailed = Vec::from_iter(
+        events
+            .into_iter()
+            .enumerate()
+            .filter(|(_, event)| !event.attributes.is_empty()),
+    );
+    if detailed.is_empty() {
+        return;
+    }
+
+    let lines = Vec::from_iter(detailed.iter().map(|(line, _)| line.to_string()));
+    attributes.push((fields::EVENT_LINES.into(), Value::Text(lines.join(" ").into())));
+    for (_, event) in detailed {
+        attributes.push((fields::EVENT.into(), Value::Text(event.name.into())));
+        for (key, value) in event.attributes {
+            attributes.push((format!("{}{key}", fields::EVENT_ATTRIBUTE).into(), value));
+        }
     }
 }
 
@@ -158,9 +213,8 @@ impl Entry {
         }
         attributes.push((fields::GUEST_KIND.into(), Value::Text(reported.kind.into())));
 
-        let mut logs = reported.events;
-        logs.iter_mut()
-            .for_each(|log| log.unix_ns = log.unix_ns.clamp(start, end));
+        let logs = Vec::from_iter(reported.events.iter().map(|event| event.to_log(start, end)));
+        add_event_details(&mut attributes, reported.events);
         Span {
             trace_id: call.trace_id,
             span_id: self.id,

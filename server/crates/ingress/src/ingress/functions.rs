@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, Reply};
-use cleave_call::telemetry::{Propagated, redact_error};
+use cleave_call::telemetry::Propagated;
 use cleave_common::shutdown::Tasks;
 use cleave_grpc::access::Gate;
 use cleave_grpc::public::{PublicApi, PublicFunction};
@@ -151,7 +151,7 @@ impl Exchange<'_> {
         let mut reply = router
             .dispatch(call)
             .await
-            .map_err(|error| redact_error(self.context.recorder.secrets(), error))?;
+            .map_err(|error| self.context.request_error(error, self.began))?;
         // The span of the call must end before that of the request.
         drop(reply.span.take());
         Ok(reply)

@@ -4,9 +4,9 @@
 //! functions are defined as a component imports them, and values are read by the names of their fields.
 
 use cleave_call::telemetry::Secrets;
-use cleave_call::telemetry::guest_spans::{ITEMS_MAX, ReportedSpan, TEXT_BYTES_MAX};
+use cleave_call::telemetry::guest_spans::{ITEMS_MAX, ReportedEvent, ReportedSpan, TEXT_BYTES_MAX};
 use cleave_protocol::api::handlers::ImportKind;
-use cleave_protocol::span::{Attribute, Log, STACKTRACE, Value};
+use cleave_protocol::span::{Attribute, STACKTRACE, Value};
 use cleave_protocol::{Grants, HandlerName};
 use wasmtime::component::{Linker, Type, Val};
 
@@ -150,23 +150,18 @@ fn unix_ns(time: Option<&Val>) -> u64 {
 fn read_span(span: Option<&Val>, secrets: &Secrets) -> ReportedSpan {
     let mut attributes = read_attributes(span, secrets);
     let events = items(field(span, "events"));
-    let mut lines = Vec::new();
+    let mut kept = Vec::new();
     for event in events.iter().take(ITEMS_MAX).map(Some) {
-        let mut message = text(field(event, "name"), secrets);
-        for (key, value) in read_attributes(event, secrets) {
-            // It has many lines, and a place of its own in the trace.
-            if key == STACKTRACE {
-                attributes.retain(|(key, _)| key != STACKTRACE);
-                attributes.push((key, value));
-            } else {
-                message += &format!(" {key}={value}");
-            }
+        let mut of_event = read_attributes(event, secrets);
+        // It has many lines, and a place of its own in the trace.
+        for stack in of_event.extract_if(.., |(key, _)| key == STACKTRACE) {
+            attributes.retain(|(key, _)| key != STACKTRACE);
+            attributes.push(stack);
         }
-        message.truncate(message.floor_char_boundary(TEXT_BYTES_MAX));
-        lines.push(Log {
+        kept.push(ReportedEvent {
+            name: text(field(event, "name"), secrets),
             unix_ns: unix_ns(field(event, "time")),
-            level: "event".into(),
-            message,
+            attributes: of_event,
         });
     }
 
@@ -179,8 +174,8 @@ fn read_span(span: Option<&Val>, secrets: &Secrets) -> ReportedSpan {
         end_unix_ns: unix_ns(field(span, "end-time")),
         attributes,
         dropped_attributes: items(field(span, "attributes")).len().saturating_sub(ITEMS_MAX),
-        dropped_events: events.len() - lines.len(),
-        events: lines,
+        dropped_events: events.len() - kept.len(),
+        events: kept,
         error: match field(span, "status") {
             Some(Val::Variant(case, message)) if case == "error" => Some(text(message.as_deref(), secrets)),
             _ => None,

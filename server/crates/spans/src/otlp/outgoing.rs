@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use cleave_call::telemetry::fields;
-use cleave_protocol::span::{Log, STACKTRACE, Value};
+use cleave_protocol::span::{Attribute, Log, STACKTRACE, Value};
 use cleave_protocol::{ErrorCode, Span, SpanKind, SpanStatus};
 
 use super::conventions::{EVENT_LEVEL, EXCEPTION, LOG_EVENT, SCHEMA_URL, SCOPE, SYSTEM};
@@ -136,14 +136,25 @@ fn to_otlp_span(span: &Span) -> model::Span {
         PreservedAttributes::from_span(span).restore(&mut out);
     } else {
         let exception = exception_event(span);
-        let attributes = span.attributes.iter();
-        let attributes = attributes.filter(|(name, _)| exception.is_none() || name != STACKTRACE);
+        let (own, of_events) = split_at_events(&span.attributes);
+        PreservedAttributes::of_events(of_events).restore(&mut out);
+        let attributes = own
+            .iter()
+            .filter(|(name, _)| exception.is_none() || name != STACKTRACE);
         out.attributes
             .extend(attributes.map(|(name, value)| model::attribute(name, to_otlp_value(value))));
         push_derived_attributes(&mut out.attributes, span);
         out.events.extend(exception);
     }
     out
+}
+
+/// Separates the attributes of a span from those of a guest's events, which come last.
+fn split_at_events(attributes: &[Attribute]) -> (&[Attribute], &[Attribute]) {
+    let first = attributes
+        .iter()
+        .position(|(name, _)| name == fields::EVENT_LINES);
+    attributes.split_at(first.unwrap_or(attributes.len()))
 }
 
 /// Returns the event of a failure that has a stack.

@@ -27,6 +27,14 @@ impl<'a> PreservedAttributes<'a> {
         }
     }
 
+    /// Takes the attributes that preserve the events of a guest's span.
+    pub(super) fn of_events(attributes: &'a [Attribute]) -> Self {
+        Self {
+            attributes,
+            original_types: Map::new(),
+        }
+    }
+
     pub(super) fn resource(&self) -> impl Iterator<Item = KeyValue> {
         let attributes = self.attributes.iter();
         attributes
