@@ -271,7 +271,7 @@ mod tests {
         spans.record(&mut call, &recorder);
         (
             call,
-            std::iter::from_fn(|| recorded.try_recv().ok().map(|span| *span)).collect(),
+            iter::from_fn(|| recorded.try_recv().ok().map(|span| *span)).collect(),
         )
     }
 
