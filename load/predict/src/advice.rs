@@ -229,10 +229,6 @@ impl<'p> Side<'p> {
         (self.interface()).chain(statements.filter(|call| self.is_crossed_by(&call.caller, &call.callee)))
     }
 
-    pub(crate) fn has_remote_calls(&self) -> bool {
-        self.remote_calls().next().is_some()
-    }
-
     fn crossing_loops(&self) -> impl Iterator<Item = &'p CallLoop> {
         let edges = BTreeSet::from_iter(self.remote_calls().map(|call| (&call.caller, &call.callee)));
         let loops = self.profile.loops.iter().chain(&self.profile.statement_loops);

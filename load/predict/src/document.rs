@@ -95,8 +95,17 @@ pub fn describe(prediction: &Prediction) -> Document {
         next: prediction
             .measure_with
             .as_ref()
+            .filter(|_| prediction.recording.is_none() || has_call_to_rehearse(prediction))
             .map(|command| format!("Measure it: {command}")),
         ..Document::default()
+    }
+}
+
+/// Returns true if the requested split, or the first one of a ranking, makes any call remote.
+fn has_call_to_rehearse(prediction: &Prediction) -> bool {
+    match prediction.splits.first() {
+        Some(first) => first.calls_per_request > 0.0,
+        None => prediction.edges.iter().any(|edge| edge.changed),
     }
 }
 

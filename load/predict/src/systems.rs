@@ -213,8 +213,7 @@ impl SpanSet {
         if !subject.is_empty() {
             let side = analysis.side(&subject);
             prediction.work = side.work();
-            let can_rehearse = self.is_recorded && side.has_remote_calls();
-            prediction.measure_with = can_rehearse.then(|| summary::rehearsal_command(&self, &side));
+            prediction.measure_with = self.is_recorded.then(|| summary::rehearsal_command(&self, &side));
         }
 
         // Without a split, each module is a side of its own.

@@ -57,6 +57,7 @@ pub(super) fn answer(
     if let Some(command) = prediction
         .measure_with
         .as_ref()
+        .filter(|_| document.next.is_some())
         .and_then(|command| command.strip_suffix(" -- COMMAND"))
     {
         document.next = Some(format!("Measure it: {command}{output} -- COMMAND"));

@@ -132,6 +132,11 @@ fn planted_verdicts_are_found_in_folders_by_feature_and_by_layer() {
         );
         assert_eq!(report["splits"][0]["calls_per_request"], 0.0);
 
+        // Only people are spared a rehearsal without calls. Programs rely on the field.
+        assert_has(&report["measure_with"].to_string(), "--split reviews");
+        let screen = record(&project, &["--split", "reviews"]).ok().stdout;
+        assert!(!screen.contains("Measure it"), "{screen}");
+
         let screen = record(&project, &["--split", "orders"]).ok().stdout;
         assert_fits_a_screen(&screen);
         assert!(
