@@ -108,6 +108,8 @@ pub(super) async fn respond(
     } else {
         forward_to_handler(exchange, body).await
     };
+    // Load tests find the node with such requests, which must not count as traffic in another experiment.
+    let is_counted = !matches!(outcome, RequestOutcome::Trace(_));
     let (mut response, failed) = match outcome {
         RequestOutcome::Answered(answer) => match answer.build(is_head, tasks) {
             Ok(response) => (response, None),
@@ -130,7 +132,9 @@ pub(super) async fn respond(
         }
         _ => response.status().is_server_error(),
     };
-    context.router.edges().count_request(began.elapsed(), has_failed);
+    if is_counted {
+        context.router.edges().count_request(began.elapsed(), has_failed);
+    }
     note_outcome(context, &request, response.status(), trace);
     let status = failed.unwrap_or_else(|| http_status::of_handler(response.status().as_u16()));
     span.end(&mut response, status, has_failed);

@@ -136,6 +136,8 @@ fn requests_of_other_clients_are_counted_exactly() {
     wait_for_progress(&home, "so far");
     for _ in 0..3 {
         home.ingress.send(Req::get("/cart"));
+        home.ingress
+            .send(Req::get(&format!("/~ingress/traces/{:032x}", 1)));
         home.call("shop:currency/currency", "supported-currencies", &json!({}));
     }
 
