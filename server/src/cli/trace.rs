@@ -201,7 +201,7 @@ async fn show(remote: &Remote, selector: &Selector, file: Option<&Path>) -> Resu
     }
     let first_lines = endpoints::LOGS.with("trace", id).with("after", 0);
     let lines = client.fetch(&first_lines.with("limit", LINES_MAX)).await?;
-    let lines = log_lines::render(&detail.summary, lines);
+    let lines = log_lines::render(&detail.summary, lines, &log_lines::guest_events(&detail.spans));
     print(&format!("{}{lines}", tree::render(&detail)))
 }
 

@@ -195,6 +195,7 @@ impl Runtime {
                     arrived: None,
                     span: None,
                     details: SpanDetails::default(),
+                    is_repeated: false,
                 };
                 boxed_in_place(|| self.serve_http(exchange, request))
             }
@@ -241,6 +242,7 @@ impl Runtime {
                     arrived: Some(arrived),
                     details: SpanDetails::of(span.as_mut(), deadline),
                     span,
+                    is_repeated: false,
                 };
                 return boxed_in_place(|| self.serve_http(exchange, request)).await;
             }

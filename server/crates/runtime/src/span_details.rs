@@ -148,12 +148,15 @@ fn late_span(guest: &StoreState) -> Box<OpenSpan> {
         call,
         ..
     } = guest;
-    let began = call
-        .progress
-        .as_ref()
-        .map_or(call.began, |progress| progress.began());
     let name = call.name.to_text();
-    let mut span = OpenSpan::begin_at(recorder, &call.trace, SpanKind::Server, handler, &name, began);
+    let mut span = OpenSpan::begin_at(
+        recorder,
+        &call.trace,
+        SpanKind::Server,
+        handler,
+        &name,
+        call.began,
+    );
     let record = span.span_mut();
     record.status = abandoned(handler);
     // The export names a request by its method.

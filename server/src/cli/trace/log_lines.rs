@@ -1,16 +1,41 @@
 //! The log lines of a trace as text, with their time since its start. Pure.
 
+use std::sync::Arc;
+
+use cleave_call::telemetry::fields::GUEST_KIND;
 use cleave_protocol::api::logs::LogPage;
-use cleave_protocol::api::traces::TraceSummary;
+use cleave_protocol::api::traces::{SpanRow, TraceSummary};
+use cleave_protocol::log_record::LogRecord;
 
 use crate::cli::output::{Table, duration, log_text};
 
-/// Renders a page of lines below the trace. Returns nothing if there are none.
-pub(super) fn render(trace: &TraceSummary, page: LogPage) -> String {
-    if page.items.is_empty() {
+/// Returns the events of the spans that guests have made, which are not in the log store.
+pub(super) fn guest_events(rows: &[SpanRow]) -> Vec<LogRecord> {
+    let spans = rows.iter().map(|row| &row.span);
+    let of_guests = spans.filter(|span| span.text_attribute(GUEST_KIND).is_some());
+    let events = of_guests.flat_map(|span| {
+        span.logs.iter().map(|event| LogRecord {
+            unix_ns: event.unix_ns,
+            level: Arc::clone(&event.level),
+            message: event.message.clone(),
+            handler: span.handler.clone(),
+            node: span.node.clone(),
+            function: Arc::clone(&span.name),
+            trace_id: span.trace_id,
+            span_id: span.span_id,
+            sampled: true,
+        })
+    });
+    events.collect()
+}
+
+/// Renders a page of lines below the trace, together with events. Returns nothing if there are none.
+pub(super) fn render(trace: &TraceSummary, page: LogPage, events: &[LogRecord]) -> String {
+    let mut records: Vec<_> = page.items.iter().map(|line| &line.record).chain(events).collect();
+    if records.is_empty() {
         return String::new();
     }
-    let mut records: Vec<_> = page.items.iter().map(|line| &line.record).collect();
+
     // Those of different nodes arrive out of order.
     records.sort_by_key(|record| record.unix_ns);
     let mut text = Table::new(records)
@@ -35,7 +60,6 @@ pub(super) fn render(trace: &TraceSummary, page: LogPage) -> String {
 #[cfg(test)]
 mod tests {
     use cleave_protocol::api::logs::LogLine;
-    use cleave_protocol::log_record::LogRecord;
     use cleave_protocol::{HandlerName, NodeName, SpanId, TraceId};
 
     use super::*;
@@ -78,10 +102,10 @@ mod tests {
             next: None,
             newest: 9,
         };
-        assert_eq!(render(&trace, page.clone()), "");
+        assert_eq!(render(&trace, page.clone(), &[]), "");
         page.items = vec![line(8, 6_000, "second"), line(9, 3_000, "\x1b[31mfirst\x1b[2J")];
         page.next = Some("9".to_owned());
-        let text = render(&trace, page);
+        let text = render(&trace, page, &[]);
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[2].starts_with("+2.00 µs  stderr  cart"), "{text}");
         assert!(lines[2].ends_with(" first\\u{1b}[2J"), "{text}");

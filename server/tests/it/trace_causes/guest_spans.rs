@@ -70,7 +70,8 @@ fn own_span_lies_between_its_call_and_the_calls_within_it() {
             "{reply}"
         );
 
-        wait_shown(&home, &id, "8 spans");
+        let shown = wait_shown(&home, &id, "8 spans");
+        assert!(shown.contains("miss items=3"), "{shown}");
         let spans = spans(&home, &id);
         let of_app = |kind| {
             spans
@@ -87,7 +88,13 @@ fn own_span_lies_between_its_call_and_the_calls_within_it() {
 
         let found = run(
             &home,
-            &["trace", "ls", "--json", "--query", "{ event.items = 3 }"],
+            &[
+                "trace",
+                "ls",
+                "--json",
+                "--query",
+                r#"{ event:name = "miss" && event.items = 3 }"#,
+            ],
         )
         .ok();
         assert!(found.stdout.contains(&id), "{found:?}");

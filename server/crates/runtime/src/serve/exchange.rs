@@ -46,6 +46,8 @@ pub(super) struct HttpExchange {
     pub(super) arrived: Option<Instant>,
     pub(super) span: Option<OpenSpan>,
     pub(super) details: SpanDetails,
+    /// True once the request has gone to a second instance.
+    pub(super) is_repeated: bool,
 }
 
 /// The result of a request in one instance.
@@ -128,6 +130,7 @@ impl HttpExchange {
             && let Ok(request) = Request::decode(&self.call.args)
         {
             checkout.end(TerminationReason::InvalidResult);
+            self.is_repeated = true;
             attempt = self
                 .attempt(&mut checkout, None, request, &progress, parsed, &mut early)
                 .await?;
@@ -308,6 +311,7 @@ impl HttpExchange {
         let call = &self.call;
         let name = CallName::from_request(request, self.deployed.settings.secrets());
         CallContext {
+            began: if self.is_repeated { Instant::now() } else { progress.began() },
             progress: Some(Arc::clone(progress)),
             propagated: call.propagated.clone(),
             details: self.details.clone(),

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use cleave_call::telemetry::fields::{RESOURCE, SPAN_ATTRIBUTE};
+use cleave_call::telemetry::fields::{EVENT, RESOURCE, SPAN_ATTRIBUTE};
 use cleave_protocol::readable::decode_letters;
 use cleave_protocol::{ErrorCode, Transport};
 
@@ -273,9 +273,8 @@ impl BlockTest {
                 text_index(&|text| text == key),
                 text_index(&|text| text.strip_prefix(RESOURCE) == Some(key)),
             ],
-            DetailField::Message | DetailField::Code | DetailField::Log | DetailField::AnyAttribute => {
-                [None; 3]
-            }
+            DetailField::Log => [text_index(&|text| text == EVENT), None, None],
+            DetailField::Message | DetailField::Code | DetailField::AnyAttribute => [None; 3],
         };
         let lacks_key = matches!(test.field, DetailField::Attribute(_)) && keys == [None; 3];
         if lacks_key {
@@ -329,7 +328,13 @@ impl BlockTest {
             DetailField::Log => {
                 // Cleave logs the error of a call for its handler, but stores it only once.
                 let lines = record.logs.iter().map(|(_, _, message)| *message);
-                let any = lines.chain(record.failure.map(|(_, message)| message)).any(hit);
+                let error = record.failure.map(|(_, message)| message);
+                // The line of an event also has its attributes.
+                let event_names = record.attributes.iter().filter_map(|(key, value)| match value {
+                    PackedValue::Text(name) if self.keys.contains(&Some(*key)) => Some(*name),
+                    _ => None,
+                });
+                let any = lines.chain(error).chain(event_names).any(hit);
                 holds(test.op, &test.value, any)
             }
             DetailField::AnyAttribute => {
