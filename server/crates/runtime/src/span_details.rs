@@ -129,9 +129,14 @@ pub(super) fn log_failure(guest: &mut StoreState, error: &CallError) {
     keep_failure(guest);
 }
 
-/// Gives an unsampled call that fails a span for its stack, its log lines and its samples.
+/// Gives an unsampled call that fails a span for its stack, its log lines and its samples. A function call with only a
+/// stack needs none, because its error brings that to the caller's span.
 pub(super) fn keep_failure(guest: &mut StoreState) {
-    if lacks_span(guest) && guest.recorder.problem_budget().admits_failure() {
+    let call = &guest.call;
+    let is_request = call.progress.is_some();
+    let has_details = !call.logs.lines.is_empty() || call.details.first_sample().is_some();
+
+    if (is_request || has_details) && lacks_span(guest) && guest.recorder.problem_budget().admits_failure() {
         guest.call.late_span = Some(late_span(guest));
     }
 }
