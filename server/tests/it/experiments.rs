@@ -102,6 +102,25 @@ fn new_version(name: &str, mark: u8) -> Vec<u8> {
 }
 
 #[test]
+fn second_experiment_tries_no_request_during_a_comparison() {
+    let home = crate::trace_causes::start("", "");
+    let requests = || home.api.fetch(&endpoints::STATUS).requests;
+    let before = requests();
+    let lease = TestLease::begin(&home);
+
+    let refused = std::thread::scope(|scope| {
+        let second = scope.spawn(|| run(&home, "compare --split pricing"));
+        lease.wait_until("the refusal", || second.is_finished());
+        second.join().unwrap().failed(1).stderr
+    });
+    assert!(
+        refused.contains("another experiment is running (trial)"),
+        "{refused}"
+    );
+    assert_eq!(requests(), before);
+}
+
+#[test]
 fn settings_of_a_killed_generator_end_with_its_lease() {
     let home = Home::shop().start();
     let before = home.place(&json!({"mode": "groups", "groups": [["ad"]]})).desired;

@@ -8,6 +8,7 @@ use cleave_load::node::api::Api;
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
+use cleave_protocol::api::experiments::ExperimentKind;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::load_requests::{Proposal, ProposalSource, REDACTED, RequestLine};
 use cleave_protocol::format::shell_word;
@@ -28,6 +29,7 @@ pub(super) async fn usable(
 ) -> Result<Requests, Error> {
     let api = Api::new(server);
     api.serving_handlers(handlers).await?;
+    refuse_during_comparison(server).await?;
     let proposals = api.proposals(handlers).await.map_err(|error| {
         Error::failed(format!(
             "the node proposes no requests ({error}); name them with --target /PATH or --scenario FILE"
@@ -69,6 +71,16 @@ pub(super) async fn usable(
         [] => "no handler serves a page, so Cleave needs to know what to call".to_owned(),
         _ => format!("no known GET request reaches {}", list(handlers)),
     })))
+}
+
+/// Trying requests would disturb the comparison, and the node would refuse the run afterwards.
+async fn refuse_during_comparison(server: &Client) -> Result<(), Error> {
+    match server.fetch(&endpoints::STATUS).await?.experiment {
+        Some(running) if running.kind == ExperimentKind::Comparison => Err(Error::failed(format!(
+            "another experiment is running ({running}); wait for its end, or stop its command"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the lines that say how to name other requests. With `is_named`, the user's command has some already.
