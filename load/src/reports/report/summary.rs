@@ -13,6 +13,8 @@ use crate::reports::scale;
 use crate::statistics::traced_calls::AwaitedCalls;
 
 const CPU_UNKNOWN: &str = "not known, because of other traffic";
+const ONLY_OWN_HOPS: &str =
+    " That is the cost of Cleave's own hops: the request waits for no remote call between handlers.";
 
 /// Returns the answer of a report as sentences, the most important first.
 pub(super) fn sentences(report: &Report) -> Vec<String> {
@@ -189,7 +191,22 @@ fn cost(report: &Report, comparison: &Comparison, subject: &str) -> String {
         (_, Some(median)) => answers::clause("the median request", median),
         (_, None) => "there are not enough valid measurements for a result".to_owned(),
     };
-    format!("{subject}, {latency}.")
+    let cause = if has_only_own_hops(report, comparison) { ONLY_OWN_HOPS } else { "" };
+    format!("{subject}, {latency}.{cause}")
+}
+
+/// Returns true if the operation of the headline takes longer, although it waits for no remote call between handlers.
+fn has_only_own_hops(report: &Report, comparison: &Comparison) -> bool {
+    let ranked = answers::ranked(report, comparison);
+    let slower = ranked
+        .first()
+        .filter(|operation| operation.metric.verdict == Verdict::Longer);
+    let paths = slower.and_then(|operation| edges::critical_paths(report, comparison, &operation.name));
+
+    paths.is_some_and(|(base, other)| {
+        let between_handlers = other.iter().filter(|calls| !calls.is_hop_of_cleave());
+        remote_count(between_handlers) == 0.0 && remote_count(other) > remote_count(base)
+    })
 }
 
 /// Describes CPU time, memory and capacity.

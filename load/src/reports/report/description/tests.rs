@@ -187,6 +187,20 @@ fn own_hops_are_what_ingress_state_and_queues_add() {
 }
 
 #[test]
+fn headline_says_if_only_own_hops_add_the_time() {
+    let mut report = comparison();
+    let is_said = |report: &Report| report.summary().title.contains("the cost of Cleave's own hops");
+    assert!(!is_said(&report));
+
+    for (placement, remote_calls) in report.placements.iter_mut().zip([0.0, 1.0]) {
+        let mut path = critical_path(&[("frontend", 9e5)], remote_calls).unwrap();
+        "ingress".clone_into(&mut path[0].caller);
+        placement.operations[0].critical_path = Some(path);
+    }
+    assert!(is_said(&report), "{}", report.summary().title);
+}
+
+#[test]
 fn bars_of_two_runs_name_their_operation() {
     let mut report = comparison();
     report.baseline = Some(RunDiff {
