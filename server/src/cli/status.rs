@@ -3,7 +3,8 @@
 use cleave_common::clock::Clock;
 use cleave_common::text::escape;
 use cleave_protocol::HandlerName;
-use cleave_protocol::api::handlers::HandlerState;
+use cleave_protocol::api::attention::Concern;
+use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_protocol::api::placement::PlacementStatus;
 use cleave_protocol::api::{Status, endpoints};
 use cleave_protocol::format::{age, plural};
@@ -44,7 +45,7 @@ pub(super) async fn run(remote: &Remote) -> Result<(), Error> {
     // This fails if no engine answers, which the list below says.
     let queues = client.fetch(&endpoints::QUEUES).await.ok();
     let attention = match client.fetch(&endpoints::ATTENTION).await {
-        Ok(concerns) => concerns.items.iter().map(ToString::to_string).collect(),
+        Ok(concerns) => attention(concerns.items, &handlers),
         // A node of an earlier release has no such list.
         Err(error) => vec![format!("the state of the node is not known: {error}")],
     };
@@ -74,6 +75,17 @@ pub(super) async fn run(remote: &Remote) -> Result<(), Error> {
         attention,
     };
     remote.print(&summary, &text(&summary, client.server()))
+}
+
+/// Adds the handlers that have recovered between the two requests, so that the list explains the count of those that serve.
+fn attention(mut concerns: Vec<Concern>, handlers: &[Handler]) -> Vec<String> {
+    for earlier in handlers.iter().filter_map(Concern::about_handler) {
+        let is_known = |known: &Concern| known.kind == earlier.kind && known.name == earlier.name;
+        if !concerns.iter().any(is_known) {
+            concerns.push(earlier);
+        }
+    }
+    concerns.iter().map(ToString::to_string).collect()
 }
 
 fn text(summary: &Summary, server: &str) -> String {

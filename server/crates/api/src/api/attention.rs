@@ -9,7 +9,7 @@ use cleave_protocol::api::attention::{AcceptedLoss, Concern};
 use cleave_protocol::api::canaries::{Canary, CanaryState, percent};
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::faults::HandlerFault;
-use cleave_protocol::api::handlers::{Handler, HandlerState};
+use cleave_protocol::api::handlers::HandlerState;
 use cleave_protocol::api::machines::{Machine, MachineState};
 use cleave_protocol::api::nodes::{Node, NodeState};
 use cleave_protocol::api::placement::PlacementStatus;
@@ -49,7 +49,7 @@ pub(crate) fn concerns(context: &Context, of_home: Vec<Concern>, listing: &Queue
     all.extend(of_home);
     all.extend(about_placement(&context.placement.status()));
     all.extend(home.nodes().iter().filter_map(about_node));
-    all.extend(home.handlers().iter().filter_map(about_handler));
+    all.extend(home.handlers().iter().filter_map(Concern::about_handler));
     all.extend(about_public(&home.public_api()));
     all.extend(context.edges.snapshot().iter().filter_map(about_edge));
     let stuck_moves = listing.stuck_moves.iter();
@@ -97,14 +97,6 @@ fn about_node(Node { name, state, .. }: &Node) -> Option<Concern> {
     (*state != NodeState::Ready).then(|| {
         let text = format!("{state}; see `cleave node show {name}`");
         Concern::new("node", name, text)
-    })
-}
-
-fn about_handler(handler: &Handler) -> Option<Concern> {
-    (!handler.serves_fully()).then(|| {
-        let state = handler.state_text();
-        let text = format!("{state}; see `cleave handler show {}`", handler.name);
-        Concern::new("handler", handler.display_name(), text)
     })
 }
 

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::handlers::Handler;
+
 /// A problem, or a temporary state that is easy to forget.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Concern {
@@ -21,6 +23,15 @@ impl Concern {
             name: name.to_string(),
             text: text.to_string(),
         }
+    }
+
+    /// Returns the state of a handler that does not serve all of its calls.
+    pub fn about_handler(handler: &Handler) -> Option<Self> {
+        (!handler.serves_fully()).then(|| {
+            let state = handler.state_text();
+            let text = format!("{state}; see `cleave handler show {}`", handler.name);
+            Self::new("handler", handler.display_name(), text)
+        })
     }
 }
 
