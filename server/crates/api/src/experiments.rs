@@ -120,11 +120,7 @@ impl Experiments {
         let needs_node_alone = new.kind == ExperimentKind::Comparison || leases.len() == LEASES_MAX;
         let mut running = leases.iter().filter(|lease| lease.stage() < Stage::Settled);
         if let Some(first) = running.find(|lease| needs_node_alone || lease.is_comparison()) {
-            return Err(ApiError::load_test_running(format!(
-                "another experiment is running ({}); wait for its end, or stop its command; one whose command was killed ends within {} s",
-                first.experiment(),
-                LEASE_MS / 1_000
-            )));
+            return Err(ApiError::load_test_running(first.experiment().refusal()));
         }
 
         let experiment = Experiment {

@@ -21,13 +21,13 @@ use crate::cli::output::eprint_line;
 pub(super) struct Findings {
     changed: Vec<ChangedAnswers>,
     /// Says that no answer has changed. That means nothing until the requests are known to cross the split.
-    reassurance: Option<String>,
+    unchanged_notice: Option<String>,
     logged_warnings: Vec<String>,
 }
 
 impl Findings {
     pub(super) fn add_to(&self, report: &mut Report, sink: &Sink) {
-        if let Some(text) = &self.reassurance {
+        if let Some(text) = &self.unchanged_notice {
             sink(&Event::Notice(text.clone()));
         }
         report.changed_answers.clone_from(&self.changed);
@@ -53,7 +53,7 @@ pub(super) async fn run(args: &LoadArgs, options: &Options, stop: &Stop) -> Resu
     }
     let checked = checked?;
 
-    let reassurance = if !checked.changed.is_empty() {
+    let unchanged_notice = if !checked.changed.is_empty() {
         let notice = "The split changes the answers; an example follows.";
         sink(&Event::Notice(notice.to_owned()));
         None
@@ -80,7 +80,7 @@ pub(super) async fn run(args: &LoadArgs, options: &Options, stop: &Stop) -> Resu
     }
     Ok(Findings {
         changed: checked.changed,
-        reassurance,
+        unchanged_notice,
         logged_warnings,
     })
 }

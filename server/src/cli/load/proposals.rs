@@ -76,9 +76,7 @@ pub(super) async fn usable(
 /// Trying requests would disturb the comparison, and the node would refuse the run afterwards.
 async fn refuse_during_comparison(server: &Client) -> Result<(), Error> {
     match server.fetch(&endpoints::STATUS).await?.experiment {
-        Some(running) if running.kind == ExperimentKind::Comparison => Err(Error::failed(format!(
-            "another experiment is running ({running}); wait for its end, or stop its command"
-        ))),
+        Some(running) if running.kind == ExperimentKind::Comparison => Err(Error::failed(running.refusal())),
         _ => Ok(()),
     }
 }

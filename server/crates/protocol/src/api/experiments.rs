@@ -62,6 +62,16 @@ pub struct Experiment {
     pub has_ended: bool,
 }
 
+impl Experiment {
+    /// Says why another experiment cannot begin, and what to do.
+    pub fn refusal(&self) -> String {
+        format!(
+            "another experiment is running ({self}); wait for its end, or stop its command; one whose command was killed ends within {} s",
+            LEASE_MS / 1_000
+        )
+    }
+}
+
 /// Formats the title with the progress.
 impl fmt::Display for Experiment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
