@@ -374,6 +374,23 @@ class PythonTest(TracerTest):
         result = self.run_python("-c", PRELUDE + "import a; request(a.work)")
         self.assertEqual((result.stdout, result.stderr), ("worked\n", ""))
 
+    def test_warnings_name_the_same_lines_as_without_the_tracer(self):
+        source = """
+            import sqlite3, sys, warnings
+            class Old(sqlite3.Connection):
+                def __init__(self, *args, **kwargs):
+                    for level in 0, 1, 2, 3: warnings.warn(f"level {level}", stacklevel=level)
+                    if sys.version_info >= (3, 12): warnings.warn("outside", skip_file_prefixes=(__file__[:-3],))
+            def work():
+                sqlite3.connect(":memory:", factory=Old)
+            warnings.warn("on import", stacklevel=2)
+            """
+        self.write("a.py", source)
+        self.write("main.py", "import a\na.work()")
+        warned = self.run_python("main.py").stderr
+        self.assertIn("a.py:7: UserWarning: level 2", warned)
+        self.assertEqual(warned, self.run_python("main.py", recorded=False).stderr)
+
     def test_long_strings_are_counted_apart(self):
         a = "import b\ndef work(): b.rows()"
         (spans,) = self.record("import a; request(a.work)", a=a, b="def rows(): return [[1, 'x' * 116]] * 50")

@@ -311,6 +311,25 @@ class OrmTest(TracerTest):
         senders = [span["parent"] for span in spans if "db.query.text" in span]
         self.assertEqual(senders, ["named", "show", "show"])
 
+    def test_statement_of_a_template_has_its_line(self):
+        main = """
+            import a, django, django.conf, sqlite3
+            engine = {"BACKEND": "django.template.backends.django.DjangoTemplates", "DIRS": ["pages"]}
+            django.conf.settings.configure(TEMPLATES=[engine]); django.setup()
+            import django.template.loader, functools, jinja2
+            rows = functools.partial(sqlite3.connect(":memory:").execute, "SELECT 1")
+            jinja = jinja2.Environment(loader=jinja2.FileSystemLoader("pages"))
+            request(lambda: a.show(jinja.get_template("jinja.html").render, rows))
+            request(lambda: a.show(django.template.loader.get_template("django.html").render, rows))
+            request(lambda: django.template.loader.render_to_string("django.html", a.context(rows)))
+            """
+        self.write("pages/jinja.html", "<h1>\n{% if 1 %}\n{{ rows() }}{% endif %}")
+        self.write("pages/django.html", "{% if 1 %}\n{{ rows }}{% endif %}")
+        view = "def context(rows): return {'rows': rows}\ndef show(render, rows): render(context(rows))"
+        operations = self.record(main, a=view)
+        places = [f"{spans[-1]['code.file.path']}:{spans[-1]['code.line.number']}" for spans in operations]
+        self.assertEqual(places, ["pages/jinja.html:3", "pages/django.html:2", "pages/django.html:2"])
+
     def test_sqlalchemy_has_owners_of_tables(self):
         model = """
             from sqlalchemy import Column, Integer, orm
@@ -346,6 +365,21 @@ class OrmTest(TracerTest):
         (spans,) = self.record("import a; request(a.work)", a=a, b=b)
         senders = {span["db.query.text"].split()[0]: span["parent"] for span in spans if "db.query.text" in span}
         self.assertEqual([senders[word] for word in ("INSERT", "UPDATE", "DELETE")], ["add", "work", "remove"])
+
+    def test_sqlalchemy_warns_about_the_line_of_the_program(self):
+        source = """
+            from sqlalchemy import Column, Integer, create_engine, orm, text
+            class Price(orm.declarative_base()):
+                __tablename__ = "prices"
+                id = Column(Integer, primary_key=True)
+            engine = create_engine("sqlite://"); Price.metadata.create_all(engine)
+            def remove():
+                session, price = orm.Session(engine), Price(id=1)
+                session.add(price); session.flush(); session.execute(text("DELETE FROM prices"))
+                session.delete(price); session.flush()
+            """
+        self.record("import a\nrequest(a.remove)", a=source)
+        self.assertIn("a.py:9: SAWarning: DELETE statement", self.result.stderr)
 
     def test_sqlalchemy_insert_belongs_to_the_caller_of_a_constructor(self):
         b = """

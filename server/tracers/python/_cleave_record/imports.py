@@ -7,7 +7,8 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Any
 
-from . import clients, connections, frameworks, jobs, launchers, runners, statements  # noqa: F401 (they fill HOOKS)
+# These fill HOOKS.
+from . import clients, connections, frameworks, jobs, launchers, runners, stack_levels, statements  # noqa: F401
 from .hooks import HOOKS
 from .output import failed, log_once
 from .rehearsal import PLAN

@@ -13,18 +13,23 @@ from .output import attributes, failed
 from .rehearsal import RoundTrip, trips_of_statement
 from .spans import CURRENT, Span, clock
 from .sql import describe
+from .templates import template_location
 
 
 def location(span: Span) -> str:
-    """The nearest line of the span's file on the stack. A lazy query or another thread may have none."""
-    if not span.function:
-        return ""
+    """The nearest line of the span's file or of a template. A lazy query or another thread may have none."""
+    has_returned = span.function and not span.frame
 
     frame: Any = sys._getframe()
     while frame := frame.f_back:
         function = FUNCTIONS.get(id(frame.f_code))
         if function and function.source is span.source:
             return function.location + attributes({"code.line.number": frame.f_lineno})
+        if not has_returned and (in_template := template_location(frame)):
+            return in_template
+
+    if not span.function:
+        return ""
     return span.function.location + attributes({"code.line.number": span.function.code.co_firstlineno})
 
 
