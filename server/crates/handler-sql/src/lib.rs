@@ -14,6 +14,7 @@
 mod checks;
 mod connection;
 pub mod migrations;
+mod misconfiguration;
 mod pool;
 mod postgres;
 mod session;
@@ -22,6 +23,7 @@ mod store_id;
 mod value;
 
 pub use cleave_sql_text::{Statement, System};
+pub use misconfiguration::Misconfiguration;
 pub use pool::{Database, Pools, Probe};
 pub use session::Session;
 pub use sqlite::math::register_math_functions;
@@ -35,8 +37,8 @@ pub enum Error {
     #[error("{0}")]
     Unreachable(String),
     /// The database cannot be used until its configuration changes.
-    #[error("{0}")]
-    Misconfigured(String),
+    #[error(transparent)]
+    Misconfigured(#[from] Misconfiguration),
     /// No connection or lock became free in time.
     #[error("{0}")]
     Busy(String),
@@ -61,6 +63,13 @@ pub enum Error {
     /// The database has answered with an error.
     #[error("{}", .0.message)]
     Refused(Box<Refusal>),
+}
+
+impl Error {
+    /// Creates the error of a database that cannot be used, without a known remedy.
+    pub fn misconfigured(reason: String) -> Self {
+        Self::Misconfigured(reason.into())
+    }
 }
 
 /// An error of the database itself, such as a violated constraint.

@@ -17,7 +17,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use cleave_protocol::builtin::settings::DatabaseSettings;
-use cleave_protocol::{InvalidInput, invalid};
 use sqlx::migrate::{Migration, MigrationType};
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{
@@ -26,7 +25,7 @@ use sqlx::{
 
 use crate::connection::Connector;
 use crate::postgres::PostgresConnection;
-use crate::{Contents, Error, System, sqlite};
+use crate::{Contents, Error, Misconfiguration, System, sqlite};
 use history::{History, Tables};
 use plan::Plan;
 use run::Run;
@@ -84,8 +83,8 @@ impl MigrationFile {
 }
 
 impl Migrations {
-    /// Reads the files of a folder. The error is a sentence. Blocks.
-    pub fn read(folder: &Path, baseline: Option<String>) -> Result<Self, InvalidInput> {
+    /// Reads the files of a folder. Blocks.
+    pub fn read(folder: &Path, baseline: Option<String>) -> Result<Self, Misconfiguration> {
         let mut by_number = BTreeMap::new();
         for (number, name) in folder::list(folder)? {
             let migration = read_file(&folder.join(&name), number, folder::description(&name))?;
@@ -116,7 +115,7 @@ impl Migrations {
         match Connector::new(settings) {
             Connector::Sqlite => {
                 create_file(Path::new(&settings.address)).map_err(|error| {
-                    Error::Misconfigured(format!("`{}` cannot be created: {error}", settings.address))
+                    Error::misconfigured(format!("`{}` cannot be created: {error}", settings.address))
                 })?;
                 // The settings change the header of the file, which a refused database must keep.
                 if !self.by_number.is_empty() {
@@ -140,8 +139,7 @@ impl Migrations {
     pub async fn pending(&self, settings: &DatabaseSettings) -> Result<Pending, Error> {
         let connector = Connector::new(settings);
         let history = read_history(settings, &connector).await?;
-        let plan = Plan::new(&history, self, connector.system());
-        let plan = plan.map_err(|reason| Error::Misconfigured(reason.into()))?;
+        let plan = Plan::new(&history, self, connector.system())?;
         Ok(Pending {
             files: plan.pending.iter().map(|(file, _)| file.name.clone()).collect(),
             has_content: history.contents() != Contents::NoTables,
@@ -199,18 +197,21 @@ fn explain_sqlite(settings: &DatabaseSettings, error: &sqlx::Error) -> Error {
             let code = refusal.code().and_then(|code| code.parse().ok());
             sqlite::explain_code(settings, code.unwrap_or_default(), refusal.message())
         }
-        None => Error::Misconfigured(error.to_string()),
+        None => Error::misconfigured(error.to_string()),
     }
 }
 
-fn read_file(path: &Path, number: i64, description: &str) -> Result<Migration, InvalidInput> {
+fn read_file(path: &Path, number: i64, description: &str) -> Result<Migration, Misconfiguration> {
     let text = File::open(path)
         .map_err(cleave_common::text::Error::Read)
         .and_then(|file| cleave_common::text::read(file, FILE_BYTES_MAX))
-        .map_err(|error| invalid!("`{}` cannot be read: {error}", path.display()))?;
+        .map_err(|error| format!("`{}` cannot be read: {error}", path.display()))?;
     // SQLite takes it for the end of the text, and its driver then reads the rest again and again.
     if text.contains('\0') {
-        return Err(invalid!("`{}` has a NUL character; remove that", path.display()));
+        return Err(Misconfiguration::new(
+            format!("`{}` has a NUL character", path.display()),
+            "remove that",
+        ));
     }
 
     // Git can change the line ends of a file, which must not change its checksum.

@@ -21,7 +21,7 @@ use sqlx::{AssertSqlSafe, SqlSafeStr as _, Statement as _, TypeInfo as _, ValueR
 
 use crate::checks::check_parameter_count;
 use crate::value::ResultLimit;
-use crate::{Column, Error, Refusal, Rows, Statement, Value};
+use crate::{Column, Error, Misconfiguration, Refusal, Rows, Statement, Value};
 
 /// The code of a prepared statement whose columns a migration has changed, and of unsupported features.
 const OUTDATED_STATEMENT: &str = "0A000";
@@ -43,11 +43,17 @@ impl PostgresConnection {
         settings: &DatabaseSettings,
     ) -> Result<Self, Error> {
         let name = &settings.name;
-        let unusable =
-            |reason: &str| Error::Misconfigured(format!("the database `{name}` cannot be used: {reason}"));
-        let server = server.as_ref().map_err(|error| unusable(&error.to_string()))?;
+        let unusable = |cause: Misconfiguration| {
+            Error::from(cause.about(&format!("the database `{name}` cannot be used:")))
+        };
+        let server = server
+            .as_ref()
+            .map_err(|error| unusable(error.to_string().into()))?;
         let (mut driver, _) = server.connect().await.map_err(|obstacle| match obstacle {
-            Obstacle::Permanent(reason) => unusable(&format!("{reason}; check `url` in [database.{name}]")),
+            Obstacle::Permanent(reason) => unusable(Misconfiguration::new(
+                reason,
+                format!("check `url` in [database.{name}]"),
+            )),
             Obstacle::Temporary(reason) => Error::Unreachable(format!(
                 "the database `{name}` at {} cannot be reached: {reason}",
                 server.shown()
@@ -56,9 +62,11 @@ impl PostgresConnection {
         if !settings.is_privileged {
             let privilege = store::privilege(&mut driver).await;
             if let Some(privilege) = privilege.map_err(|error| explain(settings, &error))? {
-                return Err(unusable(&format!(
-                    "its Postgres user {privilege}, and handlers would have the same right; create a user for the \
-                     application, or write `privileged = true` in [database.{name}]"
+                return Err(unusable(Misconfiguration::new(
+                    format!("its Postgres user {privilege}, and handlers would have the same right"),
+                    format!(
+                        "create a user for the application, or write `privileged = true` in [database.{name}]"
+                    ),
                 )));
             }
         }

@@ -137,7 +137,7 @@ impl OpenFile {
             if !prepared.readonly() {
                 result.changes = self.driver.changes();
             }
-            Ok(())
+            Ok::<_, Error>(())
         };
         guard::select(&self.is_dropped);
         if is_single {

@@ -148,7 +148,7 @@ fn connect(settings: &DatabaseSettings) -> rusqlite::Result<Connection> {
 }
 
 fn unusable(settings: &DatabaseSettings, error: &io::Error) -> Error {
-    Error::Misconfigured(format!("`{}` cannot be used: {error}", settings.address))
+    Error::misconfigured(format!("`{}` cannot be used: {error}", settings.address))
 }
 
 /// Returns true if there is no file, or one without bytes.

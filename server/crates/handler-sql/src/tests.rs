@@ -39,7 +39,8 @@ async fn migrate_from(
         std::fs::create_dir_all(path.with_file_name("")).expect("the folder is writable");
         std::fs::write(path, text).expect("the folder is writable");
     }
-    let migrations = Migrations::read(folder.path(), baseline.map(str::to_owned))?;
+    let migrations =
+        Migrations::read(folder.path(), baseline.map(str::to_owned)).map_err(|error| error.to_string())?;
     let applied = migrations.apply(settings, &|_| {}).await;
     applied.map_err(|error| error.to_string())
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use cleave_call::rejection::Rejection;
 use cleave_common::shutdown::Tasks;
 use cleave_config::{Config, DATABASES_FOLDER};
-use cleave_handler_sql::{Error, Inspector, Probe, System};
+use cleave_handler_sql::{Error, Inspector, Misconfiguration, Probe, System};
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::builtin::settings::DatabaseSettings;
 use cleave_protocol::format::shell_word;
@@ -36,8 +36,6 @@ use migrations::Failure;
 
 /// Maximum number of files that a message names.
 const NAMES_MAX: usize = 5;
-/// What Postgres says about statements such as `CREATE INDEX CONCURRENTLY`.
-const NEEDS_NO_TRANSACTION: &str = "cannot run inside a transaction block";
 /// Pause before a server that is down is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -356,9 +354,7 @@ impl Databases {
         let work = self.tasks.token().run_until_cancelled_owned(work);
         let outcome = self.tasks.spawn("migrations", work).await;
         let outcome = outcome.ok().flatten().flatten().unwrap_or_else(|| {
-            Err(Error::Misconfigured(
-                "the migrations were interrupted; see the node's log".to_owned(),
-            ))
+            Err(Misconfiguration::new("the migrations were interrupted", "see the node's log").into())
         });
         (std::mem::take(&mut *files.lock()), outcome)
     }
@@ -432,13 +428,11 @@ impl Step {
 }
 
 fn to_rejection(error: &Error, changes: &[String]) -> Rejection {
-    let error = error.to_string();
-    let usual = if error.contains(NEEDS_NO_TRANSACTION) {
-        "begin the file with the line `-- no-transaction`"
-    } else {
-        "correct that"
+    let Misconfiguration { reason, remedy } = match error {
+        Error::Misconfigured(cause) => cause.clone(),
+        other => other.to_string().into(),
     };
-    let (reason, remedy) = error.split_once("; ").unwrap_or((&error, usual));
+    let remedy = remedy.as_deref().unwrap_or("correct that");
     let remedy = format!("{remedy}; then deploy the handler again");
     if changes.is_empty() {
         return Rejection::new(reason, remedy);

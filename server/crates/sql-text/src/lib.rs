@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub use commits::{Commits, split_script};
 pub use description::Description;
 use lexer::{Lexer, Token};
-pub use sections::UpSection;
+pub use sections::{SectionError, UpSection};
 
 /// Maximum length of a statement. Each connection keeps its last hundred.
 pub const STATEMENT_BYTES_MAX: usize = 1 << 20;

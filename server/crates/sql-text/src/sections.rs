@@ -7,8 +7,6 @@ mod marker;
 
 use std::ops::Range;
 
-use cleave_protocol::{InvalidInput, invalid};
-
 use super::lexer::{Lexer, Token};
 use crate::System;
 use marker::{Marker, Meaning};
@@ -31,9 +29,18 @@ pub struct UpSection {
     pub down_line: Option<usize>,
 }
 
+/// Why it is not clear which statements of a file are to run.
+#[derive(Debug, PartialEq, Eq)]
+pub enum SectionError {
+    /// The comment in this line may or may not mark an up or a down section.
+    UnclearComment { line: usize },
+    /// The file has only statements that revert.
+    OnlyDown,
+}
+
 impl UpSection {
-    /// Reads a file. The error continues a sentence about it.
-    pub fn of(text: &str, system: System) -> Result<Self, InvalidInput> {
+    /// Reads a file.
+    pub fn of(text: &str, system: System) -> Result<Self, SectionError> {
         let mut reader = Reader {
             text,
             ..Reader::default()
@@ -109,7 +116,7 @@ impl<'t> Reader<'t> {
         is_comment.then_some(token.start..token.start + line.len())
     }
 
-    fn read_comment(&mut self, range: Range<usize>, is_between_statements: bool) -> Result<(), InvalidInput> {
+    fn read_comment(&mut self, range: Range<usize>, is_between_statements: bool) -> Result<(), SectionError> {
         let comment = self.text[range.clone()].trim_end();
         if let Some(marker) = Marker::read(comment) {
             if marker.is_of_tool || is_between_statements && self.begins_line(range.start) {
@@ -136,7 +143,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    fn read_marker(&mut self, marker: &Marker, comment: &'t str, at: usize) -> Result<(), InvalidInput> {
+    fn read_marker(&mut self, marker: &Marker, comment: &'t str, at: usize) -> Result<(), SectionError> {
         match marker.meaning {
             Meaning::Up => {
                 // A part that reverts can mention the other one. A real second marker repeats the first.
@@ -174,7 +181,7 @@ impl<'t> Reader<'t> {
         Ok(())
     }
 
-    fn read_token(&mut self, token: &Token<'_>) -> Result<(), InvalidInput> {
+    fn read_token(&mut self, token: &Token<'_>) -> Result<(), SectionError> {
         self.is_in_statement = !token.is(";");
         if self.part == Part::Down {
             self.dropped += 1;
@@ -213,12 +220,12 @@ impl<'t> Reader<'t> {
         self.handled = self.handled.max(range.end);
     }
 
-    fn finish(mut self) -> Result<UpSection, InvalidInput> {
+    fn finish(mut self) -> Result<UpSection, SectionError> {
         if let Some(at) = self.suspect {
             return Err(self.unclear_comment(at));
         }
         if self.kept == 0 && self.dropped > 0 && self.up_marker.is_none() {
-            return Err("has only statements that revert; write `-- Up` above those that are to run".into());
+            return Err(SectionError::OnlyDown);
         }
         if let Some(at) = self.plain_cut.filter(|_| !self.has_plain_up) {
             return Err(self.unclear_comment(at));
@@ -237,12 +244,8 @@ impl<'t> Reader<'t> {
         self.text[..at].matches('\n').count() + 1
     }
 
-    fn unclear_comment(&self, at: usize) -> InvalidInput {
-        let line = self.line(at);
-        invalid!(
-            "has a comment in line {line} that may mark an up or a down section; write `-- migrate:up` or \
-             `-- migrate:down` if it does, or reword it"
-        )
+    fn unclear_comment(&self, at: usize) -> SectionError {
+        SectionError::UnclearComment { line: self.line(at) }
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::fs;
 use std::path::Path;
 
-use cleave_protocol::{InvalidInput, invalid};
+use crate::Misconfiguration;
 
 /// Maximum depth of subfolders. It ends a cycle of links.
 const DEPTH_MAX: usize = 8;
@@ -17,18 +17,19 @@ const NAMES_IN_FOLDER: [&str; 2] = ["up.sql", "migration.sql"];
 const UP_WORDS: [&str; 3] = ["up", "do", "upgrade"];
 const DOWN_WORDS: [&str; 5] = ["down", "undo", "downgrade", "rollback", "revert"];
 
-/// Returns the paths of the migrations within a folder, by their numbers. The error is a sentence. Blocks.
-pub(super) fn list(folder: &Path) -> Result<BTreeMap<i64, String>, InvalidInput> {
+/// Returns the paths of the migrations within a folder, by their numbers. Blocks.
+pub(super) fn list(folder: &Path) -> Result<BTreeMap<i64, String>, Misconfiguration> {
     let mut names = Vec::new();
     find_sql_files(folder, "", &mut names)?;
 
     let mut migrations = BTreeMap::new();
     for name in without_down_files(names) {
         let number =
-            number(&name).map_err(|reason| invalid!("`{}` {reason}", folder.join(&name).display()))?;
+            number(&name).map_err(|error| error.about(&format!("`{}`", folder.join(&name).display())))?;
         if let Some(other) = migrations.insert(number, name.clone()) {
-            return Err(invalid!(
-                "the migrations `{other}` and `{name}` have the same number; give a new one to the file that has not run"
+            return Err(Misconfiguration::new(
+                format!("the migrations `{other}` and `{name}` have the same number"),
+                "give a new one to the file that has not run",
             ));
         }
     }
@@ -61,15 +62,16 @@ pub(super) fn words(name: &str) -> Vec<String> {
         .collect()
 }
 
-fn find_sql_files(folder: &Path, prefix: &str, names: &mut Vec<String>) -> Result<(), InvalidInput> {
+fn find_sql_files(folder: &Path, prefix: &str, names: &mut Vec<String>) -> Result<(), Misconfiguration> {
     let shown = folder.display();
     if prefix.matches('/').count() > DEPTH_MAX {
-        return Err(invalid!(
-            "the folder `{shown}` is nested too deeply; move it away"
+        return Err(Misconfiguration::new(
+            format!("the folder `{shown}` is nested too deeply"),
+            "move it away",
         ));
     }
 
-    let unreadable = |error| invalid!("the folder `{shown}` cannot be read: {error}");
+    let unreadable = |error| format!("the folder `{shown}` cannot be read: {error}");
     for entry in fs::read_dir(folder).map_err(unreadable)? {
         let path = entry.map_err(unreadable)?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -114,20 +116,21 @@ fn reverts_another(words: &[String], all: &HashSet<Vec<String>>) -> bool {
         .any(|index| exists_with(index, None) || UP_WORDS.iter().any(|up| exists_with(index, Some(*up))))
 }
 
-fn number(name: &str) -> Result<i64, &'static str> {
+fn number(name: &str) -> Result<i64, Misconfiguration> {
     let digits = match name.split_once('/') {
         None => name.split(['_', '-', '.']).next().unwrap_or_default().to_owned(),
         Some((folder, file)) if NAMES_IN_FOLDER.contains(&file.to_ascii_lowercase().as_str()) => {
             folder_digits(folder)
         }
         Some(_) => {
-            return Err(
-                "is in a subfolder, where it would not run; move it up to the other migrations, or out of their folder",
-            );
+            return Err(Misconfiguration::new(
+                "is in a subfolder, where it would not run",
+                "move it up to the other migrations, or out of their folder",
+            ));
         }
     };
     let number = digits.strip_prefix('V').unwrap_or(&digits).parse().ok();
-    number.ok_or("has no number; name it like `0001_create_orders.sql`")
+    number.ok_or_else(|| Misconfiguration::new("has no number", "name it like `0001_create_orders.sql`"))
 }
 
 /// Returns the number in the name of a folder. A date always gets a whole time, however that is written.

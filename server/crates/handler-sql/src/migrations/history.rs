@@ -5,10 +5,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use cleave_protocol::{InvalidInput, invalid};
-
 use super::{MigrationFile, Migrations, folder, store, to_hex};
-use crate::Contents;
+use crate::{Contents, Misconfiguration};
 
 /// A row of the table: number, description, checksum and success.
 pub(super) type Row = (i64, String, Vec<u8>, bool);
@@ -67,7 +65,7 @@ impl<'d> History<'d> {
     pub(super) fn new_files<'m>(
         &self,
         migrations: &'m Migrations,
-    ) -> Result<Vec<&'m MigrationFile>, InvalidInput> {
+    ) -> Result<Vec<&'m MigrationFile>, Misconfiguration> {
         self.check_ended(migrations)?;
         self.check_numbers(migrations)?;
         self.check_texts(migrations)?;
@@ -85,20 +83,20 @@ impl<'d> History<'d> {
         })
     }
 
-    fn check_ended(&self, migrations: &Migrations) -> Result<(), InvalidInput> {
+    fn check_ended(&self, migrations: &Migrations) -> Result<(), Misconfiguration> {
         let Some((number, _)) = self.records.iter().find(|(_, record)| !record.has_ended) else {
             return Ok(());
         };
         let file = migrations.by_number.get(number);
         let name = file.map_or_else(|| number.to_string(), |file| file.name.clone());
-        Err(invalid!(
-            "the migration `{name}` of the database `{}` has begun, but has not ended; {}",
-            self.database,
-            how_to_go_on(*number)
+        let database = self.database;
+        Err(Misconfiguration::new(
+            format!("the migration `{name}` of the database `{database}` has begun, but has not ended"),
+            how_to_go_on(*number),
         ))
     }
 
-    fn check_numbers(&self, migrations: &Migrations) -> Result<(), InvalidInput> {
+    fn check_numbers(&self, migrations: &Migrations) -> Result<(), Misconfiguration> {
         let mut by_checksum = HashMap::new();
         let mut by_title = HashMap::new();
         for (number, record) in &self.records {
@@ -118,23 +116,30 @@ impl<'d> History<'d> {
                 .checksums()
                 .find_map(|checksum| by_checksum.get(checksum.as_str()))
             {
-                return Err(invalid!(
-                    "the migration `{name}` was renumbered: the database `{database}` has it as number {former}; give it \
-                     that number again, or run `{}`",
-                    store::renumber(*former, file.number())
+                return Err(Misconfiguration::new(
+                    format!(
+                        "the migration `{name}` was renumbered: the database `{database}` has it as number {former}"
+                    ),
+                    format!(
+                        "give it that number again, or run `{}`",
+                        store::renumber(*former, file.number())
+                    ),
                 ));
             }
             if let Some(former) = title(&file.migration.description).and_then(|title| by_title.get(&title)) {
-                return Err(invalid!(
-                    "the migration `{name}` seems renumbered and changed: the database `{database}` has one of this name \
-                     as number {former}; restore that file, or rename this one if it is a new migration"
+                return Err(Misconfiguration::new(
+                    format!(
+                        "the migration `{name}` seems renumbered and changed: the database `{database}` has one of this \
+                         name as number {former}"
+                    ),
+                    "restore that file, or rename this one if it is a new migration",
                 ));
             }
         }
         Ok(())
     }
 
-    fn check_texts(&self, migrations: &Migrations) -> Result<(), InvalidInput> {
+    fn check_texts(&self, migrations: &Migrations) -> Result<(), Misconfiguration> {
         let mut recorded = migrations
             .files()
             .filter(|file| self.records.contains_key(&file.number()));
@@ -142,22 +147,22 @@ impl<'d> History<'d> {
             return Ok(());
         };
 
+        let (name, database) = (&changed.name, self.database);
         let applied = &self.records[&changed.number()].description;
         if title(applied)
             .is_some_and(|title_before| title(&changed.migration.description) != Some(title_before))
         {
-            return Err(invalid!(
-                "the migration `{}` has the number of another one, `{applied}`, which the database `{}` has already; give \
-                 it a new number",
-                changed.name,
-                self.database
+            return Err(Misconfiguration::new(
+                format!(
+                    "the migration `{name}` has the number of another one, `{applied}`, which the database `{database}` \
+                     has already"
+                ),
+                "give it a new number",
             ));
         }
-        Err(invalid!(
-            "the migration `{}` was changed after the database `{}` got it; restore the file, and put the change into a \
-             new one",
-            changed.name,
-            self.database
+        Err(Misconfiguration::new(
+            format!("the migration `{name}` was changed after the database `{database}` got it"),
+            "restore the file, and put the change into a new one",
         ))
     }
 }

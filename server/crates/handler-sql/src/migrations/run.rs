@@ -14,11 +14,13 @@ use sqlx::{
 
 use super::history::{History, Tables, how_to_go_on};
 use super::plan::Plan;
-use super::{MigrationFile, Migrations, explain_sqlite, store};
-use crate::{Error, System, postgres, sqlite};
+use super::{MigrationFile, Migrations, NO_TRANSACTION, explain_sqlite, store};
+use crate::{Error, Misconfiguration, System, postgres, sqlite};
 
 /// Postgres's code for a lock that was not free in time.
 const LOCK_NOT_AVAILABLE: &str = "55P03";
+/// Its code for a statement that cannot run in a transaction, such as `CREATE INDEX CONCURRENTLY`.
+const ACTIVE_SQL_TRANSACTION: &str = "25001";
 /// Time in which handlers have a table for themselves, before a migration asks for its lock again.
 const LOCK_PAUSE: Duration = Duration::from_secs(2);
 /// Interval at which a node asks whether another one has ended its migrations.
@@ -98,8 +100,7 @@ impl<'s, C: Driver> Run<'s, C> {
         let database = &self.settings.name;
         let tables = self.lock_and_read().await.map_err(|error| self.explain(error))?;
         let has_table = tables.records.is_some();
-        let plan = Plan::new(&History::new(database, tables), migrations, self.system);
-        let plan = plan.map_err(|reason| Error::Misconfigured(reason.into()))?;
+        let plan = Plan::new(&History::new(database, tables), migrations, self.system)?;
         if plan.adopted.is_empty() && plan.pending.is_empty() {
             return Ok(());
         }
@@ -179,10 +180,16 @@ impl<'s, C: Driver> Run<'s, C> {
             let failed = format!("the migration `{name}` of the database `{database}` has failed");
             match self.explain(error) {
                 error if has_begun => {
-                    Error::Misconfigured(format!("{failed}: {error}; {}", how_to_go_on(migration.version)))
+                    Misconfiguration::new(format!("{failed}: {error}"), how_to_go_on(migration.version))
+                        .into()
                 }
                 lost @ Error::Unreachable(_) => lost,
-                error => Error::Misconfigured(format!("{failed}: {error}")),
+                Error::Refused(refusal) if refusal.code == ACTIVE_SQL_TRANSACTION => Misconfiguration::new(
+                    format!("{failed}: {}", refusal.message),
+                    format!("begin the file with the line `{NO_TRANSACTION}`"),
+                )
+                .into(),
+                error => Error::misconfigured(format!("{failed}: {error}")),
             }
         })
     }
@@ -232,7 +239,7 @@ impl<'s, C: Driver> Run<'s, C> {
     fn explain(&self, error: MigrateError) -> Error {
         let (MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _)) = error else {
             let name = &self.settings.name;
-            return Error::Misconfigured(format!("the database `{name}` cannot be migrated: {error}"));
+            return Error::misconfigured(format!("the database `{name}` cannot be migrated: {error}"));
         };
         match self.system {
             System::Sqlite => explain_sqlite(self.settings, &error),

@@ -6,8 +6,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cleave_handler_sql::Error;
 use cleave_handler_sql::migrations::{Migrations, Pending};
+use cleave_handler_sql::{Error, Misconfiguration};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -130,11 +130,10 @@ impl Database {
     async fn exclusively(&self, work: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
         let _migrating = self.migrating.lock().await;
         let outcome = timeout(MIGRATION_TIMEOUT, work).await.unwrap_or_else(|_| {
-            Err(Error::Misconfigured(format!(
-                "the migrations of the database `{}` did not end within {} minutes; end what holds their locks, or \
-                 apply them by hand",
-                self.settings.name,
-                MIGRATION_TIMEOUT.as_secs() / 60
+            let (name, minutes) = (&self.settings.name, MIGRATION_TIMEOUT.as_secs() / 60);
+            Err(Error::from(Misconfiguration::new(
+                format!("the migrations of the database `{name}` did not end within {minutes} minutes"),
+                "end what holds their locks, or apply them by hand",
             )))
         });
         let failure = match &outcome {
@@ -157,6 +156,6 @@ impl Database {
         let baseline = self.baseline.clone();
         let read = spawn_blocking(move || Migrations::read(&folder, baseline)).await;
         let read = read.unwrap_or_else(|error| Err(error.to_string().into()));
-        read.map_err(|reason| Error::Misconfigured(format!("[database.{}]: {reason}", self.settings.name)))
+        read.map_err(|cause| cause.about(&format!("[database.{}]:", self.settings.name)).into())
     }
 }

@@ -257,17 +257,19 @@ fn execute(
 
 /// Returns the status of a span. It has no message of the database, which can contain values.
 fn status(outcome: &Result<Rows, Error>) -> SpanStatus {
-    let (code, message) = match outcome {
-        Ok(_) => return SpanStatus::Ok,
-        Err(Error::Refused(_) | Error::Parameter(_) | Error::Conversion(_)) => return SpanStatus::Err,
-        Err(Error::Unreachable(message) | Error::Misconfigured(message)) => (ErrorCode::Unreachable, message),
-        Err(Error::Busy(message) | Error::Full(message)) => (ErrorCode::Overloaded, message),
-        Err(Error::TooLarge(message) | Error::Unsupported(message)) => (ErrorCode::Invalid, message),
-        Err(Error::Denied(message)) => (ErrorCode::Rejected, message),
+    let Err(error) = outcome else {
+        return SpanStatus::Ok;
+    };
+    let code = match error {
+        Error::Refused(_) | Error::Parameter(_) | Error::Conversion(_) => return SpanStatus::Err,
+        Error::Unreachable(_) | Error::Misconfigured(_) => ErrorCode::Unreachable,
+        Error::Busy(_) | Error::Full(_) => ErrorCode::Overloaded,
+        Error::TooLarge(_) | Error::Unsupported(_) => ErrorCode::Invalid,
+        Error::Denied(_) => ErrorCode::Rejected,
     };
     SpanStatus::Failed {
         code,
-        message: message.clone(),
+        message: error.to_string(),
     }
 }
 

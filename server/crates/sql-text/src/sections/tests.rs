@@ -8,7 +8,7 @@ use super::*;
 const SYSTEMS: [System; 2] = [System::Sqlite, System::Postgres];
 
 /// Returns the tokens that run.
-fn running(text: &str, system: System) -> Result<String, InvalidInput> {
+fn running(text: &str, system: System) -> Result<String, SectionError> {
     let up = UpSection::of(text, system)?.text;
     let tokens: Vec<&str> = Lexer::new(&up, system).map(|token| token.text).collect();
     Ok(tokens.join(" "))
@@ -67,40 +67,40 @@ fn other_comments_of_migrations_change_nothing() {
 
 #[test]
 fn unclear_comments_of_migrations_are_refused() {
-    for (text, named) in [
-        ("SELECT 1;\n-- Down: remove it\nSELECT 2", "line 2"),
-        ("SELECT 1;\n-- Down Migration for users\nSELECT 2", "line 2"),
-        ("SELECT 1;\n\n-- ROLLBACK\nDROP TABLE t", "line 3"),
-        ("SELECT 1; -- Down\nDROP TABLE t", "line 1"),
-        ("-- +goose Up\nSELECT 1;\n-- +goose Dwon\nDROP TABLE t", "line 3"),
-        (
-            "-- rambler up\nSELECT 1;\n-- rambler down\nDROP TABLE t",
-            "line 3",
-        ),
-        ("-- name: up\nSELECT 1;\n-- name: down\nDROP TABLE t", "line 3"),
-        ("-- Up\nSELECT 1;\n-- down we go\nSELECT 2", "line 3"),
-        ("-- Up\nSELECT 1\n-- Down\nSELECT 2", "line 3"),
+    for (text, line) in [
+        ("SELECT 1;\n-- Down: remove it\nSELECT 2", 2),
+        ("SELECT 1;\n-- Down Migration for users\nSELECT 2", 2),
+        ("SELECT 1;\n\n-- ROLLBACK\nDROP TABLE t", 3),
+        ("SELECT 1; -- Down\nDROP TABLE t", 1),
+        ("-- +goose Up\nSELECT 1;\n-- +goose Dwon\nDROP TABLE t", 3),
+        ("-- rambler up\nSELECT 1;\n-- rambler down\nDROP TABLE t", 3),
+        ("-- name: up\nSELECT 1;\n-- name: down\nDROP TABLE t", 3),
+        ("-- Up\nSELECT 1;\n-- down we go\nSELECT 2", 3),
+        ("-- Up\nSELECT 1\n-- Down\nSELECT 2", 3),
         (
             "SELECT 1;\n-- Down\n-- takes back\n-- the up migration\nDROP TABLE t",
-            "line 4",
+            4,
         ),
-        ("SELECT 1;\n-- down\nSELECT 2;\n-- +goose Down", "line 2"),
-        ("-- up 5%\nSELECT 1;\n-- down 10%\nSELECT 2", "line 3"),
-        ("-- Up\nSELECT 1;\n-- down the migration\nSELECT 2", "line 3"),
-        ("SELECT 1;\n-- Round them\n-- down\nSELECT 2", "line 3"),
-        ("SELECT 1;\n-- This has no\n-- down migration\nSELECT 2", "line 3"),
-        ("SELECT 1;\n-- migrate: down payments\nSELECT 2", "line 2"),
-        ("-- +goose Up\nSELECT 1;\n-- down\nSELECT 2", "line 3"),
-        (
-            "-- Up\nSELECT 1;\n-- down\nSELECT 2;\n-- Down\nSELECT 3",
-            "line 3",
-        ),
-        ("-- Up\n-- Down 2\nDROP TABLE t", "line 2"),
-        ("-- Down\nDROP TABLE t", "only statements that revert"),
+        ("SELECT 1;\n-- down\nSELECT 2;\n-- +goose Down", 2),
+        ("-- up 5%\nSELECT 1;\n-- down 10%\nSELECT 2", 3),
+        ("-- Up\nSELECT 1;\n-- down the migration\nSELECT 2", 3),
+        ("SELECT 1;\n-- Round them\n-- down\nSELECT 2", 3),
+        ("SELECT 1;\n-- This has no\n-- down migration\nSELECT 2", 3),
+        ("SELECT 1;\n-- migrate: down payments\nSELECT 2", 2),
+        ("-- +goose Up\nSELECT 1;\n-- down\nSELECT 2", 3),
+        ("-- Up\nSELECT 1;\n-- down\nSELECT 2;\n-- Down\nSELECT 3", 3),
+        ("-- Up\n-- Down 2\nDROP TABLE t", 2),
     ] {
-        let error = running(text, System::Sqlite).expect_err(text).to_string();
-        assert!(error.contains(named), "{text}: {error}");
+        assert_eq!(
+            running(text, System::Sqlite),
+            Err(SectionError::UnclearComment { line }),
+            "{text}"
+        );
     }
+    assert_eq!(
+        running("-- Down\nDROP TABLE t", System::Sqlite),
+        Err(SectionError::OnlyDown)
+    );
 }
 
 #[test]

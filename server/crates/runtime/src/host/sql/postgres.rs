@@ -105,7 +105,7 @@ fn define_async_functions(interface: &mut Interface<'_>) -> wasmtime::Result<()>
 
 fn open<V: Version>(guest: &mut StoreState, (address,): (String,)) -> Fallible<Resource<Connection>, V> {
     let opened = super::open(guest, database_name(&address), System::Postgres)?;
-    Ok(opened.map_err(|reason| V::error(Error::Misconfigured(reason))))
+    Ok(opened.map_err(|reason| V::error(Error::misconfigured(reason))))
 }
 
 fn build(

@@ -67,9 +67,8 @@ impl Version for Version4 {
 
     fn error(error: Error) -> wit::Error {
         match error {
-            Error::Unreachable(reason) | Error::Misconfigured(reason) | Error::Busy(reason) => {
-                wit::Error::ConnectionFailed(reason)
-            }
+            Error::Unreachable(reason) | Error::Busy(reason) => wit::Error::ConnectionFailed(reason),
+            Error::Misconfigured(cause) => wit::Error::ConnectionFailed(cause.to_string()),
             Error::Parameter(reason) => wit::Error::BadParameter(reason),
             Error::Conversion(reason) => wit::Error::ValueConversionFailed(reason),
             Error::Full(reason)
