@@ -176,7 +176,7 @@ impl Engines {
             Some(url) => {
                 let options = options_without_topics(&settings.options, |_| false);
                 let connected = connect(url, options, settings).await;
-                connected.map_err(ConnectError::into_reason)?
+                connected.map_err(|error| error.describe(&url.server()))?
             }
             None => self.home.engine(),
         };
@@ -263,27 +263,26 @@ async fn connect_all(
             Some(url) => {
                 let options = plan.options(index, &settings.options);
                 let connecting = Box::pin(connect(url, options, settings));
-                let connected =
-                    if index == 0 { connecting.await } else { unless_slow(url, connecting).await };
+                let connected = if index == 0 { connecting.await } else { unless_slow(connecting).await };
                 match connected {
                     Ok(engine) => engine,
-                    Err(ConnectError::Unavailable(reason)) if index > 0 => {
+                    Err(problem @ ConnectError::Unavailable(_)) if index > 0 => {
                         tracing::warn!(
                             "{}; its queues wait until the server can be used",
-                            origin.error(reason.clone())
+                            origin.error(problem.describe(&url.server()))
                         );
                         let deferred = DeferredEngine::start(
                             Arc::clone(plan),
                             index,
                             url.clone(),
                             settings.clone(),
-                            reason,
+                            problem,
                             tasks,
                         );
                         engines.push(Arc::new(ConnectedEngine::deferred(deferred, url.clone())));
                         continue;
                     }
-                    Err(error) => return Err(origin.error(error.into_reason())),
+                    Err(error) => return Err(origin.error(error.describe(&url.server()))),
                 }
             }
             None => home.engine(),
@@ -329,7 +328,7 @@ fn guarantee(routes: &Routes, destination: Option<&Destination>) -> Guarantee {
 /// Connects to a server only to read the id of its store. Returns `None` if that fails.
 pub(super) async fn read_store_id(url: &EngineUrl, settings: &QueueSettings) -> Option<StoreId> {
     let options = options_without_topics(&settings.options, |_| false);
-    let engine = unless_slow(url, Box::pin(connect(url, options, settings)))
+    let engine = unless_slow(Box::pin(connect(url, options, settings)))
         .await
         .ok()?;
     let connected = ConnectedEngine::new(engine, Some(url.clone()));
@@ -339,18 +338,20 @@ pub(super) async fn read_store_id(url: &EngineUrl, settings: &QueueSettings) -> 
 }
 
 /// Why there is no connection to a server. The texts have no secrets.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 enum ConnectError {
-    /// The server does not answer, or refuses the connection.
+    /// The server does not answer, or refuses the connection. The text does not name it.
     Unavailable(String),
     /// It does not suit the settings.
     Unsuitable(String),
 }
 
 impl ConnectError {
-    fn into_reason(self) -> String {
+    /// Returns the whole reason, which names the server as given.
+    fn describe(&self, server: &str) -> String {
         match self {
-            Self::Unavailable(reason) | Self::Unsuitable(reason) => reason,
+            Self::Unavailable(cause) if !server.is_empty() => format!("{server}: {cause}"),
+            Self::Unavailable(reason) | Self::Unsuitable(reason) => reason.clone(),
         }
     }
 }
@@ -372,8 +373,7 @@ async fn connect(
     match connected {
         Ok(engine) => Ok(engine),
         Err(Error::Failed { source, .. }) => {
-            let reason = format!("{}: {source}", url.server());
-            Err(ConnectError::Unavailable(url.hide_secrets(&reason)))
+            Err(ConnectError::Unavailable(url.hide_secrets(&source.to_string())))
         }
         Err(error) => Err(ConnectError::Unsuitable(url.hide_secrets(&error.to_string()))),
     }
@@ -381,14 +381,12 @@ async fn connect(
 
 /// Gives up connecting after [`OPTIONAL_CONNECT_TIMEOUT`].
 async fn unless_slow<T>(
-    url: &EngineUrl,
     connecting: impl Future<Output = Result<T, ConnectError>>,
 ) -> Result<T, ConnectError> {
     match tokio::time::timeout(OPTIONAL_CONNECT_TIMEOUT, connecting).await {
         Ok(connected) => connected,
         Err(_) => Err(ConnectError::Unavailable(format!(
-            "{} did not respond within {} s; check the address and whether the server runs",
-            url.server(),
+            "it did not respond within {} s; check the address and whether the server runs",
             OPTIONAL_CONNECT_TIMEOUT.as_secs()
         ))),
     }

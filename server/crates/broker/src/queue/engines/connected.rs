@@ -134,7 +134,7 @@ impl ConnectedEngine {
     pub(in crate::queue) fn problem(&self) -> Option<String> {
         let problem = self
             .engine()
-            .map_or_else(|absent| Some(absent.problem.lock().clone()), Engine::problem)?;
+            .map_or_else(|absent| Some(absent.problem()), Engine::problem)?;
         Some(self.hide_secrets(&problem))
     }
 

@@ -26,8 +26,9 @@ pub(in crate::queue) struct DeferredEngine {
     /// What is known about the server without a connection.
     pub(super) unknown: Guarantee,
     pub(super) engine: OnceLock<Arc<dyn Engine>>,
-    /// Why there is no connection.
-    pub(super) problem: Mutex<String>,
+    /// The engine with its hosts.
+    server: String,
+    problem: Mutex<ConnectError>,
     /// Empty. It changes when the engine has connected, which then has the queues.
     pub(super) queues: watch::Sender<WatchedQueues>,
     pub(super) closing: CancellationToken,
@@ -40,12 +41,13 @@ impl DeferredEngine {
         index: usize,
         url: EngineUrl,
         settings: QueueSettings,
-        problem: String,
+        problem: ConnectError,
         tasks: &Tasks,
     ) -> Arc<Self> {
         let deferred = Arc::new(Self {
             unknown: unknown_guarantee(&url),
             engine: OnceLock::new(),
+            server: url.server(),
             problem: Mutex::new(problem),
             queues: watch::Sender::default(),
             closing: tasks.token().child_token(),
@@ -72,9 +74,8 @@ impl DeferredEngine {
         index: usize,
         url: &EngineUrl,
         settings: &QueueSettings,
-    ) -> Result<Arc<dyn Engine>, String> {
-        let connected = connect(url, plan.options(index, &settings.options), settings).await;
-        let engine = connected.map_err(ConnectError::into_reason)?;
+    ) -> Result<Arc<dyn Engine>, ConnectError> {
+        let engine = connect(url, plan.options(index, &settings.options), settings).await?;
         // Only the features that its own queues need are checked.
         let checked = features::check(settings, |destination| {
             if plan.has(index, destination) {
@@ -85,7 +86,7 @@ impl DeferredEngine {
         });
         if let Err(error) = checked {
             engine.close().await;
-            return Err(error.to_string());
+            return Err(ConnectError::Unsuitable(error.to_string()));
         }
         Ok(engine)
     }
@@ -103,12 +104,18 @@ impl DeferredEngine {
     }
 
     /// Logs a new reason once, because a server can be unreachable for long.
-    fn set_problem(&self, problem: String) {
+    fn set_problem(&self, problem: ConnectError) {
         let mut known = self.problem.lock();
         if *known != problem {
-            tracing::warn!("an engine of queues cannot be used, trying again: {problem}");
+            let reason = problem.describe(&self.server);
+            tracing::warn!("an engine of queues cannot be used, trying again: {reason}");
             *known = problem;
         }
+    }
+
+    /// Returns why there is no connection.
+    pub(super) fn problem(&self) -> String {
+        self.problem.lock().describe(&self.server)
     }
 
     /// Returns the error of all operations without a connection.
@@ -116,13 +123,10 @@ impl DeferredEngine {
         if self.closing.is_cancelled() {
             return Error::Closed;
         }
-        let engine = self.unknown.engine;
-        let problem = self.problem.lock();
         // The error names the engine itself.
-        let reason = problem.strip_prefix(&format!("{engine} at ")).unwrap_or(&problem);
         Error::Failed {
-            engine,
-            source: reason.into(),
+            engine: self.unknown.engine,
+            source: self.problem.lock().describe(&self.unknown.address).into(),
         }
     }
 
