@@ -1,13 +1,14 @@
 //! A trace says why a call has crashed and why it was slow, also if its request was not sampled.
 
 mod guest_spans;
+mod waits;
 
 use std::collections::BTreeSet;
 use std::fs;
 
 use cleave_protocol::api::traces::TraceDetail;
 use cleave_protocol::profile::Profile;
-use cleave_protocol::{Span, SpanKind, SpanStatus, TraceId};
+use cleave_protocol::{Span, SpanStatus, TraceId};
 use serde_json::{Value, json};
 
 use crate::support::{CommandOutput, Home, Req, UserModules, cleave, componentize, wait_for};
@@ -124,8 +125,13 @@ fn stack_reaches_the_operator_and_the_export_but_no_client() {
     assert!(failure.contains("\n  at pricing::price_of_item\n"), "{failure}");
 
     let mut id = String::new();
-    for accept in ["text/html", "application/json"] {
-        let response = home.ingress.send(Req::get("/~kiosk/a").header("accept", accept));
+    for (digit, accept) in [("1", "text/html"), ("2", "application/json")] {
+        let parent = format!("00-{}-{}-01", digit.repeat(32), digit.repeat(16));
+        let request = Req::get("/~kiosk/a").header("accept", accept);
+        let request = request
+            .header("traceparent", &parent)
+            .header("tracestate", "ot=th:8");
+        let response = home.ingress.send(request);
         assert_eq!(response.status, 502);
         assert!(!response.text().contains("price_of_item"), "{}", response.text());
         response.header("x-trace-id").clone_into(&mut id);
@@ -140,6 +146,7 @@ fn stack_reaches_the_operator_and_the_export_but_no_client() {
         r#""name":"exception""#,
         "exception.stacktrace",
         r#""name":"GET /~kiosk/*""#,
+        r#""traceState":"ot=th:8""#,
     ] {
         assert!(exported.contains(text), "no {text}: {exported}");
     }
@@ -481,22 +488,4 @@ fn late_request_names_the_timeout_of_the_edge_or_the_ingress_that_has_ended_it()
             wait_shown(&home, response.header("x-trace-id"), named);
         }
     }
-}
-
-#[test]
-#[ignore = "needs components"]
-fn unsampled_call_that_waits_and_then_crashes_has_its_whole_duration() {
-    let home = Home::with(&[])
-        .copies("guests/call-graph", &["api", "worker"])
-        .rules(UNSAMPLED)
-        .start();
-    let response = home
-        .ingress
-        .send(Req::get("/~api/call.worker(sleep.400()get.denied.invalid())"));
-    let id = response.header("x-trace-id");
-    wait_shown(&home, id, "Stack trace of worker ");
-
-    let is_call = |span: &Span| span.handler.as_str() == "worker" && span.kind == SpanKind::Server;
-    let call = spans(&home, id).into_iter().find(is_call).unwrap();
-    assert!(call.duration_ns >= 400_000_000, "{call:?}");
 }

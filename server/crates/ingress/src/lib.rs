@@ -89,8 +89,7 @@ impl Context {
         let mut error = redact_error(self.recorder.secrets(), error);
         if error.code == ErrorCode::Deadline && began.elapsed() >= self.ingress_timeout {
             let timeout = duration(self.ingress_timeout.as_nanos() as u64);
-            let message = format!("{}; `timeout` in [ingress] is {timeout}", error.message);
-            error.message = CallError::new(error.code, message).message;
+            error.add_remark(&format!("`timeout` in [ingress] is {timeout}"));
         }
         error
     }

@@ -121,6 +121,11 @@ impl CallError {
         self
     }
 
+    /// Adds a clause to the message, which stays within its limit.
+    pub fn add_remark(&mut self, remark: &str) {
+        self.message = truncate_middle(format!("{}; {remark}", self.message));
+    }
+
     /// Marks that the call never left this process, so that even an unreachable callee did not run.
     #[must_use]
     pub fn unsent(mut self) -> Self {

@@ -36,8 +36,7 @@ impl Route {
             Some(section) => format!("`timeout` in [handler.{section}]"),
             None => format!("`timeout` of the edge `{}`", self.edge),
         };
-        error.message =
-            CallError::new(error.code, format!("{}; {setting} is {timeout}", error.message)).message;
+        error.add_remark(&format!("{setting} is {timeout}"));
     }
 }
 

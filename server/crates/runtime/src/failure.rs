@@ -22,11 +22,14 @@ use super::host::filesystem::FolderTaken;
 use super::imports::FailedCall;
 use super::instance_stats::TerminationReason;
 use super::memory_limiter::DeniedGrowth;
-use super::span_details;
+use super::span_details::{self, SpanDetails};
 use super::store_state::{CallContext, StoreState};
 
-/// The longest way from another node that [`is_at_deadline`] allows for.
-const WAY_MAX: Duration = Duration::from_millis(50);
+/// The longest transit from another node that [`is_at_deadline`] allows for.
+const TRANSIT_MAX: Duration = Duration::from_millis(50);
+
+const NO_ASYNC_STACK: &str =
+    "not known: the call has waited, and an async function has no stack while it waits";
 
 /// wasmtime's message if one host call transfers more than its fuel allows. The error's type is not public.
 const FUEL_EXHAUSTED: &str = "fuel allocated for hostcalls has been exhausted";
@@ -260,21 +263,23 @@ pub(super) fn interrupted(context: HandlerContext<'_>, what: &str) -> CallError 
     )
 }
 
+/// Returns the error for a call of an async function that did not end by its deadline.
+pub(super) fn interrupted_async(context: HandlerContext<'_>, what: &str, details: &SpanDetails) -> CallError {
+    let stack = details.last_stack();
+    interrupted(context, what).with_detail(stack.as_deref().unwrap_or(NO_ASYNC_STACK))
+}
+
 /// Returns true if a caller that has left this near to a call's deadline has most likely reached its own. A call from
-/// another node gets the time that was left when it was sent, so its deadline is later by its way.
+/// another node gets the time that was left when it was sent, so its deadline is later by its transit.
 pub(super) fn is_at_deadline(distance: Duration, lasted: Duration) -> bool {
-    distance <= WAY_MAX.min(lasted / 10)
+    distance <= TRANSIT_MAX.min(lasted / 10)
 }
 
 /// Returns the error for a running call whose caller no longer waits.
 pub(super) fn dropped(context: HandlerContext<'_>, call: &CallContext) -> CallError {
     let (handler, what) = (context.handler, call.name.to_text());
     let left = call.current_deadline().saturating_duration_since(Instant::now());
-    let lasted = call
-        .details
-        .first_sample()
-        .map_or(Duration::ZERO, |first| first.elapsed());
-    if is_at_deadline(left, lasted) {
+    if is_at_deadline(left, call.began.elapsed()) {
         return interrupted(context, &what);
     }
 

@@ -16,6 +16,7 @@ pub mod names;
 pub(crate) mod open_files;
 mod otel;
 mod outgoing_http;
+mod poll;
 mod queue;
 pub mod settings;
 mod sockets;

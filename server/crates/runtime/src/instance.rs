@@ -339,10 +339,10 @@ impl Instance {
         }
     }
 
-    /// Logs and explains a call that is dropped while it computes. Apart, its caller notices their deadline first.
+    /// Logs and explains a call that is dropped while it computes or waits. Apart, its caller notices their deadline first.
     pub(super) fn note_drop(&mut self, deployed: &Deployed) {
         let guest = self.store.data_mut();
-        if !self.is_serving || guest.call.details.first_sample().is_none() {
+        if !self.is_serving || !guest.call.details.has_stack() {
             return;
         }
 
@@ -350,6 +350,12 @@ impl Instance {
         span_details::log_failure(guest, &error);
         guest.call.end_late_span(Some(&mut error));
         guest.call.details.set_error(error);
+    }
+
+    /// Explains in the log, and in the span of the active request, why that runs for the second time.
+    pub(super) fn log_repetition(&mut self) {
+        let message = "Cleave repeats this request in a new instance, because it has failed in a used one before any side effect";
+        self.store.data_mut().log("info", message);
     }
 
     /// Returns true if the active call has called a handler, the queue or the state, or has sent a request.

@@ -1,7 +1,8 @@
 //! `SpanDetails`: what a running guest adds to the span of its call: samples of its stack, and spans of its own.
 //!
-//! A stack is sampled at the ticks that interrupt a long call anyway, so a short call pays nothing. The span reads the
-//! details when it ends. So it also gets them if its caller gives up, or if the guest runs in another task.
+//! A stack is sampled at the ticks that interrupt a long call anyway, and in its long waits. So a short call pays nothing.
+//! The span reads the details when it ends. So it also gets them if its caller gives up, or if the guest runs in another
+//! task.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,12 +19,14 @@ use wasmtime::{StoreContextMut, WasmBacktrace};
 
 use super::failure::is_at_deadline;
 use super::guest_stack;
-use super::store_state::{CallName, StoreState};
+use super::store_state::{CallContext, CallName, StoreState};
 
 /// An unsampled call needs so many samples for a span. That limits those spans to ten in each second of a core.
 const LATE_SPAN_SAMPLES_MIN: u32 = 100;
+/// Least time between the start of a call or its last stack, and the stack of a wait.
+const WAIT_STACK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The details of one call. An unsampled call has none before its first tick.
+/// The details of one call. An unsampled call has none before its first stack.
 #[derive(Clone, Default)]
 pub(super) struct SpanDetails(Option<Arc<Mutex<Collected>>>);
 
@@ -32,6 +35,7 @@ struct Collected {
     /// The span of a sampled call.
     span_id: Option<SpanId>,
     profile: Option<Box<Profiler>>,
+    last_stack: Option<LastStack>,
     guest_spans: GuestSpans,
     /// Why the guest has responded with a server error.
     cause: Option<CallError>,
@@ -44,8 +48,19 @@ struct Collected {
 struct Profiler {
     samples: Samples,
     first_at: Instant,
-    last_at: Instant,
-    last: WasmBacktrace,
+}
+
+/// Where the guest was seen last.
+struct LastStack {
+    backtrace: WasmBacktrace,
+    taken_at: Instant,
+    activity: Activity,
+}
+
+enum Activity {
+    Running,
+    Waiting { since: Instant },
+    Waited { until: Instant },
 }
 
 impl SpanDetails {
@@ -94,15 +109,45 @@ impl SpanDetails {
         }
     }
 
-    /// Returns when the call was first seen computing.
-    pub(super) fn first_sample(&self) -> Option<Instant> {
-        Some(self.0.as_ref()?.lock().profile.as_ref()?.first_at)
+    /// Returns true if the call was seen computing or waiting.
+    pub(super) fn has_stack(&self) -> bool {
+        self.last_stack_at().is_some()
     }
 
-    /// Describes the last sampled stack, for a call that was ended between two ticks.
-    pub(super) fn last_stack(&self) -> Option<String> {
-        Some(self.0.as_ref()?.lock().profile.as_ref()?.last_stack())
+    fn last_stack_at(&self) -> Option<Instant> {
+        Some(self.0.as_ref()?.lock().last_stack.as_ref()?.taken_at)
     }
+
+    /// Describes the last stack, for a call that was ended between two ticks or in a wait.
+    pub(super) fn last_stack(&self) -> Option<String> {
+        Some(self.0.as_ref()?.lock().last_stack.as_ref()?.describe())
+    }
+
+    /// Notes that the wait of [`note_wait`] has ended.
+    pub(super) fn end_wait(&self) {
+        let Some(collected) = &self.0 else { return };
+        if let Some(last) = &mut collected.lock().last_stack {
+            last.activity = Activity::Waited {
+                until: Instant::now(),
+            };
+        }
+    }
+}
+
+/// Returns the time from which on a wait of this call is worth a stack.
+pub(super) fn wait_stack_due(call: &CallContext) -> Instant {
+    call.details.last_stack_at().unwrap_or(call.began) + WAIT_STACK_INTERVAL
+}
+
+/// Keeps the stack of the current call, which waits.
+pub(super) fn note_wait(store: &mut StoreContextMut<'_, StoreState>, since: Instant) {
+    let backtrace = WasmBacktrace::capture(&*store);
+    let collected = store.data_mut().call.details.0.get_or_insert_default();
+    collected.lock().last_stack = Some(LastStack {
+        backtrace,
+        taken_at: Instant::now(),
+        activity: Activity::Waiting { since },
+    });
 }
 
 /// Samples the stack of the current call, at a tick.
@@ -129,12 +174,12 @@ pub(super) fn log_failure(guest: &mut StoreState, error: &CallError) {
     keep_failure(guest);
 }
 
-/// Gives an unsampled call that fails a span for its stack, its log lines and its samples. A function call with only a
-/// stack needs none, because its error brings that to the caller's span.
+/// Gives an unsampled call that fails a span for its stack, its log lines and its samples. A short function call that has
+/// not logged needs none, because its error brings its stack to the caller's span.
 pub(super) fn keep_failure(guest: &mut StoreState) {
     let call = &guest.call;
     let is_request = call.progress.is_some();
-    let has_details = !call.logs.lines.is_empty() || call.details.first_sample().is_some();
+    let has_details = !call.logs.lines.is_empty() || call.details.has_stack();
 
     if (is_request || has_details) && lacks_span(guest) && guest.recorder.problem_budget().admits_failure() {
         guest.call.late_span = Some(late_span(guest));
@@ -211,12 +256,12 @@ impl Collected {
         }
 
         let count = samples.count();
-        self.profile = Some(Box::new(Profiler {
-            samples,
-            first_at,
-            last_at: now,
-            last: backtrace,
-        }));
+        self.profile = Some(Box::new(Profiler { samples, first_at }));
+        self.last_stack = Some(LastStack {
+            backtrace,
+            taken_at: now,
+            activity: Activity::Running,
+        });
         (count, first_at)
     }
 
@@ -231,7 +276,6 @@ impl Collected {
             );
         }
 
-        let Some(profiler) = &self.profile else { return };
         // An interpreter that has crashed was mostly seen printing its traceback.
         let is_trap = matches!(
             span.status,
@@ -240,8 +284,9 @@ impl Collected {
                 ..
             }
         );
-        let is_telling = !(is_trap && profiler.samples.interpreter.is_some());
-        if let Some(profile) = profiler.samples.profile().filter(|_| is_telling) {
+        let samples = self.profile.as_ref().map(|profiler| &profiler.samples);
+        let useful = samples.filter(|samples| !(is_trap && samples.interpreter.is_some()));
+        if let Some(profile) = useful.and_then(Samples::profile) {
             span.attributes
                 .push((PROFILE.into(), Value::Text(profile.to_json().into())));
         }
@@ -253,9 +298,12 @@ impl Collected {
                 ..
             }
         );
-        if is_interrupted && span.text_attribute(STACKTRACE).is_none() {
+        if let Some(last) = &self.last_stack
+            && is_interrupted
+            && span.text_attribute(STACKTRACE).is_none()
+        {
             span.attributes
-                .push((STACKTRACE.into(), Value::Text(profiler.last_stack().into())));
+                .push((STACKTRACE.into(), Value::Text(last.describe().into())));
         }
     }
 
@@ -275,10 +323,19 @@ impl Collected {
     }
 }
 
-impl Profiler {
-    fn last_stack(&self) -> String {
-        let age = duration(self.last_at.elapsed().as_nanos() as u64);
-        let stack = guest_stack::describe(Some(&self.last), None);
-        format!("last seen running {age} before the end\n{stack}")
+impl LastStack {
+    fn describe(&self) -> String {
+        let age = |moment: Instant| duration(moment.elapsed().as_nanos() as u64);
+        let activity = match self.activity {
+            Activity::Running => format!("last seen running {} before the end", age(self.taken_at)),
+            Activity::Waiting { since } => {
+                format!("waiting for a timer or for I/O during the last {}", age(since))
+            }
+            Activity::Waited { until } => format!("last seen waiting {} before the end", age(until)),
+        };
+        format!(
+            "{activity}\n{}",
+            guest_stack::describe(Some(&self.backtrace), None)
+        )
     }
 }

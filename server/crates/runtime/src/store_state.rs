@@ -145,7 +145,7 @@ pub(super) struct CallContext {
     pub(super) trace: TraceContext,
     pub(super) propagated: Propagated,
     pub(super) details: SpanDetails,
-    /// The span of an unsampled call that has computed for long, or has failed after it computed or logged.
+    /// The span of an unsampled call that has computed for long, or has failed after it computed, waited or logged.
     pub(super) late_span: Option<Box<OpenSpan>>,
     pub(super) hop: u8,
     pub(super) outgoing_time: OutgoingTime,

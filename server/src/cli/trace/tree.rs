@@ -111,9 +111,13 @@ fn annotation(row: &SpanRow) -> String {
     if span.cold == Some(true) {
         remarks.push("cold".to_owned());
     }
-    if !span.logs.is_empty() {
-        remarks.push(plural(span.logs.len() as u64, "log line", "log lines"));
+    match (span.logs.len() as u64, span.text_attribute(fields::GUEST_KIND)) {
+        (0, _) => {}
+        (count, Some(_)) => remarks.push(plural(count, "event", "events")),
+        (count, None) => remarks.push(plural(count, "log line", "log lines")),
     }
+    let dropped = span.int_attribute(fields::SPANS_DROPPED);
+    remarks.extend(dropped.map(|count| format!("{count} of its own spans exceeded the limit")));
     remarks.join(" · ")
 }
 

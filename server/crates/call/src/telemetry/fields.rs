@@ -94,7 +94,7 @@ pub const STATUS_CODE: &str = "otel.status_code";
 pub const DROPPED_ATTRIBUTES: &str = "otel.dropped_attributes_count";
 /// The number of dropped links.
 pub const DROPPED_LINKS: &str = "otel.dropped_links_count";
-/// The W3C trace state of an external span.
+/// The W3C trace state of a request, or of an external span.
 pub const TRACE_STATE: &str = "cleave.trace_state";
 /// The prefix for further links of an external span. The second link is `cleave.link.1`. The value is the trace ID, `-`
 /// and the span ID.

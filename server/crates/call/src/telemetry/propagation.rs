@@ -1,7 +1,7 @@
 //! `Propagated`: what a request carries for other tracing systems, by W3C Trace Context and W3C Baggage.
 //!
-//! Every call of a request has it, and gives it to the services that it calls. No span or log line has it. Each field is
-//! valid and within its limit, whether it came from a client, a guest, a message or another node.
+//! Every call of a request has it, and gives it to the services that it calls. No span or log line has its baggage. Each
+//! field is valid and within its limit, whether it came from a client, a guest, a message or another node.
 
 use std::sync::Arc;
 

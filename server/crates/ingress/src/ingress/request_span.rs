@@ -137,6 +137,12 @@ impl<'r> RequestSpan<'r> {
             (fields::HTTP_REQUEST_METHOD.into(), Value::Text(method.into())),
             (fields::URL_PATH.into(), Value::Text(start(PATH_BYTES_MAX).into())),
         ]);
+
+        let propagated = self.propagated();
+        let state = Some(propagated.tracestate()).filter(|state| !state.is_empty());
+        record
+            .attributes
+            .extend(state.map(|state| (fields::TRACE_STATE.into(), Value::Text(state.into()))));
         span
     }
 

@@ -105,6 +105,18 @@ fn answer(guest: &StoreState, function: &str, field: &str, ty: &Type) -> wasmtim
                 });
             Val::String(known.unwrap_or_else(|| call.trace.span_id.to_string()))
         }
+        ("trace-state", Type::List(list)) if matches!(list.ty(), Type::Tuple(_)) => {
+            let members = call.propagated.tracestate().split(',');
+            let pair = |(key, value): (&str, &str)| {
+                Val::Tuple([key, value].map(|text| Val::String(text.to_owned())).into())
+            };
+            Val::List(
+                members
+                    .filter_map(|member| member.split_once('='))
+                    .map(pair)
+                    .collect(),
+            )
+        }
         (_, Type::Flags(_)) => Val::Flags(Vec::from_iter(call.trace.sampled.then(|| "sampled".to_owned()))),
         (_, Type::Bool) => Val::Bool(false),
         (_, Type::List(_)) => Val::List(Vec::new()),

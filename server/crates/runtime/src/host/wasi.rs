@@ -7,7 +7,7 @@
 use cleave_protocol::InterfaceName;
 use wasmtime::component::Linker;
 
-use super::Capability;
+use super::{Capability, poll};
 use crate::engine::EngineKind;
 use crate::store_state::StoreState;
 
@@ -42,8 +42,9 @@ impl Capability for Wasi {
         // `link_rarely_used` has defined these too, but without optimization.
         linker.allow_shadowing(true);
         wasmtime_wasi::p2::add_to_linker_proxy_interfaces_async(linker)?;
-        if engine == EngineKind::Concurrent {
-            wasmtime_wasi::p3::clocks::add_to_linker(linker)?;
+        match engine {
+            EngineKind::Sync => poll::add_to_linker(linker)?,
+            EngineKind::Concurrent => wasmtime_wasi::p3::clocks::add_to_linker(linker)?,
         }
         linker.allow_shadowing(false);
         Ok(())

@@ -181,6 +181,10 @@ impl HttpExchange {
         let (deployed, Some(instance)) = checkout.parts() else {
             return Err(handler_unloaded());
         };
+        if self.is_repeated {
+            instance.log_repetition();
+        }
+
         let since = self.arrived.map(|_| Instant::now());
         let completed = |finished| self.complete(finished, parsed, since, cold);
         let answer = |outcome: Result<FinishedCall, CallError>| {

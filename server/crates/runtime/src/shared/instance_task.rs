@@ -250,7 +250,7 @@ async fn serve(
     if token.is_cancelled() {
         return None;
     }
-    let name = job.call.name.clone();
+    let (name, details) = (job.call.name.clone(), job.call.details.clone());
     let mut started = StartedJob::new(accessor, instance, job, cold, &pool.spec)?;
     let mut timeout = pin!(deadline.passed());
     let outcome = tokio::select! {
@@ -261,7 +261,8 @@ async fn serve(
             None
         }
         () = &mut timeout => {
-            end(accessor, &started, Err(failure::interrupted(pool.spec.context(), &name.to_text())));
+            let error = failure::interrupted_async(pool.spec.context(), &name.to_text(), &details);
+            end(accessor, &started, Err(error));
             None
         }
         () = token.cancelled() => {

@@ -140,7 +140,10 @@ fn to_otlp_span(span: &Span) -> model::Span {
         PreservedAttributes::of_events(of_events).restore(&mut out);
         let attributes = own
             .iter()
-            .filter(|(name, _)| exception.is_none() || name != STACKTRACE);
+            .filter(|(name, _)| name != fields::TRACE_STATE && (exception.is_none() || name != STACKTRACE));
+        out.trace_state = find_text(span, fields::TRACE_STATE)
+            .unwrap_or_default()
+            .to_owned();
         out.attributes
             .extend(attributes.map(|(name, value)| model::attribute(name, to_otlp_value(value))));
         push_derived_attributes(&mut out.attributes, span);
