@@ -27,8 +27,8 @@ impl Checker<'_> {
             let described = self.described(self.document.pointer(&reference[1..]).expect("a schema"), value);
             return described.map_err(|reason| format!("{reference}: {reason}"));
         }
-        let has_type = match schema["type"].as_str() {
-            None => true,
+        let is_of_type = |name: &Value| match name.as_str() {
+            None => name.is_null(),
             Some("null") => value.is_null(),
             Some("boolean") => value.is_boolean(),
             Some("integer") => value.is_i64() || value.is_u64(),
@@ -37,7 +37,9 @@ impl Checker<'_> {
             Some("array") => value.is_array(),
             Some(_) => value.is_object(),
         };
-        let is_other = schema.get("const").is_some_and(|constant| constant != value);
+        let has_type = is_of_type(&schema["type"]) || list("type").any(is_of_type);
+        let is_other = schema.get("const").is_some_and(|constant| constant != value)
+            || (schema.get("enum").is_some() && list("enum").all(|constant| constant != value));
         let is_incomplete = list("required").any(|name| value.get(name.as_str().expect("a name")).is_none());
         if !has_type || is_other || is_incomplete {
             return Err(format!("{value} does not fit {schema}"));
@@ -60,7 +62,7 @@ impl Checker<'_> {
             .as_object()
             .expect("a schema")
             .keys()
-            .all(|key| key == "description");
+            .all(|key| key == "description" || key == "default");
         for (name, field) in value.as_object().into_iter().flatten() {
             let any = schema.get("additionalProperties").filter(|any| any.is_object());
             let property = schema["properties"].get(name).or(any);

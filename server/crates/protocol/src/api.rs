@@ -55,6 +55,7 @@ pub const START_ID_HEADER: &str = "x-cleave-start-id";
 
 /// One page of a list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub struct Page<T> {
     pub items: Vec<T>,
     /// Cursor of the next page (`?before=`), absent on the last one.
@@ -64,6 +65,7 @@ pub struct Page<T> {
 
 /// `GET /api/v1/status`: summary of the node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Status {
     /// Version of Cleave.
     pub version: String,
@@ -122,6 +124,7 @@ pub struct Status {
 
 /// How a binary was compiled. Times of different kinds are not comparable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Build {
     /// From a package, `cargo install` or `--release`.
@@ -146,6 +149,7 @@ impl Build {
 /// A database that cannot be written or is damaged, or a queue engine that cannot store messages. Cleave tries again by
 /// itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct StoreFault {
     /// Name of the database, such as `queue`, or of the server, such as `queue (Redis at redis://host)`.
     pub store: String,
@@ -161,6 +165,7 @@ pub struct StoreFault {
 
 /// State of OTLP ingestion and export.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Otlp {
     /// Address of the HTTP endpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -179,6 +184,7 @@ pub struct Otlp {
 
 /// State of the export to an OTLP collector.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct OtlpExport {
     /// URL of the collector.
     pub to: String,
@@ -195,6 +201,7 @@ pub struct OtlpExport {
 
 /// Counters of spans and traces.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SpanCounts {
     /// Spans that nodes finished since the home node started.
     pub finished: u64,

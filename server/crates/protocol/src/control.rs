@@ -241,6 +241,7 @@ mod with_names {
 
 /// Limits of a handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Limits {
     /// Maximum linear memory of one instance, summed over its memories.
@@ -292,6 +293,7 @@ impl Default for Limits {
 
 /// Lifetime of a handler's instances.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum InstancePolicy {
     /// An instance serves one call after another. It is replaced after many calls, a failure, a long idle time or if
@@ -442,6 +444,7 @@ pub struct InstanceMetrics {
 
 /// Numbers of instances that ended since the start, by reason.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InstanceEnds {
     /// The instance failed to start.
     pub start: u64,

@@ -14,6 +14,7 @@ use crate::{InvalidInput, http_call, invalid};
 
 /// Caller and interface of an edge.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
 pub struct EdgeName {
     pub caller: HandlerName,

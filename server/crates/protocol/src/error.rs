@@ -13,6 +13,7 @@ const SHED: &str = "shed";
 
 /// Stable error code, used on the wire and in the `call-error` record of WIT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 #[repr(u16)]
 pub enum ErrorCode {

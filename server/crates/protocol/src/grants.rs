@@ -17,6 +17,7 @@ const HOST_BYTES_MAX: usize = 253 + 6;
 
 /// Resources that a handler may access. The default of a new field must deny, because older nodes do not send it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Grants {
     /// Interfaces of other handlers that it may call. One without a version covers all versions. `None` allows all
@@ -53,6 +54,7 @@ pub struct Grants {
 
 /// A folder in which a handler may write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FolderGrant {
     /// Absolute path at which the handler sees it.
     pub path: String,
@@ -126,6 +128,7 @@ fn toml_array<T: fmt::Display>(list: &[T]) -> String {
 /// A host that a handler may access: `example.org`, `*.example.org`, `127.0.0.1:9000` or `[::1]:9000`. Without a port,
 /// it covers those of HTTP and HTTPS.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
 pub struct HostGrant {
     text: String,

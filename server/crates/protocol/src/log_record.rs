@@ -14,6 +14,7 @@ pub const REQUEST_NAME_BYTES_MAX: usize = 256;
 
 /// A log line with the call that wrote it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LogRecord {
     /// Time since the Unix epoch.
     pub unix_ns: u64,

@@ -189,6 +189,7 @@ pub enum MachineReply {
 
 /// State of a machine.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MachineStatus {
     /// Version of Cleave.
     pub release: String,
@@ -225,6 +226,7 @@ pub struct MachineStatus {
 
 /// Resources that a process uses.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ProcessUsage {
     pub node: NodeName,
     /// CPU time since its start.

@@ -30,6 +30,7 @@ pub struct Policies {
 
 /// The built-in resilience policies, which need no settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct DefaultPolicies {
     /// True if calls that wait too long are refused while an overload lasts.
@@ -70,6 +71,7 @@ impl Default for DefaultPolicies {
 
 /// The policies of one edge. Each node applies them to its own calls.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct EdgePolicy {
     /// Maximum time of one attempt. Only the API has it here: nodes get it with the routes, also while policies are off.
@@ -95,6 +97,7 @@ impl EdgePolicy {
 
 /// A circuit breaker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct BreakerPolicy {
     /// Number of consecutive failures that open it.
@@ -114,6 +117,7 @@ impl Default for BreakerPolicy {
 
 /// A rate limit. All numbers are at least 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RateLimit {
     /// Number of calls in each period.
     pub calls: u32,
@@ -124,6 +128,7 @@ pub struct RateLimit {
 
 /// Source of the response to a call that has failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Fallback {
     /// Another handler with the same interface. It gets only calls that did not run or are idempotent.
@@ -175,6 +180,7 @@ pub struct EdgeDecisions {
 
 /// What the policies of an edge have done, and their state now.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct PolicyStatus {
     pub decisions: Decisions,
@@ -186,6 +192,7 @@ pub struct PolicyStatus {
 
 /// State of a circuit breaker, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum BreakerState {
     /// Calls are sent.
@@ -198,6 +205,7 @@ pub enum BreakerState {
 
 /// Numbers of decisions since the start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Decisions {
     /// Calls that failed because they had waited too long during an overload.

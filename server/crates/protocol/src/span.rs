@@ -31,6 +31,7 @@ pub const STACKTRACE: &str = "exception.stacktrace";
 
 /// Span kind of OpenTelemetry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 #[repr(u8)]
 pub enum SpanKind {
@@ -48,6 +49,7 @@ pub enum SpanKind {
 
 /// Outcome of an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum SpanStatus {
     /// It succeeded.
@@ -69,6 +71,7 @@ impl From<&CallError> for SpanStatus {
 
 /// Stages of a call on the callee's side, in ns. They are sent back with the reply.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CalleeStages {
     /// Time from receiving the call to sending the reply.
     pub total: u64,
@@ -86,6 +89,7 @@ pub struct CalleeStages {
 
 /// Stages of a call on the caller's side, in ns, including those of the callee.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CallerStages {
     /// Step 1: lift the arguments from the caller's memory.
     pub lift: u64,
@@ -109,6 +113,7 @@ impl CallerStages {
 
 /// Stages of a span, by the side that recorded it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Stages {
     /// Stages of a client span.
@@ -119,6 +124,7 @@ pub enum Stages {
 
 /// Value of an attribute.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Value {
     Text(Arc<str>),
@@ -143,6 +149,7 @@ pub type Attribute = (Cow<'static, str>, Value);
 
 /// A log line of a guest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Log {
     /// Time since the Unix epoch.
     pub unix_ns: u64,
@@ -154,6 +161,7 @@ pub struct Log {
 
 /// Link to a span of another trace, which this one continues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Link {
     pub trace_id: TraceId,
     pub span_id: SpanId,
@@ -161,6 +169,7 @@ pub struct Link {
 
 /// One finished operation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Span {
     pub trace_id: TraceId,
     pub span_id: SpanId,

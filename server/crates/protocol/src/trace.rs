@@ -10,11 +10,13 @@ pub const CONTEXT_BYTES: usize = 26;
 
 /// W3C trace id: 16 bytes, never zero.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
 pub struct TraceId(pub u128);
 
 /// W3C span id: 8 bytes, never zero.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
 pub struct SpanId(pub u64);
 

@@ -19,6 +19,7 @@ pub use setting::TransportSetting;
 
 /// Transport of a call. Stored spans have these numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 #[repr(u8)]
 pub enum Transport {
@@ -67,6 +68,7 @@ impl Transport {
 /// It is not a [`Transport`] for two reasons: the setting `via` selects the queue, so `queue` is not a choice here, and
 /// control messages depend on the order of these variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum TransportChoice {
     /// Within the process, without encoding.
@@ -109,6 +111,7 @@ impl TransportChoice {
 
 /// Optional transport settings. Unset ones come from less specific settings or the defaults.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct TransportOptions {
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -8,6 +8,7 @@ pub const HOME_NAME: &str = "home.cleave.internal";
 
 /// What a user may do. Each role includes those before it, except that `view` cannot send spans.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum UserRole {
     /// Send spans over OTLP, and nothing else.
@@ -22,6 +23,7 @@ pub enum UserRole {
 
 /// `GET tokens`: an access token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AccessToken {
     /// Identifies the token. It is a part of it.
     pub id: String,
@@ -36,6 +38,7 @@ pub struct AccessToken {
 
 /// `POST tokens`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewAccessToken {
     /// Name of the user or program that gets it.
@@ -48,6 +51,7 @@ pub struct NewAccessToken {
 
 /// Response to `POST tokens`. Only this response contains the token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CreatedAccessToken {
     pub id: String,
     pub token: String,
@@ -66,6 +70,7 @@ impl std::fmt::Debug for CreatedAccessToken {
 
 /// Parameters of `audit`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AuditQuery {
     /// Maximum number of entries, at most 10,000, by default 100.
@@ -74,6 +79,7 @@ pub struct AuditQuery {
 
 /// `GET audit`, and a line of the audit log: a change, a login or a refusal. Repeated ones are counted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AuditEntry {
     pub unix_ms: u64,
     /// Name of the user's token, or `this machine`. Absent if the login failed.

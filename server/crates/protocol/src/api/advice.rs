@@ -8,6 +8,7 @@ use crate::TraceId;
 
 /// What to do with a module.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum SplitVerdict {
     /// It could become a service with little work.
@@ -33,6 +34,7 @@ impl fmt::Display for SplitVerdict {
 
 /// The verdict on splitting off one module, or several together, and the facts behind it. Shares are from 0 to 1.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SplitAdvice {
     pub verdict: SplitVerdict,
     /// The rule that has decided, with its numbers.
@@ -67,6 +69,7 @@ pub struct SplitAdvice {
 
 /// One thing to do before a split.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct WorkItem {
     pub cause: WorkCause,
     /// What it is about: a function, a table or a type.
@@ -83,6 +86,7 @@ pub struct WorkItem {
 
 /// Why a [`WorkItem`] is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum WorkCause {
     Api,
@@ -95,6 +99,11 @@ pub enum WorkCause {
 
 /// A function that another module calls.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "advice.CalledFunction")
+)]
 pub struct CalledFunction {
     pub caller: String,
     pub callee: String,
@@ -116,6 +125,7 @@ pub struct CalledFunction {
 
 /// A table with its owner and its users.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UsedTable {
     pub database: String,
     pub table: String,
@@ -128,6 +138,7 @@ pub struct UsedTable {
 
 /// How one module uses a table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TableAccess {
     pub module: String,
     /// Number of its statements that change the table.
@@ -141,6 +152,7 @@ pub struct TableAccess {
 
 /// A module in the source tree of a recorded program.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct SourceModule {
     pub name: String,

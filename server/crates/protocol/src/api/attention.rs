@@ -6,6 +6,7 @@ use super::handlers::Handler;
 
 /// A problem, or a temporary state that is easy to forget.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Concern {
     /// One of `store`, `disk`, `machine`, `database`, `migration`, `placement`, `node`, `handler`, `public`, `calls`,
     /// `instances`, `queue`, `fault` and `canary`. Later versions can have more.
@@ -43,6 +44,7 @@ impl std::fmt::Display for Concern {
 
 /// A store whose loss is accepted: the node continues without its data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AcceptedLoss {
     /// The `name` of its entry in the list of what needs attention.

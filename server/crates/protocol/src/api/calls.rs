@@ -8,6 +8,11 @@ use crate::trace::{SpanId, TraceId};
 
 /// Body of the request.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(bound = "Args: schemars::JsonSchema + Default")
+)]
 #[serde(deny_unknown_fields)]
 pub struct CallRequest<Args = Value> {
     /// Arguments: an array by position, or an object by parameter name. Absent for a function without parameters.
@@ -27,6 +32,7 @@ pub struct CallRequest<Args = Value> {
 
 /// Body of the response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CallReply {
     /// Result, `null` for a function without one.
     pub result: Value,
@@ -37,6 +43,7 @@ pub struct CallReply {
 
 /// `call/{interface}/{function}/recorded`: a call with recorded arguments.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RecordedCall {
     pub trace_id: TraceId,
     /// Client span of the call.
@@ -51,6 +58,7 @@ pub struct RecordedCall {
 
 /// Protocol of a measured call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum CallProtocol {
     /// Cleave's binary RPC, from the home node to the callee in another process.
@@ -63,6 +71,7 @@ pub enum CallProtocol {
 
 /// `POST call-measurements`: a call to repeat.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MeasurementRequest {
     pub protocol: CallProtocol,
@@ -76,6 +85,7 @@ pub struct MeasurementRequest {
 
 /// Time and size of a call that was repeated on one connection, one after the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Measurement {
     /// Number of calls before the measured ones.
     pub warmup_calls: u32,
@@ -89,6 +99,7 @@ pub struct Measurement {
 
 /// Median size of a request or a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MessageSize {
     /// Size of the encoded arguments or result.
     pub payload_bytes: u64,
@@ -98,6 +109,7 @@ pub struct MessageSize {
 
 /// A `.proto` file that the node has generated for public interfaces.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ProtoFile {
     /// File name, such as `shop_catalog_v0_1.proto`.
     pub name: String,

@@ -13,6 +13,7 @@ const LATENCY_NOISE_NS: u64 = 1_000_000;
 
 /// The running or the last canary of a handler.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Canary {
     pub handler: HandlerName,
     pub state: CanaryState,
@@ -35,6 +36,7 @@ pub struct Canary {
 
 /// State of a canary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum CanaryState {
     /// Both versions get calls.
@@ -58,6 +60,7 @@ impl CanaryState {
 
 /// The calls of one version that have ended since the start of the canary, on all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct VersionStats {
     /// The first 12 characters of the content hash.
     pub version: String,
@@ -93,6 +96,7 @@ impl VersionStats {
 
 /// Conditions for an automatic rollback. One of them is enough.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RollbackRule {
     /// The canary's share of errors exceeds that of the stable version by more than this, from 0 to below 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -159,6 +163,7 @@ impl RollbackRule {
 
 /// Settings of a new canary.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CanarySettings {
     /// Share of the calls, or of the keys, from 0 to 1.
@@ -206,6 +211,7 @@ impl CanarySettings {
 
 /// A new share for a running canary.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CanaryShare {
     /// From 0 to 1.

@@ -7,6 +7,7 @@ use crate::name::HandlerName;
 
 /// How a component is deployed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DeployQuery {
     /// True if a composed file becomes one handler for each of its parts. The default keeps it whole.
@@ -27,6 +28,7 @@ impl DeployQuery {
 
 /// The parts of a file that was composed of several components.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Composition {
     /// Number of handlers that the file can become, with its own. 1 if it must stay whole.
     pub parts: usize,

@@ -17,6 +17,7 @@ pub const PATHS_MAX: usize = 400;
 
 /// The sides to compare. Each is a trace id, or a query for traces as in a URL (`handler=cart&min_ms=5`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DiffQuery {
     /// Baseline.
@@ -27,6 +28,7 @@ pub struct DiffQuery {
 
 /// Response of `diff`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Diff {
     /// Baseline.
     pub a: DiffSide,
@@ -42,6 +44,7 @@ pub struct Diff {
 
 /// Summary of one side.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DiffSide {
     /// Name of the root span, if all traces share it.
     pub name: String,
@@ -61,6 +64,7 @@ pub struct DiffSide {
 
 /// Comparison of the calls on one path.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DiffPath {
     /// Number of levels below the root.
     pub depth: u32,
@@ -86,6 +90,7 @@ pub struct DiffPath {
 
 /// Calls of one side on a path.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PathSide {
     /// Number of traces with such calls.
     pub traces: u32,
@@ -108,6 +113,7 @@ pub struct PathSide {
 
 /// How the other side differs from the baseline.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum Verdict {
     /// The other side takes longer.
     #[serde(rename = "a-better")]
@@ -151,6 +157,7 @@ impl Verdict {
 /// Samples are traces, or calls if each side is a single trace. Neighbouring samples resemble each other, so the interval
 /// comes from the variation between consecutive parts of each side.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Shift {
     /// Median of b minus median of a.
     pub by_ns: i64,

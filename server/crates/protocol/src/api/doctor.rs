@@ -6,6 +6,7 @@ use crate::name::{MachineName, NodeName};
 
 /// `POST doctor`: a connection from a machine to a node of another one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TestedConnection {
     /// Machine that opened the connection.
     pub from: MachineName,

@@ -12,6 +12,7 @@ use crate::transport::{Transport, TransportChoice, TransportOptions};
 /// Query parameters of `edges/costs`. With one of them, the report covers only requests of that period, and the transport
 /// of an edge is the one that most of its stored calls used.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct EdgeCostsQuery {
     /// Only requests that started at or after this time, in ms since the Unix epoch.
@@ -22,6 +23,7 @@ pub struct EdgeCostsQuery {
 
 /// Cost report of all edges.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EdgeCosts {
     /// Time of the report on the clock of the home node, to which `since` and `until` refer.
     #[serde(default)]
@@ -43,6 +45,7 @@ pub struct EdgeCosts {
 
 /// Number of analysed requests in which a handler called others or was called.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HandlerRequests {
     pub name: HandlerName,
     pub requests: u32,
@@ -50,6 +53,7 @@ pub struct HandlerRequests {
 
 /// Costs of one edge. Counters cover all calls since the start, the rest covers stored calls.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EdgeCost {
     pub caller: HandlerName,
     pub callee: HandlerName,
@@ -110,6 +114,7 @@ impl CostSample {
 /// Statistics of an edge's stored calls that used the current transport and did not fail. Calls to a database or a TCP
 /// server have no stages and no overhead, so these figures are 0.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CostSample {
     /// Number of calls.
     pub calls: u32,
@@ -148,6 +153,7 @@ pub struct CostSample {
 
 /// Overhead of an edge's calls on one transport.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TransportCost {
     #[serde(rename = "rung")]
     pub transport: TransportChoice,
@@ -164,6 +170,7 @@ pub struct TransportCost {
 
 /// Source of an estimated overhead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum EstimateSource {
     /// Calls of this edge on this transport.

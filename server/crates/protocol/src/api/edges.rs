@@ -10,6 +10,7 @@ use crate::transport::{Transport, TransportOptions};
 
 /// Delivery of an edge's calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Delivery {
     /// The caller waits for the reply.
@@ -25,6 +26,7 @@ crate::enum_names!(Delivery {
 
 /// `PUT edges/delivery`: changes the delivery of an edge until the home node restarts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DeliveryChange {
     pub edge: EdgePattern,
@@ -33,6 +35,7 @@ pub struct DeliveryChange {
 
 /// Latency percentiles in ns. All are 0 if there was no call.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Latency {
     /// Median.
     pub p50: u64,
@@ -48,6 +51,7 @@ pub struct Latency {
 
 /// Latency of an edge in the last placement of one kind. Placements are never mixed, not even two of one kind.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PlacementLatency {
     /// `together`, `apart` or `groups`.
     pub placement: String,
@@ -58,6 +62,7 @@ pub struct PlacementLatency {
 
 /// Counters of one edge.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Edge {
     pub caller: HandlerName,
     pub callee: HandlerName,
@@ -123,6 +128,7 @@ impl Edge {
 
 /// Queue of a queued edge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EdgeQueue {
     pub name: String,
     /// Number of messages that wait or are leased.

@@ -51,12 +51,13 @@ macro_rules! endpoints {
         /// The routes of all endpoints.
         pub const ROUTES: &[Route] = &[$($(route!($method $path $($old)?, $role $(, $query)?),)*)*];
 
-        /// Resource, name, summary, query, body, response and status of each of the [`ROUTES`].
+        /// Returns what the OpenAPI document says about each endpoint.
         #[cfg(test)]
-        pub(super) const TEXTS: &[[&str; 7]] = &[$($([
-            $resource, stringify!($name), $summary,
-            stringify!($($query)?), stringify!($($body)?), stringify!($response), stringify!($($status)?),
-        ],)*)*];
+        pub(super) fn rows() -> Vec<openapi_tests::Row> {
+            vec![$($(
+                openapi_tests::Row::new(&$name, $resource, stringify!($name), $summary, stringify!($($status)?)),
+            )*)*]
+        }
     };
 }
 

@@ -11,6 +11,7 @@ pub const ENTRIES_MAX: usize = 1_000;
 
 /// Type of a lifecycle event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum EventKind {
     /// A node's process started or restarted.
@@ -71,6 +72,7 @@ pub enum EventKind {
 
 /// One lifecycle event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LifecycleEvent {
     /// Sequence number since the home node started, which is also the cursor.
     pub number: u64,
@@ -92,6 +94,7 @@ pub struct LifecycleEvent {
 
 /// A placement that became active because of an experiment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ExperimentPlacement {
     pub unix_ms: u64,
     /// True if it had network emulation.
@@ -100,6 +103,7 @@ pub struct ExperimentPlacement {
 
 /// Filters and paging of `event-log`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct EventLogQuery {
     /// Only events of this node.

@@ -17,6 +17,7 @@ use super::traces::TraceSummary;
 /// An event is sent after a change, at most once a second per kind. `placement` and `handlers` are sent at once,
 /// `traces` up to ten times a second.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "event", content = "data", rename_all = "kebab-case")]
 pub enum Event {
     /// All handlers.

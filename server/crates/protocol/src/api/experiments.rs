@@ -18,6 +18,7 @@ pub const LEASE_MS: u64 = 10_000;
 
 /// What an experiment needs of the node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum ExperimentKind {
     /// It changes nothing, goes on after a change of the operator, and can run beside other load tests.
@@ -29,6 +30,7 @@ pub enum ExperimentKind {
 
 /// `POST experiments`: asks for a lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewExperiment {
     pub kind: ExperimentKind,
@@ -38,6 +40,7 @@ pub struct NewExperiment {
 
 /// `PATCH experiments/{id}`: renews a lease.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ExperimentProgress {
     /// What the experiment does now, such as `apart, round 2 of 6`.
@@ -46,6 +49,7 @@ pub struct ExperimentProgress {
 
 /// An experiment that runs or has just ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Experiment {
     /// Identifies its lease. No later start of the node uses it again.
@@ -84,6 +88,7 @@ impl fmt::Display for Experiment {
 
 /// Something that has happened to a node during an experiment, and was no part of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct OutsideChange {
     /// Time since the start of the experiment.
@@ -94,6 +99,7 @@ pub struct OutsideChange {
 
 /// `PUT experiments/{id}/overlay`: all settings of an experiment. What is absent is as the operator has set it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Overlay {
     #[serde(skip_serializing_if = "Option::is_none")]

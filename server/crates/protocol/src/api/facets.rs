@@ -7,6 +7,7 @@ pub const VALUES_MAX: usize = 50;
 
 /// Response of `facets`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Facets {
     /// Number of traces that were counted.
     pub traces: u32,
@@ -30,6 +31,7 @@ pub struct Facets {
 
 /// Values of one property, most frequent first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Facet {
     pub values: Vec<FacetValue>,
     /// Number of omitted values.
@@ -38,6 +40,7 @@ pub struct Facet {
 
 /// One value with its count.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FacetValue {
     /// Value as it is written in a filter or a query.
     pub value: String,

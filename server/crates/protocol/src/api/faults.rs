@@ -20,6 +20,7 @@ pub const CPU_MS_MAX: u64 = 10_000;
 /// Effects on a handler or on its calls, and the time until they end. It is the body of `PUT faults/{handler}`, which
 /// replaces an earlier fault.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Fault {
     /// Time that a call waits before it runs, at most [`DELAY_MS_MAX`]. It waits in its instance, or on its way if the
@@ -163,6 +164,7 @@ impl fmt::Display for Fault {
 
 /// Parameters of `PUT faults/{name}`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct FaultQuery {
     /// The only caller whose calls are affected.
@@ -173,6 +175,7 @@ pub struct FaultQuery {
 
 /// Selects faults of a handler. By default all are selected, also those of a replica or of one caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct FaultSelection {
     /// Only the fault of the calls from this handler.
@@ -186,6 +189,7 @@ pub struct FaultSelection {
 
 /// The fault of a handler, of a replica or of the calls from one caller, as in `GET faults`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HandlerFault {
     /// Handler that is affected, or whose calls are.
     pub handler: HandlerName,

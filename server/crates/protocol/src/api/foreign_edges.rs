@@ -8,6 +8,7 @@ use crate::name::HandlerName;
 
 /// Query parameters of `edges/foreign`. Without them, the report covers all stored traces.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ForeignEdgesQuery {
     /// Only traces that started at or after this time, in ms since the Unix epoch.
@@ -18,6 +19,7 @@ pub struct ForeignEdgesQuery {
 
 /// A period in which traces started. Its ends can be used as `since` and `until` of queries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TimeRange {
     /// Not after the earliest start, in ms since the Unix epoch.
     pub since_unix_ms: u64,
@@ -46,6 +48,7 @@ impl TimeRange {
 
 /// External services and their edges, according to received and imported spans.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ForeignEdges {
     /// Number of stored traces of the period that have external spans.
     pub traces_stored: u64,
@@ -64,6 +67,7 @@ pub struct ForeignEdges {
 
 /// Caller or callee of an external edge. An external service and a handler can have the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EdgeEnd {
     /// Name in any script, without control characters.
     pub name: String,
@@ -75,6 +79,7 @@ pub struct EdgeEnd {
 
 /// Kind of a caller or callee.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum EdgeEndKind {
     /// A handler, or Cleave's ingress.
@@ -89,6 +94,7 @@ pub enum EdgeEndKind {
 
 /// The calls from one caller to one callee in the traces that were read.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ForeignEdge {
     pub caller: EdgeEnd,
     pub callee: EdgeEnd,
@@ -109,6 +115,7 @@ pub struct ForeignEdge {
 
 /// Measured overhead of an edge: the time of the caller's span minus that of the callee's.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ForeignOverhead {
     /// Number of calls in which it was measured.
     pub calls: u64,

@@ -13,6 +13,7 @@ use crate::name::{HandlerName, InterfaceName, NodeName};
 
 /// State of a handler.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum HandlerState {
     /// The file is being read or compiled.
@@ -32,6 +33,7 @@ pub enum HandlerState {
 
 /// Estimated progress of a compilation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Compiling {
     /// Finished part, 0 to 99.
     pub percent: u8,
@@ -65,6 +67,7 @@ crate::enum_names!(HandlerAction {
 
 /// Ability of a function to be called from another process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Remotability {
     /// The types are plain values, so the function can run on any node.
@@ -75,6 +78,7 @@ pub enum Remotability {
 
 /// A function of an interface.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "handlers.Function"))]
 pub struct Function {
     /// Name in WIT.
     pub name: String,
@@ -91,6 +95,7 @@ pub struct Function {
 
 /// An interface that a handler exports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Export {
     /// Interface with its version.
     pub interface: InterfaceName,
@@ -103,6 +108,7 @@ pub struct Export {
 
 /// Provider of an import.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum ImportKind {
     /// The host, within the same process.
@@ -119,6 +125,7 @@ pub enum ImportKind {
 
 /// An interface that a handler imports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Import {
     /// Interface with its version.
     pub interface: InterfaceName,
@@ -147,6 +154,7 @@ pub fn describe_unsupported(imports: &[Import]) -> Option<String> {
 /// Imported functions that no handler provides. The importing handler runs, but its calls to them fail with `not-found`
 /// or wait in their queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MissingImport {
     /// Interface with its version.
     pub interface: InterfaceName,
@@ -160,6 +168,7 @@ pub struct MissingImport {
 
 /// A handler that calls another one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Caller {
     pub handler: HandlerName,
     /// Interface that it imports.
@@ -172,6 +181,7 @@ pub struct Caller {
 
 /// A newer file of a handler that was rejected. The previous version is still running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RefusedFile {
     /// Version as in [`Handler::version`], if the file is a component.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -184,6 +194,7 @@ pub struct RefusedFile {
 
 /// A handler in a list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Handler {
     /// Name that is derived from the file name. If the file cannot have that name, a similar one.
     pub name: HandlerName,
@@ -326,6 +337,7 @@ impl Handler {
 
 /// Wasmtime engine that runs a handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "handlers.Engine"))]
 #[serde(rename_all = "kebab-case")]
 pub enum Engine {
     /// Wasmtime engine for components without async functions.
@@ -347,6 +359,7 @@ crate::enum_names!(InstancePolicy {
 
 /// Live statistics of a handler over all its nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HandlerStats {
     /// Number of calls since the start. A queued call counts when it is delivered.
     pub calls: u64,
@@ -386,6 +399,7 @@ pub struct HandlerStats {
 
 /// `handlers/{name}`: a handler with its WIT.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HandlerDetail {
     #[serde(flatten)]
     pub handler: Handler,
@@ -398,6 +412,7 @@ pub struct HandlerDetail {
 
 /// A protocol whose participants `cleave demo` can deploy as handlers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Lab {
     /// Name, such as `raft`.
     pub name: String,

@@ -10,26 +10,28 @@ pub const TIME_STEPS_MS: [u64; 21] = [
     1_800_000, 3_600_000, 7_200_000, 10_800_000, 21_600_000, 43_200_000, 86_400_000,
 ];
 /// Maximum number of columns.
-pub const COLUMNS_MAX: u32 = 240;
+pub const HEATMAP_COLUMNS_MAX: u32 = 240;
 /// Default maximum number of columns.
 pub const COLUMNS_DEFAULT: u32 = 96;
 /// Maximum number of rows.
-pub const ROWS_MAX: u32 = 60;
+pub const HEATMAP_ROWS_MAX: u32 = 60;
 /// Default maximum number of rows.
 pub const ROWS_DEFAULT: u32 = 24;
 
 /// Parameters of `heatmap` in addition to the filters of `traces` (`TraceQuery` without paging).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(deny_unknown_fields)]
 pub struct HeatmapQuery {
-    /// Maximum number of columns, 1 to [`COLUMNS_MAX`].
+    /// Maximum number of columns, 1 to [`HEATMAP_COLUMNS_MAX`].
     pub columns: Option<u32>,
-    /// Maximum number of rows, 1 to [`ROWS_MAX`].
+    /// Maximum number of rows, 1 to [`HEATMAP_ROWS_MAX`].
     pub rows: Option<u32>,
 }
 
 /// Response of `heatmap`. Columns are time ranges of equal length; rows are duration ranges with a nearly constant ratio.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Heatmap {
     /// Start of the first column, a multiple of `column_ms`.
     pub from_unix_ms: u64,
@@ -71,6 +73,7 @@ fn is_zero(count: &u64) -> bool {
 
 /// A cell with at least one trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HeatmapCell {
     /// Index of the column.
     pub column: u32,

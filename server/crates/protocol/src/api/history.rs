@@ -9,6 +9,7 @@ use crate::transport::Transport;
 
 /// Parameters of `edges/history`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct HistoryQuery {
     /// Number of minutes, 1 to 60, by default 60.
@@ -17,6 +18,7 @@ pub struct HistoryQuery {
 
 /// History in buckets of equal length.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct History {
     /// Length of a bucket: 10,000, or more if there are many edges.
     pub bucket_ms: u64,
@@ -39,6 +41,7 @@ pub struct History {
 
 /// History of one edge. Each list has one entry per bucket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EdgeHistory {
     pub caller: HandlerName,
     pub callee: HandlerName,
@@ -59,6 +62,7 @@ pub struct EdgeHistory {
 
 /// State change of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeEvent {
     /// Time at which the change was observed.
     pub unix_ms: u64,
@@ -73,6 +77,7 @@ pub struct NodeEvent {
 
 /// New state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeChange {
     /// The process is starting.
@@ -89,6 +94,7 @@ pub enum NodeChange {
 
 /// Placement of all handlers from a point in time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PlacementSnapshot {
     /// Time of the change.
     pub unix_ms: u64,

@@ -21,6 +21,7 @@ const DEFAULTS_MAX: usize = 5;
 
 /// Query parameters of `load-tests/proposals`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ProposalsQuery {
     /// Names separated by commas. Each request reaches one of these handlers. Without them, it can reach any.
@@ -30,6 +31,7 @@ pub struct ProposalsQuery {
 
 /// `GET load-tests/proposals`: a request with which handlers can be measured. The most suitable one comes first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Proposal {
     /// `GET /PATH`, or `HANDLER FUNCTION JSON` as for `cleave call`.
     pub request: String,
@@ -40,6 +42,7 @@ pub struct Proposal {
 
 /// Where a proposal is from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum ProposalSource {
     /// The ingress has served this request.
@@ -54,6 +57,11 @@ pub enum ProposalSource {
 
 /// `POST load-tests/call-tokens`: the function that a step of a scenario calls.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "load_requests.CalledFunction")
+)]
 #[serde(deny_unknown_fields)]
 pub struct CalledFunction {
     /// `HANDLER`, or `[HANDLER@]INTERFACE`.
@@ -63,6 +71,7 @@ pub struct CalledFunction {
 
 /// Lets programs on the node's machine call one function at the ingress, until the node restarts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CallToken {
     pub token: String,
 }

@@ -6,6 +6,7 @@ use super::load_tests::LoadWarning;
 
 /// Summary of a stored load test.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct LoadRun {
     /// Number of the run, unique in its folder.
@@ -41,6 +42,7 @@ pub struct LoadRun {
 
 /// Results of one placement. A value that was not measured is `None`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct LoadRunPlacement {
     /// Name of the placement.
@@ -59,6 +61,7 @@ pub struct LoadRunPlacement {
 
 /// Query parameters of `load-runs/{id}/diff`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LoadDiffQuery {
     /// Number of the earlier run.
@@ -67,6 +70,7 @@ pub struct LoadDiffQuery {
 
 /// Query parameters of `load-runs/{id}/report`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LoadReportQuery {
     /// Number of an earlier run. The page then begins with what has changed since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -75,6 +79,7 @@ pub struct LoadReportQuery {
 
 /// `GET load-runs/{id}/diff`: comparison of a run with an earlier one, in the words and tables of `cleave load diff`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LoadDiff {
     /// The result in one sentence.
     pub summary: String,
@@ -84,6 +89,7 @@ pub struct LoadDiff {
 
 /// Part of a comparison: sentences, a table, or both.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LoadDiffSection {
     pub heading: String,
     pub paragraphs: Vec<String>,
@@ -95,6 +101,7 @@ pub struct LoadDiffSection {
 
 /// Column of a table.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LoadDiffColumn {
     pub name: String,
     /// What its cells mean.
@@ -106,6 +113,7 @@ pub struct LoadDiffColumn {
 
 /// Cell of a table.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LoadDiffCell {
     pub text: String,
     /// True for an improvement and false for a regression, which the text says too. Absent for all other cells.

@@ -49,6 +49,7 @@ pub const MORE_OPTIONS: [&str; 20] = [
 
 /// `POST load-tests`: options of `cleave load`. Missing ones have its defaults.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct LoadTestRequest {
     /// Name under which the run is stored.
@@ -92,6 +93,7 @@ pub struct LoadTestRequest {
 
 /// A placement with the name that the report uses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ComparedPlacement {
     /// Letters, digits and hyphens.
@@ -101,6 +103,7 @@ pub struct ComparedPlacement {
 
 /// State of a load test.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum LoadTestState {
     #[default]
@@ -113,6 +116,7 @@ pub enum LoadTestState {
 
 /// `GET load-tests`: the current load test, or the last one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LoadTestStatus {
     /// Absent if none was started since the node started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -127,6 +131,7 @@ pub struct LoadTestStatus {
 
 /// A load test that this node started.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct LoadTest {
     pub state: LoadTestState,
@@ -162,6 +167,7 @@ pub struct LoadTest {
 
 /// Results of one second.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct LoadTestSecond {
     /// Part of the test, such as `apart, round 2 of 6`.
@@ -180,6 +186,7 @@ pub struct LoadTestSecond {
 
 /// `GET load-runs/{id}/summary`: the result in a few sentences.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct LoadSummary {
     /// The most important result.
@@ -197,6 +204,7 @@ pub struct LoadSummary {
 
 /// A reason to distrust a run, or a check that it failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LoadWarning {
     pub kind: LoadWarningKind,
     /// True if the times of the run are not reliable. Then the report gives no advice.
@@ -207,6 +215,7 @@ pub struct LoadWarning {
 
 /// Cause of a warning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum LoadWarningKind {
     /// The target did not keep up with the load, or had hardly a free CPU core.
@@ -253,6 +262,7 @@ impl LoadWarningKind {
 
 /// How the median duration of one operation differs between the base and another placement.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct OperationAnswer {
     /// Name of the operation.
@@ -272,6 +282,7 @@ pub struct OperationAnswer {
 
 /// Verdict on one operation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum OperationChange {
     Longer,

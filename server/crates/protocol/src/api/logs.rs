@@ -13,6 +13,7 @@ pub const SEARCH_BYTES_MAX: usize = 1_024;
 
 /// Minimum severity of a line. Output on stdout counts as `info`, output on stderr as `warn`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 #[repr(u8)]
 pub enum Severity {
@@ -45,6 +46,7 @@ impl Severity {
 
 /// Filters and paging. A line must match all filters.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LogQuery {
     /// Only lines of this handler.
@@ -74,6 +76,7 @@ pub struct LogQuery {
 /// Each node sends its lines in batches. So lines of several nodes can be some tenths of a second out of order: sort them
 /// by `unix_ns` to show them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LogPage {
     pub items: Vec<LogLine>,
     /// Cursor of the next page, absent on the last one. Pass it as `before`, or as `after` if the query has `after`.
@@ -87,6 +90,7 @@ pub struct LogPage {
 
 /// A log line in a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LogLine {
     /// Number of the line, in the order of arrival on the home node. It is also the cursor.
     pub id: u64,

@@ -7,6 +7,7 @@ use crate::name::{MachineName, NodeName};
 
 /// State of a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum MachineState {
     /// The machine belongs to the cluster, but the home node has not reached it since its own start.
@@ -31,6 +32,7 @@ crate::enum_names!(MachineState {
 
 /// `GET machines`: a machine. That of the home node comes first.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Machine {
     pub name: MachineName,
     /// True for the machine of the home node.
@@ -61,6 +63,7 @@ pub struct Machine {
 
 /// `PUT machines/{name}/draining`: whether the handlers of a machine move to others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Draining {
     pub draining: bool,
@@ -68,6 +71,7 @@ pub struct Draining {
 
 /// `GET machine-tokens`: a token with which machines can join, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MachineToken {
     /// Identifies the token. It is a part of it.
     pub id: String,
@@ -83,6 +87,7 @@ pub struct MachineToken {
 
 /// `POST machine-tokens`. Without any field, one machine can join within an hour.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct NewMachineToken {
     /// Note for the list of tokens.
@@ -105,6 +110,7 @@ impl Default for NewMachineToken {
 
 /// Response to `POST machine-tokens`. Only this response contains the token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CreatedMachineToken {
     pub id: String,
     pub token: String,

@@ -6,6 +6,7 @@ use crate::name::{HandlerName, MachineName, NodeName};
 
 /// Parameters of `map`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MapQuery {
     /// Width of the frame in pixels, 200 to 8,000.
@@ -23,6 +24,7 @@ pub const GRAPH_LINES_MAX: usize = 1_000;
 
 /// Body of `map/layout`: boxes and lines to arrange like handlers and their calls. The names only identify them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MapGraph {
     /// Width of the frame in pixels, 200 to 8,000.
@@ -37,6 +39,7 @@ pub struct MapGraph {
 
 /// Box of a [`MapGraph`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct GraphBox {
     pub name: HandlerName,
@@ -47,6 +50,7 @@ pub struct GraphBox {
 
 /// Line of a [`MapGraph`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct GraphLine {
     pub caller: HandlerName,
@@ -57,6 +61,7 @@ pub struct GraphLine {
 
 /// Rectangle in pixels from the top left corner.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Rect {
     /// Left edge.
     pub x: f64,
@@ -70,6 +75,7 @@ pub struct Rect {
 
 /// Positions of all boxes and lines.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MapLayout {
     /// Total width. It exceeds the frame if the boxes do not fit.
     pub width: f64,
@@ -93,6 +99,7 @@ pub struct MapLayout {
 
 /// Box of a machine, around those of its nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MachineBox {
     pub name: MachineName,
     pub rect: Rect,
@@ -100,6 +107,7 @@ pub struct MachineBox {
 
 /// Box of a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeBox {
     /// Node, or `nowhere` for handlers that no node runs.
     pub name: NodeName,
@@ -108,6 +116,7 @@ pub struct NodeBox {
 
 /// Box of a handler, inside that of its node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HandlerBox {
     pub name: HandlerName,
     pub node: NodeName,
@@ -116,6 +125,7 @@ pub struct HandlerBox {
 
 /// Box of a database or a TCP server, outside those of all nodes and machines.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ExternalBox {
     /// `db:NAME` or `tcp:HOST:PORT`.
     pub name: HandlerName,
@@ -124,6 +134,7 @@ pub struct ExternalBox {
 
 /// Line for all calls from one handler to one callee. Imports and granted databases have a line before the first call.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MapLine {
     pub caller: HandlerName,
     pub callee: HandlerName,

@@ -7,6 +7,7 @@ use crate::api::queues::MessageState;
 /// Selects messages of a queue: `{"all": true}`, or at least one condition. All given conditions must match, and none
 /// can be empty or `null`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MessageSelector {
     /// Selects all messages. It cannot be combined with conditions.
@@ -57,6 +58,7 @@ impl MessageSelector {
 /// Deprecated: use [`MessageSelector`]. All given conditions must match; without conditions, all messages do. A string
 /// cannot be empty, and no value can be `null`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MessageSelection {
     /// Ids of the messages. Empty means all.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// Kind of a [`NextStep`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum NextStepKind {
     /// The code is a URL that reaches the handler.
@@ -20,6 +21,7 @@ pub enum NextStepKind {
 
 /// A way to reach a handler, or something that it lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NextStep {
     pub kind: NextStepKind,
     /// Description in lower case, without a full stop.

@@ -6,6 +6,7 @@ use crate::name::{HandlerName, NodeName};
 
 /// State of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeState {
     /// The process runs but is not ready yet.
@@ -27,6 +28,7 @@ crate::enum_names!(NodeState {
 
 /// Validity of the certificate by which a node is authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CertificateValidity {
     /// Time of issue.
     pub issued_unix_ms: u64,
@@ -38,6 +40,7 @@ pub struct CertificateValidity {
 
 /// `GET nodes/usage`: samples of the last two minutes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UsageHistory {
     /// Time between two samples.
     pub interval_ms: u64,
@@ -48,6 +51,7 @@ pub struct UsageHistory {
 /// Samples of one node, oldest first. The newest samples of all nodes were taken at the same time.
 /// A sample that is not known is null.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeUsage {
     pub name: NodeName,
     /// CPU usage as a share of one core.
@@ -61,6 +65,7 @@ pub struct NodeUsage {
 
 /// A `cleave` process.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Node {
     /// `home`, or the name of its handler or group.
     pub name: NodeName,

@@ -7,49 +7,51 @@ mod schemas;
 use std::fmt::Write as _;
 use std::path::Path;
 
+use schemars::generate::Contract;
+use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Value, json};
 
-use super::endpoint::Route;
-use super::endpoints::{ROUTES, TEXTS};
-use schemas::{Direction, Schemas};
+use super::endpoint::{Endpoint, Route};
+use super::endpoints::{self, rows};
+use super::{problem, queues};
+pub(super) use schemas::add_mode_aliases;
+use schemas::{Body, Content, schema};
 
 const PREFIX: &str = "/api/v1";
 
-/// A row of the table. Types are source text, and empty if there is none.
-struct Row {
+/// A row of the table.
+pub(super) struct Row {
     route: Route,
     resource: &'static str,
     name: &'static str,
     summary: &'static str,
-    query: &'static str,
-    body: &'static str,
-    response: &'static str,
+    /// Empty for the usual one.
     status: &'static str,
-}
-
-fn rows() -> Vec<Row> {
-    let row = |(route, texts): (&Route, &[&'static str; 7])| {
-        let [resource, name, summary, query, body, response, status] = *texts;
-        let status = match (status, response) {
-            ("", "()") => "204",
-            ("", _) => "200",
-            _ => status,
-        };
-        Row {
-            route: *route,
-            resource,
-            name,
-            summary: summary.trim(),
-            query,
-            body,
-            response,
-            status,
-        }
-    };
-    ROUTES.iter().zip(TEXTS).map(row).collect()
+    query: fn(&mut SchemaGenerator) -> Vec<Value>,
+    body: fn(&mut SchemaGenerator) -> Content,
+    response: fn(&mut SchemaGenerator) -> Content,
 }
 
 impl Row {
+    pub(super) fn new<Q: JsonSchema, B: Body, R: Body, const MISSING: usize>(
+        endpoint: &Endpoint<Q, B, R, MISSING>,
+        resource: &'static str,
+        name: &'static str,
+        summary: &'static str,
+        status: &'static str,
+    ) -> Self {
+        Self {
+            route: endpoint.route,
+            resource,
+            name,
+            summary: summary.trim(),
+            status,
+            query: schemas::query_parameters::<Q>,
+            body: B::content,
+            response: R::content,
+        }
+    }
+
     fn role(&self) -> String {
         format!("{:?}", self.route.role).to_lowercase()
     }
@@ -57,19 +59,19 @@ impl Row {
     /// Generated clients name their methods after this. So a deprecated endpoint keeps its id, and its successor gets
     /// another one.
     fn operation_id(&self) -> String {
-        let is_successor = TEXTS
+        let is_successor = rows()
             .iter()
-            .any(|[_, name, ..]| name.strip_suffix("_DEPRECATED") == Some(self.name));
+            .any(|row| row.name.strip_suffix("_DEPRECATED") == Some(self.name));
         let id = self.name.trim_end_matches("_DEPRECATED").to_lowercase();
         if is_successor { format!("{id}_v2") } else { id }
     }
 
     /// Returns true if the body can also be a list, which gets a list as its response.
     fn accepts_list(&self) -> bool {
-        self.body.ends_with("SendRequest")
+        [endpoints::SEND_MESSAGE.route, endpoints::PUBLISH_MESSAGE.route].contains(&self.route)
     }
 
-    fn parameters(&self, schemas: &mut Schemas) -> Vec<Value> {
+    fn parameters(&self, generator: &mut SchemaGenerator) -> Vec<Value> {
         let segments: Vec<&str> = self.route.path.split('/').collect();
         let in_path = segments.windows(2).filter_map(|pair| {
             let name = pair[1].strip_prefix('{')?.strip_suffix('}')?;
@@ -78,9 +80,7 @@ impl Row {
             Some(json!({ "name": name, "in": "path", "required": true, "schema": { "type": kind } }))
         });
         let mut parameters: Vec<Value> = in_path.collect();
-        if !self.query.is_empty() {
-            parameters.extend(schemas.query_parameters(self.query));
-        }
+        parameters.extend((self.query)(generator));
         // These take the filters of the list of traces, but have no pages.
         if matches!(self.name, "HEATMAP" | "FACETS") {
             parameters.retain(|parameter| parameter["name"] != "limit" && parameter["name"] != "before");
@@ -88,59 +88,63 @@ impl Row {
         parameters
     }
 
-    fn request_body(&self, schemas: &mut Schemas) -> Option<Value> {
-        let mut schema = |text| schemas.of(text, Direction::Request);
-        let content = match self.body {
-            "" if self.route.method != "POST" => return None,
+    fn request_body(&self, generator: &mut SchemaGenerator) -> Option<Value> {
+        let content = match (self.body)(generator) {
+            Content::None if self.route.method != "POST" => return None,
             // The server requires the media type, which clients send only with a body.
-            "" => json!({ "application/json": { "schema": { "type": "object", "maxProperties": 0 } } }),
-            "Wasm" => json!({ "application/wasm": {} }),
-            one if self.accepts_list() => {
-                let mut list = schema("Vec<queues::SendRequest>");
-                list["maxItems"] = super::queues::SEND_MAX.into();
-                json!({ "application/json": { "schema": { "anyOf": [schema(one), list] } } })
+            Content::None => {
+                json!({ "application/json": { "schema": { "type": "object", "maxProperties": 0 } } })
             }
-            body => json!({ "application/json": { "schema": schema(body) } }),
+            Content::Wasm => json!({ "application/wasm": {} }),
+            Content::Json(one) if self.accepts_list() => {
+                let list = json!({ "type": "array", "items": one, "maxItems": queues::SEND_MAX });
+                json!({ "application/json": { "schema": { "anyOf": [one, list] } } })
+            }
+            Content::Json(body) => json!({ "application/json": { "schema": body } }),
+            _ => panic!("`{}` has the body of a response", self.name),
         };
         Some(json!({ "required": true, "content": content }))
     }
 
-    fn success(&self, schemas: &mut Schemas) -> Value {
-        let mut schema = |text| schemas.of(text, Direction::Response);
-        let (description, media_type, schema) = match self.response.split('<').next().map(str::trim) {
-            Some("()") => return json!({ "description": "Success, without a body." }),
-            Some("Html") => ("The page.", "text/html", json!({ "type": "string" })),
-            Some("EventStream") => (
+    /// Returns the status of a success, and its description.
+    fn success(&self, generator: &mut SchemaGenerator) -> (&'static str, Value) {
+        let status = |usual| if self.status.is_empty() { usual } else { self.status };
+        let (description, media_type, schema) = match (self.response)(generator) {
+            Content::None => {
+                return (
+                    status("204"),
+                    json!({ "description": "Success, without a body." }),
+                );
+            }
+            Content::Html => ("The page.", "text/html", json!({ "type": "string" })),
+            Content::Events(event) => (
                 "The schema describes one event, with its `data` parsed as JSON.",
                 "text/event-stream",
-                schema(self.response),
+                event,
             ),
-            Some("JsonLines") => (
-                "The schema describes one line.",
-                "application/x-ndjson",
-                schema(self.response),
-            ),
-            _ if self.accepts_list() => (
+            Content::JsonLines(line) => ("The schema describes one line.", "application/x-ndjson", line),
+            Content::Json(one) if self.accepts_list() => (
                 "One result, or a list with a result for each message.",
                 "application/json",
-                json!({ "anyOf": [schema(self.response), schema("Vec<queues::SendResult>")] }),
+                json!({ "anyOf": [one, schema::<Vec<queues::SendResult>>(generator)] }),
             ),
-            _ => ("Success.", "application/json", schema(self.response)),
+            Content::Json(body) => ("Success.", "application/json", body),
+            Content::Wasm => panic!("`{}` has the response of a request", self.name),
         };
-        json!({ "description": description, "content": { media_type: { "schema": schema } } })
+        let response = json!({ "description": description, "content": { media_type: { "schema": schema } } });
+        (status("200"), response)
     }
 }
 
 fn openapi() -> String {
-    let rows = rows();
-    let mut schemas = Schemas::read();
-    // Requests come first, because a type that is also a response must get their less strict schema.
-    let requests: Vec<_> = rows
-        .iter()
-        .map(|row| (row.parameters(&mut schemas), row.request_body(&mut schemas)))
-        .collect();
+    let mut of_requests = schemas::generator(Contract::Deserialize);
+    let mut of_responses = schemas::generator(Contract::Serialize);
     let mut paths = json!({});
-    for (row, (parameters, body)) in rows.iter().zip(requests) {
+    for row in rows() {
+        let parameters = row.parameters(&mut of_requests);
+        let body = row.request_body(&mut of_requests);
+        let (status, success) = row.success(&mut of_responses);
+
         let id = row.operation_id();
         let method = row.route.method.to_lowercase();
         let mut operation = json!({
@@ -149,7 +153,7 @@ fn openapi() -> String {
             "tags": [row.resource],
             "x-role": row.role(),
             "responses": {
-                row.status: row.success(&mut schemas),
+                status: success,
                 "default": { "$ref": "#/components/responses/Problem" },
             },
         });
@@ -170,7 +174,7 @@ fn openapi() -> String {
             paths[old_path][&method] = operation;
         }
     }
-    let problem = schemas.of("problem::Problem", Direction::Response);
+    let problem = schema::<problem::Problem>(&mut of_responses);
     let mut document = json!({
         "openapi": "3.1.0",
         "info": {
@@ -187,7 +191,7 @@ fn openapi() -> String {
                 "description": "A failure, as in RFC 9457.",
                 "content": { "application/problem+json": { "schema": problem } },
             } },
-            "schemas": schemas.into_components(),
+            "schemas": schemas::components(of_requests, of_responses),
         },
     });
     // The order must not depend on the features of `serde_json`.

@@ -13,6 +13,7 @@ pub const HOPS_MAX: usize = 8;
 /// `traces/{id}/path`: producer, wait and consumer on one timeline. Times are in ns after the start of the first
 /// segment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TracePath {
     /// Traces on the path, each after the one that it continues.
     pub legs: Vec<PathSegment>,
@@ -24,6 +25,7 @@ pub struct TracePath {
 
 /// One trace on the path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PathSegment {
     pub trace_id: TraceId,
     /// Name of the root span.
@@ -48,6 +50,7 @@ pub struct PathSegment {
 
 /// Origin of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PathStart {
     /// Index of the segment that sent the message.
     pub leg: u32,
@@ -59,6 +62,7 @@ pub struct PathStart {
 
 /// Part of a segment's critical path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PathPart {
     pub handler: String,
     pub start_ns: u64,

@@ -16,6 +16,7 @@ pub const REPLICAS_MAX: u32 = 16;
 
 /// Assignment of handlers to nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(transform = super::openapi_tests::add_mode_aliases))]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
     /// All handlers run on the home node.
@@ -67,6 +68,7 @@ impl Mode {
 
 /// A placement: the body of `PUT placement`, and `[placement]` of `cleave.toml` with the `replicas` of its handlers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Placement {
     /// Assignment of handlers to nodes.
@@ -222,6 +224,7 @@ impl fmt::Display for Placement {
 
 /// `PATCH placement`: changes the number of replicas. All other settings stay.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Scale {
     /// Number of replicas by handler, 1 to [`REPLICAS_MAX`] each.
@@ -230,6 +233,7 @@ pub struct Scale {
 
 /// Response 202 to `PUT placement`, `PATCH placement` and `POST nodes/{name}/drain`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Accepted {
     /// Generation of the change. It is applied when `GET placement` reports this number as `actual_generation`.
     pub generation: u64,
@@ -237,6 +241,7 @@ pub struct Accepted {
 
 /// `GET placement`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PlacementStatus {
     /// Number of the desired placement, which grows by one with each accepted change.
     pub generation: u64,
@@ -275,6 +280,7 @@ impl PlacementStatus {
 
 /// Current and desired nodes of a handler.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HandlerPlace {
     /// Node that runs it; with several replicas, the first one.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -31,6 +31,7 @@ const PERIODS: [(&str, u64); 3] = [("s", 1_000), ("min", 60_000), ("h", 3_600_00
 
 /// `GET policies`: all settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PolicySettings {
     /// False if no policy applies, whatever the other fields say.
     pub enabled: bool,
@@ -58,6 +59,7 @@ impl PolicySettings {
 
 /// The policy of an edge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EdgePolicySetting {
     pub edge: EdgeName,
     pub policy: EdgePolicy,
@@ -68,6 +70,7 @@ pub struct EdgePolicySetting {
 
 /// The rate limit of a route of the ingress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RouteLimit {
     /// A key of `routes` in `[ingress]`, or `/` for `root`.
@@ -78,6 +81,7 @@ pub struct RouteLimit {
 
 /// `PUT policies`: missing fields keep their values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PolicyChange {
     /// False turns off every policy, also those of edges and routes.
@@ -92,6 +96,7 @@ pub struct PolicyChange {
 
 /// `PUT policies/edge`: replaces the policy of an edge. Missing fields are removed from it, except the timeout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct EdgePolicyChange {
     pub edge: EdgePattern,
@@ -176,6 +181,7 @@ pub fn check_range<T: PartialOrd + fmt::Display>(
 
 /// What a policy has done to the calls of an edge in the last seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum PolicyAction {
     Shedding,

@@ -14,6 +14,7 @@ use crate::format::{count, duration, rough_duration};
 
 /// What to predict. Without `merge`, `split` and `batch`, the report ranks the boundaries.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct PredictionRequest {
     /// Groups of at least two services, each of which becomes one process. Modules of `split` can form a group too.
@@ -59,6 +60,7 @@ impl PredictionRequest {
 
 /// Query parameters of `predictions/report`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PredictionReportQuery {
     /// The body of `predictions`, as JSON. Without it, the report ranks the boundaries.
@@ -67,6 +69,7 @@ pub struct PredictionReportQuery {
 
 /// The response to a [`PredictionRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Prediction {
     /// Version of this format. New fields do not change it.
     pub schema: u32,
@@ -153,6 +156,7 @@ pub struct Prediction {
 
 /// Something that an estimate takes for granted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Assumption {
     pub name: String,
     /// What is assumed, and why.
@@ -161,6 +165,7 @@ pub struct Assumption {
 
 /// The calls that a change concerns in an average request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CallSum {
     /// Number of those on the critical path.
     pub in_sequence: f64,
@@ -178,6 +183,7 @@ pub struct CallSum {
 
 /// What the tracers of `cleave record` saw and missed. Jobs and tests count as requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct RecordingSummary {
     /// Number of requests that ended: the sum of the next four.
@@ -206,6 +212,7 @@ pub struct RecordingSummary {
 
 /// A file that a tracer could not instrument.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UnseenFile {
     /// Its path in the project.
     pub file: String,
@@ -214,6 +221,7 @@ pub struct UnseenFile {
 
 /// A table, and where its model is defined.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ModelTable {
     pub table: String,
     /// The path in the project.
@@ -225,6 +233,7 @@ pub struct ModelTable {
 
 /// Latency of one kind of request, now and after the change.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PredictedOperation {
     /// Name of the first span.
     pub name: String,
@@ -260,6 +269,7 @@ pub struct PredictedOperation {
 /// An estimated change in ns; a gain is negative. The smaller end has what was measured of the calls, and the larger one
 /// adds what is assumed. Both include the sampling error.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ChangeRange {
     pub low: i64,
     pub high: i64,
@@ -305,6 +315,7 @@ impl fmt::Display for ChangeRange {
 
 /// Something that stands in the way of a change, or limits its gain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Finding {
     pub kind: FindingKind,
     pub text: String,
@@ -317,6 +328,7 @@ pub struct Finding {
 
 /// Kinds of [`Finding`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum FindingKind {
     Waiting,
@@ -330,6 +342,7 @@ pub enum FindingKind {
 
 /// Median and 99th percentile, in ns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LatencyQuantiles {
     pub p50: u64,
     /// It needs 100 values.
@@ -339,6 +352,7 @@ pub struct LatencyQuantiles {
 
 /// Cost of a new call between processes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NewCallCost {
     /// Number of remote calls in the traces from which it is drawn; 0 if the request stated it.
     pub calls: u64,
@@ -386,6 +400,7 @@ impl fmt::Display for NewCallCost {
 
 /// Calls from one service, module or broker to another one, or to a database.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PricedEdge {
     pub caller: String,
     pub callee: String,
@@ -416,6 +431,7 @@ pub struct PricedEdge {
 
 /// What the calls of an edge are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum PricedEdgeKind {
     /// Calls between services.
@@ -432,6 +448,7 @@ pub enum PricedEdgeKind {
 
 /// One possible change, and its effect.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RankedBoundary {
     /// What to merge or to split off.
     pub names: Vec<String>,
@@ -456,6 +473,7 @@ pub struct RankedBoundary {
 
 /// A module, with a service whose spans have it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ServiceModule {
     pub service: String,
     pub name: String,
@@ -466,6 +484,7 @@ pub struct ServiceModule {
 
 /// An attribute that divides the spans of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ModuleAttribute {
     /// The value for `by`.
     pub by: String,
@@ -477,6 +496,7 @@ pub struct ModuleAttribute {
 
 /// A call or a statement that one request of a service, or one call of a module, makes at least five times.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CallLoop {
     pub caller: String,
     pub callee: String,
@@ -496,6 +516,7 @@ pub struct CallLoop {
 
 /// A table that several services or modules use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CommonTable {
     pub database: String,
     pub table: String,
@@ -513,6 +534,7 @@ pub struct CommonTable {
 
 /// Something that the traces lack.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TraceGap {
     pub kind: TraceGapKind,
     /// Number of spans that are not usable for this reason. Each span has at most one reason.
@@ -524,6 +546,7 @@ pub struct TraceGap {
 
 /// Kinds of [`TraceGap`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum TraceGapKind {
     NoSpanKinds,

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Body of every failed response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Problem {
     /// Summary in a few words.
     pub title: String,
@@ -29,6 +30,7 @@ pub struct Problem {
 
 /// A syntax error in a query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SyntaxError {
     /// Position in characters, from 1.
     pub at: usize,

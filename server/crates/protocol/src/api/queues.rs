@@ -9,6 +9,7 @@ use crate::span::Link;
 
 /// State of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum MessageState {
     /// It can be leased as soon as it is due.
@@ -30,6 +31,7 @@ crate::enum_names!(MessageState {
 
 /// A queue in a list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Queue {
     /// Name, such as `checkout.email`.
     pub name: QueueName,
@@ -109,6 +111,7 @@ impl Queue {
 
 /// Queue engine with the durability that it guarantees.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "queues.Engine"))]
 pub struct Engine {
     /// Name and version, such as `Redis 7.2.4`.
     pub name: String,
@@ -129,6 +132,7 @@ pub struct Engine {
 
 /// `GET queues/{name}`: a queue with its recent history.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct QueueDetail {
     pub queue: Queue,
     /// One entry per minute since the start, at most 60, oldest first. The last one is incomplete.
@@ -137,6 +141,7 @@ pub struct QueueDetail {
 
 /// Events of a queue in one minute.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct QueueMinute {
     /// Start of the minute.
     pub at_unix_ms: i64,
@@ -170,6 +175,7 @@ impl Queue {
 
 /// A message without its body.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Message {
     pub id: i64,
     pub queue: QueueName,
@@ -207,6 +213,7 @@ pub struct Message {
 
 /// `GET queues/{name}/messages/{id}`: a message with its content.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MessageDetail {
     pub message: Message,
     /// Handler that sent it.
@@ -221,6 +228,7 @@ pub struct MessageDetail {
 
 /// Content of a plain message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Body {
     Text(String),
@@ -230,6 +238,7 @@ pub enum Body {
 
 /// A failed attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Attempt {
     pub ended_unix_ms: i64,
     pub error: LastError,
@@ -239,6 +248,7 @@ pub struct Attempt {
 
 /// Error of an attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LastError {
     /// Name of a [`crate::ErrorCode`], `err` for an error that the callee returned, or `lease-expired`.
     pub code: String,
@@ -247,6 +257,7 @@ pub struct LastError {
 
 /// Parameters of `GET queues/{name}/messages`: the conditions of a [`MessageSelector`], and the page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MessageQuery {
     pub state: Option<MessageState>,
@@ -266,6 +277,7 @@ pub struct MessageQuery {
 
 /// Response of `retry`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RetryResult {
     /// Number of messages that are queued again.
     pub retried: u64,
@@ -273,6 +285,7 @@ pub struct RetryResult {
 
 /// Response of `delete`, `count` and `replay`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MessageCount {
     pub messages: u64,
 }
@@ -285,6 +298,7 @@ pub const SEND_MAX: usize = 1_000;
 /// The body can also be a list of up to [`SEND_MAX`] messages. Those with the same order key keep their order. The response
 /// is then a list with a [`SendResult`] for each message.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SendRequest {
     /// Content as a string. Use either this or `base64`.
@@ -309,6 +323,7 @@ pub struct SendRequest {
 
 /// Response of a sent message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Sent {
     /// Id in the queue, or offset in the topic.
     pub id: i64,
@@ -320,6 +335,7 @@ pub struct Sent {
 
 /// What became of a message of a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum SendResult {
     Sent(Sent),
@@ -332,6 +348,7 @@ pub enum SendResult {
 /// `PATCH queues/{name}/messages/{id}`: changes a message that waits or is dead. Missing fields keep their value. The
 /// response is the changed message as [`MessageDetail`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MessageEdit {
     /// Arguments of a call as JSON.
@@ -354,6 +371,7 @@ pub struct MessageEdit {
 
 /// `PUT queues/{name}/paused`. The response has the same content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Paused {
     pub paused: bool,
@@ -362,6 +380,7 @@ pub struct Paused {
 /// `POST queues/{name}/move`: stores the messages of a queue in another queue engine from now on, and copies the
 /// present ones. The response is a [`QueueMove`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MoveRequest {
     /// Value of the key `engine` in `cleave.toml`, such as `redis://host`.
@@ -370,6 +389,7 @@ pub struct MoveRequest {
 
 /// `GET queues/{name}/move`: the last move of a queue to another queue engine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct QueueMove {
     /// The engines, without their passwords.
     pub from: String,
@@ -394,6 +414,7 @@ pub struct QueueMove {
 
 /// `POST queues/{name}/replay`: the queue receives messages of its topic again. The response is their [`MessageCount`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum ReplayRequest {
     /// All kept messages.
@@ -408,6 +429,7 @@ pub enum ReplayRequest {
 
 /// A topic in `GET topics`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Topic {
     pub name: QueueName,
     /// Number of kept messages.
@@ -433,6 +455,7 @@ impl Topic {
 
 /// Queue that receives the messages of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Subscriber {
     pub queue: QueueName,
     /// Offset of the last message that the queue has received.
@@ -447,6 +470,7 @@ pub struct Subscriber {
 /// `DELETE` on the path in its `Location` header leases no more messages. The response then ends after the running
 /// attempts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct WorkRequest {
     /// Handler for plain messages, instead of that of the queue.
@@ -471,6 +495,7 @@ pub struct WorkRequest {
 
 /// Event of a foreground consumer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case", tag = "event")]
 pub enum WorkEvent {
     /// An attempt has started.
@@ -494,6 +519,7 @@ pub enum WorkEvent {
 
 /// Outcome of an attempt of a foreground consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum WorkOutcome {
     Done,

@@ -29,6 +29,7 @@ pub const EVENTS_MAX: usize = 500;
 
 /// Identifies a row: its span, or for a summary row `r` and the span of its first call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
 pub struct RowKey {
     /// Span of the row; for a call, the client span.
@@ -75,6 +76,7 @@ impl From<RowKey> for String {
 
 /// Parameters of `rows`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RowsQuery {
     /// Index of the first row among the visible ones, by default 0.
@@ -104,6 +106,7 @@ pub struct RowsQuery {
 
 /// `traces/{id}/rows`: a window of a trace's rows, in tree order.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Rows {
     /// Total number of visible rows.
     pub total: u64,
@@ -125,6 +128,7 @@ pub struct Rows {
 
 /// Style of a row's bar.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum RowBar {
     /// Work within one process.
@@ -137,6 +141,7 @@ pub enum RowBar {
 
 /// One row.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TraceRow {
     pub key: RowKey,
     /// Server span of the call, if it was recorded.
@@ -182,6 +187,7 @@ impl TraceRow {
 
 /// Calls that a summary row represents.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RowRepeats {
     /// Number of calls.
     pub count: u64,
@@ -195,6 +201,7 @@ pub struct RowRepeats {
 
 /// Trace in which a message was processed. It can be the trace that sent it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConsumerTrace {
     pub trace_id: TraceId,
     /// Time that the message waited.
@@ -203,6 +210,7 @@ pub struct ConsumerTrace {
 
 /// Part of the critical path within one row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CriticalSegment {
     /// Index of the row among the visible ones.
     pub row: u64,
@@ -212,6 +220,7 @@ pub struct CriticalSegment {
 
 /// Position of a requested span.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LocatedSpan {
     /// Index of its row.
     pub row: u64,
@@ -222,6 +231,7 @@ pub struct LocatedSpan {
 
 /// Summary of a trace.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TraceHead {
     /// Summary as in the list of traces.
     pub summary: TraceSummary,
@@ -248,6 +258,7 @@ pub struct TraceHead {
 
 /// Share of a handler in the critical path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PathShare {
     pub handler: String,
     /// Its time on the critical path.
@@ -258,6 +269,7 @@ pub struct PathShare {
 
 /// Parameters of `overview`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct OverviewQuery {
     /// Number of columns, 16 to [`COLUMNS_MAX`], by default 256.
@@ -274,6 +286,7 @@ pub struct OverviewQuery {
 
 /// `traces/{id}/overview`: a trace, or a part of it, reduced to the size of a screen.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Overview {
     /// Start of the time range.
     pub from: u64,
@@ -292,6 +305,7 @@ pub struct Overview {
 
 /// Consecutive columns of one level in which the same call, or calls of the same handler, take most of the time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Run {
     /// First column.
     pub at: u32,
@@ -322,6 +336,7 @@ fn is_none(count: &u32) -> bool {
 
 /// `traces/{id}/spans/{span}`: one row with all recorded data. Its critical path is limited to 500 parts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CallDetail {
     pub key: RowKey,
     /// Span of the row; for a call, the client span.
@@ -340,6 +355,7 @@ pub struct CallDetail {
 
 /// `traces/{id}/events`: the events and log lines that are stored in the spans of a trace.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TraceEvents {
     /// At most 500 events, oldest first, from the first 500 spans that have any.
     pub items: Vec<LogRecord>,

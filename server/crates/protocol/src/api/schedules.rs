@@ -6,6 +6,7 @@ use crate::name::QueueName;
 
 /// A schedule in `GET schedules`: a message that is sent regularly.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Schedule {
     /// Name, such as `daily-report`.
     pub name: QueueName,

@@ -12,6 +12,7 @@ pub const TRACES_MAX: usize = 10_000;
 
 /// Response of `search`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SearchResult {
     pub summary: SearchSummary,
     /// A page of the counted traces.
@@ -22,6 +23,7 @@ pub struct SearchResult {
 
 /// How much of the store a search has covered.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum SearchCoverage {
     /// All stored traces.
@@ -35,6 +37,7 @@ pub enum SearchCoverage {
 
 /// Number, period and durations of the traces that a search has found. Times are 0 if there is none.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SearchSummary {
     pub coverage: SearchCoverage,
     /// Number of traces.

@@ -11,6 +11,7 @@ use crate::{InvalidInput, invalid};
 
 /// A trace in a list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TraceSummary {
     pub trace_id: TraceId,
     /// Name of the root span, such as `POST /cart/checkout`.
@@ -55,6 +56,7 @@ fn is_zero(count: &u32) -> bool {
 
 /// `traces/{id}`: at most [`SPANS_MAX`] spans in tree order (depth first, by start).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TraceDetail {
     /// Summary as in the list of traces.
     pub summary: TraceSummary,
@@ -72,6 +74,7 @@ pub const SPANS_MAX: usize = 10_000;
 
 /// A span with its position in the tree.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SpanRow {
     pub span: Span,
     /// Number of levels below the root.
@@ -89,6 +92,7 @@ pub struct SpanRow {
 
 /// A trace that is linked to another one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LinkedTrace {
     /// Id of the linked trace.
     pub trace_id: TraceId,
@@ -113,6 +117,7 @@ pub struct LinkedTrace {
 
 /// `traces`: one page of traces, last arrived first.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TracePage {
     pub items: Vec<TraceSummary>,
     /// Cursor of the next page (`?before=`), absent on the last one.
@@ -126,6 +131,7 @@ pub struct TracePage {
 
 /// `traces/{id}/find`: spans of a trace that match a query, sorted by start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FoundSpans {
     /// Total number of matching spans.
     pub total: u32,
@@ -138,6 +144,7 @@ pub struct FoundSpans {
 
 /// A span that matches a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FoundSpan {
     pub span_id: SpanId,
     pub start_unix_ns: u64,
@@ -145,6 +152,7 @@ pub struct FoundSpan {
 
 /// Parameters of `traces/{id}/find`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct FindQuery {
     /// Query in the language of `docs/measure/traces.md`.
@@ -157,6 +165,7 @@ pub struct FindQuery {
 
 /// Parameters of `traces/{id}/links`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LinksQuery {
     /// Only links of this span.
@@ -165,6 +174,7 @@ pub struct LinksQuery {
 
 /// Order of a list of traces. Every order is descending.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum TraceSort {
     /// Order of arrival, the newest first.
@@ -195,6 +205,7 @@ impl std::str::FromStr for TraceSort {
 
 /// Filters of `traces`, which are combined with "and".
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(deny_unknown_fields)]
 pub struct TraceQuery {
     /// Only traces in which this handler or external service took part.
@@ -230,6 +241,7 @@ pub struct TraceQuery {
 
 /// `traces/import`: result of importing a file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Imported {
     /// Number of accepted spans, including those that were already stored.
     pub spans: u64,
@@ -246,6 +258,7 @@ pub struct Imported {
 
 /// Parameters of `steps`: the calls of one function by one handler.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct StepsQuery {
     pub caller: HandlerName,
@@ -257,6 +270,7 @@ pub struct StepsQuery {
 
 /// `steps`: median stages of the newest stored calls on one transport that did not fail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TypicalSteps {
     pub transport: Transport,
     /// Number of calls, at least 1.

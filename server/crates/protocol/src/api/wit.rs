@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// Direction of an interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Side {
     /// The component provides it.
@@ -17,6 +18,7 @@ pub enum Side {
 
 /// An interface.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Interface {
     /// Name with its version.
     pub name: String,
@@ -32,6 +34,7 @@ pub struct Interface {
 
 /// Kind of a named type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum TypeKind {
     /// Fields, each with a type.
@@ -50,6 +53,7 @@ pub enum TypeKind {
 
 /// A named type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TypeDef {
     pub name: String,
     pub kind: TypeKind,
@@ -69,6 +73,7 @@ pub struct TypeDef {
 
 /// A field, a case, a flag or a parameter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Member {
     pub name: String,
     /// Type, if it has one.
@@ -81,6 +86,7 @@ pub struct Member {
 
 /// A function.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Signature {
     pub name: String,
     /// Documentation.

@@ -21,6 +21,7 @@ const ARROWS: [&str; 3] = ["->", "→", ".."];
 
 /// An edge by its callee or its interface: `checkout -> email` or `checkout -> shop:email/email`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
 pub struct EdgePattern {
     pub caller: HandlerName,

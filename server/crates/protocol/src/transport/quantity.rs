@@ -28,6 +28,7 @@ macro_rules! quantity {
     ($(#[$doc:meta])* $type:ident, $parse:path) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+        #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
         #[serde(try_from = "String", into = "String")]
         pub struct $type(u64);
 

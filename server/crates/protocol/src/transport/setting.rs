@@ -7,6 +7,7 @@ use crate::{InvalidInput, did_you_mean, invalid};
 
 /// Value of the setting `transport`, which is written as its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
 pub enum TransportSetting {
     /// One transport. It has no effect on the other kind of calls.

@@ -14,7 +14,8 @@ use std::collections::BTreeMap;
 use cleave_common::statistics::{median, percentile};
 use cleave_protocol::TraceId;
 use cleave_protocol::api::heatmap::{
-    COLUMNS_DEFAULT, COLUMNS_MAX, Heatmap, HeatmapCell, HeatmapQuery, ROWS_DEFAULT, ROWS_MAX, TIME_STEPS_MS,
+    COLUMNS_DEFAULT, HEATMAP_COLUMNS_MAX, HEATMAP_ROWS_MAX, Heatmap, HeatmapCell, HeatmapQuery, ROWS_DEFAULT,
+    TIME_STEPS_MS,
 };
 use cleave_protocol::api::traces::TraceQuery;
 
@@ -46,9 +47,9 @@ pub(super) fn heatmap(
     let columns = check_range(
         "columns",
         size.columns.unwrap_or(COLUMNS_DEFAULT),
-        1..=COLUMNS_MAX,
+        1..=HEATMAP_COLUMNS_MAX,
     )?;
-    let rows = check_range("rows", size.rows.unwrap_or(ROWS_DEFAULT), 1..=ROWS_MAX)?;
+    let rows = check_range("rows", size.rows.unwrap_or(ROWS_DEFAULT), 1..=HEATMAP_ROWS_MAX)?;
 
     let mut points = Vec::from_iter(scan.traces().map(|trace| Point {
         start_ms: trace.summary.start_unix_ns / 1_000_000,
