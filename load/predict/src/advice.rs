@@ -36,6 +36,8 @@ pub(crate) struct Part {
     /// Its time in an average request.
     pub time_ns: f64,
     pub has_connections: bool,
+    /// A table that has its name, or whose model it defines.
+    pub likely_table: Option<String>,
     /// The servers that it and others use in a protocol that was not understood.
     pub unknown_stores: BTreeSet<String>,
     pub source: Option<SourceModule>,

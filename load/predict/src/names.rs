@@ -52,6 +52,11 @@ pub fn words(identifier: &str) -> Vec<String> {
     words.filter(|word| !word.is_empty()).map(singular).collect()
 }
 
+/// Returns the [`words`] of a table's name, without its schema.
+pub fn table_words(table: &str) -> Vec<String> {
+    words(table.rsplit('.').next().unwrap_or(table))
+}
+
 fn singular(word: &str) -> String {
     const ENDINGS: [(&str, &str); 8] = [
         ("ies", "y"),

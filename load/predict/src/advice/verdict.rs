@@ -72,6 +72,7 @@ impl Side<'_> {
         let objections = [
             (SplitVerdict::Library, self.why_copied(&facts)),
             (SplitVerdict::TooLittleRecorded, self.why_unknown(&facts)),
+            (SplitVerdict::TooLittleRecorded, self.why_unused_feature()),
             (SplitVerdict::Library, self.why_library()),
             (SplitVerdict::Entangled, self.tangle_of_data(&facts)),
             (SplitVerdict::Entangled, self.tangle_of_calls(&facts)),
@@ -174,6 +175,13 @@ impl Side<'_> {
     fn why_uncounted(&self) -> Option<String> {
         self.all(|part| part.is_copied)
             .then(|| "it counts as a layer, so only `--split` counts the calls to it".to_owned())
+    }
+
+    /// A feature whose routes nobody has used looks like a library, if other code uses one of its forms or constants.
+    fn why_unused_feature(&self) -> Option<String> {
+        let table = self.parts().find_map(|part| part.likely_table.as_ref())?;
+        self.all(|part| part.is_library && part.requests == 0)
+            .then(|| format!("it seems to have the table {table}, but no request used a route of it"))
     }
 
     fn why_library(&self) -> Option<String> {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use cleave_protocol::api::advice::UsedTable;
 use cleave_protocol::api::predictions::PricedEdgeKind;
 use cleave_spans::service_calls::Name;
 
@@ -9,13 +10,14 @@ use super::modules::Modules;
 use super::span_set::SpanSet;
 use super::workload::Workload;
 use crate::advice::{Needs, Part, Profile};
+use crate::names::{table_words, words};
 
 /// What the tracer reports as the file of a model that is not in the project.
 const LIBRARY_FILE: &str = "(library)";
 
 pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> Profile {
     let names = &workload.names;
-    let parts = parts(set, workload, modules);
+    let mut parts = parts(set, workload, modules);
 
     // A model in a layer says nothing about its feature.
     let models = set
@@ -49,6 +51,8 @@ pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> 
         table.owner = None;
     }
 
+    add_likely_tables(&mut parts, set, &tables);
+
     Profile {
         functions: workload.findings.functions(kind, names),
         loops: workload.findings.loops(names),
@@ -65,6 +69,23 @@ pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> 
         requests_min: workload.requests_min as u64,
         is_recorded: set.is_recorded,
         parts,
+    }
+}
+
+/// Notes the tables that look like those of a module, also if no request has used them.
+fn add_likely_tables(parts: &mut BTreeMap<String, Part>, set: &SpanSet, used: &[UsedTable]) {
+    let models = || set.summary.iter().flat_map(|summary| &summary.tables);
+    let all = models()
+        .map(|model| &model.table)
+        .chain(used.iter().map(|used| &used.table));
+    let by_name: HashMap<_, _> = all.map(|table| (table_words(table), table)).collect();
+    let by_module: HashMap<_, _> = models()
+        .filter_map(|model| Some((model.module.as_ref()?, &model.table)))
+        .collect();
+
+    for (name, part) in parts {
+        let table = by_name.get(&words(name)).or_else(|| by_module.get(name));
+        part.likely_table = table.map(|table| (*table).clone());
     }
 }
 

@@ -1,5 +1,7 @@
 //! Each rule of a verdict, on both sides of its limit. `cart` serves one of two equal routes, and owns four tables.
 
+mod libraries;
+
 use cleave_protocol::api::advice::{SplitAdvice, SplitVerdict};
 
 use super::recorded::{ask, recorded};

@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use cleave_load_predict::names::words;
+use cleave_load_predict::names::{table_words, words};
 use cleave_load_predict::systems::FileFacts;
 
 use super::parts::{self, Part};
-use super::tree::{Entry, Key, Seen, stem, table_key};
+use super::tree::{Entry, Key, Seen, stem};
 use super::{Choice, Module, shortest_names};
 
 /// The name of each feature by its words.
@@ -20,7 +20,7 @@ pub(super) struct Features(pub BTreeMap<Key, String>);
 
 pub(super) fn choose(root: &Path, files: &[&Path], seen: &Seen) -> Choice {
     let tree = Entry::new(root.to_owned(), files, seen);
-    let tables = BTreeSet::from_iter(seen.values().flat_map(FileFacts::tables).map(table_key));
+    let tables = BTreeSet::from_iter(seen.values().flat_map(FileFacts::tables).map(table_words));
     let (with_views, others): (Vec<Part<'_>>, Vec<_>) = parts::find(&tree, &tables)
         .into_iter()
         .partition(|part| part.entry.views > 0);
@@ -183,7 +183,7 @@ impl Effects<'_> {
     /// Returns true if a part only works for its callers, so that what it does is theirs.
     fn is_shared(&self, Part { entry, parent }: Part<'_>) -> bool {
         let facts = Vec::from_iter(entry.walk().filter_map(|file| self.seen.get(&file.path)));
-        let tables = BTreeSet::from_iter(facts.iter().flat_map(|facts| facts.tables()).map(table_key));
+        let tables = BTreeSet::from_iter(facts.iter().flat_map(|facts| facts.tables()).map(table_words));
         let is_among_features = parent.with_views().any(|other| entry.is_peer_of(other));
         if facts.is_empty() || is_among_features {
             return false;
@@ -206,7 +206,7 @@ impl Effects<'_> {
             .filter(|table| !is_modelled(table));
         let mut claimed = written.chain(facts.iter().flat_map(|facts| &facts.models));
         if tables.contains(&entry.key)
-            || claimed.any(|table| self.features.named_in(&table_key(table)).is_none())
+            || claimed.any(|table| self.features.named_in(&table_words(table)).is_none())
         {
             return false;
         }

@@ -144,8 +144,3 @@ pub(super) fn stem(path: &Path) -> &str {
         .unwrap_or_default();
     name.split('.').next().unwrap_or(name)
 }
-
-/// Returns the words of a table's name, without its schema.
-pub(super) fn table_key(table: &str) -> Key {
-    words(table.rsplit('.').next().unwrap_or(table))
-}
