@@ -4,7 +4,7 @@
 
 mod actions;
 mod crowd;
-mod deployment;
+pub mod deployment;
 mod participants;
 mod picture;
 
@@ -117,7 +117,7 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
         done: RwSignal::new(done),
     };
     participants::poll(lab, participants);
-    let deployment = Deployment::new(lab);
+    let deployment = Deployment::new(lab.id);
     let handlers = live().handlers;
     // The states change all the time, and the buttons must stay.
     let is_empty = Memo::new(move |_| page.participants.with(Vec::is_empty));

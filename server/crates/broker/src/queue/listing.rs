@@ -246,6 +246,9 @@ impl Queues {
                 }
             }
         }
+        let is_requested =
+            |one: &Subscriber| self.handler_problem(&one.queue) != Some(HandlerProblem::NotRequested);
+        topics.retain(|topic| topic.queues.is_empty() || topic.queues.iter().any(is_requested));
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         let failure = failure.filter(|_| topics.iter().all(|topic| topic.problem.is_some()));
         failure.map_or(Ok(topics), Err)

@@ -16,6 +16,10 @@ use super::install;
 /// Maximum number of processes for the participants of a role. If there are more participants, several share one.
 const PROCESSES_MAX: usize = 10;
 
+/// The lab whose participants only subscribe to a topic, and that topic.
+const PUBSUB: &str = "pubsub";
+const TOPIC: &str = "news";
+
 /// A role of a protocol.
 struct Role {
     /// Name of its lab. The roles of a lab follow each other.
@@ -30,7 +34,7 @@ struct Role {
     has_inbox: bool,
 }
 
-static ROLES: [Role; 6] = [
+static ROLES: [Role; 7] = [
     Role {
         lab: "two-phase-commit",
         component: "lab-coordinator",
@@ -71,6 +75,13 @@ static ROLES: [Role; 6] = [
         component: "lab-gossip",
         participants: &[("gossip", 50)],
         callees: &["cleave:labs/gossip"],
+        has_inbox: false,
+    },
+    Role {
+        lab: PUBSUB,
+        component: "lab-subscriber",
+        participants: &[("newsletter", 1), ("search", 1)],
+        callees: &[],
         has_inbox: false,
     },
 ];
@@ -181,6 +192,14 @@ pub(super) fn config() -> String {
         .collect();
     for role in &ROLES {
         for name in role.handlers() {
+            if role.lab == PUBSUB {
+                let _ = write!(
+                    config,
+                    "\n[handler.{name}]\n\n[queue.{name}]\ntopic = \"{TOPIC}\"\nhandler = \"{name}\"\n"
+                );
+                continue;
+            }
+
             let mut queues = vec![name.clone()];
             if role.has_inbox {
                 queues.extend_from_slice(&inboxes);
@@ -231,8 +250,10 @@ mod tests {
         let config = Config::parse(&config()).unwrap();
         let names: Vec<_> = ROLES.iter().flat_map(Role::handlers).collect();
         assert_eq!(names.len(), handlers.len(), "run `cargo xtask build --guests`");
-        let has_grant = |name: &String| config.grants.keys().any(|handler| handler.as_str() == name);
-        assert!(names.iter().all(has_grant));
+
+        let has_grant = |name: String| config.grants.keys().any(|handler| handler.as_str() == name);
+        let protocols = ROLES.iter().filter(|role| role.lab != PUBSUB);
+        assert!(protocols.flat_map(Role::handlers).all(has_grant));
     }
 
     #[test]

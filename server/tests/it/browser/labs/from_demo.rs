@@ -65,6 +65,30 @@ fn lab_is_started_and_removed_without_warnings() {
 }
 
 #[test]
+#[ignore = "needs browser"]
+fn demo_offers_a_topic_whose_subscribers_each_get_a_message() {
+    let scenario = async |page: &mut Page, url: &str| {
+        page.goto(&format!("{url}/queues")).await;
+        page.click("[aria-label='Topics'] [data-action='deploy-lab']")
+            .await;
+        page.wait_for("[data-topic='news'] [data-action='publish']").await;
+        page.wait_for("[data-action='delete-lab']").await;
+    };
+    let output = with_demo(scenario, |api| {
+        let publish = Req::to(&endpoints::PUBLISH_MESSAGE.at("news")).json(&json!({"text": "Hello"}));
+        assert!(api.send(publish).status.is_success());
+
+        for subscriber in ["newsletter-1", "search-1"] {
+            wait_for(subscriber, || {
+                let logs = api.send(Req::to(&endpoints::HANDLER_LOGS.at(subscriber))).text();
+                if logs.contains("received Hello") { Ok(()) } else { Err(logs) }
+            });
+        }
+    });
+    assert!(!output.contains("WARN"), "{output}");
+}
+
+#[test]
 #[ignore = "needs browser; soak: fifty participants need most of a core for minutes"]
 fn every_lab_is_completed_in_full_size() {
     for _ in 0..std::env::var("CLEAVE_LAB_ROUNDS").map_or(1, |count| count.parse().expect("a number")) {

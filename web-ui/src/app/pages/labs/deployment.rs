@@ -10,11 +10,11 @@ use crate::app::api::{self, problem_text};
 use crate::app::components::async_state;
 use crate::app::live::live;
 use crate::app::optional::{ListSignal, OptionalSignal};
-use crate::labs::Lab;
 
 #[derive(Clone, Copy)]
 pub struct Deployment {
-    lab: &'static Lab,
+    /// Name of the lab.
+    lab: &'static str,
     /// Participants that the node can deploy. Empty unless it is a demo, and `None` until that is known.
     handlers: RwSignal<Option<Vec<HandlerName>>>,
     /// Number of them that serve.
@@ -25,11 +25,11 @@ pub struct Deployment {
 }
 
 impl Deployment {
-    pub fn new(lab: &'static Lab) -> Self {
+    pub fn new(lab: &'static str) -> Self {
         let handlers = RwSignal::new(None::<Vec<HandlerName>>);
         spawn_local(async move {
             let labs = api::fetch(&endpoints::LABS).await.map(|page| page.items);
-            let own = labs.into_iter().flatten().find(|known| known.name == lab.id);
+            let own = labs.into_iter().flatten().find(|known| known.name == lab);
             let _ = handlers.try_set(Some(own.map(|lab| lab.handlers).unwrap_or_default()));
         });
         let deployed = live().handlers;
@@ -61,6 +61,15 @@ impl Deployment {
         self.handlers.item_count()
     }
 
+    /// Returns true if the node is a demo that has this lab.
+    pub fn is_available(self) -> bool {
+        self.size() > 0
+    }
+
+    pub fn is_running(self) -> bool {
+        self.serving.get() > 0
+    }
+
     /// Returns true until all requested participants serve. A lab must not begin with some of them.
     pub fn is_starting(self) -> bool {
         self.is_requested.get()
@@ -71,9 +80,9 @@ impl Deployment {
         self.error.set(None);
         spawn_local(async move {
             let outcome = if is_deployed {
-                api::fetch(&endpoints::DEPLOY_LAB.at(self.lab.id)).await
+                api::fetch(&endpoints::DEPLOY_LAB.at(self.lab)).await
             } else {
-                api::fetch(&endpoints::DELETE_LAB.at(self.lab.id)).await
+                api::fetch(&endpoints::DELETE_LAB.at(self.lab)).await
             };
             if let Err(problem) = outcome {
                 let _ = self.is_requested.try_set(false);
@@ -84,6 +93,11 @@ impl Deployment {
 
     /// Returns what replaces the buttons of a step while the lab does not run.
     pub fn offer(self) -> AnyView {
+        self.offer_as("This lab is not running", "Start this lab")
+    }
+
+    /// Returns the button that deploys the participants, below a title.
+    pub fn offer_as(self, title: &'static str, label: &'static str) -> AnyView {
         if self.handlers.is_none() {
             return async_state::skeleton();
         }
@@ -94,7 +108,7 @@ impl Deployment {
         } else if size > 0 {
             view! {
                 <p class="soft">{format!("It adds {size} handlers to this demo. You can remove them again.")}</p>
-                <p><button class="btn go" data-action="deploy-lab" on:click=move |_| self.request(true)>"Start this lab"</button></p>
+                <p><button class="btn go" data-action="deploy-lab" on:click=move |_| self.request(true)>{label}</button></p>
             }
             .into_any()
         } else {
@@ -104,13 +118,12 @@ impl Deployment {
             }
             .into_any()
         };
-        view! { <div class="face" data-face="empty"><h2>"This lab is not running"</h2>{remedy}</div> }
-            .into_any()
+        view! { <div class="face" data-face="empty"><h2>{title}</h2>{remedy}</div> }.into_any()
     }
 
     /// Returns the button that removes the participants, and the error of the last request.
     pub fn controls(self) -> AnyView {
-        let is_hidden = move || self.serving.get() == 0 || self.is_starting();
+        let is_hidden = move || !self.is_running() || self.is_starting();
         view! {
             {move || self.error.get().map(|text| view! { <span class="bad" role="alert">{text}</span> })}
             <Show when=move || !is_hidden()>

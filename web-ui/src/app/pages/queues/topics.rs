@@ -11,6 +11,7 @@ use crate::app::components::async_state;
 use crate::app::components::table::{self, Column};
 use crate::app::live::{FetchState, fetch_items_into, fetch_repeatedly};
 use crate::app::optional::{ListSignal, OptionalSignal};
+use crate::app::pages::labs::deployment::Deployment;
 use crate::app::pages::queue::send::{self, Target};
 use crate::app::shell;
 use crate::format;
@@ -41,6 +42,9 @@ const COLUMNS: [Column<'static>; 6] = [
     ),
 ];
 
+const EXAMPLE: &str = "Publish a message to news: both subscribers log it. Stop one of the two handlers and publish again: \
+                       its queue keeps the message, and the other does not wait.";
+
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 
 type Topics = RwSignal<FetchState<Vec<Topic>>>;
@@ -49,7 +53,12 @@ pub fn card() -> AnyView {
     let topics: Topics = RwSignal::new(FetchState::Loading);
     let read = move || fetch_items_into(topics, endpoints::TOPICS);
     fetch_repeatedly(read, REFRESH_INTERVAL);
-    let empty = || {
+
+    let example = Deployment::new("pubsub");
+    let empty = move || {
+        if example.is_available() {
+            return example.offer_as("No topics yet, but there is an example", "Try publish/subscribe");
+        }
         async_state::empty(
             "No topics yet",
             "Every queue that subscribes to a topic receives all of its messages. Add this to cleave.toml and restart:",
@@ -60,6 +69,12 @@ pub fn card() -> AnyView {
         <section class="card flush" aria-label="Topics">
             <h2 class="card-title">"Topics"</h2>
             {async_state::list(topics, read, empty, move || table(topics))}
+            <div class="topic-example">
+                <Show when=move || example.is_running()>
+                    <p class="small soft">{EXAMPLE}</p>
+                </Show>
+                {example.controls()}
+            </div>
         </section>
     }
     .into_any()
