@@ -44,6 +44,7 @@ use cleave_transport::CertificateAuthority;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::mpsc;
 
+pub(crate) use self::given_files::LINKED_PARTS;
 pub(crate) use self::inventory::ROOT_HANDLER;
 use super::databases::Databases;
 use super::handlers::public::PublicInterfaces;

@@ -4,10 +4,13 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::handlers::Handler;
+
 use super::file_names::answering;
 use super::next_steps::{failing_start, shell};
 use crate::demo::DemoProcess;
-use crate::support::{Client, Req, Slot, cleave, finish, read_component, wait_for};
+use crate::support::{Client, Req, Slot, adding, cleave, cleave_in, finish, plug, read_component, wait_for};
 
 /// A working directory, and a directory for temporary files.
 struct Workspace {
@@ -116,6 +119,42 @@ fn configuration_applies_and_a_data_directory_keeps_its_handlers() {
         "{refused:?}"
     );
     assert_eq!(fs::read(kept).unwrap(), answering(1));
+}
+
+#[test]
+fn parts_outlast_a_restart_and_a_backup_until_the_file_is_named_without_the_option() {
+    let workspace = Workspace::new();
+    workspace.write(
+        "shop.wasm",
+        &plug(&adding(1, &["prices"], "app"), &adding(10, &[], "prices")),
+    );
+    let check = |arguments: &[&str], expected: usize| {
+        let mut running = DemoProcess::start(workspace.up(arguments));
+        let api = Client::new(&running.wait_for_output("Cleave   http://"));
+        wait_for(&format!("{expected} handlers with {arguments:?}"), || {
+            let handlers = api.fetch(&endpoints::HANDLERS).items;
+            let is_done = handlers.len() == expected && handlers.iter().all(Handler::serves_fully);
+            if is_done { Ok(()) } else { Err(format!("{handlers:?}")) }
+        });
+        running.stop_with_signal(libc::SIGINT);
+    };
+
+    check(&["shop.wasm", "--parts", "--data", "kept"], 2);
+    check(&["--data", "kept"], 2);
+
+    cleave_in(
+        workspace.work.path(),
+        &["backup", "copy.tar.gz", "--data", "kept"],
+    )
+    .ok();
+    cleave_in(
+        workspace.work.path(),
+        &["restore", "copy.tar.gz", "--data", "restored"],
+    )
+    .ok();
+    check(&["--data", "restored"], 2);
+
+    check(&["shop.wasm", "--data", "kept"], 1);
 }
 
 #[test]

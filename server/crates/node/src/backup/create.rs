@@ -12,6 +12,7 @@ use anyhow::{Context as _, Result, bail};
 use cleave_broker::queue::stored_moves;
 use cleave_common::clock::Clock;
 use cleave_common::document::Backup;
+use cleave_composition::request_parts;
 use cleave_runtime::host::blobstore::service::ObjectSnapshot;
 use cleave_sqlite::Snapshot;
 
@@ -24,6 +25,7 @@ use super::{
 use crate::databases::refused_handlers;
 use crate::handler_files::HandlerFiles;
 use crate::handlers::last_good_file;
+use crate::home::LINKED_PARTS;
 use crate::origin::Origin;
 
 /// Where a backup is written.
@@ -187,6 +189,19 @@ fn copy_files(data: &Path, copies: &Path) -> Result<()> {
         // Hidden files are still being written.
         for name in names_in(&from)?.iter().filter(|name| !name.starts_with('.')) {
             copy_file(&from, &to, name)?;
+        }
+    }
+    request_linked_parts(data, copies)
+}
+
+/// Writes the request for parts into the copies of linked files, which are restored as files.
+fn request_linked_parts(data: &Path, copies: &Path) -> Result<()> {
+    let [originals, copied] = [data, copies].map(HandlerFiles::read);
+    for name in LINKED_PARTS.read(copies).unwrap_or_default() {
+        let copy = copied.path(&name);
+        if originals.path(&name).is_symlink() && copy.is_file() {
+            let written = fs::read(&copy).and_then(|file| fs::write(&copy, request_parts(&file)));
+            written.with_context(|| format!("cannot write `{}`", copy.display()))?;
         }
     }
     Ok(())

@@ -3,12 +3,14 @@
 //! The handlers folder gets a link to each file. So a file that is built again is served again, and an upload or a removal
 //! changes only the link. Without `--data`, the data directory is temporary.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use cleave_common::address::Address;
 use cleave_common::console::print_line;
+use cleave_common::document::{Backup, Declaration, Document, SetAside};
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_config::{Config, Database};
 use cleave_protocol::HandlerName;
@@ -23,8 +25,21 @@ use crate::data_lock::DataLock;
 use crate::demo::DataDirectory;
 use crate::folder::handler_name;
 use crate::handler_files::HandlerFiles;
-use crate::origin;
 use crate::temporary::Addresses;
+use crate::{former_names, origin};
+
+/// The handlers whose linked files run as parts. An uploaded file has that request in itself.
+pub(crate) const LINKED_PARTS: Document<BTreeSet<HandlerName>, SetAside> = Document {
+    declaration: Declaration {
+        name: "linked-parts",
+        backup: Backup::Always,
+        is_replicated: false,
+        has_id: false,
+        risk: "the composed files of `cleave up FILE --parts` run whole",
+    },
+    format: former_names::NAME_LINES,
+    on_damage: SetAside,
+};
 
 /// A file of the command line.
 struct GivenFile<'a> {
@@ -43,9 +58,6 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
         isolate(&mut config, &files)?;
     }
     check_stores(args, &config)?;
-    if args.parts {
-        config.given_as_parts = files.iter().map(|file| file.name.clone()).collect();
-    }
     let is_public = |file: &&GivenFile<'_>| file.serves_http && !config.ingress.private.contains(&file.name);
     if let Some(first) = files.iter().find(is_public) {
         config.set_default_root(&first.name);
@@ -61,6 +73,7 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
     }
     origin::check_restored(data, &mut config)?;
     link_all(&files, data)?;
+    note_parts(&files, args.parts, data)?;
 
     let home = tokio::select! {
         home = Box::pin(start(args, data, config, placement, None)) => home?,
@@ -193,6 +206,21 @@ fn link_all(files: &[GivenFile<'_>], data: &Path) -> Result<()> {
         removed
             .and_then(|()| symlink(target, &link))
             .with_context(|| format!("cannot create the link `{}`", link.display()))?;
+    }
+    Ok(())
+}
+
+/// Stores whether these files run as parts, for this start and for later ones that do not name them.
+fn note_parts(files: &[GivenFile<'_>], are_parts: bool, data: &Path) -> Result<()> {
+    let former = LINKED_PARTS.read(data).unwrap_or_default();
+    let mut names = former.clone();
+    names.retain(|name| files.iter().all(|file| file.name != *name));
+    if are_parts {
+        names.extend(files.iter().map(|file| file.name.clone()));
+    }
+
+    if names != former {
+        LINKED_PARTS.write(data, &names)?;
     }
     Ok(())
 }

@@ -79,10 +79,12 @@ async fn run(args: UpArgs, temporary: &mut Option<DataDirectory>) -> anyhow::Res
 pub(super) async fn start(
     args: &UpArgs,
     data: &Path,
-    config: Config,
+    mut config: Config,
     placement: Placement,
     cluster: Option<Arc<ClusterHome>>,
 ) -> anyhow::Result<Arc<Home>> {
+    config.given_as_parts = given_files::LINKED_PARTS.read(data).unwrap_or_default();
+
     let ui = Sockets::bind(args.node.ui.unwrap_or(config.ui.listen), "--ui").await?;
     let ingress = Sockets::bind(args.node.ingress.unwrap_or(config.ingress.listen), "--ingress").await?;
     let start = HomeConfig {
