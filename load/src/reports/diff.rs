@@ -26,7 +26,7 @@ pub struct RunDiff {
     /// Modules with another version, such as `cart (4c5b6a instead of 1f2e3d)`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changed_modules: Vec<String>,
-    /// A warning, if the runs have different scenarios, rates or network delays.
+    /// A warning, if the runs have different requests, rates or network delays.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub other_load: Option<String>,
     /// Compared metrics of each placement.

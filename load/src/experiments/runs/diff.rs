@@ -164,7 +164,8 @@ impl RunDiff {
                 .check(&run.scenario, run.rate_per_s)
                 .err()
                 .map(String::from)
-                .or_else(|| other_delay(baseline, run)),
+                .or_else(|| other_delay(baseline, run))
+                .or_else(|| other_requests(baseline, run)),
             placements: placements.collect(),
             calls,
             compared_operations,
@@ -192,6 +193,19 @@ fn other_delay(baseline: &Baseline, run: &Report) -> Option<String> {
             None => "no network delay".to_owned(),
         });
         (before != now).then(|| format!("{} had {before}, and this run {now}", baseline.name))
+    })
+}
+
+/// Says if a scenario of the same name has other steps or values, so that no module gets the credit for a smaller request.
+fn other_requests(baseline: &Baseline, run: &Report) -> Option<String> {
+    // Comments and the layout do not matter.
+    let content = |run: &Report| run.plan.as_ref()?.scenario.parse::<toml::Table>().ok();
+    let (before, now) = content(baseline.newest()).zip(content(run))?;
+    (before != now).then(|| {
+        format!(
+            "{} had other requests of the same name, so a difference need not come from the modules",
+            baseline.name
+        )
     })
 }
 

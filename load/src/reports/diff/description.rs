@@ -137,19 +137,17 @@ impl CallsDiff {
 impl RunDiff {
     /// Summarizes the comparison, and names what is not decided.
     pub fn summary(&self) -> String {
-        let metrics = self.placements.iter().flat_map(|placement| {
-            let worse = placement
-                .metrics
-                .iter()
-                .filter(|metric| metric.change == Change::Regression);
-            worse.map(|metric| {
-                format!(
-                    "{} of {} is {}",
-                    metric.metric.label(),
-                    placement.name,
-                    metric.sentence()
-                )
-            })
+        // Failed requests distort the other metrics, so they come first.
+        let mut metrics = Vec::from_iter(self.worse_metrics());
+        metrics.sort_by_key(|(_, diff)| diff.metric != Metric::Errors);
+        let metrics = metrics.into_iter().map(|(placement, diff)| {
+            let verb = if diff.metric == Metric::Errors { "are" } else { "is" };
+            format!(
+                "{} of {} {verb} {}",
+                diff.metric.label(),
+                placement.name,
+                diff.sentence()
+            )
         });
         let calls = self.calls.iter().filter(|edge| edge.is_regression());
         let calls = calls.map(|edge| format!("`{}` causes more calls, {}", edge.operation, edge.sentence()));
@@ -198,10 +196,17 @@ impl RunDiff {
         }
     }
 
+    fn worse_metrics(&self) -> impl Iterator<Item = (&PlacementDiff, &MetricDiff)> {
+        let all = self
+            .placements
+            .iter()
+            .flat_map(|placement| placement.metrics.iter().map(move |diff| (placement, diff)));
+        all.filter(|(_, diff)| diff.change == Change::Regression)
+    }
+
     /// Returns true if a split with the same calls is only slower, and too few runs show how much times usually vary.
     fn may_be_drift(&self) -> bool {
-        let metrics = self.placements.iter().flat_map(|placement| &placement.metrics);
-        let mut worse = metrics.filter(|metric| metric.change == Change::Regression);
+        let mut worse = self.worse_metrics().map(|(_, diff)| diff);
         !self.split_costs.is_empty()
             && self.calls.is_empty()
             && self.has_regression()
@@ -214,6 +219,15 @@ impl RunDiff {
         let tolerance = self.tolerance.unwrap_or_default();
         let change = self.split_costs.first()?;
         let sentence = change.sentence(tolerance, self.split_costs.len() > 1);
+        if self
+            .worse_metrics()
+            .any(|(_, diff)| diff.metric == Metric::Errors)
+        {
+            return Some(format!(
+                "More requests fail than in {}. {sentence}",
+                self.baseline
+            ));
+        }
 
         // The check also covers the times of each side, and decides the exit code.
         let is_worse = self.has_regression() && change.is_clear(tolerance) == Some(false);

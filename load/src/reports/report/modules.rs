@@ -34,7 +34,7 @@ impl From<Handler> for ModuleVersion {
 
 impl Report {
     /// Returns the modules in the traces of the run. Without traces, any may have run.
-    pub(crate) fn used_modules(&self) -> impl Iterator<Item = &ModuleVersion> {
+    pub fn used_modules(&self) -> impl Iterator<Item = &ModuleVersion> {
         let traced = || {
             self.placements
                 .iter()

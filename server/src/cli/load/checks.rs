@@ -168,7 +168,7 @@ impl LoadArgs {
         };
         baseline
             .check(&scenario.name, rate_per_s)
-            .map_err(|reason| format!("this run cannot be compared with --baseline: {reason}"))?;
+            .map_err(|reason| format!("this run cannot be compared with --baseline: {reason}; send the same, or leave out --baseline"))?;
         Ok(Some(baseline))
     }
 }

@@ -20,6 +20,7 @@ use cleave_load_generator::progress::Event;
 use cleave_load_generator::stop::Stop;
 use cleave_load_model::scenario::{Operation, Scenario};
 use cleave_protocol::api::experiments::{ExperimentKind, NewExperiment};
+use cleave_protocol::api::handlers::Handler;
 use cleave_report::format::list;
 
 use super::check_answers::{self, Findings};
@@ -138,7 +139,7 @@ async fn measure_with(args: &LoadArgs, options: &Options, lease: &Lease) -> anyh
     preflight::warn_of_busy_machine(options, &lease.sink).await;
 
     let started_unix_ms = Clock::system().now_ms();
-    let modules = modules(options).await.unwrap_or_default();
+    let handlers = served_handlers(options).await.unwrap_or_default();
     let mut faults = active_faults(options).await;
     let mut report = Box::pin(send_load(args, options.clone(), lease)).await?;
     // A later fault is not part of a comparison, because it ends that.
@@ -146,7 +147,10 @@ async fn measure_with(args: &LoadArgs, options: &Options, lease: &Lease) -> anyh
         faults.extend(active_faults(options).await);
     }
     report.started_unix_ms = Some(started_unix_ms);
-    report.modules = modules;
+    report.modules = handlers.iter().cloned().map(ModuleVersion::from).collect();
+    if !report.comparisons.is_empty() {
+        report.notes.extend(unseen_parts(&handlers, &report));
+    }
     report.faults = BTreeSet::from_iter(faults).into_iter().collect();
     if let Some(plan) = &mut report.plan {
         plan.demo = args.shop.demo;
@@ -162,16 +166,31 @@ async fn measure_with(args: &LoadArgs, options: &Options, lease: &Lease) -> anyh
     Ok(report)
 }
 
-/// Returns the versions that the target serves. Fails if it is another server than the node.
-async fn modules(options: &Options) -> anyhow::Result<Vec<ModuleVersion>> {
+/// Returns the handlers that the target serves. Fails if it is another server than the node.
+async fn served_handlers(options: &Options) -> anyhow::Result<Vec<Handler>> {
     let api = Api::new(&options.server);
     api.check_target(&options.target).await?;
-    Ok(api
-        .handlers()
-        .await?
-        .into_iter()
-        .map(ModuleVersion::from)
-        .collect())
+    api.handlers().await
+}
+
+/// Names the composed files that have run whole. Their inner calls are missing from the cost of a split.
+fn unseen_parts(handlers: &[Handler], report: &Report) -> Vec<String> {
+    let is_used = |handler: &&Handler| {
+        report
+            .used_modules()
+            .any(|module| module.name == handler.name.as_str())
+    };
+    let note = |handler: &Handler| {
+        let whole = handler
+            .composition
+            .as_ref()
+            .filter(|file| file.can_come_apart())?;
+        Some(format!(
+            "the {} parts of `{}` have stayed together; to split them too, deploy its file with --parts",
+            whole.parts, handler.name
+        ))
+    };
+    handlers.iter().filter(is_used).filter_map(note).collect()
 }
 
 /// Injects the faults that follow a comparison. Its costs are shown and stored first, so nobody waits for them.

@@ -1,9 +1,14 @@
 //! Comparisons of constructed runs.
 
+use std::time::Duration;
+
+use cleave_load_model::scenario::Scenario;
 use cleave_protocol::api::Build;
 
 use super::*;
+use crate::experiments::run::Options;
 use crate::reports::calls::EdgeCalls;
+use crate::reports::plan::RunPlan;
 use crate::reports::report::{BlockStats, Latency};
 
 /// Returns a run of 12,000 requests whose blocks vary by 5 %.
@@ -81,6 +86,37 @@ fn run_that_sheds_requests_is_no_improvement() {
     (fast.placements[0].errors, fast.placements[0].shed) = (6_000, 6_000);
     let diff = compare(&before, &fast);
     assert!(diff.has_regression() && !changes(&diff).contains(&Change::Improvement));
+}
+
+#[test]
+fn failed_requests_are_named_before_the_times_that_they_distort() {
+    let mut broken = run(2.0);
+    broken.placements[0].errors = 6_000;
+
+    let summary = compare(&baseline(vec![run(1.0)]), &broken).summary();
+    assert!(summary.contains("%): errors of together are 50"), "{summary}");
+}
+
+#[test]
+fn other_values_in_a_scenario_of_the_same_name_get_a_warning() {
+    let with_body = |body: &str| {
+        let line = format!("POST /order {body}").parse().unwrap();
+        let options = Options::new(
+            "http://127.0.0.1:8080",
+            &"http://127.0.0.1:7070".into(),
+            Scenario::of_lines(&[line]).unwrap(),
+        );
+        let second = Duration::from_secs(1);
+        Report {
+            plan: Some(RunPlan::single(&options, 100.0, second, second)),
+            ..run(1.0)
+        }
+    };
+    let before = baseline(vec![with_body("[1, 2]")]);
+
+    assert_eq!(compare(&before, &with_body("[1, 2]")).other_load, None);
+    let warning = compare(&before, &with_body("[1]")).other_load.unwrap();
+    assert!(warning.contains("other requests of the same name"), "{warning}");
 }
 
 #[test]
