@@ -265,6 +265,16 @@ fn flood_of_crashes_keeps_only_the_stated_rate() {
         (100.0..=101.0 + 20.0 * began.elapsed().as_secs_f64()).contains(&recorded),
         "{recorded}"
     );
+
+    wait_for("the list to say that it lacks some", || {
+        let listed = run(&home, &["trace", "ls", "--status", "error"]).ok();
+        let text = listed.stdout + &listed.stderr;
+        if text.contains("not every failure keeps its trace") {
+            Ok(())
+        } else {
+            Err(text)
+        }
+    });
 }
 
 #[test]

@@ -18,6 +18,9 @@ pub const LOGS_MAX: usize = 64;
 /// Maximum length of a log line. Longer ones are truncated.
 pub const LOG_BYTES_MAX: usize = 1024;
 
+/// Number of unsampled failures, or of slow operations, that get a span at once. Further ones get one at a limited rate.
+pub const PROBLEMS_BURST: u32 = 100;
+
 /// Attribute of a call that waited for its connection to open, with that time in ns. It is part of no other stage.
 pub const CONNECT_NS: &str = "cleave.stage.connect_ns";
 /// Attribute of a span that an injected fault held up, with that time in ns. It is a part of `travel` in the caller's

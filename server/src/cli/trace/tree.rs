@@ -48,17 +48,12 @@ pub(super) fn render(detail: &TraceDetail) -> String {
         ));
     }
     if detail.spans.iter().any(|row| row.span.is_unsampled()) {
-        text.push_str("The trace was not sampled, so it has only what failed or was slow. SELF includes all other work.\n");
+        text.push_str("The trace was not sampled, so it has only what failed or was slow, and in a burst not all of that.\nSELF includes all other work.\n");
     }
     text.push_str(&stack_traces(&detail.spans));
     text.push_str(&profiles(&detail.spans));
     if let Some((span, stages)) = slowest_call(&detail.spans) {
         text.push_str(&steps(span, stages, &detail.spans));
-        let has_no_steps =
-            |row: &SpanRow| row.span.stages.is_none() && matches!(row.span.status, SpanStatus::Failed { .. });
-        if detail.spans.iter().any(has_no_steps) {
-            text.push_str("Failed calls have no steps, and can have taken longer.\n");
-        }
     }
     text
 }
@@ -121,13 +116,21 @@ fn annotation(row: &SpanRow) -> String {
     remarks.join(" · ")
 }
 
-/// Returns the call that took longest without the calls that it made.
+/// Returns the call that took longest without the calls that it made, unless that has failed and so has no steps.
 fn slowest_call(rows: &[SpanRow]) -> Option<(&Span, &CallerStages)> {
     let calls = rows.iter().filter_map(|row| match &row.span.stages {
         Some(Stages::Caller(stages)) => Some((&row.span, stages)),
         _ => None,
     });
-    calls.max_by_key(|(span, stages)| span.duration_ns.saturating_sub(stages.callee.outgoing))
+    let self_ns =
+        |(span, stages): &(&Span, &CallerStages)| span.duration_ns.saturating_sub(stages.callee.outgoing);
+    let slowest = calls.max_by_key(self_ns)?;
+
+    let is_slower_failure = |row: &SpanRow| {
+        let has_failed = matches!(row.span.status, SpanStatus::Failed { .. });
+        has_failed && row.span.stages.is_none() && row.self_ns > self_ns(&slowest)
+    };
+    (!rows.iter().any(is_slower_failure)).then_some(slowest)
 }
 
 /// Renders the nine steps. Steps 3 and 8 are the halves of one measured value.
@@ -270,6 +273,22 @@ mod tests {
             !text.contains(['\x1b', '\x07']) && text.contains("\\u{1b}[31mred\\nline"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn no_call_is_the_slowest_beside_a_slower_one_that_has_failed() {
+        for (failed_ns, is_named) in [(50, true), (5_000, false)] {
+            let mut failed = row(2, 0, failed_ns, None);
+            failed.span.status = SpanStatus::Failed {
+                code: cleave_protocol::ErrorCode::Deadline,
+                message: String::new(),
+            };
+            let rows = [
+                row(1, 0, 100, Some(Stages::Caller(CallerStages::default()))),
+                failed,
+            ];
+            assert_eq!(slowest_call(&rows).is_some(), is_named);
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use cleave_protocol::SpanStatus;
 use cleave_protocol::policy::RateLimit;
+use cleave_protocol::span::PROBLEMS_BURST;
 use parking_lot::Mutex;
 
 use crate::policy::RateLimiter;
@@ -16,7 +17,7 @@ pub const ALWAYS_SLOW: Duration = Duration::from_millis(250);
 const RATE: RateLimit = RateLimit {
     calls: 20,
     period_ms: 1_000,
-    burst: 100,
+    burst: PROBLEMS_BURST,
 };
 
 /// The spans that an edge, a queue or the ingress may still record. Slow operations use up none of the failed ones.

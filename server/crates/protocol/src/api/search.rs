@@ -6,6 +6,7 @@ use super::facets::Facets;
 use super::heatmap::Heatmap;
 use super::traces::TracePage;
 use crate::format::{count, duration, plural};
+use crate::span::PROBLEMS_BURST;
 
 /// Maximum number of traces that a search counts, the newest ones.
 pub const TRACES_MAX: usize = 10_000;
@@ -70,9 +71,14 @@ impl SearchSummary {
             all if all == self.traces => "all failed".to_owned(),
             some => format!("{} of them failed", count(some)),
         };
+        let burst = if self.failed >= PROBLEMS_BURST.into() {
+            " In a burst, not every failure keeps its trace; the edges count all."
+        } else {
+            ""
+        };
 
         format!(
-            "{} from {} to {}: median {}, p99 {}, max {}; {failed}.{rest}",
+            "{} from {} to {}: median {}, p99 {}, max {}; {failed}.{rest}{burst}",
             plural(self.traces, "trace", "traces"),
             moment(self.first_unix_ms),
             moment(self.last_unix_ms),
