@@ -97,11 +97,14 @@ impl Side<'_> {
                 .map(|owner| format!(", owned by {owner}"))
                 .unwrap_or_default();
 
-            let places = self.profile.places.get(&Access {
-                module: user.module.clone(),
-                table: table.table.clone(),
-                is_write: user.writes > 0,
-            });
+            let places_of = |is_write| {
+                self.profile.places.get(&Access {
+                    module: user.module.clone(),
+                    table: table.table.clone(),
+                    is_write,
+                })
+            };
+            let places = places_of(user.writes > 0);
             let within = if places.is_none() && user.module != MIDDLEWARE {
                 " in its middleware"
             } else {
@@ -111,14 +114,17 @@ impl Side<'_> {
             let location = places.next();
             let others = Vec::from_iter(places);
             let also = (!others.is_empty()).then(|| format!("; also at {}", some_of(others)));
+            let reads = places_of(false).filter(|reads| user.writes > 0 && !reads.is_empty());
+            let reads = reads.map(|reads| format!("; read at {}", some_of(in_order(None, Some(reads)))));
 
             WorkItem {
                 cause,
                 subject: table.table.clone(),
                 text: format!(
-                    "{verb} by {}{within}{owner}{}",
+                    "{verb} by {}{within}{owner}{}{}",
                     user.module,
-                    also.unwrap_or_default()
+                    also.unwrap_or_default(),
+                    reads.unwrap_or_default()
                 ),
                 location,
                 example: Some(user.example),

@@ -1,6 +1,7 @@
 //! Each rule of a verdict, on both sides of its limit. `cart` serves one of two equal routes, and owns four tables.
 
 mod libraries;
+mod places;
 
 use cleave_protocol::api::advice::{SplitAdvice, SplitVerdict};
 
@@ -489,22 +490,6 @@ fn rare_statement_of_common_middleware_belongs_to_no_module() {
         (10, route("blog", 5_001, &tracker("SELECT 1 FROM visits"))),
     ]);
     assert_eq!(cart.tables.len(), 4, "{cart:?}");
-}
-
-#[test]
-fn statement_of_the_framework_has_the_file_of_its_view() {
-    let page = [
-        "1 0 server shop 1 5001 name=page otel.scope.name=cleave.record record.operation=request record.module=blog record.file=blog.py"
-            .to_owned(),
-        statement(2, 1, "SELECT 1 FROM cart_3"),
-    ];
-    let work = rank(&[(10, page.to_vec()), (20, route("cart", 5_001, &[]))]).work;
-    assert_eq!(work[0].location.as_deref(), Some("blog.py"), "{work:?}");
-
-    let with_line = statement(3, 1, "SELECT 2 FROM cart_3") + " code.file.path=blog.py code.line.number=7";
-    let page = [&page[..], &[with_line]].concat();
-    let work = rank(&[(10, page), (20, route("cart", 5_001, &[]))]).work;
-    assert_eq!(work[0].location.as_deref(), Some("blog.py:7"), "{work:?}");
 }
 
 #[test]

@@ -1,0 +1,33 @@
+//! The files and lines in a work list.
+
+use super::*;
+
+#[test]
+fn statement_of_the_framework_has_the_file_of_its_view() {
+    let page = [
+        "1 0 server shop 1 5001 name=page otel.scope.name=cleave.record record.operation=request record.module=blog record.file=blog.py"
+            .to_owned(),
+        statement(2, 1, "SELECT 1 FROM cart_3"),
+    ];
+    let work = rank(&[(10, page.to_vec()), (20, route("cart", 5_001, &[]))]).work;
+    assert_eq!(work[0].location.as_deref(), Some("blog.py"), "{work:?}");
+
+    let with_line = statement(3, 1, "SELECT 2 FROM cart_3") + " code.file.path=blog.py code.line.number=7";
+    let page = [&page[..], &[with_line]].concat();
+    let work = rank(&[(10, page), (20, route("cart", 5_001, &[]))]).work;
+    assert_eq!(work[0].location.as_deref(), Some("blog.py:7"), "{work:?}");
+}
+
+#[test]
+fn module_that_writes_a_foreign_table_has_the_lines_of_its_reads_too() {
+    let at_line =
+        |line, text| statement(line, 2, text) + &format!(" code.file.path=blog.py code.line.number={line}");
+    let uses = [
+        at_line(10, "DELETE FROM cart_3"),
+        at_line(11, "SELECT 1 FROM cart_3"),
+    ];
+
+    let work = rank(&[(10, route("blog", 5_001, &uses)), (20, route("cart", 5_001, &[]))]).work;
+    assert_eq!(work[0].location.as_deref(), Some("blog.py:10"), "{work:?}");
+    assert!(work[0].text.ends_with("; read at blog.py:11"), "{work:?}");
+}
