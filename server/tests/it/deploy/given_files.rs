@@ -10,7 +10,9 @@ use cleave_protocol::api::handlers::Handler;
 use super::file_names::answering;
 use super::next_steps::{failing_start, shell};
 use crate::demo::DemoProcess;
-use crate::support::{Client, Req, Slot, adding, cleave, cleave_in, finish, plug, read_component, wait_for};
+use crate::support::{
+    Client, Req, Slot, UserModules, adding, cleave, cleave_in, finish, plug, read_component, wait_for,
+};
 
 /// A working directory, and a directory for temporary files.
 struct Workspace {
@@ -119,6 +121,23 @@ fn configuration_applies_and_a_data_directory_keeps_its_handlers() {
         "{refused:?}"
     );
     assert_eq!(fs::read(kept).unwrap(), answering(1));
+}
+
+#[test]
+fn first_web_handler_keeps_the_root_in_a_start_without_the_files() {
+    let workspace = Workspace::new();
+    let [kiosk, _] = UserModules::Web.write(workspace.work.path(), 0);
+    workspace.write("stall.wasm", &fs::read(kiosk).unwrap());
+
+    for files in [&["stall.wasm", "kiosk.wasm", "pricing.wasm"][..], &[]] {
+        let mut running = DemoProcess::start(workspace.up(&[files, &["--data", "kept"]].concat()));
+        let ingress = Client::new(&running.wait_for_output("ingress  http://"));
+        wait_for("the start page", || {
+            let response = ingress.send(Req::get("/"));
+            if response.status.is_success() { Ok(()) } else { Err(response.text()) }
+        });
+        running.stop_with_signal(libc::SIGINT);
+    }
 }
 
 #[test]

@@ -78,6 +78,7 @@ pub fn create(
     copy_files(data, &copies)?;
     found.extend(gaps::remove_damaged_documents(&copies)?);
     replace_refused_files(data, &copies)?;
+    request_linked_parts(data, &copies)?;
     if databases
         .iter()
         .any(|(name, _)| name.starts_with(DATABASES_FOLDER))
@@ -191,7 +192,7 @@ fn copy_files(data: &Path, copies: &Path) -> Result<()> {
             copy_file(&from, &to, name)?;
         }
     }
-    request_linked_parts(data, copies)
+    Ok(())
 }
 
 /// Writes the request for parts into the copies of linked files, which are restored as files.

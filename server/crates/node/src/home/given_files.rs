@@ -20,7 +20,7 @@ use futures_util::future::join_all;
 
 use super::args::UpArgs;
 use super::up::start;
-use super::{Home, initial_placement};
+use super::{Home, ROOT_HANDLER, initial_placement};
 use crate::data_lock::DataLock;
 use crate::demo::DataDirectory;
 use crate::folder::handler_name;
@@ -59,8 +59,9 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
     }
     check_stores(args, &config)?;
     let is_public = |file: &&GivenFile<'_>| file.serves_http && !config.ingress.private.contains(&file.name);
-    if let Some(first) = files.iter().find(is_public) {
-        config.set_default_root(&first.name);
+    let root = files.iter().find(is_public).map(|first| &first.name);
+    if let Some(root) = root {
+        config.set_default_root(root);
     }
     let placement = initial_placement(&config, args.node.placement.as_deref())?;
 
@@ -74,6 +75,9 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
     origin::check_restored(data, &mut config)?;
     link_all(&files, data)?;
     note_parts(&files, args.parts, data)?;
+    if let Some(root) = root.filter(|root| config.ingress.root == **root) {
+        ROOT_HANDLER.write(data, &BTreeSet::from([root.clone()]))?;
+    }
 
     let home = tokio::select! {
         home = Box::pin(start(args, data, config, placement, None)) => home?,
