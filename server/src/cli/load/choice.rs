@@ -99,6 +99,12 @@ impl LoadArgs {
         {
             error = Error::Scenario(format!("{error}\n{cause}"));
         }
+        if self.results.checks.baseline.is_some() && !is_named {
+            return Error::Scenario(format!(
+                "{error}\nThe baseline has measured these requests, so look for a change in the modules. To send others, \
+                 leave out --baseline."
+            ));
+        }
         if self.scenario.is_some() {
             return error;
         }

@@ -165,6 +165,23 @@ fn start_page_that_calls_nobody_is_not_measured() {
 }
 
 #[test]
+fn requests_of_a_baseline_are_not_blamed_for_a_broken_module() {
+    let workspace = Workspace::new();
+    UserModules::Web.write(&workspace.work(), 1);
+    finish(&mut compare(
+        &workspace,
+        "kiosk.wasm pricing.wasm --rate 20 --duration 1s --name before",
+    ));
+
+    let broken = finish(&mut compare(&workspace, "kiosk.wasm --baseline before")).failed(1);
+    assert!(
+        broken.stderr.contains("look for a change in the modules"),
+        "{broken:?}"
+    );
+    assert!(!broken.stderr.contains("--target"), "{broken:?}");
+}
+
+#[test]
 fn missing_file_is_named_before_other_requests() {
     let workspace = Workspace::new();
     UserModules::Functions.write(&workspace.work(), 1);
