@@ -200,7 +200,7 @@ impl<'p> Side<'p> {
     }
 
     /// Also counts the requests that use only its tables.
-    fn requests_with_statements(&self) -> u64 {
+    pub(crate) fn requests_with_statements(&self) -> u64 {
         self.count_requests(|needs| self.has_any(&needs.code) || self.has_any(&needs.callees))
     }
 

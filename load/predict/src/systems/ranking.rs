@@ -114,9 +114,11 @@ fn split_row(analysis: &Analysis, names: Vec<String>, requests: &[&Request]) -> 
 
         // A module that few requests have used is not known to be cheap.
         let calls = replayed.calls as f64 / requests.len().max(1) as f64;
-        row = replayed
-            .outcome
-            .ranked(row.names, calls, side.requests() >= profile.requests_min);
+        row = replayed.outcome.ranked(
+            row.names,
+            calls,
+            side.requests_with_statements() >= profile.requests_min,
+        );
     }
     row
 }

@@ -1,5 +1,6 @@
 //! Each rule of a verdict, on both sides of its limit. `cart` serves one of two equal routes, and owns four tables.
 
+mod estimates;
 mod libraries;
 mod places;
 
