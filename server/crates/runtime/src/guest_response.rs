@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use cleave_call::dispatch::{BodyError, BodyStream, Progress};
+use cleave_call::telemetry::outgoing_time::OutgoingTime;
 use cleave_protocol::http_call::{self, HEADERS_MAX};
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
 use http::HeaderMap;
@@ -19,7 +20,6 @@ use wasmtime_wasi_http::WasiBody;
 use super::failure;
 use super::guest_body::{BodyGuard, GuestBody};
 use super::instance::{FinishedCall, stages};
-use super::outgoing_time::OutgoingTime;
 use super::settings::Settings;
 use super::store_state::CallContext;
 

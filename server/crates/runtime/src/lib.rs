@@ -47,7 +47,6 @@ mod maintenance;
 mod markers;
 mod memory_limiter;
 pub mod message_consumer;
-mod outgoing_time;
 mod pool;
 mod prewarm;
 mod program;

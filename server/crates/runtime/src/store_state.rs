@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatcher, Progress};
+use cleave_call::telemetry::outgoing_time::OutgoingTime;
 use cleave_call::telemetry::{OpenSpan, Propagated, Recorder, Secrets, unsampled_context};
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::builtin::program::ProgramInput;
@@ -31,7 +32,6 @@ use super::host::{Denials, OutgoingHttp, Sockets, Stdio, denials};
 use super::instance_stats::TerminationReason;
 use super::line_recorder::{LineRecorder, SpanLogs};
 use super::memory_limiter::MemoryLimiter;
-use super::outgoing_time::OutgoingTime;
 use super::program;
 use super::scheduling::CpuPermit;
 use super::settings::Settings;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cleave_call::dispatch::{Dispatcher, ExternalCall};
+use cleave_call::telemetry::outgoing_time::{OutgoingCall, OutgoingTime};
 use cleave_call::telemetry::{OpenSpan, Recorder};
 use cleave_protocol::{ErrorCode, HandlerName, InterfaceName, Span, SpanKind, SpanStatus, TraceContext};
 
-use crate::outgoing_time::{OutgoingCall, OutgoingTime};
 use crate::store_state::StoreState;
 
 /// A database or a server, as the callee of an edge.

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_call::dispatch::Dispatcher;
+use cleave_call::telemetry::outgoing_time::OutgoingTime;
 use cleave_call::telemetry::{Propagated, Recorder};
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::{FunctionPath, Grants, HandlerName, TraceContext, http_call};
@@ -41,7 +42,6 @@ use crate::deployed::HandlerContext;
 use crate::engine::EngineKind;
 use crate::grants::ConfigSection;
 use crate::grants::HandlerPolicy;
-use crate::outgoing_time::OutgoingTime;
 use crate::settings::Settings;
 use crate::store_state::{CallContext, MovingDeadline, StoreState};
 

@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{BodyError, BodyStream};
+use cleave_call::telemetry::outgoing_time::OutgoingTime;
 use cleave_protocol::http_call::{self, Request};
 use cleave_protocol::{CallError, ErrorCode};
 use tokio::sync::{mpsc, oneshot};
@@ -28,7 +29,6 @@ use crate::guest_body::{BodyGuard, GuestBody};
 use crate::guest_response::{ActiveRequest, GuestResponse, HandledRequest, guard_body};
 use crate::incoming_http::{GuestAnswer, GuestRequest, IncomingRequest, Unanswered, http_request};
 use crate::instance::FinishedCall;
-use crate::outgoing_time::OutgoingTime;
 use crate::store_state::StoreState;
 
 /// An HTTP request for a shared instance.

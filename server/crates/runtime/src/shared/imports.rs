@@ -12,6 +12,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatcher, Reply};
+use cleave_call::telemetry::outgoing_time::OutgoingCall;
 use cleave_call::wit_type::FunctionType;
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
@@ -25,7 +26,6 @@ use crate::artifact::Artifact;
 use crate::codec::Lowered;
 use crate::failure;
 use crate::imports::{HostFunction, Import, RemoteImport, define_each};
-use crate::outgoing_time::OutgoingCall;
 use crate::store_state::StoreState;
 
 /// An import of a shared instance.

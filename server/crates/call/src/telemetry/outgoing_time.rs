@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 /// The time that one call spends in outgoing calls.
 #[derive(Debug, Clone)]
-pub(super) struct OutgoingTime(Option<Arc<Mutex<Intervals>>>);
+pub struct OutgoingTime(Option<Arc<Mutex<Intervals>>>);
 
 #[derive(Debug)]
 struct Intervals {
@@ -25,10 +25,10 @@ struct Intervals {
 /// An outgoing call. It counts until it is dropped.
 #[must_use]
 #[derive(Debug)]
-pub(super) struct OutgoingCall(OutgoingTime);
+pub struct OutgoingCall(OutgoingTime);
 
 impl OutgoingTime {
-    pub(super) fn new(trace: &TraceContext) -> Self {
+    pub fn new(trace: &TraceContext) -> Self {
         Self(trace.sampled.then(|| {
             Arc::new(Mutex::new(Intervals {
                 ended: Duration::ZERO,
@@ -39,7 +39,7 @@ impl OutgoingTime {
     }
 
     /// Counts a call from `began`, or from now.
-    pub(super) fn begin(&self, began: Option<Instant>) -> OutgoingCall {
+    pub fn begin(&self, began: Option<Instant>) -> OutgoingCall {
         if let Some(intervals) = &self.0 {
             let mut intervals = intervals.lock();
             if intervals.active == 0 {
@@ -51,7 +51,7 @@ impl OutgoingTime {
     }
 
     /// Returns the time so far, including that of active calls.
-    pub(super) fn total(&self) -> Duration {
+    pub fn total(&self) -> Duration {
         let Some(intervals) = &self.0 else {
             return Duration::ZERO;
         };
@@ -78,7 +78,7 @@ impl Drop for OutgoingCall {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cleave_call::telemetry::unsampled_context;
+    use crate::telemetry::unsampled_context;
 
     #[test]
     fn concurrent_calls_count_once() {
