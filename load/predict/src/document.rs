@@ -218,11 +218,29 @@ fn summary(prediction: &Prediction) -> Vec<String> {
         .into_iter()
         .chain(no_number.map(|reason| format!("No estimate: {reason}.")))
         .chain(sum)
+        .chain(subject.and_then(|shown| longer_without_estimate(prediction, shown)))
         .chain(lacks)
         .chain(verdicts::sentences(prediction))
         .chain(basis(prediction))
         .chain(findings.take(FIRST_MAX).map(|finding| finding.text.clone()))
         .collect()
+}
+
+/// Names the operation that a chosen split gives the most calls to wait for, if that has no estimate.
+fn longer_without_estimate(prediction: &Prediction, shown: &PredictedOperation) -> Option<String> {
+    let calls = |row: &PredictedOperation| row.sum.as_ref().map_or(0.0, |sum| sum.in_sequence);
+    let longest = prediction
+        .operations
+        .iter()
+        .filter(|row| row.change_ns.is_none() && calls(row) > calls(shown))
+        .max_by(|a, b| calls(a).total_cmp(&calls(b)))
+        .filter(|_| prediction.advice.is_some())?;
+
+    Some(format!(
+        "{} has too few requests for an estimate, but more calls: {}.",
+        longest.name,
+        headline::sum(longest.sum.as_ref()?)
+    ))
 }
 
 /// Says what of an estimate is measured, and what is not.
