@@ -37,6 +37,7 @@ pub fn describe(prediction: &Prediction) -> Document {
     warnings.extend(
         (skipped.len() > ROWS_MAX).then(|| format!("skipped {} more files", skipped.len() - ROWS_MAX)),
     );
+    warnings.extend(longer_without_estimate(prediction));
     warnings.extend(prediction.warnings.iter().cloned());
 
     let placement = prediction.placement.as_ref().map(|placement| {
@@ -218,7 +219,6 @@ fn summary(prediction: &Prediction) -> Vec<String> {
         .into_iter()
         .chain(no_number.map(|reason| format!("No estimate: {reason}.")))
         .chain(sum)
-        .chain(subject.and_then(|shown| longer_without_estimate(prediction, shown)))
         .chain(lacks)
         .chain(verdicts::sentences(prediction))
         .chain(basis(prediction))
@@ -227,14 +227,14 @@ fn summary(prediction: &Prediction) -> Vec<String> {
 }
 
 /// Names the operation that a chosen split gives the most calls to wait for, if that has no estimate.
-fn longer_without_estimate(prediction: &Prediction, shown: &PredictedOperation) -> Option<String> {
+fn longer_without_estimate(prediction: &Prediction) -> Option<String> {
+    let (_, shown) = headline::subject(prediction).filter(|_| prediction.advice.is_some())?;
     let calls = |row: &PredictedOperation| row.sum.as_ref().map_or(0.0, |sum| sum.in_sequence);
     let longest = prediction
         .operations
         .iter()
         .filter(|row| row.change_ns.is_none() && calls(row) > calls(shown))
-        .max_by(|a, b| calls(a).total_cmp(&calls(b)))
-        .filter(|_| prediction.advice.is_some())?;
+        .max_by(|a, b| calls(a).total_cmp(&calls(b)).then(a.count.cmp(&b.count)))?;
 
     Some(format!(
         "{} has too few requests for an estimate, but more calls: {}.",

@@ -26,7 +26,7 @@ fn rare_route_with_the_most_calls_is_named_although_it_has_no_estimate() {
         });
 
     let prediction = ask(&spans.concat(), serde_json::json!({"split": ["cart"]}));
-    let text = describe(&prediction).summary.join(" ");
+    let text = describe(&prediction).warnings.join(" ");
     assert!(
         text.contains("news has too few requests for an estimate, but more calls: 3 calls in sequence"),
         "{text}"
