@@ -87,7 +87,7 @@ impl Analysis {
 
         let mut profile = profile::collect(set, &workload, &modules);
         if has_effects {
-            let owners = Owners::new(set, &modules, &profile.tables);
+            let owners = Owners::new(set, &modules, &profile.tables, &workload.layer_statements);
             drop(workload);
             workload = Workload::new(set, &modules, Rules::Owners(&owners));
             profile = profile::collect(set, &workload, &modules);

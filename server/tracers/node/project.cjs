@@ -5,7 +5,7 @@ const path = require("node:path");
 
 const MAX_REPORTS = 10_000;
 
-/** @typedef {{modules: string[], shared: string[], round_trip_ms: number, owners: Record<string, string>, functions: string[], dispatchers: Record<string, string[]>}} Plan */
+/** @typedef {{modules: string[], shared: string[], round_trip_ms: number, owners: Record<string, string>, functions: string[], layer_paths: Record<string, string[]>, dispatchers: Record<string, string[]>}} Plan */
 /** @type {{folder: string, root: string, service: string, node: string[][], skip: string[], probes: string, rehearsal?: Plan}} */
 const settings = JSON.parse(readFileSync(process.env.CLEAVE_RECORD ?? "", "utf8"));
 settings.node.sort(([a], [b]) => b.length - a.length);

@@ -25,6 +25,7 @@ const POLL_MS = 10;
 
 const plan = /** @type {NonNullable<typeof settings.rehearsal>} */ (settings.rehearsal);
 const crossingFunctions = new Set(plan.functions);
+const layerPaths = new Map(Object.entries(plan.layer_paths));
 const { timeOrigin } = performance;
 const now = performance.now.bind(performance);
 const sleeper = new Int32Array(new SharedArrayBuffer(4));
@@ -191,8 +192,9 @@ function begin(span, parent, args) {
   const isOnBothSides = role === "middleware" || (role === "view" && place in plan.dispatchers);
   const outer = isOnBothSides ? undefined : sideBelow(parent, module);
 
-  const isCallback = role === "callback" && !crossingFunctions.has(`${module}:${span.name}`);
-  const isCopied = !module || plan.shared.includes(module) || role === "decorator" || isCallback;
+  const isInLayer = layerPaths.get(module)?.some((path) => `${definition?.path}/`.startsWith(`${path}/`));
+  const isHelper = (role === "callback" || isInLayer) && !crossingFunctions.has(`${module}:${span.name}`);
+  const isCopied = !module || plan.shared.includes(module) || role === "decorator" || isHelper;
   span.side = isCopied || outer === undefined ? outer : plan.modules.includes(module);
   if (span.side === outer || role === "closure") return undefined;
 

@@ -114,6 +114,8 @@ pub(super) struct Record {
     pub total_ns: u64,
     pub role: Role,
     pub is_model_method: bool,
+    /// True if its file is in a layer of a recorded project.
+    pub is_in_layer: bool,
     /// The library of a connection that its tracer did not understand.
     pub unknown_protocol: Option<Name>,
     pub is_background: bool,
@@ -203,7 +205,9 @@ impl SpanSet {
 
         let scope = first_text(span, &[fields::SCOPE_NAME]);
         let mut modules = modules::values(span, self.by.as_ref());
+        let mut is_in_layer = false;
         if let Some((files, file)) = self.file_modules.as_ref().zip(recorded::file(span)) {
+            is_in_layer = files.is_in_layer(file);
             modules[modules::MODULE_SLOT] = files.module_of(file).map(|module| module.to_owned().into());
         }
 
@@ -238,6 +242,7 @@ impl SpanSet {
             total_ns: recorded::total_ns(span),
             role: recorded::role(span),
             is_model_method: recorded::is_model_method(span),
+            is_in_layer,
             unknown_protocol: recorded::unknown_protocol(span).map(|library| self.name(library)),
             is_background: recorded::is_background(span),
             is_cold: recorded::is_cold(span),

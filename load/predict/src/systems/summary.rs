@@ -1,6 +1,6 @@
 //! What `cleave record` has stored beside the spans: its counts, the modules of the project, and the models of tables.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use cleave_protocol::api::advice::SourceModule;
@@ -16,22 +16,34 @@ pub const SUMMARY_FILE: &str = ".summary.json";
 
 /// The module of each file of a project.
 #[derive(Debug)]
-pub struct FileModules(HashMap<PathBuf, String>);
+pub struct FileModules {
+    names: HashMap<PathBuf, String>,
+    layers: HashSet<PathBuf>,
+}
 
 impl FileModules {
     pub fn new(modules: &[SourceModule]) -> Self {
-        let paths = modules
+        let names = modules
             .iter()
             .flat_map(|module| module.paths.iter().map(|path| (path.into(), module.name.clone())));
-        Self(paths.collect())
+        let layers = modules.iter().filter(|module| module.is_layer);
+        Self {
+            names: names.collect(),
+            layers: layers.flat_map(|layer| &layer.paths).map(PathBuf::from).collect(),
+        }
     }
 
     /// `file` is a path in the project.
     pub fn module_of(&self, file: impl AsRef<Path>) -> Option<&str> {
         file.as_ref()
             .ancestors()
-            .find_map(|path| self.0.get(path))
+            .find_map(|path| self.names.get(path))
             .map(String::as_str)
+    }
+
+    /// Returns true for a path within a layer. If a feature has it, then only because of its name.
+    pub fn is_in_layer(&self, file: impl AsRef<Path>) -> bool {
+        file.as_ref().ancestors().any(|path| self.layers.contains(path))
     }
 }
 

@@ -11,7 +11,7 @@ use cleave_spans::service_calls::{Name, Names};
 use super::labels::{TableUse, file_and_line};
 use super::modules::Modules;
 use super::span_set::{Record, SpanSet};
-use super::workload::Ends;
+use super::workload::{Ends, LayerStatement};
 use crate::advice::{Access, MIDDLEWARE, Transaction, Writer};
 use crate::names::words;
 
@@ -83,10 +83,17 @@ pub(super) struct Owners {
     /// The places in the code that run statements for many owners, and so tell nothing about any.
     pub helpers: HashSet<Name>,
     pub modules: HashSet<Name>,
+    /// The places of the functions in layers that have used a table of their module.
+    with_own_tables: HashSet<Name>,
 }
 
 impl Owners {
-    pub(super) fn new(set: &SpanSet, modules: &Modules, tables: &[UsedTable]) -> Self {
+    pub(super) fn new(
+        set: &SpanSet,
+        modules: &Modules,
+        tables: &[UsedTable],
+        layer_statements: &HashSet<LayerStatement>,
+    ) -> Self {
         let movable = modules.all().filter(|module| !modules.is_copied(*module));
         let movable: HashMap<&str, Name> = movable.map(|module| (set.names.text(module), module)).collect();
         let owned = || {
@@ -120,7 +127,13 @@ impl Owners {
         }
         places.retain(|_, owners| owners.len() >= HELPER_OWNERS_MIN);
 
+        let on_own_tables = layer_statements.iter().filter(|run| {
+            let owners = of_statement.get(&run.statement);
+            owners.is_some_and(|owners| owners.contains(&run.module))
+        });
+
         Self {
+            with_own_tables: on_own_tables.map(|run| run.function).collect(),
             helpers: places.into_keys().collect(),
             of_write: of_write.collect(),
             of_table: owned()
@@ -129,6 +142,14 @@ impl Owners {
             of_statement,
             modules: owned().map(|(_, owner)| movable[owner]).collect(),
         }
+    }
+
+    /// Returns true if only the name of its file speaks for a function's module. Without tables, nothing speaks against it.
+    pub(super) fn is_helper_in_layer(&self, function: &Record, module: Name) -> bool {
+        let uses_own_table = |place| self.with_own_tables.contains(&place);
+        function.is_in_layer
+            && self.modules.contains(&module)
+            && !function.location.is_some_and(uses_own_table)
     }
 
     /// Keeps these owners, although the statements of copied callbacks now count for other modules.

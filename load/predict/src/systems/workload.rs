@@ -19,7 +19,7 @@ use cleave_protocol::api::predictions::{LatencyQuantiles, PricedEdge, PricedEdge
 use cleave_protocol::{SpanKind, TraceId};
 use cleave_spans::service_calls::{COARSE_NS, Name, Names, SpanFacts, TraceCalls};
 
-pub(super) use self::effects::Rules;
+pub(super) use self::effects::{LayerStatement, Rules};
 use self::marks::Mark;
 use self::usage::{PartTime, Usage};
 use super::findings::Findings;
@@ -147,6 +147,7 @@ pub(super) struct Workload {
     /// Numbers of requests.
     pub needs: HashMap<Needs<Name>, u64>,
     pub statements: Statements,
+    pub layer_statements: HashSet<LayerStatement>,
     pub findings: Findings,
     /// The statements on tables of other modules, as calls of these.
     pub foreign_statements: Findings,

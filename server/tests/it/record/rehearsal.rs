@@ -255,6 +255,73 @@ fn recording_and_rehearsal_count_the_same_calls() {
     }
 }
 
+/// `orders` calls two functions of `pages` in the layer `utils`. Only one of them uses the table `pages`.
+const PYTHON_LAYERS: [(&str, &str); 7] = [
+    ("pyproject.toml", ""),
+    ("test_main.py", "import io, sys, wsgiref.handlers
+from routes import orders, pages
+from utils.db import DB
+DB.executescript('CREATE TABLE orders (id); CREATE TABLE pages (id)')
+for module in [orders, pages] * 24:
+    environ = {'REQUEST_METHOD': 'GET', 'PATH_INFO': module.PATH, 'SERVER_PROTOCOL': 'HTTP/1.0'}
+    wsgiref.handlers.SimpleHandler(io.BytesIO(), io.BytesIO(), sys.stderr, environ).run(module.view)"),
+    ("routes/orders.py", "from utils import orders, pages
+PATH = '/orders'
+def view(_, start): orders.save(), pages.markdown(), pages.markdown(), pages.save(), start('200 OK', []); return []"),
+    ("routes/pages.py", "from utils import pages
+PATH = '/pages'
+def view(_, start): pages.save(), start('200 OK', []); return []"),
+    ("utils/db.py", "import sqlite3\nDB = sqlite3.connect(':memory:', isolation_level=None)"),
+    ("utils/orders.py", "from .db import DB\ndef save(): DB.execute('INSERT INTO orders VALUES (1)')"),
+    ("utils/pages.py", "from .db import DB\ndef markdown(): pass\ndef save(): DB.execute('INSERT INTO pages VALUES (1)')"),
+];
+
+const NODE_LAYERS: [(&str, &str); 7] = [
+    ("package.json", "{}"),
+    ("test/main.js", "const app = require('express')();
+app.get('/orders', require('../routes/orders').view).get('/pages', require('../routes/pages').view);
+const server = app.listen(0, '127.0.0.1', async () => {
+  for (const table of ['orders', 'pages']) await require('../utils/db').query(`CREATE TABLE ${table} (id)`);
+  for (let i = 0; i < 48; i++) await fetch(`http://127.0.0.1:${server.address().port}/${i % 2 ? 'orders' : 'pages'}`);
+  process.exit();
+});"),
+    ("routes/orders.js", "const orders = require('../utils/orders'), pages = require('../utils/pages');
+exports.view = async (_, response) => { await orders.save(); pages.markdown(); pages.markdown(); await pages.save(); response.end(); };"),
+    ("routes/pages.js", "exports.view = async (_, response) => { await require('../utils/pages').save(); response.end(); };"),
+    ("utils/db.js", "module.exports = new (require('sequelize'))('sqlite::memory:', { logging: false });"),
+    ("utils/orders.js", "exports.save = async () => { await require('./db').query('INSERT INTO orders VALUES (1)'); };"),
+    ("utils/pages.js", "exports.markdown = () => 1;
+exports.save = async () => { await require('./db').query('INSERT INTO pages VALUES (1)'); };"),
+];
+
+#[test]
+#[ignore = "needs tracer-packages"]
+fn recording_and_rehearsal_copy_the_helpers_of_a_layer() {
+    let _slot = Slot::take();
+    for (files, interpreter) in [
+        (PYTHON_LAYERS, "venv/bin/python"),
+        (NODE_LAYERS, "runtimes/bin/node"),
+    ] {
+        let project = project(&files);
+        std::os::unix::fs::symlink(installed("node_modules"), project.path().join("node_modules")).unwrap();
+        let interpreter = installed(interpreter);
+        let command = ["--json", "--", interpreter.to_str().unwrap(), files[1].0];
+
+        let report = record(&project, &command).ok().json();
+        let [only] = &report["functions"].as_array().unwrap()[..] else {
+            panic!("{report}")
+        };
+        assert_has(&only["function"].to_string(), "save");
+
+        let report = record(&project, &[&["--split", "pages"][..], &command].concat())
+            .ok()
+            .json();
+        let route = &report["operations"][0];
+        assert_eq!(route["name"], "GET /orders", "{report}");
+        assert_eq!(route["calls"], route["split_requests"], "{report}");
+    }
+}
+
 #[test]
 #[ignore = "needs tracer-packages"]
 fn routes_behind_a_dispatcher_move_with_their_modules() {

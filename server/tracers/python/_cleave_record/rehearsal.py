@@ -116,6 +116,10 @@ def side_below(parent: Span, source: Source | None) -> bool | None:
     return source.module in PLAN["modules"] if source else None
 
 
+def is_in_layer(source: Source) -> bool:
+    return any(f"{source.file}/".startswith(f"{path}/") for path in PLAN["layer_paths"].get(source.module, ()))
+
+
 def begin(span: Span, frame: FrameType) -> None:
     """A call begins. If it changes the side, its span keeps the arguments."""
     parent, function = span.parent, span.function
@@ -124,8 +128,8 @@ def begin(span: Span, frame: FrameType) -> None:
     module = function.source.module
     outer = side_below(parent, function.source)
 
-    is_callback = span.role == "callback" and function.key not in CROSSING_FUNCTIONS
-    is_copied = not module or module in PLAN["shared"] or span.role == "decorator" or is_callback
+    is_helper = function.key not in CROSSING_FUNCTIONS and (span.role == "callback" or is_in_layer(function.source))
+    is_copied = not module or module in PLAN["shared"] or span.role == "decorator" or is_helper
     span.side = outer if is_copied or outer is None else module in PLAN["modules"]
     if span.side != outer and span.role != "closure":
         values = frame.f_locals

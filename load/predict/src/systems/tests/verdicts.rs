@@ -1,6 +1,7 @@
 //! Each rule of a verdict, on both sides of its limit. `cart` serves one of two equal routes, and owns four tables.
 
 mod estimates;
+mod layers;
 mod libraries;
 mod places;
 

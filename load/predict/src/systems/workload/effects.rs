@@ -1,6 +1,7 @@
 //! `Effects`: what a recorded function does outside of its process, with all that it calls.
 //!
-//! They decide where code runs that no module calls as a service: callbacks of libraries, and methods of models.
+//! They decide where code runs that no module calls as a service: callbacks of libraries, methods of models, and the
+//! helpers that a layer has in a file with the name of a feature.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +10,7 @@ use cleave_protocol::SpanKind;
 use cleave_spans::service_calls::{Name, Names};
 
 use super::Trace;
+use crate::engine::steps::ANCESTORS_MAX;
 use crate::systems::modules::Modules;
 use crate::systems::recorded::Role;
 use crate::systems::span_set::Record;
@@ -29,6 +31,36 @@ pub(super) struct Effects {
     has_io: bool,
     /// The modules whose tables it uses.
     owners: BTreeSet<Name>,
+}
+
+/// A statement that a function in a layer has run, itself or through others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(in crate::systems) struct LayerStatement {
+    pub module: Name,
+    /// The place of the function.
+    pub function: Name,
+    pub statement: Name,
+}
+
+impl Trace<'_> {
+    pub(super) fn layer_statements(&self, modules: &Modules) -> impl Iterator<Item = LayerStatement> {
+        let clients = self.records.iter().enumerate();
+        let clients = clients.filter(|(_, record)| record.facts.kind == SpanKind::Client);
+
+        clients.flat_map(move |(index, statement)| {
+            let callers = std::iter::successors(self.calls.parents[index], |span| self.calls.parents[*span]);
+            let callers = callers.take(ANCESTORS_MAX).map(|span| &self.records[span]);
+            callers
+                .filter(|caller| caller.is_in_layer)
+                .filter_map(move |caller| {
+                    Some(LayerStatement {
+                        module: modules.of(caller)?,
+                        function: caller.location?,
+                        statement: statement.label,
+                    })
+                })
+        })
+    }
 }
 
 impl<'o> Rules<'o> {
@@ -78,6 +110,7 @@ impl<'o> Rules<'o> {
             (Role::Callback, Self::FindOwners) => !effects.has_io,
             (Role::Callback, Self::Owners(_)) => !effects.owners.contains(&module),
             (_, Self::Roles) => false,
+            (_, Self::Owners(owners)) if owners.is_helper_in_layer(function, module) => true,
             _ => function.is_model_method && !effects.has_io,
         }
     }

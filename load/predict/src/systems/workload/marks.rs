@@ -7,7 +7,7 @@
 use cleave_protocol::api::predictions::{PricedEdgeKind, TraceGapKind};
 use cleave_spans::service_calls::{Lack, Name, PartyKind, ServiceCall};
 
-use super::effects::Effects;
+use super::effects::{Effects, Rules};
 use super::usage::around;
 use super::{Boundary, Call, Edge, Ends, StepName, Trace, Workload};
 use crate::advice::MIDDLEWARE;
@@ -71,6 +71,10 @@ impl Workload {
                 let is_understood = trace.records[callee].unknown_protocol.is_none();
                 marks[callee].gap = call.lack.filter(|_| is_understood).map(gap_of);
             }
+        }
+
+        if matches!(trace.rules, Rules::FindOwners) {
+            self.layer_statements.extend(trace.layer_statements(modules));
         }
 
         let effects = trace.rules.effects(trace);
