@@ -1,5 +1,6 @@
 //! The steps of the lab about transactions: two-phase commit, saga and outbox.
 
+use lab_events::Milestone;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -365,8 +366,7 @@ fn compensation(run: &Run<'_>) -> Verdict {
         .events
         .iter()
         .filter(|event| event.at_ms > since_ms);
-    // The texts are those of `examples/labs/two-phase-commit/protocol/src/manager.rs`.
-    if new.clone().any(|event| event.text.starts_with("refuses")) {
+    if new.clone().any(|event| Milestone::Refusal.matches(&event.text)) {
         return Verdict::missed(
             format!(
                 "{} refused the order, so there was nothing to undo.",
@@ -375,7 +375,7 @@ fn compensation(run: &Run<'_>) -> Verdict {
             4,
         );
     }
-    let is_undone = new.any(|event| event.text.starts_with("gives back"));
+    let is_undone = new.any(|event| Milestone::Compensation.matches(&event.text));
     let lesson = format!(
         "{} did its step, and had to undo it when {} refused.",
         payment.name, shipping.name
@@ -416,6 +416,7 @@ fn comparison(run: &Run<'_>) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::labs::Event;
     use crate::labs::tests::{participant, verdict};
 
     fn system(cancelled: &str, state: &str, done: &str) -> [Participant; 2] {
@@ -425,6 +426,34 @@ mod tests {
         ];
         (system[0].interface, system[1].interface) = (COORDINATOR.to_owned(), MANAGER.to_owned());
         system
+    }
+
+    #[test]
+    fn saga_is_shown_only_if_payment_has_undone_its_step() {
+        let with = |cancelled, milestones: &[Milestone]| {
+            let [coordinator, shipping] = system(cancelled, "ready", "0");
+            let mut payment = shipping.clone();
+            payment
+                .status
+                .events
+                .extend(milestones.iter().zip(1..).map(|(milestone, at_ms)| Event {
+                    at_ms,
+                    text: milestone.text("order 1 of c"),
+                }));
+            [coordinator, payment, shipping]
+        };
+        let before = with("0", &[Milestone::Compensation]);
+        let after = |new: &[Milestone]| {
+            let now = with("1", &[&[Milestone::Compensation], new].concat());
+            verdict(&STEPS[4], &before, &now)
+        };
+
+        assert_eq!(after(&[]), "waiting");
+        assert_eq!(after(&[Milestone::Refusal]), "repeat 4");
+        assert_eq!(
+            after(&[Milestone::Compensation]),
+            "m did its step, and had to undo it when m refused."
+        );
     }
 
     #[test]

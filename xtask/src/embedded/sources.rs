@@ -51,7 +51,12 @@ impl Part {
                 "handlers/wit",
                 "xtask/src/guests.rs",
             ],
-            Self::Ui => &["web-ui", "server/crates/protocol/src", "xtask/src/web_ui.rs"],
+            Self::Ui => &[
+                "web-ui",
+                "examples/labs/events",
+                "server/crates/protocol/src",
+                "xtask/src/web_ui.rs",
+            ],
         }
     }
 

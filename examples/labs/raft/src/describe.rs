@@ -1,6 +1,7 @@
 //! Texts about a participant for people.
 
 use lab::{Describe, Fact, Id, fact};
+use lab_events::Milestone;
 
 use crate::machine::{LogEntry, Message, RaftMachine, Role};
 
@@ -28,12 +29,12 @@ impl Describe for RaftMachine {
         let term = self.term;
         let mut changes = Vec::new();
         if term > before.term && self.role == Role::Candidate {
-            changes.push(format!("wants to be leader in term {term}"));
+            changes.push(Milestone::Candidacy.text(term));
         } else if before.role == Role::Leader && self.role != Role::Leader {
             changes.push(format!("is no longer leader, because term {term} has begun"));
         }
         if self.role == Role::Leader && before.role != Role::Leader {
-            changes.push(format!("is elected leader of term {term}"));
+            changes.push(Milestone::Election.text(term));
         }
         let is_new_vote = (self.vote, term) != (before.vote, before.term);
         if let Some(candidate) = self.vote.filter(|_| is_new_vote && self.role == Role::Follower) {

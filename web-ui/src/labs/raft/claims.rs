@@ -1,4 +1,6 @@
-//! Checks the claims of the steps of the lab Raft. The facts and events are those of `examples/labs/raft/src/describe.rs`.
+//! Checks the claims of the steps of the lab Raft. The facts are those of `examples/labs/raft/src/describe.rs`.
+
+use lab_events::Milestone;
 
 use crate::format::list;
 use crate::labs::{Participant, Run, Verdict, quorum};
@@ -29,8 +31,8 @@ pub(super) fn split_vote(run: &Run<'_>) -> Verdict {
         })
     };
     for split in latest_term(run.before) + 1..won {
-        let candidates = reporting(format!("wants to be leader in term {split}"));
-        if candidates > 1 && reporting(format!("is elected leader of term {split}")) == 0 {
+        let candidates = reporting(Milestone::Candidacy.text(split));
+        if candidates > 1 && reporting(Milestone::Election.text(split)) == 0 {
             return Verdict::Shown(format!(
                 "{candidates} candidates split the vote of term {split}, and nobody won. {name} won term {won}."
             ));
@@ -231,8 +233,8 @@ mod tests {
             participant.status.events = events.collect();
             participant
         };
-        let asked = "wants to be leader in term 2";
-        let won = "is elected leader of term 2";
+        let asked = &*Milestone::Candidacy.text(2);
+        let won = &*Milestone::Election.text(2);
         let before = [with("a", "leader", "1", &[]), with("b", "follower", "1", &[])];
         let check = |term, events: &[&str]| {
             let now = [

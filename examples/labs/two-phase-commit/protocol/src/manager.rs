@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use lab::{Describe, Fact, Id, Machine, Outbox, Pictured, fact};
+use lab_events::Milestone;
 use serde::{Deserialize, Serialize};
 
 use crate::{Message, Order, PICTURED_ORDERS, RETRY, Rule};
@@ -172,8 +173,8 @@ impl Describe for ResourceManager {
                 (former, share) if former == Some(share) => {}
                 (_, Share::Prepared) => changes.push(format!("locks an item for {name}")),
                 (_, Share::Done) => changes.push(format!("does {name}")),
-                (None, Share::Undone) => changes.push(format!("refuses {name}")),
-                (Some(_), Share::Undone) => changes.push(format!("gives back the item of {name}")),
+                (None, Share::Undone) => changes.push(Milestone::Refusal.text(name)),
+                (Some(_), Share::Undone) => changes.push(Milestone::Compensation.text(name)),
             }
         }
         let forgotten = before
