@@ -16,10 +16,6 @@ use super::install;
 /// Maximum number of processes for the participants of a role. If there are more participants, several share one.
 const PROCESSES_MAX: usize = 10;
 
-/// The lab whose participants only subscribe to a topic, and that topic.
-const PUBSUB: &str = "pubsub";
-const TOPIC: &str = "news";
-
 /// A role of a protocol.
 struct Role {
     /// Name of its lab. The roles of a lab follow each other.
@@ -30,8 +26,17 @@ struct Role {
     participants: &'static [(&'static str, usize)],
     /// Interfaces of the participants that it calls.
     callees: &'static [&'static str],
-    /// True if the participants also send messages to each other, through a queue for each of them.
-    has_inbox: bool,
+    queues: Queues,
+}
+
+/// The queues of each participant.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Queues {
+    Timer,
+    /// It also gets messages from the other participants.
+    TimerAndInbox,
+    /// It only subscribes to this topic.
+    Subscription(&'static str),
 }
 
 static ROLES: [Role; 7] = [
@@ -40,49 +45,49 @@ static ROLES: [Role; 7] = [
         component: "lab-coordinator",
         participants: &[("checkout", 2)],
         callees: &["cleave:labs/resource-manager"],
-        has_inbox: true,
+        queues: Queues::TimerAndInbox,
     },
     Role {
         lab: "two-phase-commit",
         component: "lab-manager",
         participants: &[("payment", 1), ("shipping", 1)],
         callees: &["cleave:labs/coordinator"],
-        has_inbox: true,
+        queues: Queues::TimerAndInbox,
     },
     Role {
         lab: "paxos",
         component: "lab-proposer",
         participants: &[("proposer", 2)],
         callees: &["cleave:labs/acceptor"],
-        has_inbox: false,
+        queues: Queues::Timer,
     },
     Role {
         lab: "paxos",
         component: "lab-acceptor",
         participants: &[("acceptor", 5)],
         callees: &[],
-        has_inbox: false,
+        queues: Queues::Timer,
     },
     Role {
         lab: "raft",
         component: "lab-raft",
         participants: &[("raft", 5)],
         callees: &["cleave:labs/raft"],
-        has_inbox: false,
+        queues: Queues::Timer,
     },
     Role {
         lab: "gossip",
         component: "lab-gossip",
         participants: &[("gossip", 50)],
         callees: &["cleave:labs/gossip"],
-        has_inbox: false,
+        queues: Queues::Timer,
     },
     Role {
-        lab: PUBSUB,
+        lab: "pubsub",
         component: "lab-subscriber",
         participants: &[("newsletter", 1), ("search", 1)],
         callees: &[],
-        has_inbox: false,
+        queues: Queues::Subscription("news"),
     },
 ];
 
@@ -185,23 +190,23 @@ pub(super) fn config() -> String {
 # messages go to inboxes, which have transactions.
 ",
     );
-    let receivers = ROLES.iter().filter(|role| role.has_inbox);
+    let receivers = ROLES.iter().filter(|role| role.queues == Queues::TimerAndInbox);
     let inboxes: Vec<_> = receivers
         .flat_map(Role::handlers)
         .map(|name| format!("{name}-inbox"))
         .collect();
     for role in &ROLES {
         for name in role.handlers() {
-            if role.lab == PUBSUB {
+            if let Queues::Subscription(topic) = role.queues {
                 let _ = write!(
                     config,
-                    "\n[handler.{name}]\n\n[queue.{name}]\ntopic = \"{TOPIC}\"\nhandler = \"{name}\"\n"
+                    "\n[handler.{name}]\n\n[queue.{name}]\ntopic = \"{topic}\"\nhandler = \"{name}\"\n"
                 );
                 continue;
             }
 
             let mut queues = vec![name.clone()];
-            if role.has_inbox {
+            if role.queues == Queues::TimerAndInbox {
                 queues.extend_from_slice(&inboxes);
             }
             let _ = write!(
@@ -219,7 +224,7 @@ keep_done = \"1min\"
 transaction = false
 "
             );
-            if role.has_inbox {
+            if role.queues == Queues::TimerAndInbox {
                 let _ = write!(
                     config,
                     "
@@ -252,7 +257,9 @@ mod tests {
         assert_eq!(names.len(), handlers.len(), "run `cargo xtask build --guests`");
 
         let has_grant = |name: String| config.grants.keys().any(|handler| handler.as_str() == name);
-        let protocols = ROLES.iter().filter(|role| role.lab != PUBSUB);
+        let protocols = ROLES
+            .iter()
+            .filter(|role| !matches!(role.queues, Queues::Subscription(_)));
         assert!(protocols.flat_map(Role::handlers).all(has_grant));
     }
 
