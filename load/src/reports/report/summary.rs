@@ -204,8 +204,7 @@ fn has_only_own_hops(report: &Report, comparison: &Comparison) -> bool {
     let paths = slower.and_then(|operation| edges::critical_paths(report, comparison, &operation.name));
 
     paths.is_some_and(|(base, other)| {
-        let between_handlers = other.iter().filter(|calls| !calls.is_hop_of_cleave());
-        remote_count(between_handlers) == 0.0 && remote_count(other) > remote_count(base)
+        count_between_handlers(other) == 0.0 && remote_count(other) > remote_count(base)
     })
 }
 
@@ -255,8 +254,7 @@ fn capacity(of: &PlacementResult, per_s: f64) -> String {
 /// Says how a slower network would change an operation.
 fn sequence(report: &Report, comparison: &Comparison, operation: &str) -> Option<String> {
     let (_, path) = edges::critical_paths(report, comparison, operation)?;
-    let between_handlers = path.iter().filter(|calls| !calls.is_hop_of_cleave());
-    let count = (remote_count(between_handlers) * 10.0).round() / 10.0;
+    let count = count_between_handlers(path);
     if count == 0.0 && network(report, &comparison.other).is_some() {
         return Some(format!(
             "The network has no effect on \"{operation}\" in {}: it waits for no remote call between handlers.",
@@ -271,6 +269,12 @@ fn sequence(report: &Report, comparison: &Comparison, operation: &str) -> Option
             edges::remote_calls(count)
         )
     })
+}
+
+/// Returns the remote calls between handlers on a path, rounded as the report shows them.
+fn count_between_handlers(path: &[AwaitedCalls]) -> f64 {
+    let between_handlers = path.iter().filter(|calls| !calls.is_hop_of_cleave());
+    (remote_count(between_handlers) * 10.0).round() / 10.0
 }
 
 fn remote_count<'c>(path: impl IntoIterator<Item = &'c AwaitedCalls>) -> f64 {
