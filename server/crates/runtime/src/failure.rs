@@ -22,7 +22,7 @@ use super::host::filesystem::FolderTaken;
 use super::imports::FailedCall;
 use super::instance_stats::TerminationReason;
 use super::memory_limiter::DeniedGrowth;
-use super::span_details::{self, SpanDetails};
+use super::span_details;
 use super::store_state::{CallContext, StoreState};
 
 /// The longest transit from another node that [`is_at_deadline`] allows for.
@@ -264,9 +264,9 @@ pub(super) fn interrupted(context: HandlerContext<'_>, what: &str) -> CallError 
 }
 
 /// Returns the error for a call of an async function that did not end by its deadline.
-pub(super) fn interrupted_async(context: HandlerContext<'_>, what: &str, details: &SpanDetails) -> CallError {
-    let stack = details.last_stack();
-    interrupted(context, what).with_detail(stack.as_deref().unwrap_or(NO_ASYNC_STACK))
+pub(super) fn interrupted_async(context: HandlerContext<'_>, call: &CallContext) -> CallError {
+    let stack = call.details.last_stack();
+    interrupted(context, &call.name.to_text()).with_detail(stack.as_deref().unwrap_or(NO_ASYNC_STACK))
 }
 
 /// Returns true if a caller that has left this near to a call's deadline has most likely reached its own. A call from

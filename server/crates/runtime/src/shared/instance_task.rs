@@ -250,19 +250,18 @@ async fn serve(
     if token.is_cancelled() {
         return None;
     }
-    let (name, details) = (job.call.name.clone(), job.call.details.clone());
+    let name = job.call.name.clone();
     let mut started = StartedJob::new(accessor, instance, job, cold, &pool.spec)?;
     let mut timeout = pin!(deadline.passed());
     let outcome = tokio::select! {
         biased;
         output = &mut started.result => Some(output),
         Ok(error) = &mut started.failed => {
-            end(accessor, &started, Err(error));
+            fail(accessor, &started, |_| error);
             None
         }
         () = &mut timeout => {
-            let error = failure::interrupted_async(pool.spec.context(), &name.to_text(), &details);
-            end(accessor, &started, Err(error));
+            fail(accessor, &started, |call| failure::interrupted_async(pool.spec.context(), call));
             None
         }
         () = token.cancelled() => {
@@ -293,10 +292,15 @@ async fn serve(
 }
 
 /// Ends a call without a result from its guest.
-fn end(accessor: &Accessor<StoreState>, started: &StartedJob<'_>, outcome: Result<FinishedCall, CallError>) {
+fn fail(
+    accessor: &Accessor<StoreState>,
+    started: &StartedJob<'_>,
+    error: impl FnOnce(&CallContext) -> CallError,
+) {
     let active_call = accessor.with(|mut access| active_calls::take(access.data_mut(), started.id));
     if let Some(active_call) = active_call {
-        send_result(active_call, outcome, started.started_at, started.is_cold);
+        let error = error(&active_call.call);
+        send_result(active_call, Err(error), started.started_at, started.is_cold);
     }
 }
 
