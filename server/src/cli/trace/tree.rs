@@ -237,6 +237,15 @@ mod tests {
     }
 
     #[test]
+    fn counts_the_spans_that_a_guest_has_lost() {
+        let mut call = row(1, 0, 100, None);
+        call.span
+            .attributes
+            .push((fields::SPANS_DROPPED.into(), Value::Int(7)));
+        assert!(tree(&[call]).contains("7 of its own spans exceeded the limit"));
+    }
+
+    #[test]
     fn marks_span_that_was_moved() {
         let moved = SpanRow {
             moved_ns: Some(-400_000_000),
