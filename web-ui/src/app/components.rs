@@ -1,4 +1,4 @@
-//! UI components that several pages use. Only `activity` fetches data itself.
+//! UI components that several pages use. Only `activity` and `lab_deployment` fetch data themselves.
 
 pub mod activity;
 pub mod async_state;
@@ -9,6 +9,7 @@ pub mod first_handler;
 pub mod foreign_edges;
 pub mod form;
 pub mod hold;
+pub mod lab_deployment;
 pub mod log_lines;
 pub mod next_steps;
 pub mod period_fields;

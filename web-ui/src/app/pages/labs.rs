@@ -4,7 +4,6 @@
 
 mod actions;
 mod crowd;
-pub mod deployment;
 mod participants;
 mod picture;
 
@@ -12,9 +11,9 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use self::actions::ActionResult;
-use self::deployment::Deployment;
 use self::picture::Player;
 use crate::app::browser_storage::{store, stored};
+use crate::app::components::lab_deployment::Deployment;
 use crate::app::components::table::{self, Column};
 use crate::app::components::{async_state, badges, step_list};
 use crate::app::live::{FetchState, Live, live};

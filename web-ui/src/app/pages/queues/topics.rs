@@ -8,10 +8,10 @@ use cleave_protocol::api::queues::{Subscriber, Topic};
 use leptos::prelude::*;
 
 use crate::app::components::async_state;
+use crate::app::components::lab_deployment::Deployment;
 use crate::app::components::table::{self, Column};
 use crate::app::live::{FetchState, fetch_items_into, fetch_repeatedly};
 use crate::app::optional::{ListSignal, OptionalSignal};
-use crate::app::pages::labs::deployment::Deployment;
 use crate::app::pages::queue::send::{self, Target};
 use crate::app::shell;
 use crate::format;
