@@ -195,7 +195,7 @@ async fn show(remote: &Remote, selector: &Selector, file: Option<&Path>) -> Resu
         return export(remote, &[id], file).await;
     }
 
-    let detail = client.fetch(&endpoints::TRACE.at(id)).await?;
+    let detail = selector::fetch_complete(&client, id).await?;
     if remote.json {
         return print_json(&detail);
     }

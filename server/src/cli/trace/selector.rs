@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use cleave_common::clock::Clock;
 use cleave_protocol::TraceId;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::traces::TraceQuery;
+use cleave_protocol::api::traces::{TraceDetail, TraceQuery};
 
 use super::pagination;
 use crate::cli::client::Client;
@@ -59,6 +60,24 @@ impl Selector {
             }
         }
     }
+}
+
+/// Fetches a trace. If its spans can still be on their way, it waits for them.
+pub(super) async fn fetch_complete(client: &Client, id: TraceId) -> Result<TraceDetail, ApiError> {
+    let first = client.fetch(&endpoints::TRACE.at(id)).await;
+    let may_be_incomplete = match &first {
+        Ok(TraceDetail { summary, .. }) => {
+            let end_unix_ns = summary.start_unix_ns.saturating_add(summary.duration_ns);
+            Duration::from_nanos(Clock::system().unix_ns().saturating_sub(end_unix_ns)) < STORE_TIME
+        }
+        Err(error) => matches!(error, ApiError::Refused(problem) if problem.status == 404),
+    };
+    if !may_be_incomplete {
+        return first;
+    }
+
+    tokio::time::sleep(STORE_TIME).await;
+    client.fetch(&endpoints::TRACE.at(id)).await
 }
 
 /// Reads a 64-bit id of Jaeger or Zipkin, which an import pads with zeros.
