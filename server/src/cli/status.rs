@@ -6,8 +6,8 @@ use cleave_protocol::HandlerName;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_protocol::api::placement::PlacementStatus;
-use cleave_protocol::api::{Status, endpoints};
-use cleave_protocol::format::{age, plural};
+use cleave_protocol::api::{OtlpExport, Status, endpoints};
+use cleave_protocol::format::{age, count, plural};
 use serde::Serialize;
 
 use super::Remote;
@@ -92,7 +92,7 @@ fn text(summary: &Summary, server: &str) -> String {
     let status = &summary.status;
     let mut text = format!(
         "Cleave {} at {server}, up for {}\n\ningress    {}\ndata       {}\nplacement  {}\nhandlers   {} of {} serving, \
-         on {}\nqueues     {}\nsampling   {}\n\n",
+         on {}\nqueues     {}\nsampling   {}\n",
         status.version,
         age(Clock::system().now_ms().saturating_sub(status.started_unix_ms)),
         status
@@ -106,9 +106,14 @@ fn text(summary: &Summary, server: &str) -> String {
         plural(summary.nodes as u64, "node", "nodes"),
         summary
             .queues
-            .map_or_else(|| "?".to_owned(), |count| count.to_string()),
+            .map_or_else(|| "?".to_owned(), |queues| queues.to_string()),
         status.sampling,
     );
+    if let Some(export) = status.otlp.as_ref().and_then(|otlp| otlp.export.as_ref()) {
+        text.push_str(&export_lines(export));
+    }
+    text.push('\n');
+
     if let Some(experiment) = &status.experiment {
         text.push_str(&format!("Experiment: {}\n", escape(&experiment.to_string())));
         if let Some(covered) = &summary.placement.covered {
@@ -126,4 +131,45 @@ fn text(summary: &Summary, server: &str) -> String {
         text.push_str(&format!("  {}\n", escape(line)));
     }
     text
+}
+
+fn export_lines(export: &OtlpExport) -> String {
+    let mut lines = format!(
+        "export     {}: {} sent, {} waiting, {} dropped\n",
+        escape(&export.to),
+        plural(export.sent, "span", "spans"),
+        count(export.waiting),
+        count(export.dropped),
+    );
+    if let Some(error) = &export.error {
+        lines.push_str(&format!(
+            "           the last attempt failed: {}\n",
+            escape(error)
+        ));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failing_export_shows_its_counts_and_its_error_as_text() {
+        let export = OtlpExport {
+            to: "http://collector".to_owned(),
+            sent: 1,
+            waiting: 2,
+            dropped: 3,
+            error: Some("refused\nby it".to_owned()),
+        };
+
+        assert_eq!(
+            Vec::from_iter(export_lines(&export).lines().map(str::trim)),
+            [
+                "export     http://collector: 1 span sent, 2 waiting, 3 dropped",
+                "the last attempt failed: refused\\nby it"
+            ]
+        );
+    }
 }

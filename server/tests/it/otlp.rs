@@ -73,6 +73,8 @@ fn exports_and_imports_spans_and_traces() {
         }
     });
     assert_eq!(sent["dropped"], 0);
+    let screen = cleave(&["status", "--server", &home.url()]).ok().stdout;
+    assert!(screen.contains("3 spans sent, 0 waiting, 0 dropped"), "{screen}");
     let bodies: Vec<Vec<u8>> = taken.try_iter().collect();
     let name = b"shop:currency/currency.convert";
     assert!(
