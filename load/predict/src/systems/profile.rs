@@ -7,13 +7,11 @@ use cleave_protocol::api::predictions::PricedEdgeKind;
 use cleave_spans::service_calls::Name;
 
 use super::modules::Modules;
+use super::recorded;
 use super::span_set::SpanSet;
 use super::workload::Workload;
 use crate::advice::{Needs, Part, Profile};
 use crate::names::{table_words, words};
-
-/// What the tracer reports as the file of a model that is not in the project.
-const LIBRARY_FILE: &str = "(library)";
 
 pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> Profile {
     let names = &workload.names;
@@ -39,7 +37,7 @@ pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> 
         .summary
         .iter()
         .flat_map(|summary| &summary.tables)
-        .filter(|model| model.file == LIBRARY_FILE);
+        .filter(|model| model.file == recorded::LIBRARY_FILE);
     let library_tables: BTreeSet<String> = of_libraries.map(|model| model.table.to_lowercase()).collect();
     let mut tables = workload
         .statements

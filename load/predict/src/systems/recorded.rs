@@ -13,6 +13,9 @@ pub(super) const REQUESTS_MIN: usize = 8;
 /// The instrumentation scope of the tracers.
 pub(super) const SCOPE: &str = "cleave.record";
 
+/// What the tracer reports as the file of a model that is not in the project.
+pub(super) const LIBRARY_FILE: &str = "(library)";
+
 /// Why a span exists, as far as its tracer tells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {

@@ -23,6 +23,7 @@ pub struct FileFacts {
     /// The tables whose models it defines, and those that its own statements read and write. All are in lower case.
     pub models: BTreeSet<String>,
     pub read: BTreeSet<String>,
+    /// The table of a library, such as a cache of thumbnails, is nobody's own data. So it always counts as read.
     pub written: BTreeSet<String>,
 }
 
@@ -40,6 +41,7 @@ impl FileFacts {
 #[derive(Default)]
 struct Survey {
     files: BTreeMap<PathBuf, FileFacts>,
+    library_tables: BTreeSet<String>,
     statements: HashMap<u64, Vec<TableUse>>,
     /// The spans of the current request. A tracer writes each after its parent.
     spans: HashMap<SpanId, Caller>,
@@ -55,6 +57,9 @@ struct Caller {
 pub fn survey(recording: &Path, models: &[ModelTable]) -> BTreeMap<PathBuf, FileFacts> {
     let mut survey = Survey::default();
     for ModelTable { table, file, .. } in models {
+        if file == recorded::LIBRARY_FILE {
+            survey.library_tables.insert(table.to_lowercase());
+        }
         survey
             .files
             .entry(file.into())
@@ -94,8 +99,10 @@ impl Survey {
             if span.text_attribute(DB_SYSTEM_NAME).is_some() {
                 let tables = self.statements.entry(labels::statement_hash(span));
                 for TableUse { table, is_written } in &*tables.or_insert_with(|| labels::statement(span).1) {
-                    let tables = if *is_written { &mut facts.written } else { &mut facts.read };
-                    tables.insert(table.to_lowercase());
+                    let table = table.to_lowercase();
+                    let is_claimed = *is_written && !self.library_tables.contains(&table);
+                    let tables = if is_claimed { &mut facts.written } else { &mut facts.read };
+                    tables.insert(table);
                 }
             }
         }

@@ -9,6 +9,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::tracers::installed;
 use super::{assert_has, project, record};
 use crate::support::{Slot, finish};
 
@@ -182,6 +183,50 @@ fn features_with_meaningless_names_keep_their_verdicts() {
         ["candidate", "entangled", "entangled", "library"],
         "{report}"
     );
+}
+
+#[test]
+#[ignore = "needs tracer-packages"]
+fn helper_that_writes_only_the_table_of_a_library_is_shared() {
+    let _slot = Slot::take();
+    let view = "from django.http import HttpResponse
+from core.groups import remember
+from .models import Row
+def add(request): return HttpResponse([Row.objects.create().pk, remember()])";
+    let model = "from django.db import models\nclass Row(models.Model): pass";
+    let project = project(&[
+        ("pyproject.toml", ""),
+        ("orders/views.py", view),
+        ("orders/models.py", model),
+        ("stock/views.py", view),
+        ("stock/models.py", model),
+        (
+            "core/groups.py",
+            "import uuid
+from django.contrib.auth.models import Group
+def remember(): return Group.objects.create(name=uuid.uuid4()).pk",
+        ),
+        (
+            "manage.py",
+            "import django, django.conf, django.core.management, django.test, django.urls
+django.conf.settings.configure(ROOT_URLCONF='__main__', ALLOWED_HOSTS=['*'],
+    INSTALLED_APPS=['django.contrib.auth', 'django.contrib.contenttypes', 'orders', 'stock'],
+    DATABASES={'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': ':memory:'}})
+django.setup()
+django.core.management.call_command('migrate', run_syncdb=True, verbosity=0)
+import orders.views, stock.views
+urlpatterns = [django.urls.path('orders', orders.views.add), django.urls.path('stock', stock.views.add)]
+for path in ['/orders', '/stock'] * 12: assert django.test.Client().post(path).status_code == 200",
+        ),
+    ]);
+
+    let python = installed("venv/bin/python");
+    let report = record(&project, &["--json", "--", python.to_str().unwrap(), "manage.py"])
+        .ok()
+        .json();
+
+    assert_eq!(report["functions"], json!([]), "{report}");
+    assert_eq!(advice(&report, "orders")["verdict"], "candidate", "{report}");
 }
 
 #[test]
