@@ -325,12 +325,18 @@ impl Workload {
 }
 
 impl Trace<'_> {
-    /// Returns the place of the nearest function above copied code that belongs to the module itself.
+    /// Returns the place of the nearest function above copied code that belongs to the module itself. A dependency of a
+    /// view has none above it, and so stands for it.
     fn own_caller(&self, copied: usize, marks: &[Mark]) -> Option<Name> {
-        let mut above =
-            std::iter::successors(Some(copied), |span| self.calls.parents[*span]).take(ANCESTORS_MAX);
-        let own = above.find(|span| marks[*span].defined_in == marks[*span].module)?;
-        self.records[own].location.filter(|_| own != copied)
+        let above =
+            || std::iter::successors(Some(copied), |span| self.calls.parents[*span]).take(ANCESTORS_MAX);
+        let own = above().find(|span| marks[*span].defined_in == marks[*span].module)?;
+        let dependency = above().find(|span| self.records[*span].role == Role::Callback);
+
+        let caller = dependency
+            .filter(|_| self.records[own].role == Role::Framework)
+            .unwrap_or(own);
+        self.records[caller].location.filter(|_| caller != copied)
     }
 
     fn entry(&self, span: usize) -> Entry {

@@ -31,3 +31,30 @@ fn module_that_writes_a_foreign_table_has_the_lines_of_its_reads_too() {
     assert_eq!(work[0].location.as_deref(), Some("blog.py:10"), "{work:?}");
     assert!(work[0].text.ends_with("; read at blog.py:11"), "{work:?}");
 }
+
+#[test]
+fn statement_of_a_general_helper_has_the_line_of_the_dependency_that_runs_it() {
+    let by_helper = |id, table: &str| {
+        statement(id, 3, &format!("SELECT 1 FROM {table}"))
+            + " code.file.path=repository.py code.line.number=9"
+    };
+    let page = vec![
+        "1 0 server shop 1 5001 name=page otel.scope.name=cleave.record record.operation=request record.module=blog record.file=blog.py"
+            .to_owned(),
+        "2 1 internal shop 11 901 record.role=callback code.file.path=login.py code.line.number=7".to_owned(),
+        "3 2 internal shop 21 801 code.file.path=repository.py code.line.number=5".to_owned(),
+        by_helper(4, "cart_3"),
+        by_helper(5, "news_3"),
+        by_helper(6, "unowned"),
+    ];
+    let owners = ["cart", "news"].map(|module| (20, route(module, 5_001, &[])));
+
+    let ranking = rank(&[&[(10, page)], &owners[..]].concat());
+
+    let table = ranking.tables.iter().find(|used| used.table == "cart_3").unwrap();
+    let reader = table.users.iter().find(|user| user.module == "blog").unwrap();
+    assert!(
+        reader.location.as_ref().unwrap().contains("login.py:7"),
+        "{reader:?}"
+    );
+}
