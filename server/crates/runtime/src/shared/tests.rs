@@ -235,16 +235,16 @@ async fn late_waiting_call_retires_instance() {
 
 #[tokio::test]
 async fn late_waiting_call_is_named_and_never_has_an_empty_stack() {
-    let harness = Harness::without_router();
+    let harness = Harness::new(doubling_router(&Arc::new(Semaphore::new(0))));
     deploy_gate(&harness, single_instance());
     harness.value(gate("double", 1)).await;
 
-    let waiting = with_timeout(gate("wait", 5), Duration::from_secs(1));
+    let waiting = with_timeout(gate("ask", 5), Duration::from_secs(1));
     let error = harness.call(waiting).await.unwrap_err();
 
     assert_eq!(
         error.message,
-        "`gate` did not finish `test:gate/gate.wait` by its deadline"
+        "`gate` did not finish `test:gate/gate.ask` by its deadline"
     );
     assert!(error.detail.is_some(), "{error:?}");
 }
