@@ -56,6 +56,8 @@ pub(crate) struct Writer {
     pub tables: BTreeSet<String>,
     /// A function, with file and line.
     pub location: Option<String>,
+    /// The file and line at which its writes begin, in all these transactions.
+    pub places: BTreeSet<String>,
 }
 
 /// The parts that a request needs.

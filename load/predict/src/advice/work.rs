@@ -110,10 +110,7 @@ impl Side<'_> {
             } else {
                 ""
             };
-            let mut places = in_order(place(user.location.as_deref()), places).into_iter();
-            let location = places.next();
-            let others = Vec::from_iter(places);
-            let also = (!others.is_empty()).then(|| format!("; also at {}", some_of(others)));
+            let (location, also) = first_and_others(in_order(place(user.location.as_deref()), places));
             let reads = places_of(false).filter(|reads| user.writes > 0 && !reads.is_empty());
             let reads = reads.map(|reads| format!("; read at {}", some_of(in_order(None, Some(reads)))));
 
@@ -121,9 +118,8 @@ impl Side<'_> {
                 cause,
                 subject: table.table.clone(),
                 text: format!(
-                    "{verb} by {}{within}{owner}{}{}",
+                    "{verb} by {}{within}{owner}{also}{}",
                     user.module,
-                    also.unwrap_or_default(),
                     reads.unwrap_or_default()
                 ),
                 location,
@@ -138,11 +134,13 @@ impl Side<'_> {
             let writers = || transaction.writers.iter();
             let tables = BTreeSet::from_iter(writers().flat_map(|writer| &writer.tables));
             let own = writers().find(|writer| self.has(&writer.module));
+            let first = place(own.and_then(|writer| writer.location.as_deref()));
+            let (location, also) = first_and_others(in_order(first, own.map(|writer| &writer.places)));
             WorkItem {
                 cause: WorkCause::Transaction,
                 subject: list(&Vec::from_iter(writers().map(|writer| &writer.module))),
-                text: format!("writes to {}", list(&Vec::from_iter(tables))),
-                location: place(own.and_then(|writer| writer.location.as_deref())),
+                text: format!("writes to {}{also}", list(&Vec::from_iter(tables))),
+                location,
                 example: Some(transaction.example),
             }
         });
@@ -186,6 +184,15 @@ impl Side<'_> {
 
 fn place(function: Option<&str>) -> Option<String> {
     function.map(|function| file_and_line(function).to_owned())
+}
+
+/// Returns the place of an item, and the end of its text with the other places.
+fn first_and_others(places: Vec<String>) -> (Option<String>, String) {
+    let mut places = places.into_iter();
+    let first = places.next();
+    let others = Vec::from_iter(places);
+    let also = (!others.is_empty()).then(|| format!("; also at {}", some_of(others)));
+    (first, also.unwrap_or_default())
 }
 
 /// Lists each place once, the first one first. A statement of the framework has only a file, which says less than a line.

@@ -1,6 +1,7 @@
 //! `Statements`: who uses which table, who owns it, and who writes in one transaction.
 
 use std::cmp::Reverse;
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cleave_protocol::TraceId;
@@ -50,7 +51,9 @@ struct Runs {
 #[derive(Debug)]
 struct Writes {
     tables: BTreeSet<String>,
+    /// Of the first write, and of those in all transactions of this kind.
     location: Option<Name>,
+    places: BTreeSet<Name>,
 }
 
 /// The first transaction of a kind.
@@ -203,6 +206,7 @@ impl Statements {
                 .or_insert(Writes {
                     tables: BTreeSet::new(),
                     location,
+                    places: location.into_iter().collect(),
                 })
                 .tables
                 .extend(written(tables, label).cloned());
@@ -217,9 +221,14 @@ impl Statements {
             let kind = writers
                 .iter()
                 .map(|(module, writes)| (*module, writes.tables.clone()));
-            self.shared
-                .entry(kind.collect())
-                .or_insert(Shared { writers, example });
+            match self.shared.entry(kind.collect()) {
+                Entry::Vacant(new) => _ = new.insert(Shared { writers, example }),
+                Entry::Occupied(mut known) => {
+                    for (known, writes) in known.get_mut().writers.values_mut().zip(writers.into_values()) {
+                        known.places.extend(writes.places);
+                    }
+                }
+            }
         }
     }
 
@@ -229,6 +238,11 @@ impl Statements {
             module: names.text(*module).to_owned(),
             tables: writes.tables.clone(),
             location: writes.location.map(|location| names.text(location).to_owned()),
+            places: writes
+                .places
+                .iter()
+                .map(|place| file_and_line(names.text(*place)).to_owned())
+                .collect(),
         };
         let mut transactions = Vec::from_iter(self.shared.values().map(|shared| Transaction {
             writers: shared.writers.iter().map(writer).collect(),

@@ -1,5 +1,7 @@
 //! The files and lines in a work list.
 
+use cleave_protocol::api::advice::WorkCause;
+
 use super::*;
 
 #[test]
@@ -56,5 +58,31 @@ fn statement_of_a_general_helper_has_the_line_of_the_dependency_that_runs_it() {
     assert!(
         reader.location.as_ref().unwrap().contains("login.py:7"),
         "{reader:?}"
+    );
+}
+
+#[test]
+fn shared_transaction_has_the_line_of_each_route_that_makes_it() {
+    let page = |line: u32| {
+        let write = |id, table: &str| {
+            let text = statement(id, 2, &format!("DELETE FROM {table}"));
+            format!("{text} record.transaction=1 code.file.path=blog.py code.line.number={line}")
+        };
+        (
+            10,
+            route("blog", 5_001, &[write(10, "cart_3"), write(11, "blog_3")]),
+        )
+    };
+
+    let work = rank(&[page(7), page(9), (40, route("cart", 5_001, &[]))]).work;
+
+    let item = work
+        .iter()
+        .find(|item| item.cause == WorkCause::Transaction)
+        .unwrap();
+    let places = format!("{:?} {}", item.location, item.text);
+    assert!(
+        places.contains("blog.py:7") && places.contains("blog.py:9"),
+        "{item:?}"
     );
 }
