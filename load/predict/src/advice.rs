@@ -90,6 +90,8 @@ pub(crate) struct Profile {
     pub places: BTreeMap<Access, BTreeSet<String>>,
     /// The tables of libraries, such as that of sessions. They go with copied code, so no verdict counts them.
     pub library_tables: BTreeSet<String>,
+    /// The tables that common middleware uses for the routes of each part. No verdict counts them either.
+    pub middleware_tables: BTreeMap<String, BTreeSet<String>>,
     pub transactions: Vec<Transaction>,
     pub requests: u64,
     /// The number of requests for each combination of parts.

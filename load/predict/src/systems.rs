@@ -208,7 +208,9 @@ impl SpanSet {
                 .map(|row| row.names.clone())
                 .unwrap_or_default();
         } else if !subject.is_empty() {
-            prediction.advice = Some(analysis.side(&subject).judge());
+            let side = analysis.side(&subject);
+            prediction.advice = Some(side.judge());
+            prediction.warnings.extend(side.middleware_warning());
         }
         if !subject.is_empty() {
             let side = analysis.side(&subject);

@@ -378,6 +378,7 @@ mod tests {
             loops: Vec::new(),
             tables: Vec::new(),
             library_tables: BTreeSet::new(),
+            middleware_tables: [].into(),
             statements: Vec::new(),
             statement_loops: Vec::new(),
             places: [].into(),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cleave_protocol::api::advice::{CalledFunction, WorkCause, WorkItem};
 use cleave_report::format::{count, list, plural, size};
 
-use super::verdict::some_of;
+use super::verdict::{some_of, the_tables};
 use super::{Access, ForeignUse, MIDDLEWARE, Side};
 use crate::systems::file_and_line;
 
@@ -26,6 +26,28 @@ impl Side<'_> {
             self.types(),
         ]
         .concat()
+    }
+
+    /// Names the tables of others that its copy of the middleware would need, which no item and no estimate has.
+    pub(crate) fn middleware_warning(&self) -> Option<String> {
+        let is_own = |name: &String| {
+            self.profile
+                .tables
+                .iter()
+                .any(|used| used.table == *name && self.owns(used))
+        };
+        let of_routes = self
+            .members
+            .iter()
+            .filter_map(|name| self.profile.middleware_tables.get(*name));
+        let tables = BTreeSet::from_iter(of_routes.flatten().filter(|table| !is_own(table)).cloned());
+
+        (!tables.is_empty()).then(|| {
+            format!(
+                "Its middleware also needs {}, which no figure counts.",
+                the_tables(&Vec::from_iter(tables))
+            )
+        })
     }
 
     /// Returns each function once, the most frequent first.

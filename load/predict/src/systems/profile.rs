@@ -61,6 +61,7 @@ pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> 
         tables,
         places: workload.statements.places(names, &set.tables),
         library_tables,
+        middleware_tables: workload.statements.middleware_tables(names, &set.tables),
         transactions: workload.statements.transactions(names),
         requests: workload.all_requests,
         needs: needs(workload),

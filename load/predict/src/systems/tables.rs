@@ -312,6 +312,23 @@ impl Statements {
             .collect()
     }
 
+    /// Returns the tables that common middleware uses for the routes of each module.
+    pub(super) fn middleware_tables(
+        &self,
+        names: &Names,
+        tables: &TablesOf,
+    ) -> BTreeMap<String, BTreeSet<String>> {
+        let mut of_modules: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for statement in self.of_common_middleware(tables) {
+            let used = tables.get(&statement.label).into_iter().flatten();
+            of_modules
+                .entry(names.text(statement.ends.caller).to_owned())
+                .or_default()
+                .extend(used.map(|used| used.table.clone()));
+        }
+        of_modules
+    }
+
     /// Returns all tables by name. `models` has the module of each known model, by its table in lower case.
     pub(super) fn tables(
         &self,

@@ -86,3 +86,31 @@ fn shared_transaction_has_the_line_of_each_route_that_makes_it() {
         "{item:?}"
     );
 }
+
+#[test]
+fn split_warns_of_the_tables_that_its_copy_of_the_middleware_needs() {
+    let login = [
+        "10 1 internal shop 1 11 record.role=middleware code.file.path=login.py code.line.number=3"
+            .to_owned(),
+        statement(11, 10, "SELECT 1 FROM cart_3"),
+    ];
+    let routes = [
+        route("cart", 5_001, &login),
+        route("blog", 5_001, &login),
+        route("news", 5_001, &[]),
+    ];
+    let spans = routes.iter().zip([100, 200, 300]).flat_map(|(lines, first)| {
+        recorded(
+            first..first + 10,
+            &Vec::from_iter(lines.iter().map(String::as_str)),
+        )
+    });
+    let spans = Vec::from_iter(spans);
+    let warnings = |module: &str| ask(&spans, serde_json::json!({"split": [module]})).warnings;
+
+    assert_eq!(
+        warnings("blog"),
+        ["Its middleware also needs the table cart_3, which no figure counts."]
+    );
+    assert!(warnings("cart").is_empty() && warnings("news").is_empty());
+}
