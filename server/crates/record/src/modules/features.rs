@@ -73,9 +73,10 @@ pub(super) fn choose(root: &Path, files: &[&Path], seen: &Seen) -> Choice {
         .iter()
         .filter(|part| part.entry.seen > 0 && features.0.len() < 2 && !is_shared(**part));
     let places = BTreeSet::from_iter(ran.chain(&with_views).map(place));
-    rest.retain(|part| {
-        tree.seen == 0 || part.entry.seen > 0 || (places.contains(&place(part)) && !part.entry.key.is_empty())
-    });
+    let may_be_unused_feature = |part: &Part<'_>| {
+        places.contains(&place(part)) && !part.entry.key.is_empty() && !features.repeat_in(*part)
+    };
+    rest.retain(|part| tree.seen == 0 || part.entry.seen > 0 || may_be_unused_feature(part));
 
     // A part with the name of a feature needs a longer one.
     let taken = features.0.values().map(|name| Path::new("/").join(name));
@@ -119,12 +120,10 @@ impl Features {
 
     /// Returns the folders in which names of features repeat. Beside such a layer, one name is enough.
     fn layers<'t>(&self, parts: &[Part<'t>]) -> BTreeSet<&'t Path> {
-        let is_like_a_feature =
-            |part: &Part<'_>| part.parent.with_views().any(|other| part.entry.is_peer_of(other));
         let parts = Vec::from_iter(
             parts
                 .iter()
-                .filter(|part| part.entry.seen > 0 && !is_like_a_feature(part)),
+                .filter(|part| part.entry.seen > 0 && !is_like_a_feature(**part)),
         );
 
         let mut names: BTreeMap<&Path, BTreeSet<&Key>> = BTreeMap::new();
@@ -141,6 +140,13 @@ impl Features {
             .into_keys()
             .filter(|folder| parents.contains(&folder.parent()))
             .collect()
+    }
+
+    /// Returns true for a layer that may run only at the start, as the tables of routes and the schema do.
+    fn repeat_in(&self, part: Part<'_>) -> bool {
+        let keys = part.entry.walk().map(|entry| &entry.key);
+        let names = BTreeSet::from_iter(keys.filter(|key| self.0.contains_key(*key)));
+        names.len() > 1 && !is_like_a_feature(part)
     }
 
     /// Gives the folders and files of a layer to the features that they name.
@@ -168,6 +174,10 @@ impl Features {
     }
 }
 
+fn is_like_a_feature(Part { entry, parent }: Part<'_>) -> bool {
+    parent.with_views().any(|other| entry.is_peer_of(other))
+}
+
 /// Judges the parts without a view.
 struct Effects<'s> {
     seen: &'s Seen,
@@ -181,11 +191,10 @@ struct Effects<'s> {
 
 impl Effects<'_> {
     /// Returns true if a part only works for its callers, so that what it does is theirs.
-    fn is_shared(&self, Part { entry, parent }: Part<'_>) -> bool {
+    fn is_shared(&self, part @ Part { entry, parent }: Part<'_>) -> bool {
         let facts = Vec::from_iter(entry.walk().filter_map(|file| self.seen.get(&file.path)));
         let tables = BTreeSet::from_iter(facts.iter().flat_map(|facts| facts.tables()).map(table_words));
-        let is_among_features = parent.with_views().any(|other| entry.is_peer_of(other));
-        if facts.is_empty() || is_among_features {
+        if facts.is_empty() || is_like_a_feature(part) {
             return false;
         }
 

@@ -97,6 +97,22 @@ fn features_are_found_whatever_the_other_folders_are_called() {
 }
 
 #[test]
+fn layer_that_never_ran_is_no_unused_feature() {
+    let features = "setup.py cart/a.py:view tax/a.py:view mail/send.py";
+    assert_eq!(
+        names(&format!("{features} schema/cart.py"), Language::Python),
+        "cart mail schema tax"
+    );
+    assert_eq!(
+        names(
+            &format!("{features} schema/cart.py schema/tax.py"),
+            Language::Python
+        ),
+        "cart mail tax"
+    );
+}
+
+#[test]
 fn tests_and_libraries_are_no_modules() {
     let files =
         "package.json cart.py test_cart.py cart_test.py env/pyvenv.cfg env/bin/a.py .tox/a.py build/lib/a.py
