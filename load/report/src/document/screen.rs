@@ -88,6 +88,14 @@ pub(super) fn render(document: &Document) -> String {
         }
     }
 
+    for list in lists[others..]
+        .iter_mut()
+        .filter(|list| (1..list.items.len()).contains(&list.shown))
+    {
+        let heading = &mut list.items[0][0];
+        heading.push_str(&format!(", {} shown", list.shown - 1));
+    }
+
     let mut lines = head;
     lines.extend(text::warning_lines(document, WIDTH).into_iter().take(HEAD_MAX));
     for list in lists.iter().filter(|list| list.shown > 0) {

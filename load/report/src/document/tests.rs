@@ -93,6 +93,28 @@ fn numbers_are_aligned_and_long_text_wraps() {
     assert_eq!(ends[0], ends[1], "{text}");
 }
 
+#[test]
+fn heading_of_a_shortened_work_list_counts_its_items() {
+    let screen = |rows| {
+        let mut table = Table::new(&[("table", "What needs work.")]);
+        (0..rows).for_each(|_| table.row(["an item"]));
+        let work_list = vec![Section::with_table("Reads", table)];
+        Document {
+            work_list,
+            ..Document::default()
+        }
+        .to_screen()
+    };
+
+    let shown = screen(40).matches("an item").count();
+    assert!(
+        screen(40).contains(&format!("Reads, {shown} shown\n")),
+        "{}",
+        screen(40)
+    );
+    assert!(screen(2).contains("Reads\n"), "{}", screen(2));
+}
+
 /// Every mode of `cleave load` is a document, so no result can exceed the screen. Warnings add lines.
 #[test]
 fn any_document_fits_one_screen() {
