@@ -247,6 +247,7 @@ impl Rehearsal {
         plan: RehearsalPlan,
         servers: Vec<String>,
         mut warnings: Vec<String>,
+        without_crossing: u64,
     ) -> Option<RehearsalReport> {
         let with_both = Vec::from_iter(
             self.operations
@@ -281,6 +282,13 @@ impl Rehearsal {
             .any(|operation| operation.metric.verdict == Verdict::Shorter)
         {
             warnings.push(FASTER.to_owned());
+        }
+
+        if without_crossing > 0 && ranked.iter().all(|operation| operation.metric.interval.is_none()) {
+            warnings.push(format!(
+                "{} made no call across the boundary. Only those with such a call count, so turn off a cache that hides it.",
+                plural(without_crossing, "request", "requests")
+            ));
         }
 
         let answer = match ranked.first() {

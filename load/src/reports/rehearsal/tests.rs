@@ -26,7 +26,7 @@ fn request(seed: u64, number: u64) -> RehearsedRequest {
 }
 
 fn report(rehearsal: &Rehearsal) -> Option<RehearsalReport> {
-    rehearsal.report(RehearsalPlan::default(), Vec::new(), Vec::new())
+    rehearsal.report(RehearsalPlan::default(), Vec::new(), Vec::new(), 0)
 }
 
 #[test]
@@ -86,5 +86,24 @@ fn faster_split_is_explained() {
 
         let screen = report(&rehearsal).unwrap().to_document().to_screen();
         assert_eq!(screen.contains("only adds work"), is_swapped, "{screen}");
+    }
+}
+
+#[test]
+fn requests_without_a_call_are_named_only_if_there_is_no_result() {
+    for (requests, is_named) in [(3, true), (300, false)] {
+        let mut rehearsal = Rehearsal::default();
+        (0..requests).for_each(|number| rehearsal.add(request(1, number)));
+
+        let report = rehearsal
+            .report(RehearsalPlan::default(), Vec::new(), Vec::new(), 299)
+            .unwrap();
+
+        let warnings = report.warnings.concat();
+        assert_eq!(
+            warnings.contains("299 requests made no call"),
+            is_named,
+            "{warnings}"
+        );
     }
 }

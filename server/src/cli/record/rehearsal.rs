@@ -93,7 +93,7 @@ pub(super) async fn run(args: &RecordArgs, mut project: Project, temporary: &Pat
             .push("Other programs kept the machine busy, so calls took longer than usual.".to_owned());
     }
 
-    let shown = match log.rehearsal.report(plan, servers, summary.warnings) {
+    let shown = match log.rehearsal.report(plan, servers, summary.warnings, log.without_crossing) {
         Some(result) => report::show(args, &result.to_document(), &result),
         None => log.check_seen(project, summary.seen, code).map_err(Error::from).and_then(|()| {
             Err(failed!(
