@@ -225,8 +225,9 @@ for path in ['/orders', '/stock'] * 12: assert django.test.Client().post(path).s
         .ok()
         .json();
 
-    assert_eq!(report["functions"], json!([]), "{report}");
-    assert_eq!(advice(&report, "orders")["verdict"], "candidate", "{report}");
+    let verdicts = ["orders", "core"].map(|module| &advice(&report, module)["verdict"]);
+    assert_eq!(verdicts, ["candidate", "library"], "{report}");
+    assert_eq!(report["splits"][0]["calls_per_request"], 0.0, "{report}");
 }
 
 #[test]
