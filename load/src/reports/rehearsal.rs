@@ -286,7 +286,8 @@ impl Rehearsal {
 
         if without_crossing > 0 && ranked.iter().all(|operation| operation.metric.interval.is_none()) {
             warnings.push(format!(
-                "{} made no call across the boundary. Only those with such a call count, so turn off a cache that hides it.",
+                "{} made no call across the boundary, and would take no longer. If a cache hides the call, \
+                 empty it between requests.",
                 plural(without_crossing, "request", "requests")
             ));
         }
@@ -294,7 +295,7 @@ impl Rehearsal {
         let answer = match ranked.first() {
             Some(first) => answers::clause(&format!("\"{}\"", first.name), &first.metric),
             None => format!(
-                "there are too few requests for a result: send one operation {} times",
+                "there are too few requests with a remote call: a result needs {} of one operation",
                 2 * REQUESTS_PER_LOOK
             ),
         };

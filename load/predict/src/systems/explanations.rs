@@ -69,7 +69,7 @@ pub(crate) fn ties(prediction: &Prediction, can_batch: bool) -> Vec<Finding> {
     let cycle = |members: &Vec<String>| Finding {
         kind: FindingKind::Cycle,
         text: format!(
-            "{} call each other, so none of them works without the others.",
+            "{} call each other, so a boundary between them has calls in both directions.",
             names(members)
         ),
         names: members.clone(),
@@ -104,7 +104,7 @@ pub(super) fn obstacles<S: Ord>(profile: &Profile, side: impl Fn(&str) -> S) -> 
             .map(|Transaction { writers, example }| Finding {
                 kind: FindingKind::Transaction,
                 text: format!(
-                    "One transaction has writes of {}.",
+                    "One transaction writes data of {}.",
                     names(&Vec::from_iter(writers.iter().map(place)))
                 ),
                 names: writers.iter().map(|writer| writer.module.clone()).collect(),

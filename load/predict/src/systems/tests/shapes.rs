@@ -428,7 +428,7 @@ fn recording_prices_calls_by_size_and_names_its_obstacles() {
         Vec::from_iter(split.findings.iter().map(|finding| finding.text.as_str())),
         [
             "The table `items` of sqlite is written by orders, stock, as in place (orders.py:7) and take (stock.py).",
-            "One transaction has writes of orders in place (orders.py:7) and stock in take (stock.py).",
+            "One transaction writes data of orders in place (orders.py:7) and stock in take (stock.py).",
             "orders calls stock in take (stock.py) with what is not serializable: result (QuerySet).",
         ]
     );
