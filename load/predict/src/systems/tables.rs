@@ -72,6 +72,8 @@ pub(super) struct Statements {
     /// The transactions of the current trace.
     open: BTreeMap<u32, BTreeMap<Name, Writes>>,
     shared: HashMap<Kind, Shared>,
+    /// The modules for whose routes each middleware has run, by its place.
+    served_by_middleware: HashMap<Name, HashSet<Name>>,
 }
 
 /// The owners of the tables, which decide what crosses a boundary in a recording.
@@ -213,6 +215,10 @@ impl Statements {
         }
     }
 
+    pub(super) fn add_middleware(&mut self, place: Name, module: Name) {
+        self.served_by_middleware.entry(place).or_default().insert(module);
+    }
+
     pub(super) fn end_trace(&mut self, example: TraceId) {
         for writers in std::mem::take(&mut self.open)
             .into_values()
@@ -312,7 +318,7 @@ impl Statements {
             .collect()
     }
 
-    /// Returns the tables that common middleware uses for the routes of each module.
+    /// Returns the tables that the common middleware of each module uses. With a cache, it may do so only for other routes.
     pub(super) fn middleware_tables(
         &self,
         names: &Names,
@@ -320,11 +326,14 @@ impl Statements {
     ) -> BTreeMap<String, BTreeSet<String>> {
         let mut of_modules: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for statement in self.of_common_middleware(tables) {
-            let used = tables.get(&statement.label).into_iter().flatten();
-            of_modules
-                .entry(names.text(statement.ends.caller).to_owned())
-                .or_default()
-                .extend(used.map(|used| used.table.clone()));
+            let place = statement.middleware.and_then(|middleware| middleware.place);
+            let served = place.and_then(|place| self.served_by_middleware.get(&place));
+
+            for module in served.into_iter().flatten().chain([&statement.ends.caller]) {
+                let used = tables.get(&statement.label).into_iter().flatten();
+                let of_module = of_modules.entry(names.text(*module).to_owned()).or_default();
+                of_module.extend(used.map(|used| used.table.clone()));
+            }
         }
         of_modules
     }

@@ -135,6 +135,10 @@ impl Workload {
             index
         };
 
+        if let (Role::Middleware, Some(place), Some(part)) = (record.role, record.location, mark.part) {
+            self.statements.add_middleware(place, part);
+        }
+
         let Some((caller, callee)) = above.part.zip(mark.module) else {
             return;
         };

@@ -98,13 +98,17 @@ fn split_warns_of_the_tables_that_its_copy_of_the_middleware_needs() {
         route("cart", 5_001, &login),
         route("blog", 5_001, &login),
         route("news", 5_001, &[]),
+        route("cached", 5_001, &login[..1]),
     ];
-    let spans = routes.iter().zip([100, 200, 300]).flat_map(|(lines, first)| {
-        recorded(
-            first..first + 10,
-            &Vec::from_iter(lines.iter().map(String::as_str)),
-        )
-    });
+    let spans = routes
+        .iter()
+        .zip([100, 200, 300, 400])
+        .flat_map(|(lines, first)| {
+            recorded(
+                first..first + 10,
+                &Vec::from_iter(lines.iter().map(String::as_str)),
+            )
+        });
     let spans = Vec::from_iter(spans);
     let warnings = |module: &str| ask(&spans, serde_json::json!({"split": [module]})).warnings;
 
@@ -112,5 +116,6 @@ fn split_warns_of_the_tables_that_its_copy_of_the_middleware_needs() {
         warnings("blog"),
         ["Its middleware also needs the table cart_3, which no figure counts."]
     );
+    assert_eq!(warnings("cached"), warnings("blog"));
     assert!(warnings("cart").is_empty() && warnings("news").is_empty());
 }
