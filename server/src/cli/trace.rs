@@ -1,5 +1,6 @@
 //! `cleave trace`: lists the newest traces, shows one as a tree with its log lines, or prints traces as they end.
 
+mod arrival;
 pub(super) mod causes;
 mod export;
 mod import;
@@ -195,7 +196,15 @@ async fn show(remote: &Remote, selector: &Selector, file: Option<&Path>) -> Resu
         return export(remote, &[id], file).await;
     }
 
-    let detail = selector::fetch_complete(&client, id).await?;
+    let endpoint = endpoints::TRACE.at(id);
+    let detail = arrival::ask(
+        || client.fetch(&endpoint),
+        |answer| match answer {
+            Ok(detail) => arrival::is_fresh(&detail.summary),
+            Err(error) => matches!(error, ApiError::Refused(problem) if problem.status == 404),
+        },
+    );
+    let detail = detail.await?;
     if remote.json {
         return print_json(&detail);
     }
@@ -206,7 +215,14 @@ async fn show(remote: &Remote, selector: &Selector, file: Option<&Path>) -> Resu
 }
 
 async fn recent(args: &ListArgs) -> Result<(), Error> {
-    let found = search::run(&args.remote.client(), args.filters(), args.limit.unwrap_or(LIMIT)).await?;
+    let client = args.remote.client();
+    let is_early =
+        |found: &search::Found| found.is_nothing() || found.page.items.iter().any(arrival::is_fresh);
+    let found = arrival::ask(
+        || search::run(&client, args.filters(), args.limit.unwrap_or(LIMIT)),
+        |answer| answer.as_ref().is_ok_and(is_early),
+    );
+    let found = found.await?;
     if found.page.items.is_empty() {
         args.check_names().await?;
     }

@@ -1,12 +1,10 @@
 //! `Selector`: names a trace by its id, by the first digits of its id, or as `last`.
 
-use std::time::Duration;
-
-use cleave_common::clock::Clock;
 use cleave_protocol::TraceId;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::traces::{TraceDetail, TraceQuery};
+use cleave_protocol::api::traces::TraceQuery;
 
+use super::arrival::STORE_TIME;
 use super::pagination;
 use crate::cli::client::Client;
 use crate::cli::error::{ApiError, Error, failed};
@@ -15,8 +13,6 @@ use crate::cli::error::{ApiError, Error, failed};
 const DIGITS_MIN: usize = 4;
 /// Number of the newest traces among which a prefix is searched. The node finds only whole ids.
 const SEARCHED_MAX: u32 = 10_000;
-/// Time after a response until its trace is stored. The request may have been the user's previous command.
-const STORE_TIME: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Selector {
@@ -60,24 +56,6 @@ impl Selector {
             }
         }
     }
-}
-
-/// Fetches a trace. If its spans can still be on their way, it waits for them.
-pub(super) async fn fetch_complete(client: &Client, id: TraceId) -> Result<TraceDetail, ApiError> {
-    let first = client.fetch(&endpoints::TRACE.at(id)).await;
-    let may_be_incomplete = match &first {
-        Ok(TraceDetail { summary, .. }) => {
-            let end_unix_ns = summary.start_unix_ns.saturating_add(summary.duration_ns);
-            Duration::from_nanos(Clock::system().unix_ns().saturating_sub(end_unix_ns)) < STORE_TIME
-        }
-        Err(error) => matches!(error, ApiError::Refused(problem) if problem.status == 404),
-    };
-    if !may_be_incomplete {
-        return first;
-    }
-
-    tokio::time::sleep(STORE_TIME).await;
-    client.fetch(&endpoints::TRACE.at(id)).await
 }
 
 /// Reads a 64-bit id of Jaeger or Zipkin, which an import pads with zeros.
