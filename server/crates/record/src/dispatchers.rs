@@ -1,7 +1,7 @@
 //! `Dispatchers`: functions of a Node.js project that wrap the handlers of many routes, as in `app.get(path, endpoint(handler))`.
 //!
 //! The tracer takes such a function for the view. Only the whole recording shows that it is a framework, and which of its
-//! callees is the real view: of those that few routes share, the one with the most spans.
+//! callees is the real view: of those that few routes share and no request repeats, the one with the most spans.
 
 mod chain;
 
@@ -21,9 +21,14 @@ const ROLE: &str = "record.role";
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Dispatchers(BTreeMap<String, BTreeSet<String>>);
 
-/// What the view of each route calls.
+/// What the views call.
 #[derive(Default)]
-pub(crate) struct ViewCalls(BTreeMap<String, BTreeMap<String, Callees>>);
+pub(crate) struct ViewCalls {
+    /// By view and route.
+    callees: BTreeMap<String, BTreeMap<String, Callees>>,
+    /// The functions that a view has called more than once in a request.
+    repeated: BTreeSet<String>,
+}
 
 /// Functions, with the most spans that each has had below it.
 type Callees = BTreeMap<String, usize>;
@@ -76,14 +81,20 @@ impl ViewCalls {
             *below.entry(span["parentSpanId"].as_str()).or_default() += own + 1;
         }
         let callees = self
-            .0
+            .callees
             .entry(function(view)?)
             .or_default()
             .entry(route)
             .or_default();
         let own = OwnSpans::of(view, spans);
+        let mut called = BTreeSet::new();
         for span in spans {
             if let Some(function) = own.callee(span) {
+                let is_folded = text(span, "record.calls").is_some_and(|calls| calls != "1");
+                if !called.insert(function.clone()) || is_folded {
+                    self.repeated.insert(function.clone());
+                }
+
                 let most = callees.entry(function).or_default();
                 *most = below
                     .get(&span["spanId"].as_str())
@@ -97,7 +108,7 @@ impl ViewCalls {
 
     pub(crate) fn into_dispatchers(self) -> Dispatchers {
         let with_many_routes = self
-            .0
+            .callees
             .into_iter()
             .filter(|(_, routes)| routes.len() >= ROUTES_MIN);
         let dispatchers = with_many_routes.map(|(function, routes)| {
@@ -106,9 +117,9 @@ impl ViewCalls {
                 *shares.entry(callee).or_default() += 1;
             }
             let views = routes.values().filter_map(|callees| {
-                let own = callees
-                    .iter()
-                    .filter(|(callee, _)| shares[callee] * 2 <= routes.len());
+                let own = callees.iter().filter(|(callee, _)| {
+                    shares[callee] * 2 <= routes.len() && !self.repeated.contains(*callee)
+                });
                 let (view, _) = own.min_by_key(|(callee, spans)| (Reverse(**spans), shares[callee]))?;
                 Some(view.clone())
             });

@@ -361,6 +361,43 @@ const server = app.listen(0, '127.0.0.1', async () => {
 }
 
 #[test]
+#[ignore = "needs tracer-packages"]
+fn function_that_a_route_repeats_is_not_its_view() {
+    let _slot = Slot::take();
+    let project = project(&[
+        ("package.json", "{}"),
+        ("catalog/books.js", "exports.a = () => 1;\nexports.b = () => 2;\nexports.c = () => 3;\nexports.d = () => 4;"),
+        ("store/pages.js", "const books = require('../catalog/books');
+module.exports = (name) => (_, response) => response.json([books[name](), books[name]()]);"),
+        ("test/main.js", "const app = require('express')(), names = ['a', 'b', 'c', 'd'];
+for (const name of names) app.get('/' + name, require('../store/pages')(name));
+const server = app.listen(0, '127.0.0.1', async () => {
+  for (let i = 0; i < 12; i++) for (const name of names) await fetch(`http://127.0.0.1:${server.address().port}/${name}`);
+  process.exit();
+});"),
+    ]);
+    std::os::unix::fs::symlink(installed("node_modules"), project.path().join("node_modules")).unwrap();
+    record(
+        &project,
+        &[
+            "--",
+            installed("runtimes/bin/node").to_str().unwrap(),
+            "test/main.js",
+        ],
+    )
+    .ok();
+
+    let report = record(&project, &["--json", "--split", "catalog"]).ok().json();
+
+    let calls = report["functions"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|function| &function["calls"]);
+    assert_eq!(Vec::from_iter(calls), [24; 4], "{report}");
+}
+
+#[test]
 fn unknown_module_is_refused_before_the_start() {
     let project = project(&NODE);
     let ran = record(&project, &["--split", "price", "--", "touch", "started"]).failed(2);
