@@ -136,7 +136,9 @@ pub fn decode_frames(bytes: &[u8]) {
             .expect("our own frame")
             .expect("whole");
         assert_eq!(envelope.kind, ControlKind::Control);
-        assert_eq!(frame::decode_control(&encoded[length..]).as_ref(), Ok(&control));
+        // As text, because a share that is not a number does not equal itself.
+        let reread = frame::decode_control(&encoded[length..]).expect("our own message");
+        assert_eq!(format!("{reread:?}"), format!("{control:?}"));
     }
 }
 
