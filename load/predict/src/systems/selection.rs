@@ -115,9 +115,13 @@ pub(super) fn is_probe(span: &Span, operation: &str) -> bool {
             .map(|part| part.trim_start_matches('_')),
     );
     let is_path = operation.contains('/') || first_text(span, &["http.route"]).is_some();
-    // Deeper in an API, these words are resources.
-    let is_probe_path =
-        is_path && segments.len() <= 2 && segments.last().is_some_and(|last| PROBES.contains(last));
+    // Deeper in an API, most of these words are resources. So is the check of an object with an id.
+    let has_id = segments.iter().any(|part| !part.starts_with(char::is_alphabetic));
+    let is_check = |last: &str| last.starts_with("health") && last != "health" && !has_id;
+    let is_probe_path = is_path
+        && segments
+            .last()
+            .is_some_and(|last| PROBES.contains(last) && (segments.len() <= 2 || is_check(last)));
     is_probe_path
         || ["/actuator/", "/health/", "grpc.health.v1"]
             .iter()
@@ -146,4 +150,22 @@ fn is_match(pattern: &str, text: &str) -> bool {
     };
     let rest = parts.try_fold(rest, |rest, part| Some(rest.split_once(part)?.1));
     rest.is_some_and(|rest| rest.ends_with(last))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn health_check_deep_in_an_api_is_a_probe_unless_it_is_that_of_an_object() {
+        let span = &crate::systems::tests::traces(1..2, &["1 0 server shop 1 5"])[0];
+        for (operation, expected) in [
+            ("GET /api/v1/utils/health-check/", true),
+            ("GET /api/v1/monitors/{id}/health-check", false),
+            ("GET /api/v1/pets/health", false),
+            ("GET /api/health", true),
+        ] {
+            assert_eq!(is_probe(span, operation), expected, "{operation}");
+        }
+    }
 }

@@ -41,7 +41,7 @@ const MONOLITH: &[&str] = &[
 
 /// Repeats the trace with the spans `ID PARENT KIND SERVICE START DURATION KEY=VALUE…`. Times are in µs, the parent of a
 /// root is 0, `~` is a space, and the key `name` has the name.
-fn traces(ids: std::ops::Range<u128>, lines: &[&str]) -> Vec<Span> {
+pub(super) fn traces(ids: std::ops::Range<u128>, lines: &[&str]) -> Vec<Span> {
     let read = |line: &&str| {
         let words = Vec::from_iter(line.split(' '));
         let number = |at: usize| words[at].parse::<u64>().unwrap();
