@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::api::advice::{CalledFunction, WorkCause, WorkItem};
-use cleave_report::format::{count, list, plural, size};
+use cleave_report::format::{count, list, noun, plural, size};
 
-use super::verdict::{some_of, the_tables};
+use super::verdict::some_of;
 use super::{Access, ForeignUse, MIDDLEWARE, Side};
 use crate::systems::file_and_line;
 
@@ -42,10 +42,11 @@ impl Side<'_> {
             .filter_map(|name| self.profile.middleware_tables.get(*name));
         let tables = BTreeSet::from_iter(of_routes.flatten().filter(|table| !is_own(table)).cloned());
 
+        let kind = noun(tables.len() as u64, "table", "tables");
         (!tables.is_empty()).then(|| {
             format!(
-                "Its middleware also needs {}, which no figure counts.",
-                the_tables(&Vec::from_iter(tables))
+                "Its middleware also needs the {kind} {}, which no figure counts.",
+                list(&Vec::from_iter(tables))
             )
         })
     }
