@@ -74,8 +74,13 @@ async fn open_subscribed(url: &str) -> Arc<dyn Engine> {
 /// Waits for a message, finishes it and returns its body.
 async fn process(engine: &dyn Engine, queue: &str) -> Bytes {
     let lease = eventually(async || engine.lease(&name(queue), 1, TIMEOUT).await.ok()?.pop()).await;
-    let settled = engine.settle(lease.fence(), Settlement::Done).await.unwrap();
-    assert_eq!(settled, Settled::Done);
+
+    let settle = async || engine.settle(lease.fence(), Settlement::Done).await.ok();
+    match settle().await {
+        Some(settled) => assert_eq!(settled, Settled::Done),
+        // A consumer also repeats it during an election. The failed request may have ended the lease.
+        None => _ = eventually(settle).await,
+    }
     lease.body
 }
 
