@@ -98,6 +98,8 @@ pub(crate) struct Profile {
     pub needs: Vec<(Needs<String>, u64)>,
     /// Minimum number of requests for a verdict on a part.
     pub requests_min: u64,
+    /// True if the traces have health checks, which are no requests of any part.
+    pub has_health_checks: bool,
     /// True for a recording, which alone has all calls and connections of a part.
     pub is_recorded: bool,
 }

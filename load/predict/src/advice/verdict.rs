@@ -159,8 +159,9 @@ impl Side<'_> {
             .max()
             .unwrap_or(0);
         if ran < needed {
+            let uncounted = if self.profile.has_health_checks { "; health checks do not count" } else { "" };
             return Some(format!(
-                "{} ran it, and {needed} are needed",
+                "{} ran it, and {needed} are needed{uncounted}",
                 plural(ran, "request", "requests")
             ));
         }
@@ -386,6 +387,7 @@ mod tests {
             transactions: Vec::new(),
             requests: 10,
             requests_min: 8,
+            has_health_checks: false,
             is_recorded: true,
         };
         assert_eq!(profile.side(|_| true).judge().verdict, SplitVerdict::Library);

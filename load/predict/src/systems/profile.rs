@@ -66,6 +66,7 @@ pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> 
         requests: workload.all_requests,
         needs: needs(workload),
         requests_min: workload.requests_min as u64,
+        has_health_checks: workload.probes > 0,
         is_recorded: set.is_recorded,
         parts,
     }
