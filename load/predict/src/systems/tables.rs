@@ -205,7 +205,7 @@ impl Statements {
         {
             let writer = self.open.entry(id).or_default().entry(writer);
             writer
-                .or_insert(Writes {
+                .or_insert_with(|| Writes {
                     tables: BTreeSet::new(),
                     location,
                     places: location.into_iter().collect(),
