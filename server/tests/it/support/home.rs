@@ -282,7 +282,7 @@ impl Home {
     pub(crate) fn wait_end(&mut self) -> (ExitStatus, Vec<String>) {
         let mut running = self.running.take().expect("home runs");
         let status = wait_for("home to end", || {
-            running.exit_status().ok_or_else(|| running.tail())
+            running.final_status().ok_or_else(|| running.tail())
         });
         (status, running.log())
     }

@@ -1,6 +1,7 @@
 //! `LoggedProcess`: a `cleave` process that keeps running, with the lines that it writes to standard error.
 
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::thread::JoinHandle;
 
 use cleave_common::test_seed::seeded_command;
 
@@ -34,6 +35,7 @@ pub(crate) fn launcher_of(binary: &str) -> Vec<String> {
 pub(super) struct LoggedProcess {
     pub(super) child: Child,
     log: OutputLines,
+    reader: JoinHandle<()>,
 }
 
 impl LoggedProcess {
@@ -48,8 +50,8 @@ impl LoggedProcess {
             .expect("the binary under test starts");
         let stderr = child.stderr.take().expect("stderr is piped");
         let log = OutputLines::default();
-        log.read(stderr);
-        Self { child, log }
+        let reader = log.read(stderr);
+        Self { child, log, reader }
     }
 
     /// Returns the rest of the first line that contains `mark`, without spaces around it.
@@ -60,6 +62,11 @@ impl LoggedProcess {
     /// Returns the exit status if the process has ended.
     pub(super) fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
+    }
+
+    /// Returns the exit status once the log is complete too. A process can end before its last lines are read.
+    pub(super) fn final_status(&mut self) -> Option<ExitStatus> {
+        self.exit_status().filter(|_| self.reader.is_finished())
     }
 
     /// Kills the process and waits until it is gone.

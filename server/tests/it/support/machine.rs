@@ -200,7 +200,7 @@ impl JoinedMachine {
     pub(crate) fn wait_end(&mut self) -> (ExitStatus, String) {
         let mut running = self.running.take().expect("the agent runs");
         let status = wait_for("the agent to end", || {
-            running.exit_status().ok_or_else(|| running.tail())
+            running.final_status().ok_or_else(|| running.tail())
         });
         (status, running.tail())
     }
