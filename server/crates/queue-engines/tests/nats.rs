@@ -21,7 +21,7 @@ use cleave_common::test_port::reserve_address;
 use cleave_protocol::{HandlerName, QueueName};
 use cleave_queue_engines::conformance::servers::{self, Server};
 use cleave_queue_engines::{
-    Durability, Engine, EngineOptions, Error, NewMessage, QueueOptions, ReplayFrom, Result, Selection,
+    Durability, Engine, EngineOptions, Error, Lease, NewMessage, QueueOptions, ReplayFrom, Result, Selection,
     Settled, Settlement, Subscription, conformance, nats,
 };
 
@@ -71,16 +71,15 @@ async fn open_subscribed(url: &str) -> Arc<dyn Engine> {
     nats::open(url, subscribed(), Durability::Process).await.unwrap()
 }
 
+async fn next_lease(engine: &dyn Engine, queue: &str) -> Lease {
+    eventually(async || engine.lease(&name(queue), 1, TIMEOUT).await.ok()?.pop()).await
+}
+
 /// Waits for a message, finishes it and returns its body.
 async fn process(engine: &dyn Engine, queue: &str) -> Bytes {
-    let lease = eventually(async || engine.lease(&name(queue), 1, TIMEOUT).await.ok()?.pop()).await;
-
-    let settle = async || engine.settle(lease.fence(), Settlement::Done).await.ok();
-    match settle().await {
-        Some(settled) => assert_eq!(settled, Settled::Done),
-        // A consumer also repeats it during an election. The failed request may have ended the lease.
-        None => _ = eventually(settle).await,
-    }
+    let lease = next_lease(engine, queue).await;
+    let settled = engine.settle(lease.fence(), Settlement::Done).await.unwrap();
+    assert_eq!(settled, Settled::Done);
     lease.body
 }
 

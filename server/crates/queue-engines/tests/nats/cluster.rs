@@ -46,8 +46,21 @@ async fn use_engine(engine: &dyn Engine, body: &str) {
     };
     eventually(async || engine.enqueue(keyed("mail")).await.is_ok()).await;
     eventually(async || engine.publish(keyed("news")).await.is_ok()).await;
-    assert_eq!(process(engine, "mail").await, body);
-    assert_eq!(process(engine, "letters").await, body);
+    assert_eq!(process_despite_elections(engine, "mail").await, body);
+    assert_eq!(process_despite_elections(engine, "letters").await, body);
+}
+
+/// A stream has no leader during an election, so this repeats a failed settlement, as a consumer does.
+async fn process_despite_elections(engine: &dyn Engine, queue: &str) -> Bytes {
+    let lease = next_lease(engine, queue).await;
+
+    let settle = async || engine.settle(lease.fence(), Settlement::Done).await.ok();
+    match settle().await {
+        Some(settled) => assert_eq!(settled, Settled::Done),
+        // The failed request may have ended the lease.
+        None => _ = eventually(settle).await,
+    }
+    lease.body
 }
 
 #[tokio::test(flavor = "multi_thread")]
