@@ -33,12 +33,7 @@ pub(super) fn collect(set: &SpanSet, workload: &Workload, modules: &Modules) -> 
     } else {
         PricedEdgeKind::Module
     };
-    let of_libraries = set
-        .summary
-        .iter()
-        .flat_map(|summary| &summary.tables)
-        .filter(|model| model.file == recorded::LIBRARY_FILE);
-    let library_tables: BTreeSet<String> = of_libraries.map(|model| model.table.to_lowercase()).collect();
+    let library_tables = recorded::library_tables(set.summary.iter().flat_map(|summary| &summary.tables));
     let mut tables = workload
         .statements
         .tables(names, &set.tables, &models, &library_tables);

@@ -1,6 +1,9 @@
 //! What `cleave record` adds to spans: the number, the role and the data of calls, and transactions.
 //! `docs/internals/tracers.md` lists the attributes.
 
+use std::collections::BTreeSet;
+
+use cleave_protocol::api::predictions::ModelTable;
 use cleave_protocol::span::Value;
 use cleave_protocol::{Span, SpanKind};
 
@@ -14,7 +17,13 @@ pub(super) const REQUESTS_MIN: usize = 8;
 pub(super) const SCOPE: &str = "cleave.record";
 
 /// What the tracer reports as the file of a model that is not in the project.
-pub(super) const LIBRARY_FILE: &str = "(library)";
+const LIBRARY_FILE: &str = "(library)";
+
+/// Returns the tables whose models are not in the project, in lower case.
+pub(super) fn library_tables<'m>(models: impl IntoIterator<Item = &'m ModelTable>) -> BTreeSet<String> {
+    let of_libraries = models.into_iter().filter(|model| model.file == LIBRARY_FILE);
+    of_libraries.map(|model| model.table.to_lowercase()).collect()
+}
 
 /// Why a span exists, as far as its tracer tells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -55,11 +55,11 @@ struct Caller {
 
 /// Returns the facts of each file that ran or defines a model, by its path in the project.
 pub fn survey(recording: &Path, models: &[ModelTable]) -> BTreeMap<PathBuf, FileFacts> {
-    let mut survey = Survey::default();
+    let mut survey = Survey {
+        library_tables: recorded::library_tables(models),
+        ..Survey::default()
+    };
     for ModelTable { table, file, .. } in models {
-        if file == recorded::LIBRARY_FILE {
-            survey.library_tables.insert(table.to_lowercase());
-        }
         survey
             .files
             .entry(file.into())

@@ -128,7 +128,7 @@ impl Features {
 
         let mut names: BTreeMap<&Path, BTreeSet<&Key>> = BTreeMap::new();
         for part in &parts {
-            for entry in part.entry.walk().filter(|entry| self.0.contains_key(&entry.key)) {
+            for entry in self.namesakes(part.entry) {
                 let folder = if entry.path == part.entry.path { part.parent } else { part.entry };
                 names.entry(&folder.path).or_default().insert(&entry.key);
             }
@@ -144,9 +144,13 @@ impl Features {
 
     /// Returns true for a layer that may run only at the start, as the tables of routes and the schema do.
     fn repeat_in(&self, part: Part<'_>) -> bool {
-        let keys = part.entry.walk().map(|entry| &entry.key);
-        let names = BTreeSet::from_iter(keys.filter(|key| self.0.contains_key(*key)));
+        let names = BTreeSet::from_iter(self.namesakes(part.entry).map(|entry| &entry.key));
         names.len() > 1 && !is_like_a_feature(part)
+    }
+
+    /// Returns the folders and files in a tree that have the name of a feature.
+    fn namesakes<'t>(&self, tree: &'t Entry) -> impl Iterator<Item = &'t Entry> {
+        tree.walk().filter(|entry| self.0.contains_key(&entry.key))
     }
 
     /// Gives the folders and files of a layer to the features that they name.
