@@ -93,6 +93,7 @@ mod static_files;
 mod storage_faults;
 mod stored_runs;
 mod support;
+mod trace_arrival;
 mod trace_causes;
 mod trace_context;
 mod traces;

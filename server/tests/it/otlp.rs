@@ -53,28 +53,6 @@ fn request(stream: &mut impl std::io::BufRead) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn trace_that_is_not_stored_yet_is_requested_once_more() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let server = format!("http://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for (stream, number) in listener.incoming().zip(1..) {
-            let mut stream = BufReader::new(stream.unwrap());
-            request(&mut stream);
-            let problem = json!({"title": "", "status": 404, "code": "not-found", "detail": format!("answer {number}")});
-            let head =
-                "HTTP/1.1 404 Not Found\r\nconnection: close\r\ncontent-type: application/problem+json";
-            write!(stream.get_mut(), "{head}\r\n\r\n{problem}").unwrap();
-        }
-    });
-
-    let error = cleave(&["trace", "show", &"f".repeat(32), "--server", &server])
-        .failed(1)
-        .stderr;
-
-    assert!(error.contains("answer 2"), "{error}");
-}
-
-#[test]
 fn exports_and_imports_spans_and_traces() {
     let (to, taken) = collector();
     let rules = format!(
