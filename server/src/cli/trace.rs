@@ -177,6 +177,11 @@ pub(super) async fn run(args: &TraceArgs) -> Result<(), Error> {
         (None, None) if !args.import.is_empty() => return import::run(&args.list.remote, &args.import).await,
         (None, None) => &args.list,
     };
+    if list.follow {
+        return follow(list).await;
+    }
+
+    arrival::wait().await;
     match &list.export {
         Some(file) => {
             // Oldest first, so that an import stores them in the original order.
@@ -184,7 +189,6 @@ pub(super) async fn run(args: &TraceArgs) -> Result<(), Error> {
             let ids: Vec<TraceId> = traces.iter().rev().map(|trace| trace.trace_id).collect();
             export(&list.remote, &ids, file).await
         }
-        None if list.follow => follow(list).await,
         None => recent(list).await,
     }
 }
@@ -192,19 +196,11 @@ pub(super) async fn run(args: &TraceArgs) -> Result<(), Error> {
 async fn show(remote: &Remote, selector: &Selector, file: Option<&Path>) -> Result<(), Error> {
     let client = remote.client();
     let id = selector.find(&client).await?;
+    let detail = arrival::fetch(&client, id).await?;
     if let Some(file) = file {
         return export(remote, &[id], file).await;
     }
 
-    let endpoint = endpoints::TRACE.at(id);
-    let detail = arrival::ask(
-        || client.fetch(&endpoint),
-        |answer| match answer {
-            Ok(detail) => arrival::is_fresh(&detail.summary),
-            Err(error) => matches!(error, ApiError::Refused(problem) if problem.status == 404),
-        },
-    );
-    let detail = detail.await?;
     if remote.json {
         return print_json(&detail);
     }
@@ -216,13 +212,7 @@ async fn show(remote: &Remote, selector: &Selector, file: Option<&Path>) -> Resu
 
 async fn recent(args: &ListArgs) -> Result<(), Error> {
     let client = args.remote.client();
-    let is_early =
-        |found: &search::Found| found.is_nothing() || found.page.items.iter().any(arrival::is_fresh);
-    let found = arrival::ask(
-        || search::run(&client, args.filters(), args.limit.unwrap_or(LIMIT)),
-        |answer| answer.as_ref().is_ok_and(is_early),
-    );
-    let found = found.await?;
+    let found = search::run(&client, args.filters(), args.limit.unwrap_or(LIMIT)).await?;
     if found.page.items.is_empty() {
         args.check_names().await?;
     }
@@ -358,7 +348,7 @@ fn table(traces: &[TraceSummary]) -> String {
     Table::new(traces)
         .left("TRACE", |trace| trace.trace_id)
         .left("TIME", start)
-        .left("NAME", |trace| &trace.name)
+        .left("NAME", name_cell)
         .right("HTTP", |trace| or_dash(trace.http_status))
         .right("DURATION", |trace| duration(trace.duration_ns))
         .right("SPANS", |trace| trace.spans)
@@ -370,6 +360,12 @@ fn table(traces: &[TraceSummary]) -> String {
         .left("HANDLERS", |trace| list(&trace.handlers))
         .optional(&["HANDLERS", "PLACEMENT", "NODES", "SPANS", "TIME"])
         .render_list()
+}
+
+/// Marks a trace that lacks spans. While its request runs, it has the name and the duration of an inner call.
+fn name_cell(trace: &TraceSummary) -> String {
+    let mark = if trace.missing > 0 { "(incomplete) " } else { "" };
+    format!("{mark}{}", trace.name)
 }
 
 /// Returns the number of failed spans, and `err` as in the tree if a function returned an error.

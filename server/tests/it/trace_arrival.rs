@@ -4,6 +4,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
+use std::time::{Duration, Instant};
 
 use cleave_common::clock::Clock;
 use http::StatusCode;
@@ -12,14 +13,12 @@ use serde_json::{Value, json};
 use crate::support::cleave;
 
 const ID: &str = "0123456789abcdef0123456789abcdef";
-const LONG_AGO_UNIX_NS: u64 = 1;
 
-/// Starts a node that gives two answers about traces, and knows nothing else. Returns its URL.
-fn node(first: Option<Value>, second: Value) -> String {
+/// Starts a node that knows nothing but these answers about traces. Returns its URL.
+fn node(mut answer: impl FnMut() -> Option<Value> + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
 
-    let mut answers = [first, Some(second)].into_iter();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.expect("a connection");
@@ -27,7 +26,7 @@ fn node(first: Option<Value>, second: Value) -> String {
             let head: String = lines.take_while(|line| !line.is_empty()).collect();
 
             let is_about_traces = head.starts_with("GET /api/v1/traces");
-            let (status, kind, body) = match is_about_traces.then(|| answers.next()?).flatten() {
+            let (status, kind, body) = match is_about_traces.then(&mut answer).flatten() {
                 Some(body) => (StatusCode::OK, "json", body),
                 None => (StatusCode::NOT_FOUND, "problem+json", not_found()),
             };
@@ -42,46 +41,60 @@ fn not_found() -> Value {
     json!({"title": "", "status": 404, "code": "not-found", "detail": ""})
 }
 
-/// Returns a time that is not past when the command asks, however slowly it starts.
-fn fresh_unix_ns() -> u64 {
-    Clock::system().unix_ns() + 3_600_000_000_000
-}
-
-fn summary(start_unix_ns: u64, spans: u32) -> Value {
+/// Returns the summary of a whole trace that ended long ago.
+fn old_trace(name: &str) -> Value {
     json!({
-        "trace_id": ID, "name": "GET /", "handler": "web", "start_unix_ns": start_unix_ns, "duration_ns": 1,
-        "spans": spans, "errors": 0, "nodes": 1, "handlers": ["web"], "placement": "together",
+        "trace_id": ID, "name": name, "handler": "web", "start_unix_ns": 1, "duration_ns": 1,
+        "spans": 1, "errors": 0, "nodes": 1, "handlers": ["web"], "placement": "together",
     })
 }
 
 #[test]
-fn trace_is_requested_again_unless_it_is_old() {
-    let detail = |start_unix_ns, spans| {
-        let summary = summary(start_unix_ns, spans);
-        json!({"summary": summary, "spans": [], "truncated": 0, "orphans": 0, "linked": []})
+fn trace_is_requested_again_if_it_may_grow() {
+    let shown = |first: Option<Value>| {
+        let detail =
+            |summary| json!({"summary": summary, "spans": [], "truncated": 0, "orphans": 0, "linked": []});
+        let mut answers = [first, Some(old_trace("second"))].into_iter();
+        let url = node(move || answers.next()?.map(detail));
+        let output = cleave(&["trace", "show", ID, "--json", "--server", &url]).ok();
+        output.json()["summary"]["name"].take()
     };
-    let shown_spans = |first| {
-        let url = node(first, detail(fresh_unix_ns(), 2));
-        cleave(&["trace", "show", ID, "--json", "--server", &url])
-            .ok()
-            .json()["summary"]["spans"]
-            .take()
+    let first_with = |field: &str, value: u64| {
+        let mut summary = old_trace("first");
+        summary[field] = value.into();
+        Some(summary)
     };
+    // This time is not past when the command asks, however slowly it starts.
+    let in_an_hour = Clock::system().unix_ns() + 3_600_000_000_000;
 
-    assert_eq!(shown_spans(None), 2);
-    assert_eq!(shown_spans(Some(detail(fresh_unix_ns(), 1))), 2);
-    assert_eq!(shown_spans(Some(detail(LONG_AGO_UNIX_NS, 1))), 1);
+    assert_eq!(shown(None), "second");
+    assert_eq!(shown(first_with("start_unix_ns", in_an_hour)), "second");
+    assert_eq!(shown(first_with("missing", 1)), "second");
+    assert_eq!(shown(first_with("missing", 0)), "first");
 }
 
 #[test]
-fn list_is_requested_again_unless_it_has_only_old_traces() {
-    let listed_spans = |first: &[Value]| {
-        let second = json!({"items": [summary(fresh_unix_ns(), 2)]});
-        let url = node(Some(json!({"items": first})), second);
-        cleave(&["trace", "ls", "--json", "--server", &url]).ok().json()["items"][0]["spans"].take()
-    };
+fn list_has_the_request_before_the_command_beside_old_traces() {
+    // A child process and the store each collect spans for a tenth of a second.
+    let stored_at = Instant::now() + Duration::from_millis(300);
+    let url = node(move || {
+        let new = (Instant::now() >= stored_at).then(|| old_trace("new"));
+        Some(json!({"items": Vec::from_iter(new.into_iter().chain([old_trace("old")]))}))
+    });
 
-    assert_eq!(listed_spans(&[]), 2);
-    assert_eq!(listed_spans(&[summary(fresh_unix_ns(), 1)]), 2);
-    assert_eq!(listed_spans(&[summary(LONG_AGO_UNIX_NS, 1)]), 1);
+    let listed = cleave(&["trace", "ls", "--json", "--server", &url]).ok().json();
+
+    assert_eq!(listed["items"][0]["name"], "new");
+}
+
+#[test]
+fn list_marks_a_request_that_still_runs() {
+    let mut running = old_trace("inner call");
+    running["missing"] = 1.into();
+    let url = node(move || Some(json!({"items": [running, old_trace("GET /")]})));
+
+    let listed = cleave(&["trace", "ls", "--server", &url]).ok().stdout;
+
+    assert!(listed.contains("(incomplete) inner call"), "{listed}");
+    assert_eq!(listed.matches("incomplete").count(), 1, "{listed}");
 }

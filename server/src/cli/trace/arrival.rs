@@ -3,27 +3,37 @@
 use std::time::Duration;
 
 use cleave_common::clock::Clock;
-use cleave_protocol::api::traces::TraceSummary;
+use cleave_protocol::TraceId;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::traces::{TraceDetail, TraceSummary};
+
+use crate::cli::client::Client;
+use crate::cli::error::{ApiError, Error};
 
 /// Time after a response until its trace is stored.
-pub(super) const STORE_TIME: Duration = Duration::from_millis(500);
+const STORE_TIME: Duration = Duration::from_millis(500);
 
-/// Returns true if further spans of a trace can arrive at any moment.
-pub(super) fn is_fresh(trace: &TraceSummary) -> bool {
-    let end_unix_ns = trace.start_unix_ns.saturating_add(trace.duration_ns);
-    Duration::from_nanos(Clock::system().unix_ns().saturating_sub(end_unix_ns)) < STORE_TIME
+/// Waits until earlier requests are stored. A list must always do that, because it cannot tell that it lacks a trace.
+pub(super) async fn wait() {
+    tokio::time::sleep(STORE_TIME).await;
 }
 
-/// Asks the node, and once more after a pause if its answer may have come too early.
-pub(super) async fn ask<F: Future>(
-    question: impl Fn() -> F,
-    is_early: impl Fn(&F::Output) -> bool,
-) -> F::Output {
-    let first = question().await;
-    if !is_early(&first) {
-        return first;
+/// Returns a trace. It waits only if spans may still arrive.
+pub(super) async fn fetch(client: &Client, id: TraceId) -> Result<TraceDetail, Error> {
+    let endpoint = endpoints::TRACE.at(id);
+    match client.fetch(&endpoint).await {
+        Ok(detail) if may_grow(&detail.summary) => {}
+        Err(ApiError::Refused(problem)) if problem.status == 404 => {}
+        answer => return Ok(answer?),
     }
 
-    tokio::time::sleep(STORE_TIME).await;
-    question().await
+    wait().await;
+    Ok(client.fetch(&endpoint).await?)
+}
+
+/// The stored spans of a slow request can have ended long before its root, which is then missing.
+fn may_grow(trace: &TraceSummary) -> bool {
+    let end_unix_ns = trace.start_unix_ns.saturating_add(trace.duration_ns);
+    let age = Duration::from_nanos(Clock::system().unix_ns().saturating_sub(end_unix_ns));
+    age < STORE_TIME || trace.missing > 0
 }

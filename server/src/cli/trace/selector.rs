@@ -4,8 +4,7 @@ use cleave_protocol::TraceId;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::traces::TraceQuery;
 
-use super::arrival::STORE_TIME;
-use super::pagination;
+use super::{arrival, pagination};
 use crate::cli::client::Client;
 use crate::cli::error::{ApiError, Error, failed};
 
@@ -41,7 +40,7 @@ impl Selector {
         match self {
             Self::Id(id) => Ok(*id),
             Self::Last => {
-                tokio::time::sleep(STORE_TIME).await;
+                arrival::wait().await;
                 let last = newest(client, 1).await?.pop();
                 last.ok_or_else(|| failed!("no trace is stored: none yet, or sampling is off"))
             }
