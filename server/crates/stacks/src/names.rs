@@ -10,8 +10,8 @@ pub(crate) const SYMBOL_BYTES_MAX: usize = 2_048;
 const NAME_BYTES_MAX: usize = 140;
 
 /// What to say if most functions have only numbers.
-pub(crate) const NO_NAMES: &str = "The module has no function names. Build it without stripping them; in Rust, set \
-    `strip = \"debuginfo\"`.";
+pub(crate) const NO_NAMES: &str = "Most of this code has no function names. Build it without stripping them; in Rust, \
+    set `strip = \"debuginfo\"`.";
 
 /// Returns the readable name of a symbol.
 pub(crate) fn demangle(symbol: &str) -> String {
