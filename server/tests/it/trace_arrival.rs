@@ -14,8 +14,8 @@ use crate::support::cleave;
 
 const ID: &str = "0123456789abcdef0123456789abcdef";
 
-/// Starts a node that knows nothing but these answers about traces. Returns its URL.
-fn node(mut answer: impl FnMut() -> Option<Value> + Send + 'static) -> String {
+/// Starts a node that answers only requests about traces, by their head. Returns its URL.
+fn node(mut answer: impl FnMut(&str) -> Option<Value> + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
 
@@ -26,7 +26,7 @@ fn node(mut answer: impl FnMut() -> Option<Value> + Send + 'static) -> String {
             let head: String = lines.take_while(|line| !line.is_empty()).collect();
 
             let is_about_traces = head.starts_with("GET /api/v1/traces");
-            let (status, kind, body) = match is_about_traces.then(&mut answer).flatten() {
+            let (status, kind, body) = match is_about_traces.then(|| answer(&head)).flatten() {
                 Some(body) => (StatusCode::OK, "json", body),
                 None => (StatusCode::NOT_FOUND, "problem+json", not_found()),
             };
@@ -49,13 +49,31 @@ fn old_trace(name: &str) -> Value {
     })
 }
 
+fn detail(summary: &Value) -> Value {
+    json!({"summary": summary, "spans": [], "truncated": 0, "orphans": 0, "linked": []})
+}
+
+/// Starts a node that has one trace at first, and the trace [`ID`] a little later.
+fn node_with_a_trace_on_its_way() -> String {
+    // A child process and the store each collect spans for a tenth of a second.
+    let stored_at = Instant::now() + Duration::from_millis(300);
+    let mut older = old_trace("older");
+    older["trace_id"] = "f".repeat(32).into();
+
+    node(move |head| {
+        let new = (Instant::now() >= stored_at).then(|| old_trace("new"));
+        if head.contains(ID) {
+            return new.as_ref().map(detail);
+        }
+        Some(json!({"items": Vec::from_iter(new.iter().chain([&older]))}))
+    })
+}
+
 #[test]
 fn trace_is_requested_again_if_it_may_grow() {
     let shown = |first: Option<Value>| {
-        let detail =
-            |summary| json!({"summary": summary, "spans": [], "truncated": 0, "orphans": 0, "linked": []});
         let mut answers = [first, Some(old_trace("second"))].into_iter();
-        let url = node(move || answers.next()?.map(detail));
+        let url = node(move |_| answers.next()?.as_ref().map(detail));
         let output = cleave(&["trace", "show", ID, "--json", "--server", &url]).ok();
         output.json()["summary"]["name"].take()
     };
@@ -74,24 +92,29 @@ fn trace_is_requested_again_if_it_may_grow() {
 }
 
 #[test]
-fn list_has_the_request_before_the_command_beside_old_traces() {
-    // A child process and the store each collect spans for a tenth of a second.
-    let stored_at = Instant::now() + Duration::from_millis(300);
-    let url = node(move || {
-        let new = (Instant::now() >= stored_at).then(|| old_trace("new"));
-        Some(json!({"items": Vec::from_iter(new.into_iter().chain([old_trace("old")]))}))
-    });
+fn each_command_finds_the_request_before_it_beside_old_traces() {
+    let commands: [&[&str]; 5] = [
+        &["ls"],
+        &["show", "last"],
+        &["show", ID],
+        &["show", &ID[..8]],
+        &[ID],
+    ];
 
-    let listed = cleave(&["trace", "ls", "--json", "--server", &url]).ok().json();
+    for command in commands {
+        let url = node_with_a_trace_on_its_way();
 
-    assert_eq!(listed["items"][0]["name"], "new");
+        let output = cleave(&[&["trace"], command, &["--json", "--server", &url]].concat()).ok();
+
+        assert!(output.stdout.contains(ID), "{command:?}: {}", output.stdout);
+    }
 }
 
 #[test]
 fn list_marks_a_request_that_still_runs() {
     let mut running = old_trace("inner call");
     running["missing"] = 1.into();
-    let url = node(move || Some(json!({"items": [running, old_trace("GET /")]})));
+    let url = node(move |_| Some(json!({"items": [running, old_trace("GET /")]})));
 
     let listed = cleave(&["trace", "ls", "--server", &url]).ok().stdout;
 

@@ -51,7 +51,13 @@ impl Selector {
                         found => return Ok(found.map(|_| id)?),
                     }
                 }
-                only_match(prefix, newest(client, SEARCHED_MAX).await?)
+
+                let mut ids = newest(client, SEARCHED_MAX).await?;
+                if !ids.iter().any(|id| begins_with(*id, prefix)) {
+                    arrival::wait().await;
+                    ids = newest(client, SEARCHED_MAX).await?;
+                }
+                only_match(prefix, ids)
             }
         }
     }
@@ -67,8 +73,12 @@ async fn newest(client: &Client, limit: u32) -> Result<Vec<TraceId>, Error> {
     Ok(page.items.iter().map(|trace| trace.trace_id).collect())
 }
 
+fn begins_with(id: TraceId, prefix: &str) -> bool {
+    id.to_string().starts_with(prefix)
+}
+
 fn only_match(prefix: &str, mut ids: Vec<TraceId>) -> Result<TraceId, Error> {
-    ids.retain(|id| id.to_string().starts_with(prefix));
+    ids.retain(|id| begins_with(*id, prefix));
     match ids.as_slice() {
         [id] => Ok(*id),
         [] => Err(failed!(

@@ -21,20 +21,26 @@ pub(super) fn render(detail: &TraceDetail) -> String {
     // Foreign traces have no placement.
     let comma = if summary.placement.is_empty() { "" } else { ", " };
     let mut text = format!(
-        "{}  {}  {} on {}{comma}{}\n\n",
+        "{}  {}  {} on {}{comma}{}\n",
         escape(&summary.name),
         duration(summary.duration_ns),
         plural(summary.spans.into(), "span", "spans"),
         plural(summary.nodes.into(), "node", "nodes"),
         summary.placement
     );
+    let is_complete = summary.missing == 0;
+    if !is_complete {
+        text.push_str("The trace is incomplete: its request still runs, or spans were lost.\n");
+    }
+
+    text.push('\n');
     text.push_str(&tree(&detail.spans));
     for (count, what) in [
-        (detail.truncated, "more spans are stored but not shown"),
-        (detail.orphans, "spans have no parent"),
+        (detail.truncated, "stored but not shown"),
+        (detail.orphans, "with a missing parent"),
     ] {
         if count > 0 {
-            text.push_str(&format!("{count} {what}\n"));
+            text.push_str(&format!("{} {what}\n", plural(count.into(), "span", "spans")));
         }
     }
     for linked in &detail.linked {
@@ -52,7 +58,8 @@ pub(super) fn render(detail: &TraceDetail) -> String {
     }
     text.push_str(&stack_traces(&detail.spans));
     text.push_str(&profiles(&detail.spans));
-    if let Some((span, stages)) = slowest_call(&detail.spans) {
+    // A missing call could be slower than all others.
+    if let Some((span, stages)) = slowest_call(&detail.spans).filter(|_| is_complete) {
         text.push_str(&steps(span, stages, &detail.spans));
     }
     text
@@ -366,7 +373,7 @@ mod tests {
             lower: 4,
             callee,
         };
-        let detail = TraceDetail {
+        let mut detail = TraceDetail {
             summary: TraceSummary {
                 trace_id: TraceId(1),
                 name: "GET /cart".into(),
@@ -420,5 +427,16 @@ mod tests {
                 .unwrap();
             assert!(line.ends_with(time), "{line}");
         }
+
+        assert!(
+            text.contains("Slowest call") && !text.contains("incomplete"),
+            "{text}"
+        );
+        detail.summary.missing = 1;
+        let text = render(&detail);
+        assert!(
+            !text.contains("Slowest call") && text.contains("incomplete"),
+            "{text}"
+        );
     }
 }
