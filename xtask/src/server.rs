@@ -51,7 +51,7 @@ pub fn existing_file(path: &str) -> Result<PathBuf, String> {
 /// `cargo install`.
 pub fn build_compact(project: &Project, options: &CompactOptions) -> Result<PathBuf> {
     let Some(profile) = &options.pgo else {
-        return compile_compact(project, "", &[]);
+        return compile_compact(project, &[], &[]);
     };
 
     let layout = format!(
@@ -65,29 +65,29 @@ pub fn build_compact(project: &Project, options: &CompactOptions) -> Result<Path
         "-Cllvm-args=-enable-split-machine-functions",
         &layout,
     ];
-    compile_compact(
-        project,
-        &format!("-Cprofile-use={}", profile.display()),
-        &last_flags,
-    )
+    let flags = [&*format!("-Cprofile-use={}", profile.display())];
+    compile_compact(project, &flags, &last_flags)
 }
 
 /// Builds the binary of packages so that it counts its branches, and writes the counts to this folder when it ends.
 pub fn build_instrumented(project: &Project, counts: &Path) -> Result<PathBuf> {
-    let flag = format!("-Cprofile-generate={}", counts.display());
+    let flags = [
+        &*format!("-Cprofile-generate={}", counts.display()),
+        // Zig refuses the argument that links the counters' runtime, also for a dependency that is a dynamic library too.
+        // This binary runs only here, with any glibc.
+        "-Clinker=cc",
+    ];
     let last_flags = [
         // The libraries have their counters already, so the slow optimization of the whole would not change their counts.
         "-Clto=thin",
         "-Copt-level=0",
-        // Zig refuses the argument that links the counters' runtime. This binary runs only here, with any glibc.
-        "-Clinker=cc",
     ];
-    compile_compact(project, &flag, &last_flags)
+    compile_compact(project, &flags, &last_flags)
 }
 
-/// Compiles every crate with `flag`, and the binary itself also with `last_flags`. Counts belong to the names of
+/// Compiles every crate with `flags`, and the binary itself also with `last_flags`. Counts belong to the names of
 /// functions, which depend on cargo's profile and target, so both builds have the same.
-fn compile_compact(project: &Project, flag: &str, last_flags: &[&str]) -> Result<PathBuf> {
+fn compile_compact(project: &Project, flags: &[&str], last_flags: &[&str]) -> Result<PathBuf> {
     check_c_compiler()?;
     let host = command::capture_stdout(rustc(project).args(["--print", "host-tuple"]))?;
     let zigbuild = ZIGBUILD.find_installed(project)?;
@@ -102,8 +102,8 @@ fn compile_compact(project: &Project, flag: &str, last_flags: &[&str]) -> Result
     // The settings of a developer's shell must not change what is released.
     cargo
         .env("CARGO_INCREMENTAL", "0")
-        .env("CARGO_ENCODED_RUSTFLAGS", flag);
-    // With a target, build scripts and macros do not get the flag.
+        .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
+    // With a target, build scripts and macros do not get the flags.
     cargo.args([
         "rustc",
         "--profile",
