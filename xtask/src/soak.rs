@@ -201,9 +201,9 @@ Names (default: all):
   zookeeper   5 rounds in which an ensemble of three loses its leader, is frozen and restarts
   machines    50 failures of a machine in a cluster: lost power, a freeze, and cuts of the network.
               Prints how long the detection and the recovery took, and how many calls failed
-              (about eight minutes; needs root)
+              (needs root)
   failovers   50 failures of the home node, with another one that takes over. Prints the same
-              (about eight minutes; needs Postgres)
+              (needs Postgres)
   backups     20 backups under write load, each restored and checked. Prints the longest write
               during and between them
   operators   20 random sequences of deletions, retries, moves, backups and restarts, on all queue engines
