@@ -53,7 +53,7 @@ fn detail(summary: &Value) -> Value {
     json!({"summary": summary, "spans": [], "truncated": 0, "orphans": 0, "linked": []})
 }
 
-/// Starts a node that has one trace at first, and the trace [`ID`] a little later.
+/// Starts a node that lists only its newest trace: an older one at first, and [`ID`] a little later.
 fn node_with_a_trace_on_its_way() -> String {
     // A child process and the store each collect spans for a tenth of a second.
     let stored_at = Instant::now() + Duration::from_millis(300);
@@ -65,7 +65,7 @@ fn node_with_a_trace_on_its_way() -> String {
         if head.contains(ID) {
             return new.as_ref().map(detail);
         }
-        Some(json!({"items": Vec::from_iter(new.iter().chain([&older]))}))
+        Some(json!({"items": [new.as_ref().unwrap_or(&older)]}))
     })
 }
 
