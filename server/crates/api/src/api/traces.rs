@@ -53,7 +53,7 @@ pub(super) async fn links(
 /// Returns 404 for an unknown trace, with the possible reasons.
 pub(super) fn trace_not_found(id: TraceId) -> ApiError {
     ApiError::not_found(format!(
-        "there is no trace {id}; it was not sampled, is not stored yet, or was deleted"
+        "there is no trace {id}; it was not sampled, was deleted, or is not stored yet, as while its request runs"
     ))
 }
 
