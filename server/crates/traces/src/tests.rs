@@ -145,7 +145,7 @@ async fn late_spans_update_summary_and_duplicates_are_ignored() {
     harness
         .store(vec![span(1, 2, Some(1)), span(1, 3, Some(1))])
         .await;
-    assert_eq!(harness.get(1).await.orphans, 1, "one leads until the root comes");
+    assert_eq!(harness.get(1).await.orphans, 2);
     harness.store(vec![span(1, 2, Some(1)), span(1, 1, None)]).await;
     harness
         .store(vec![failed(span(1, 4, Some(2))), span(1, 1, None)])

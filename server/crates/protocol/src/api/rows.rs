@@ -239,7 +239,7 @@ pub struct TraceHead {
     pub rows: u64,
     /// Number of levels of rows.
     pub levels: u32,
-    /// Number of spans whose parent is not in the store.
+    /// Number of spans whose parent is not in the store; 0 if that is only the first span.
     pub orphans: u32,
     /// Traces that are linked to this one.
     pub linked: Vec<LinkedTrace>,

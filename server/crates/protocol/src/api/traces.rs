@@ -63,7 +63,7 @@ pub struct TraceDetail {
     pub spans: Vec<SpanRow>,
     /// Number of omitted spans.
     pub truncated: u32,
-    /// Number of spans whose parent is not in the store.
+    /// Number of spans whose parent is not in the store; 0 if that is only the first span.
     pub orphans: u32,
     /// Traces that continue this one through a queue, or that this one continues.
     pub linked: Vec<LinkedTrace>,

@@ -38,7 +38,8 @@ pub(crate) struct Tree {
     pub(crate) order: Vec<u32>,
     /// Index of the root, which is first in `order`.
     pub(crate) root: Option<usize>,
-    /// Number of spans with a missing parent, without the root.
+    /// Number of spans with a missing parent. It is 0 if only the root has one, because another system may have sent the
+    /// request.
     pub(crate) orphans: u32,
     children: Children,
 }
@@ -82,27 +83,18 @@ impl Tree {
             .filter(|at| !layout.seen[*at as usize])
             .collect();
         unreached.sort_by_key(|at| (spans.start_ns[*at as usize], spans.id[*at as usize]));
-        // If all spans are in cycles, the first one that is cut is the root.
-        let mut cut = 0;
-        let mut is_root = roots.is_empty();
         for at in unreached {
             if !layout.seen[at as usize] {
                 layout.add_subtree(at);
-                cut += usize::from(!std::mem::take(&mut is_root));
             }
         }
         let mut tree = layout.finish();
+        // If all spans are in cycles, the first one that is cut is the root.
         tree.root = roots
             .first()
             .or_else(|| tree.order.first())
             .map(|at| *at as usize);
-        let orphans = roots
-            .iter()
-            .filter(|at| Some(**at as usize) != tree.root && spans.parent[**at as usize] != 0)
-            // The root of an unsampled trace is recorded only if the whole request fails or is slow.
-            .filter(|at| !is_unsampled_call(spans, **at as usize))
-            .count();
-        tree.orphans = saturating_u32(orphans + cut);
+        tree.orphans = count_orphans(spans, &roots);
         tree
     }
 
@@ -168,6 +160,17 @@ fn top_spans(spans: &Columns, parents: &[u32], root: Option<u32>) -> Vec<u32> {
         )
     });
     roots
+}
+
+/// Returns [`Tree::orphans`] for the result of [`top_spans`].
+fn count_orphans(spans: &Columns, top: &[u32]) -> u32 {
+    // The root of an unsampled trace is recorded only if the whole request fails or is slow.
+    let is_orphan = |at: &&u32| spans.parent[**at as usize] != 0 && !is_unsampled_call(spans, **at as usize);
+    if !top.iter().skip(1).any(|at| is_orphan(&at)) {
+        return 0;
+    }
+
+    saturating_u32(top.iter().filter(is_orphan).count())
 }
 
 struct TreeBuilder<'a> {

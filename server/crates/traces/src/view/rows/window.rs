@@ -160,7 +160,9 @@ impl RowEncoder<'_> {
             moved_ns: table.server(row).and_then(moved_ns).or_else(|| moved_ns(span)),
             bar: table.bar(columns, row),
             failed: table.has_failed(columns, row),
-            orphan: columns.parent[at] != 0 && tree.parent[at] == NONE && tree.root != Some(at),
+            orphan: columns.parent[at] != 0
+                && tree.parent[at] == NONE
+                && (tree.root != Some(at) || tree.orphans > 0),
             repeats: self.encode_repeats(row),
             later: self
                 .consumer(at)

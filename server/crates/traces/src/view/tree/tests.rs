@@ -103,6 +103,14 @@ fn orphans_are_top_level_and_counted() {
 }
 
 #[test]
+fn span_that_stands_in_for_the_root_counts_with_the_other_orphans() {
+    for count in 2..5 {
+        let spans = Vec::from_iter((1..=count).map(|id| test_span(id, 99, 0, 100 * id, 10)));
+        assert_eq!(u64::from(build_tree(&spans, Some(1)).orphans), count);
+    }
+}
+
+#[test]
 fn root_with_remote_parent_is_not_an_orphan() {
     let spans = [test_span(1, 99, 0, 100, 100), test_span(2, 1, 0, 110, 10)];
     assert_eq!(build_tree(&spans, Some(1)).orphans, 0);
@@ -123,7 +131,7 @@ fn parent_cycles_are_cut_and_kept() {
     ];
     let tree = build_tree(&spans, Some(1));
     assert_eq!(tree.order.len(), 4);
-    assert_eq!(tree.orphans, 1, "the root apart");
+    assert_eq!(tree.orphans, 0, "all parents are there");
     assert_eq!(spans[tree.root.unwrap()].id, 2);
 }
 
