@@ -241,6 +241,7 @@ fn describes_heatmap_as_text_and_table() {
         coverage: SearchCoverage::Complete,
         traces: 7,
         failed: 1,
+        unfinished: 0,
         first_unix_ms: heatmap.from_unix_ms,
         last_unix_ms: heatmap.from_unix_ms + 60_000,
         p50_ns: 1_100_000,
@@ -251,6 +252,21 @@ fn describes_heatmap_as_text_and_table() {
         sentence(&summary, &heatmap, HERE),
         "7 traces from 14:13:20 to 14:14:20: median 1.10 ms, p99 900 ms, max 900 ms; 1 of them failed."
     );
+    for (unfinished, has_median) in [(6, true), (7, false)] {
+        let text = sentence(
+            &SearchSummary {
+                unfinished,
+                ..summary
+            },
+            &heatmap,
+            HERE,
+        );
+        assert!(
+            text.contains(&format!("duration of {unfinished} traces is not known")),
+            "{text}"
+        );
+        assert_eq!(text.contains("median"), has_median, "{text}");
+    }
     summary.coverage = SearchCoverage::Limited;
     assert!(sentence(&summary, &heatmap, HERE).ends_with("Older traces are not counted."));
     heatmap.outside = 2;

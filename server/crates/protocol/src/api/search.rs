@@ -45,6 +45,10 @@ pub struct SearchSummary {
     pub traces: u64,
     /// Number of these traces with a failure.
     pub failed: u64,
+    /// Number of these traces without a root span, because their request still runs or the span was lost. The durations
+    /// and the heatmap leave them out.
+    #[serde(default)]
+    pub unfinished: u64,
     /// Earliest start of a trace.
     pub first_unix_ms: u64,
     /// Latest start of a trace.
@@ -77,14 +81,31 @@ impl SearchSummary {
             ""
         };
 
+        let unfinished = match self.unfinished {
+            0 => String::new(),
+            some => format!(
+                " The duration of {} is not known: still running, or spans were lost.",
+                plural(some, "trace", "traces")
+            ),
+        };
+
         format!(
-            "{} from {} to {}: median {}, p99 {}, max {}; {failed}.{rest}{burst}",
+            "{} from {} to {}: {}{failed}.{unfinished}{rest}{burst}",
             plural(self.traces, "trace", "traces"),
             moment(self.first_unix_ms),
             moment(self.last_unix_ms),
-            duration(self.p50_ns),
-            duration(self.p99_ns),
-            duration(self.max_ns),
+            self.durations().unwrap_or_default(),
         )
+    }
+
+    fn durations(&self) -> Option<String> {
+        (self.unfinished < self.traces).then(|| {
+            format!(
+                "median {}, p99 {}, max {}; ",
+                duration(self.p50_ns),
+                duration(self.p99_ns),
+                duration(self.max_ns),
+            )
+        })
     }
 }

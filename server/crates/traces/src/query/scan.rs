@@ -16,8 +16,10 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use super::Query;
 use super::search_api::Selection;
 use super::search_api::group::{GROUP_TRACES_MAX, Group, group_len};
-use crate::store::blocks;
+use crate::store::blocks::{self, StoredBlock};
+use crate::store::missing_spans::lacks_root;
 use crate::store::read::{self, Filter, Position, StoredTrace};
+use crate::store::summary::{INGRESS, SpanFacts};
 use crate::view::facets::{FacetCounts, SpanValues};
 use crate::{Error, Inner};
 
@@ -87,6 +89,7 @@ pub(crate) struct Scan {
 struct Found {
     trace: StoredTrace,
     values: Option<SpanValues>,
+    is_finished: bool,
 }
 
 impl Scan {
@@ -106,6 +109,12 @@ impl Scan {
     /// Returns the traces, the latest arrival first.
     pub(crate) fn traces(&self) -> impl Iterator<Item = &StoredTrace> {
         self.found.values().rev().map(|found| &found.trace)
+    }
+
+    /// Returns the traces whose duration is known. Without its root, a trace has only that of some inner calls.
+    pub(crate) fn finished_traces(&self) -> impl Iterator<Item = &StoredTrace> {
+        let finished = self.found.values().rev().filter(|found| found.is_finished);
+        finished.map(|found| &found.trace)
     }
 
     pub(crate) fn facets(&self) -> &FacetCounts {
@@ -247,6 +256,8 @@ impl Scan {
             found.push(Found {
                 trace: row.clone(),
                 values: blocks.as_deref().map(SpanValues::read).transpose()?,
+                is_finished: row.summary.missing == 0
+                    || has_root(inner, blocks.as_deref().unwrap_or_default())?,
             });
         }
         Ok(found)
@@ -278,4 +289,13 @@ impl Scan {
             self.facets.count(&found.trace.summary, found.values.as_ref(), -1);
         }
     }
+}
+
+fn has_root(inner: &Inner, blocks: &[StoredBlock]) -> Result<bool, sqlx::Error> {
+    let ingress = inner.strings.id(INGRESS).unwrap_or_default();
+    let heads: Vec<_> = blocks.iter().map(StoredBlock::head).collect::<Result<_, _>>()?;
+    let spans = heads
+        .iter()
+        .flat_map(|head| (0..head.len()).map(move |at| SpanFacts::from_head(head, at, ingress)));
+    Ok(!lacks_root(&Vec::from_iter(spans)))
 }

@@ -56,6 +56,14 @@ impl MissingSpans {
     }
 }
 
+/// Returns true if none of these spans can be the first one of its trace.
+pub(crate) fn lacks_root(spans: &[SpanFacts<'_>]) -> bool {
+    let ids = FxHashSet::from_iter(spans.iter().map(|span| span.id));
+    spans
+        .iter()
+        .all(|span| span.has_local_parent() || ids.contains(&span.parent))
+}
+
 #[cfg(test)]
 mod tests {
     use cleave_protocol::span::{CallerStages, Stages};

@@ -40,7 +40,8 @@ pub(crate) struct SpanFacts<'a> {
     pub(crate) failure: Option<(ErrorCode, &'a str)>,
     /// Status of the HTTP response, if available.
     pub(crate) http_status: Option<u16>,
-    /// The span has stages, or is an external call. Both exist only in sampled traces.
+    /// The span has stages, is an external call, or is a call of this system that is not marked as unsampled. A failed
+    /// call has no stages.
     pub(crate) is_sampled: bool,
     /// The span says that its trace was not sampled.
     is_marked_unsampled: bool,
@@ -117,7 +118,9 @@ impl<'a> SpanFacts<'a> {
                 .int_attribute(fields::HTTP_RESPONSE_STATUS_CODE)
                 .or_else(|| span.int_attribute(LEGACY_HTTP_STATUS_CODE))
                 .and_then(|status| u16::try_from(status).ok()),
-            is_sampled: span.stages.is_some() || span.is_external(),
+            is_sampled: span.stages.is_some()
+                || span.is_external()
+                || (span.text_attribute(fields::PLACEMENT).is_some() && !span.is_unsampled()),
             is_marked_unsampled: span.is_unsampled(),
             is_entry: span.kind == SpanKind::Consumer || span.handler.as_str() == INGRESS,
             has_callee_span: matches!(span.stages, Some(Stages::Caller(_)))
@@ -141,7 +144,8 @@ impl<'a> SpanFacts<'a> {
             failure: None,
             http_status: None,
             is_sampled: head.flags[at] & (flag::CALLER | flag::CALLEE) != 0
-                || head.transport(at) == Some(Transport::External),
+                || head.transport(at) == Some(Transport::External)
+                || (head.placement[at] != 0 && head.flags[at] & flag::UNSAMPLED == 0),
             is_marked_unsampled: head.flags[at] & flag::UNSAMPLED != 0,
             is_entry: head.kind(at) == SpanKind::Consumer || handler == ingress,
             has_callee_span: head.flags[at] & flag::CALLER != 0 && is_call(head.kind(at), head.transport(at)),

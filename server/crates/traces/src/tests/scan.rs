@@ -1,8 +1,10 @@
 //! Tests of searches that are kept while the store changes.
 
+use cleave_call::telemetry::fields;
 use cleave_protocol::api::heatmap::HeatmapQuery;
 use cleave_protocol::api::search::{SearchCoverage, SearchResult, TRACES_MAX};
 use cleave_protocol::api::traces::TraceSort;
+use cleave_protocol::span::Value;
 
 use super::*;
 
@@ -13,8 +15,14 @@ impl Harness {
             let result = self.traces.search(query, &HeatmapQuery::default()).await.unwrap();
             let by_status: u32 = result.facets.status.values.iter().map(|value| value.count).sum();
             let in_cells: u32 = result.heatmap.cells.iter().map(|cell| cell.count).sum();
+            let unfinished = result.summary.unfinished as u32;
             assert_eq!(
-                [result.facets.traces, result.facets.opened, by_status, in_cells],
+                [
+                    result.facets.traces,
+                    result.facets.opened,
+                    by_status,
+                    in_cells + unfinished
+                ],
                 [result.summary.traces as u32; 4]
             );
 
@@ -65,6 +73,46 @@ async fn search_reads_a_trace_again_only_if_it_has_grown() {
         [summary.traces, summary.p50_ns, summary.p99_ns, summary.max_ns],
         [101, 52_000, 102_000, 103_000]
     );
+}
+
+#[tokio::test]
+async fn trace_has_no_duration_until_its_root_arrives() {
+    let short = |id, parent| Span {
+        duration_ns: 10,
+        ..span(1_000, id, Some(parent))
+    };
+    let failed_side = |id, parent| Span {
+        stages: None,
+        ..failed(short(id, parent))
+    };
+    let mut failed_call = with_edge(failed_side(2, 1), "cart -> state:store");
+    let placement = (fields::PLACEMENT.into(), Value::Text("together".into()));
+    failed_call.attributes.push(placement);
+
+    for inner_spans in [
+        vec![short(2, 1)],
+        vec![short(2, 1), short(3, 1)],
+        vec![failed_call.clone()],
+        vec![failed_call, failed_side(3, 2)],
+    ] {
+        let harness = Harness::new().await;
+        let figures = async || {
+            let SearchResult { summary, heatmap, .. } = harness.search_all(&TraceQuery::default()).await;
+            assert_eq!(heatmap.p50_ns, summary.p50_ns);
+            [summary.traces, summary.unfinished, summary.p50_ns, summary.max_ns]
+        };
+
+        harness.store(inner_spans).await;
+        assert_eq!(figures().await, [1, 1, 0, 0]);
+
+        harness.store(roots(100..=100)).await;
+        assert_eq!(figures().await, [2, 1, 100_000, 100_000]);
+
+        // A lost span within the root does not change the duration.
+        harness.store(roots(1_000..=1_000)).await;
+        harness.store(vec![short(5, 4)]).await;
+        assert_eq!(figures().await, [2, 0, 550_000, 1_000_000]);
+    }
 }
 
 #[tokio::test]

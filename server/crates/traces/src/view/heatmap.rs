@@ -37,7 +37,7 @@ struct Point {
     trace_id: TraceId,
 }
 
-/// Returns the heatmap of the traces that a search has found.
+/// Returns the heatmap of the finished traces that a search has found.
 pub(super) fn heatmap(
     scan: &Scan,
     query: &TraceQuery,
@@ -51,7 +51,7 @@ pub(super) fn heatmap(
     )?;
     let rows = check_range("rows", size.rows.unwrap_or(ROWS_DEFAULT), 1..=HEATMAP_ROWS_MAX)?;
 
-    let mut points = Vec::from_iter(scan.traces().map(|trace| Point {
+    let mut points = Vec::from_iter(scan.finished_traces().map(|trace| Point {
         start_ms: trace.summary.start_unix_ns / 1_000_000,
         duration_ns: trace.summary.duration_ns,
         has_failed: trace.summary.errors > 0,

@@ -70,11 +70,13 @@ impl Traces {
 fn summary(scan: &Scan) -> SearchSummary {
     let traces = || scan.traces().map(|trace| &trace.summary);
     let starts = || traces().map(|trace| trace.start_unix_ns / 1_000_000);
-    let mut durations = Vec::from_iter(traces().map(|trace| trace.duration_ns));
+    let mut durations = Vec::from_iter(scan.finished_traces().map(|trace| trace.summary.duration_ns));
+    let count = traces().count();
 
     SearchSummary {
         coverage: scan.coverage(),
-        traces: durations.len() as u64,
+        traces: count as u64,
+        unfinished: (count - durations.len()) as u64,
         failed: traces().filter(|trace| trace.errors > 0).count() as u64,
         first_unix_ms: starts().min().unwrap_or(0),
         last_unix_ms: starts().max().unwrap_or(0),
