@@ -34,6 +34,7 @@ mod own_modules;
 mod policies;
 mod queues;
 mod resilience;
+mod running_request;
 mod shop;
 mod text;
 mod trace;

@@ -55,6 +55,15 @@ pub fn page(id: TraceId) -> AnyView {
     let state = TraceState::new(id);
     let read = move || fetch(state, 0);
     fetch_on_connect(read);
+    // A slow request can outlast all attempts.
+    Effect::new(move |before: Option<()>| {
+        let has_grown = live()
+            .new_traces
+            .with(|traces| traces.iter().any(|trace| trace.trace_id == id));
+        if before.is_some() && has_grown {
+            fetch(state, RETRY_DELAYS_MS.len());
+        }
+    });
     while_shown::listen(ev::keydown, move |event| {
         if !keyboard::should_ignore_key(&event) && chart::handle_key(state, &event) {
             event.prevent_default();
@@ -142,7 +151,9 @@ fn apply_response(
 /// Returns true if more spans may arrive.
 fn is_unfinished(head: &TraceHead) -> bool {
     let end_ms = (head.summary.start_unix_ns + head.summary.duration_ns) / 1_000_000;
-    head.orphans > 0 || (js_sys::Date::now() as u64).saturating_sub(end_ms) < SETTLE_MS
+    head.summary.missing > 0
+        || head.orphans > 0
+        || (js_sys::Date::now() as u64).saturating_sub(end_ms) < SETTLE_MS
 }
 
 /// Reads a value from the trace summary, which is updated while the trace is new.
@@ -156,6 +167,15 @@ fn body(state: TraceState) -> AnyView {
     let failure = move || {
         read_head(state, |head| head.failure.clone())
             .map(|text| view! { <p class="trouble failure" role="alert" data-finding="failure">{prose::with_code(&text)}</p> })
+    };
+    let incomplete = move || {
+        read_head(state, |head| head.summary.missing > 0).then(|| {
+            view! {
+                <p class="trouble" role="status" data-finding="incomplete">
+                    "The trace is incomplete: its request still runs, or spans were lost. All times are those of the stored spans."
+                </p>
+            }
+        })
     };
     let gone = move || {
         state.is_deleted.get().then(|| {
@@ -189,6 +209,7 @@ fn body(state: TraceState) -> AnyView {
 
     view! {
         {badges::page_header(move || title.get(), move || read_head(state, subtitle), toolbar::header_actions(state))}
+        {incomplete}
         {time_shares(state)}
         {failure}
         {causes::of_failure(state)}
