@@ -539,7 +539,7 @@ fn dev_starts_only_applications_that_expect_it() {
     assert!(reason.contains("unreachable"), "{reason}");
     dev.wait_for_output("waiting for a change");
     let page = dev.wait_for_output("  page     http://");
-    let page = Client::new(page.trim_end_matches('/')).send(Req::get("/"));
+    let page = Client::new(page.trim_end_matches('/')).send(Req::get("/").header("accept", "text/html"));
     assert!(page.text().contains("<pre>"), "{}", page.text());
 
     let mut correct = read_component("guests/http-echo");

@@ -366,11 +366,11 @@ fn error_response(
     let failure = failure.clone().with_trace_id(trace.trace_id);
     let is_local = is_local(request);
     let failure = if is_local { failure } else { failure.without_exception() };
-    let response = if error_page::prefers_json(request.headers()) {
-        error_page::problem_response(&failure)
-    } else {
+    let response = if error_page::wants_page(request.headers()) {
         let stack = stack.filter(|_| context.shows_stacks && is_local);
         error_page::html_response(&failure, stack, &trace_url(context, is_local, trace.trace_id))
+    } else {
+        error_page::problem_response(&failure)
     };
     response.map(ResponseBody::from)
 }

@@ -13,15 +13,10 @@ color:#1f2430;background:#fbfaf8}small,code{color:#5c6370;word-break:break-all}h
 pre{overflow:auto;font-size:.8rem}\
 @media(prefers-color-scheme:dark){body{color:#e6e6e6;background:#16181d}small,code{color:#9aa1ad}}";
 
-/// Returns true if a client accepts JSON but not HTML.
-pub(super) fn prefers_json(headers: &HeaderMap) -> bool {
-    let accepted: Vec<&str> = headers
-        .get_all(ACCEPT)
-        .iter()
-        .filter_map(|accept| accept.to_str().ok())
-        .collect();
-    let has = |media_type: &str| accepted.iter().any(|accept| accept.contains(media_type));
-    !has("text/html") && (has("application/json") || has(PROBLEM_JSON))
+/// Returns true if a client asks for HTML, as a browser does for a page. curl and `fetch` accept anything.
+pub(super) fn wants_page(headers: &HeaderMap) -> bool {
+    let mut accepted = headers.get_all(ACCEPT).iter();
+    accepted.any(|accept| accept.to_str().is_ok_and(|types| types.contains("text/html")))
 }
 
 /// Returns the failure as a problem document.
@@ -68,17 +63,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_accepting_json_get_a_problem() {
+    fn only_clients_that_ask_for_html_get_a_page() {
         let wants = |accept: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(ACCEPT, HeaderValue::from_static(accept));
-            prefers_json(&headers)
+            wants_page(&headers)
         };
-        assert!(wants("application/json"));
-        assert!(wants("application/problem+json, */*"));
-        assert!(!wants("text/html,application/json;q=0.9"));
+        assert!(wants("text/html,application/json;q=0.9"));
+        assert!(!wants("application/json"));
+        assert!(!wants("application/problem+json, */*"));
         assert!(!wants("*/*"));
-        assert!(!prefers_json(&HeaderMap::new()));
+        assert!(!wants_page(&HeaderMap::new()));
     }
 
     #[test]

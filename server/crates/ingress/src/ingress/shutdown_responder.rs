@@ -65,7 +65,7 @@ async fn serve_unavailable(stream: TcpStream, protocol: &Protocol, tasks: &Tasks
 fn unavailable_response(request: &Request<Incoming>) -> Response<Full<Bytes>> {
     let failure = Failure::shutting_down();
     let mut response = error_page::problem_response(&failure);
-    if !error_page::prefers_json(request.headers()) {
+    if error_page::wants_page(request.headers()) {
         *response.body_mut() = Full::from("This site is restarting. Try again in a moment.\n");
         let text = HeaderValue::from_static("text/plain; charset=utf-8");
         response.headers_mut().insert(http::header::CONTENT_TYPE, text);
