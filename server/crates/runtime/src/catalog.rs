@@ -29,8 +29,8 @@ use super::host::websocket::is_events;
 use super::message_consumer::is_consumer;
 pub use wiring::Wiring;
 
-const UNREPORTABLE_FAILURE: &str =
-    "a failed call of another handler traps this handler if the function's error has no case `call-failed`";
+const UNREPORTABLE_FAILURE: &str = "if the callee is down or too slow, the caller fails too; a prebuilt module needs \
+    no change; your own code can handle that if the function's error type has the case `call-failed`";
 
 /// The artifacts of all handlers that could be read.
 pub type Artifacts = BTreeMap<HandlerName, Arc<Artifact>>;
@@ -417,9 +417,9 @@ fn unreportable_failure_warning(imports: &[&ImportedInterface]) -> Option<String
         1 => functions.join(", "),
         _ => format!("one of {} functions", functions.len()),
     };
+    let interfaces = interfaces.join(", ");
     Some(format!(
-        "a failed call of {functions} in {} traps this handler: its error has no case `call-failed`",
-        interfaces.join(", ")
+        "it calls {functions} in {interfaces}: {UNREPORTABLE_FAILURE}"
     ))
 }
 

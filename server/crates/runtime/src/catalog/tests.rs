@@ -251,14 +251,12 @@ fn picks_first_compatible_provider() {
 fn warns_of_functions_without_call_failed() {
     let handlers = known([("checkout", needs(&[CART], &[])), ("cart", exports(&[CART]))]);
     let resolution = resolve(&handlers, &Wiring::default());
-    assert!(
-        warnings(&resolution, "checkout").contains("a failed call of `f` in `shop:cart/cart@0.1.0` traps")
-    );
+    assert!(warnings(&resolution, "checkout").contains("it calls `f` in `shop:cart/cart@0.1.0`: if"));
     let careful = resolve(
         &known([("front", artifact(&guests::front_with_call_failed()))]),
         &Wiring::default(),
     );
-    assert!(!warnings(&careful, "front").contains("a failed call"));
+    assert!(!warnings(&careful, "front").contains("call-failed"));
 
     let handlers = known([("app", needs(&[CART, "shop:ad/ad@0.1.0"], &[]))]);
     let warned = warnings(&resolve(&handlers, &Wiring::default()), "app");
