@@ -82,8 +82,8 @@ fn only_match(prefix: &str, mut ids: Vec<TraceId>) -> Result<TraceId, Error> {
     match ids.as_slice() {
         [id] => Ok(*id),
         [] => Err(failed!(
-            "no id of the newest {SEARCHED_MAX} traces begins with `{prefix}`; its request still runs or was not \
-             sampled; for an older trace, write the whole id"
+            "no id of the newest {SEARCHED_MAX} traces begins with `{prefix}`: a digit is wrong, or its request \
+             still runs or was not sampled; for an older trace, write the whole id"
         )),
         [first, second, ..] => Err(failed!(
             "several ids begin with `{prefix}`, such as {first} and {second}; write more digits"

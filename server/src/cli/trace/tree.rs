@@ -1,5 +1,7 @@
 //! A trace as text: a tree of its spans, and the nine steps of its slowest call. Pure.
 
+use std::collections::{HashMap, HashSet};
+
 use cleave_call::telemetry::fields;
 use cleave_common::text::escape;
 use cleave_protocol::api::traces::{SpanRow, TraceDetail};
@@ -7,7 +9,7 @@ use cleave_protocol::external::DB_QUERY_TEXT;
 use cleave_protocol::format::{duration_f64, plural};
 use cleave_protocol::span::{CallerStages, Span, Stages};
 use cleave_protocol::steps::{FaultDelays, steps_with_faults, total};
-use cleave_protocol::{SpanKind, SpanStatus, Transport, http_call};
+use cleave_protocol::{SpanId, SpanKind, SpanStatus, Transport, http_call};
 
 use super::causes::{profiles, stack_traces};
 use crate::cli::output::{Table, duration, enum_name, log_text};
@@ -66,6 +68,7 @@ pub(super) fn render(detail: &TraceDetail) -> String {
 }
 
 fn tree(rows: &[SpanRow]) -> String {
+    let passed_on = passed_on_failures(rows);
     Table::new(rows)
         .left("SPAN", |row| {
             format!("{}{} {}", indent(row.depth), row.span.handler, row.span.name)
@@ -78,7 +81,7 @@ fn tree(rows: &[SpanRow]) -> String {
         .left("VIA", |row| {
             row.span.transport.as_ref().map(enum_name).unwrap_or_default()
         })
-        .left("", annotation)
+        .left("", |row| annotation(row, passed_on.contains(&row.span.span_id)))
         .optional(&["VIA", "KIND", "SELF", "NODE"])
         .render_list()
 }
@@ -92,7 +95,26 @@ fn indent(depth: u32) -> String {
     }
 }
 
-fn annotation(row: &SpanRow) -> String {
+/// Returns the spans that have only passed on the failure of a child. Its message is printed once, where it began.
+fn passed_on_failures(rows: &[SpanRow]) -> HashSet<SpanId> {
+    let failures = rows.iter().filter_map(|row| match &row.span.status {
+        SpanStatus::Failed { code, message } if !message.is_empty() => Some((&row.span, *code, message)),
+        _ => None,
+    });
+    let by_id: HashMap<_, _> = failures
+        .clone()
+        .map(|(span, code, message)| (span.span_id, (code, message)))
+        .collect();
+
+    let parents = failures.filter_map(|(span, code, message)| {
+        let parent = span.parent_id?;
+        let (parent_code, parent_message) = by_id.get(&parent)?;
+        (*parent_code == code && parent_message.ends_with(message)).then_some(parent)
+    });
+    parents.collect()
+}
+
+fn annotation(row: &SpanRow, is_failure_passed_on: bool) -> String {
     let span = &row.span;
     let mut remarks = Vec::new();
     let moved = row.moved_ns.map(|ns| duration_f64(ns as f64));
@@ -106,6 +128,7 @@ fn annotation(row: &SpanRow) -> String {
     match &span.status {
         SpanStatus::Ok => {}
         SpanStatus::Err => remarks.push("err".to_owned()),
+        SpanStatus::Failed { code, .. } if is_failure_passed_on => remarks.push(format!("failed, {code}")),
         SpanStatus::Failed { code, message } => {
             remarks.push(format!("failed, {code}: {}", log_text(message)))
         }
@@ -185,7 +208,7 @@ mod tests {
 
     use cleave_protocol::api::traces::TraceSummary;
     use cleave_protocol::span::Value;
-    use cleave_protocol::{CalleeStages, HandlerName, NodeName, SpanId, TraceId};
+    use cleave_protocol::{CalleeStages, HandlerName, NodeName, TraceId};
 
     use super::*;
 
@@ -288,6 +311,34 @@ mod tests {
         assert!(
             !text.contains(['\x1b', '\x07']) && text.contains("\\u{1b}[31mred\\nline"),
             "{text}"
+        );
+    }
+
+    #[test]
+    fn failure_has_its_message_only_where_it_began() {
+        let messages = [
+            "no page",
+            "`a` trapped, because it divided",
+            "it divided",
+            "it divided",
+        ];
+        let rows = Vec::from_iter(messages.into_iter().zip(0..).map(|(message, depth)| {
+            let mut failed = row(u64::from(depth) + 1, depth, 100, None);
+            failed.span.parent_id = (depth > 0).then(|| SpanId(depth.into()));
+            failed.span.status = SpanStatus::Failed {
+                code: cleave_protocol::ErrorCode::Trapped,
+                message: message.to_owned(),
+            };
+            failed
+        }));
+
+        let text = tree(&rows);
+
+        let shown = text.lines().filter_map(|line| line.split_once("failed, trapped"));
+        let shown = Vec::from_iter(shown.map(|(_, rest)| rest));
+        assert_eq!(
+            shown,
+            [": no page · cold", " · cold", " · cold", ": it divided · cold"]
         );
     }
 
