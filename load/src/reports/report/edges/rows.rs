@@ -26,7 +26,7 @@ struct Row<'c> {
 /// caller share a row.
 pub(super) fn of_added_time(base: &[AwaitedCalls], other: &[AwaitedCalls], total_ns: f64) -> Vec<BarPart> {
     let mut rows = by_edge(base, other);
-    if count_to_name(&rows, total_ns) > ROWS {
+    if rows.len() > ROWS + 1 && count_to_name(&rows, total_ns) > ROWS {
         rows = by_caller(rows);
     }
 
@@ -83,7 +83,9 @@ fn count_to_name(rows: &[Row<'_>], total_ns: f64) -> usize {
     while count < rows.len() && sum(&rows[count..]) >= rows[0].ns {
         count += 1;
     }
-    count.min(rows.len())
+
+    // A row for the others would take as much room as the name of the only one.
+    if count + 1 >= rows.len() { rows.len() } else { count }
 }
 
 fn sum(rows: &[Row<'_>]) -> f64 {
@@ -136,6 +138,13 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn only_other_edge_keeps_its_name() {
+        let labels = |edges| Vec::from_iter(rows(edges, 1, 0.01).0.into_iter().map(|part| part.label));
+        assert_eq!(labels(2), ["a0 → b0", "a0 → b1"]);
+        assert_eq!(labels(3), ["a0 → b0", OTHER_EDGES]);
     }
 
     #[test]
