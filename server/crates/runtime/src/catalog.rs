@@ -29,9 +29,6 @@ use super::host::websocket::is_events;
 use super::message_consumer::is_consumer;
 pub use wiring::Wiring;
 
-const UNREPORTABLE_FAILURE: &str = "if the callee is down or too slow, the caller fails too; a prebuilt module needs \
-    no change; your own code can handle that if the function's error type has the case `call-failed`";
-
 /// The artifacts of all handlers that could be read.
 pub type Artifacts = BTreeMap<HandlerName, Arc<Artifact>>;
 
@@ -89,7 +86,6 @@ pub fn resolve(artifacts: &Artifacts, wiring: &Wiring) -> Resolution {
     }
 
     let mut warnings: BTreeMap<HandlerName, Vec<String>> = BTreeMap::new();
-    let mut unreportable = Vec::new();
     for (name, artifact) in artifacts {
         let left_out = artifact
             .left_out
@@ -99,27 +95,18 @@ pub fn resolve(artifacts: &Artifacts, wiring: &Wiring) -> Resolution {
             name.clone(),
             left_out.chain(composition_warnings(artifact)).collect(),
         );
-        let mut called = Vec::new();
         for import in handler_imports(artifact) {
             if import.alternative.is_some() && providers.candidates(name, import).is_empty() {
                 resolution.unsupported.insert((name.clone(), import.name.clone()));
                 continue;
             }
             resolution.add_import(artifacts, &providers, name, import);
-            called.push(import);
         }
-        unreportable.extend(unreportable_failure_warning(&called).map(|warning| (name.clone(), warning)));
         resolution.add_shadowed_exports(&providers, name, artifact);
     }
     resolution.add_cycles(artifacts);
 
-    // Lists show equal warnings once.
-    if unreportable.len() > 1 {
-        for (_, warning) in &mut unreportable {
-            UNREPORTABLE_FAILURE.clone_into(warning);
-        }
-    }
-    for (name, warning) in unreportable.into_iter().chain(resolution.unsettled.clone()) {
+    for (name, warning) in resolution.unsettled.clone() {
         warnings.entry(name).or_default().push(warning);
     }
     warnings.retain(|_, texts| !texts.is_empty());
@@ -395,32 +382,6 @@ fn exported_name(artifact: &Artifact, range: &str) -> Option<InterfaceName> {
         .iter()
         .find(|interface| interface.name.semver_range() == range)?;
     Some(interface.name.clone())
-}
-
-/// Returns one warning about all imported functions whose type cannot report a failed call. Interfaces that were not
-/// written for Cleave have only such functions.
-fn unreportable_failure_warning(imports: &[&ImportedInterface]) -> Option<String> {
-    let mut functions = Vec::new();
-    let mut interfaces = Vec::new();
-    for import in imports {
-        for function in &import.functions {
-            if function.ty.is_serializable() && function.ty.call_failed().is_none() {
-                functions.push(format!("`{}`", function.path.function));
-                interfaces.push(format!("`{}`", import.name));
-            }
-        }
-    }
-    interfaces.dedup();
-
-    let functions = match interfaces.len() {
-        0 => return None,
-        1 => functions.join(", "),
-        _ => format!("one of {} functions", functions.len()),
-    };
-    let interfaces = interfaces.join(", ");
-    Some(format!(
-        "it calls {functions} in {interfaces}: {UNREPORTABLE_FAILURE}"
-    ))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use wasmtime::component::Component;
 
 use super::*;
 use crate::engine::EngineKind;
-use crate::tests::guests::{self, U32_SIGNATURE, U64_SIGNATURE, component};
+use crate::tests::guests::{U32_SIGNATURE, U64_SIGNATURE, component};
 
 const CART: &str = "shop:cart/cart@0.1.0";
 const EMAIL: &str = "shop:email/email@0.1.0";
@@ -245,23 +245,6 @@ fn picks_first_compatible_provider() {
         panic!("expected one importer with its own provider: {resolution:?}")
     };
     assert_eq!((&edge.caller, &edge.provider), (&name("checkout"), &name("cart")));
-}
-
-#[test]
-fn warns_of_functions_without_call_failed() {
-    let handlers = known([("checkout", needs(&[CART], &[])), ("cart", exports(&[CART]))]);
-    let resolution = resolve(&handlers, &Wiring::default());
-    assert!(warnings(&resolution, "checkout").contains("it calls `f` in `shop:cart/cart@0.1.0`: if"));
-    let careful = resolve(
-        &known([("front", artifact(&guests::front_with_call_failed()))]),
-        &Wiring::default(),
-    );
-    assert!(!warnings(&careful, "front").contains("call-failed"));
-
-    let handlers = known([("app", needs(&[CART, "shop:ad/ad@0.1.0"], &[]))]);
-    let warned = warnings(&resolve(&handlers, &Wiring::default()), "app");
-    assert_eq!(warned.lines().count(), 1, "{warned}");
-    assert!(warned.contains("one of 2 functions"), "{warned}");
 }
 
 /// Returns the rejected newer versions with their reasons.
