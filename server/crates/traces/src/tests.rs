@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use cleave_call::telemetry::SPAN_QUEUE_SIZE;
 use cleave_common::clock::Clock;
+use cleave_protocol::api::diff::DiffQuery;
 use cleave_protocol::api::traces::{TraceDetail, TraceQuery};
 use cleave_protocol::{HandlerName, SpanId, TraceId};
 use proptest::prelude::*;
@@ -154,6 +155,20 @@ async fn late_spans_update_summary_and_duplicates_are_ignored() {
     assert_eq!((detail.summary.spans, detail.summary.errors), (4, 1));
     assert_eq!((detail.spans.len(), detail.orphans), (4, 0));
     assert_eq!(harness.traces.counts().recorded, 4);
+}
+
+#[tokio::test]
+async fn comparison_of_searches_leaves_out_incomplete_traces() {
+    let harness = Harness::new().await;
+    harness.store(vec![span(1, 1, None), span(2, 2, Some(1))]).await;
+    let query = DiffQuery {
+        a: String::new(),
+        b: String::new(),
+    };
+
+    let diff = harness.traces.diff(&query, |_| Some(TraceQuery::default())).await;
+
+    assert_eq!(diff.unwrap().a.traces, 1);
 }
 
 #[tokio::test]

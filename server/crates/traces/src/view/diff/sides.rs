@@ -50,6 +50,11 @@ impl Traces {
             page.items.retain(is_usual);
         }
 
+        // A request that still runs would look fast, and its later calls would look rare.
+        if page.items.iter().any(|summary| summary.missing == 0) {
+            page.items.retain(|summary| summary.missing == 0);
+        }
+
         let mut spans = 0;
         for summary in &page.items {
             spans += summary.spans as usize;
