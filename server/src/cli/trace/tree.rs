@@ -22,9 +22,14 @@ pub(super) fn render(detail: &TraceDetail) -> String {
     let summary = &detail.summary;
     // Foreign traces have no placement.
     let comma = if summary.placement.is_empty() { "" } else { ", " };
+    // A status such as 404 fails no span, so nothing else would show it.
+    let status = summary.http_status.filter(|status| *status >= 400);
     let mut text = format!(
-        "{}  {}  {} on {}{comma}{}\n",
+        "{}{}  {}  {} on {}{comma}{}\n",
         escape(&summary.name),
+        status
+            .map(|status| format!("  status {status}"))
+            .unwrap_or_default(),
         duration(summary.duration_ns),
         plural(summary.spans.into(), "span", "spans"),
         plural(summary.nodes.into(), "node", "nodes"),
@@ -483,6 +488,13 @@ mod tests {
             text.contains("Slowest call") && !text.contains("incomplete"),
             "{text}"
         );
+        for (status, start) in [
+            (200, "GET /cart  2.00 µs"),
+            (404, "GET /cart  status 404  2.00 µs"),
+        ] {
+            detail.summary.http_status = Some(status);
+            assert!(render(&detail).starts_with(start), "{status}");
+        }
         detail.summary.missing = 1;
         let text = render(&detail);
         assert!(
