@@ -13,7 +13,7 @@ use cleave_protocol::api::nodes::Node;
 use cleave_protocol::api::queues::Queue;
 use cleave_protocol::control::{InstancePolicy, Limits};
 use cleave_protocol::format::age;
-use cleave_protocol::{Transport, TransportChoice, TransportOptions, TransportSetting};
+use cleave_protocol::{NodeName, Transport, TransportChoice, TransportOptions, TransportSetting};
 
 use super::Remote;
 use super::error::{ApiError, Error, usage};
@@ -102,6 +102,9 @@ pub(super) async fn list_edges(args: &EdgesArgs) -> Result<(), Error> {
 }
 
 pub(super) fn handlers(handlers: &[Handler]) -> Table<'_, Handler> {
+    let mut nodes = handlers.iter().flat_map(|handler| &handler.nodes);
+    let is_apart = nodes.any(|node| *node != NodeName::home());
+
     Table::new(handlers)
         .if_empty("no handlers yet; add one with `cleave deploy FILE`\n")
         .left("HANDLER", Handler::display_name)
@@ -128,9 +131,15 @@ pub(super) fn handlers(handlers: &[Handler]) -> Table<'_, Handler> {
         .footer(
             warnings(handlers)
                 .iter()
-                .map(|warning| escape(warning).to_string()),
+                .map(|warning| escape(warning).to_string())
+                .chain(counts_lag(is_apart)),
         )
         .optional(&["START", "COLD", "SIZE", "REUSE", "EXPORTS", "VERSION", "CALLS/S"])
+}
+
+/// Explains why the counts of two processes can disagree.
+fn counts_lag(is_apart: bool) -> Option<String> {
+    is_apart.then(|| "Other processes report their counts once a second.".to_owned())
 }
 
 fn handler_notes(handler: &Handler) -> Vec<String> {
@@ -213,6 +222,8 @@ pub(super) fn nodes(nodes: &[Node]) -> Table<'_, Node> {
 
 pub(super) fn edges(edges: &[Edge]) -> Table<'_, Edge> {
     let latency = |ns: u64| or_dash((ns > 0).then(|| duration(ns)));
+    let is_apart = edges.iter().any(|edge| edge.transport.is_between_nodes());
+
     Table::new(edges)
         .if_empty("no calls yet; send a request to the ingress, or call a function with `cleave call`\n")
         .left("EDGE", edge_name)
@@ -241,7 +252,11 @@ pub(super) fn edges(edges: &[Edge]) -> Table<'_, Edge> {
             "WAITING",
             "CALLS/S",
         ])
-        .footer(["VIA and times are those of the active placement. Counts are since the start.".to_owned()])
+        .footer(
+            ["VIA and times are those of the active placement. Counts are since the start.".to_owned()]
+                .into_iter()
+                .chain(counts_lag(is_apart)),
+        )
 }
 
 fn edge_name(edge: &Edge) -> String {
