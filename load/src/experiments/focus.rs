@@ -155,16 +155,8 @@ async fn try_operations(api: &Api, options: &Options) -> anyhow::Result<Vec<Tria
         sent.extend(traces.map(|traces| (index, traces)));
         tokio::time::sleep(PAUSE * operation.steps.len() as u32).await;
     }
-    if sent.is_empty() {
-        let reason = once::run(options.clone()).await?.first_failure();
-        bail!(UnfitScenario(format!(
-            "every request of \"{}\" failed: {}",
-            options.scenario.name,
-            reason
-                .as_deref()
-                .unwrap_or("`cleave load --once` with the same requests shows the responses")
-        )));
-    }
+    refuse_failing_operations(options, &sent.iter().map(|(index, _)| *index).collect()).await?;
+
     let deadline = Instant::now() + WAIT_MAX;
     for (index, ids) in sent {
         let mut requests = Vec::new();
@@ -181,6 +173,40 @@ async fn try_operations(api: &Api, options: &Options) -> anyhow::Result<Vec<Tria
         }
     }
     Ok(trials)
+}
+
+/// Fails if an operation has never succeeded, because it would spoil the whole comparison. `succeeded` has the indices
+/// of the others.
+async fn refuse_failing_operations(options: &Options, succeeded: &BTreeSet<usize>) -> anyhow::Result<()> {
+    let Scenario { name, operations, .. } = &options.scenario;
+    if succeeded.len() == operations.len() {
+        return Ok(());
+    }
+
+    // One user sends all operations here, so that each finds what the earlier ones have created.
+    let report = once::run(options.clone()).await?;
+    if succeeded.is_empty() {
+        let reason = report.first_failure();
+        let reason = reason
+            .as_deref()
+            .unwrap_or("`cleave load --once` with the same requests shows the responses");
+        bail!(UnfitScenario(format!(
+            "every request of \"{name}\" failed: {reason}"
+        )));
+    }
+
+    for (index, operation) in operations.iter().enumerate() {
+        if let Some(reason) = report
+            .failure_of(operation)
+            .filter(|_| !succeeded.contains(&index))
+        {
+            let name = &operation.name;
+            bail!(UnfitScenario(format!(
+                "correct or remove \"{name}\", which fails every time: {reason}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 impl Trial {

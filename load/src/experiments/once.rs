@@ -10,7 +10,7 @@ use cleave_common::characters::is_unsafe;
 use cleave_load_generator::client::{Failure, Target, describe_status};
 use cleave_load_generator::session::Session;
 use cleave_load_generator::transcript::{SentStep, Transcript};
-use cleave_load_model::scenario::Scenario;
+use cleave_load_model::scenario::{Operation, Scenario};
 use cleave_load_model::schedule::{Arrival, splitmix64};
 use cleave_load_model::secrets::{REDACTED, Secrets, hide_in_json, is_secret_name};
 use cleave_protocol::api::problem::Problem;
@@ -60,12 +60,26 @@ pub struct ShownStep {
 impl OnceReport {
     /// Describes the first step that failed, with the body of its response.
     pub fn first_failure(&self) -> Option<String> {
-        let (step, error) = self
-            .steps
-            .iter()
-            .find_map(|step| Some((step, step.error.as_ref()?)))?;
-        let body = step.response.last().filter(|_| step.has_body);
-        let reason = step
+        self.steps.iter().find_map(ShownStep::failure)
+    }
+
+    /// Does the same among the steps of one operation.
+    pub fn failure_of(&self, operation: &Operation) -> Option<String> {
+        let is_own = |shown: &&ShownStep| {
+            operation
+                .steps
+                .iter()
+                .any(|step| one_line(&step.label) == shown.step)
+        };
+        self.steps.iter().filter(is_own).find_map(ShownStep::failure)
+    }
+}
+
+impl ShownStep {
+    fn failure(&self) -> Option<String> {
+        let error = self.error.as_ref()?;
+        let body = self.response.last().filter(|_| self.has_body);
+        let reason = self
             .detail
             .as_ref()
             .or(body)

@@ -1,6 +1,8 @@
 //! `--split` of `cleave place` and `cleave load` with a running shop.
 
-use cleave_protocol::api::load_tests::{LoadSummary, LoadTestRequest, LoadTestStatus, OperationChange};
+use cleave_protocol::api::load_tests::{
+    LoadSummary, LoadTest, LoadTestRequest, LoadTestStatus, OperationChange,
+};
 use cleave_protocol::api::placement::Placement;
 use http::Method;
 use serde_json::json;
@@ -142,6 +144,30 @@ fn equal_placements_seldom_have_a_winner() {
     );
 }
 
+#[test]
+fn operation_that_always_fails_is_named_before_the_measurement() {
+    let home = Home::shop().start();
+    let operations = ["cart", "nowhere"]
+        .map(|name| format!("[[operations]]\nname = \"{name}\"\nsteps = [{{ path = \"/{name}\" }}]\n"));
+    let cart = json!({ "mode": "groups", "groups": [["cart"]] });
+    let request = LoadTestRequest {
+        scenario: Some(operations.concat()),
+        ..LoadTestRequest::for_change(
+            &serde_json::from_value(cart).expect("it is a placement"),
+            &Placement::default(),
+        )
+    };
+
+    let test = failed_load_test(&home, &request);
+
+    let error = test.error.unwrap();
+    assert!(test.needs_scenario, "{error}");
+    assert!(
+        error.contains("\"nowhere\", which fails every time: status 404"),
+        "{error}"
+    );
+}
+
 /// Scenario: the button of the map, for an application with a scenario of its own.
 #[test]
 fn load_tests_of_the_api_use_the_scenario_beside_the_configuration() {
@@ -152,15 +178,7 @@ fn load_tests_of_the_api_use_the_scenario_beside_the_configuration() {
     let payment = json!({ "mode": "groups", "groups": [["payment"]] });
     let payment = serde_json::from_value(payment).expect("it is a placement");
     let request = LoadTestRequest::for_change(&payment, &Placement::default());
-    let started = home
-        .api
-        .send(Req::new(Method::POST, "/api/v1/load-tests").json(&json!(request)));
-    assert_eq!(started.status, 202);
-    let test = wait_for("the end of the load test", || {
-        let status: LoadTestStatus = home.api.get("/api/v1/load-tests");
-        let test = status.test.expect("a test was started");
-        if test.error.is_some() { Ok(test) } else { Err(test.phase) }
-    });
+    let test = failed_load_test(&home, &request);
     assert!(test.needs_scenario && test.error.unwrap().contains("reaches payment"));
     assert!(
         test.notices[0].starts_with("Requests: \"cart\" from the project's"),
@@ -184,4 +202,18 @@ fn the_api_has_every_option_of_load_that_names_no_file_or_host() {
         .collect();
     let missing: Vec<_> = names.iter().filter(|name| !known.contains(name)).collect();
     assert!(missing.is_empty(), "{missing:?}");
+}
+
+/// Starts a load test as the web UI does, and waits for its error.
+fn failed_load_test(home: &Home, request: &LoadTestRequest) -> LoadTest {
+    let started = home
+        .api
+        .send(Req::new(Method::POST, "/api/v1/load-tests").json(&json!(request)));
+    assert_eq!(started.status, 202);
+
+    wait_for("the end of the load test", || {
+        let status: LoadTestStatus = home.api.get("/api/v1/load-tests");
+        let test = status.test.expect("a test was started");
+        if test.error.is_some() { Ok(test) } else { Err(test.phase) }
+    })
 }
