@@ -234,7 +234,7 @@ impl Run<'_> {
         );
         if recorder.errors > 0 {
             self.driver.notes.push(format!(
-                "in {name}, {} of {} requests failed without a fault, and count for none ({failures})",
+                "in {name}, {} of {} requests failed even without a fault ({failures})",
                 recorder.errors, recorder.requests
             ));
         }

@@ -25,6 +25,8 @@ impl MeasuredChange {
             let last = self
                 .last_digit()
                 .clamp(first_digit(ns) + 1 - DIGITS_MAX, first_digit(ns) - 1);
+            // Rounding can reach the next unit.
+            let ns = rounded(ns, last);
             format!("{} {}", number(ns, last, ns), unit(ns).0)
         });
         format!("{other} instead of {base}")
@@ -132,6 +134,11 @@ mod tests {
             low_ns: low * 1e6,
             high_ns: high * 1e6,
         }
+    }
+
+    #[test]
+    fn time_that_is_rounded_up_gets_the_next_unit() {
+        assert_eq!(in_ms(0.998, 2.7, 1.2, 2.2).times(), "2.7 ms instead of 1.00 ms");
     }
 
     #[test]

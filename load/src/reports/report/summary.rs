@@ -220,12 +220,10 @@ fn resources(
     } else {
         String::new()
     };
+    let label = cpu_label(&[base, other]);
     let cpu = comparison.metric(CPU).map(|cpu| {
         let [from, to] = [cpu.base, cpu.other].map(|seconds| format::duration_f64(seconds * 1e9));
-        format!(
-            "CPU time per request{of}: {from} → {to} ({}).",
-            answers::change(cpu)
-        )
+        format!("{label}{of}: {from} → {to} ({}).", answers::change(cpu))
     });
     let is_distorted = base.has_other_traffic() || other.has_other_traffic();
     let cpu = cpu.or_else(|| is_distorted.then(|| format!("CPU time per request{of}: {CPU_UNKNOWN}.")));
@@ -244,6 +242,18 @@ fn resources(
     cpu.into_iter()
         .chain((!sizes.is_empty()).then(|| sizes.join(" ")))
         .collect()
+}
+
+/// Says how the CPU time is divided, if that matters. A side would look cheap if the requests that it refuses counted.
+fn cpu_label(placements: &[&PlacementResult]) -> &'static str {
+    if placements
+        .iter()
+        .any(|placement| super::warnings::errors(placement).is_some())
+    {
+        "CPU time of all requests, divided by those without an error status"
+    } else {
+        "CPU time per request"
+    }
 }
 
 fn capacity(of: &PlacementResult, per_s: f64) -> String {
@@ -357,7 +367,7 @@ fn single(report: &Report, placement: &PlacementResult) -> Vec<String> {
     let facts = [
         Some(format!("{errors} of {requests} requests failed.")),
         placement.statuses_text(),
-        cpu.map(|cpu| format!("CPU time per request: {cpu}.")),
+        cpu.map(|cpu| format!("{}: {cpu}.", cpu_label(&[placement]))),
         placement
             .memory_bytes
             .map(|bytes| format!("Memory: {}.", format::size(bytes))),

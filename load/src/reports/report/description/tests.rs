@@ -61,6 +61,20 @@ fn undecided_answer_has_the_cost_of_the_traced_calls() {
 }
 
 #[test]
+fn cpu_time_says_that_failed_requests_do_not_count() {
+    let mut report = comparison();
+    report.placements[1].errors = report.placements[1].requests / 2;
+
+    let sentences = report.summary().sentences.join(" ");
+
+    assert!(!sentences.contains("CPU time per request"), "{sentences}");
+    assert!(
+        sentences.contains("divided by those without an error status: 1.00 ms"),
+        "{sentences}"
+    );
+}
+
+#[test]
 fn each_verdict_has_its_words() {
     let title = |ratio, answer| {
         with_index(compared_metric("p50", 2e6, ratio, answer))
