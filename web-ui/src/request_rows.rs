@@ -10,6 +10,8 @@ use crate::headlines::sentence_case;
 pub struct RequestRow {
     pub text: String,
     pub is_chosen: bool,
+    /// True if the node has made it up, and the user has not confirmed it.
+    pub is_guess: bool,
     /// Where it is from.
     pub note: String,
 }
@@ -19,6 +21,7 @@ pub fn rows(last: &[RequestLine], proposals: &[Proposal]) -> Vec<RequestRow> {
     let mut rows = Vec::from_iter(last.iter().map(|line| RequestRow {
         text: line.to_string(),
         is_chosen: true,
+        is_guess: false,
         note: "your last choice".to_owned(),
     }));
 
@@ -27,6 +30,10 @@ pub fn rows(last: &[RequestLine], proposals: &[Proposal]) -> Vec<RequestRow> {
     rows.extend(proposals.iter().filter(is_new).map(|proposal| RequestRow {
         text: proposal.request.clone(),
         is_chosen: defaults.contains(proposal),
+        is_guess: matches!(
+            proposal.source,
+            ProposalSource::StartPage | ProposalSource::Example
+        ),
         note: note(proposal),
     }));
     let mut empty = RequestRow::default();
@@ -37,6 +44,18 @@ pub fn rows(last: &[RequestLine], proposals: &[Proposal]) -> Vec<RequestRow> {
     }
     rows.push(empty);
     rows
+}
+
+/// Chooses a row with the text that the user has typed. It replaces the guesses, because a start page may not exist.
+pub fn edit(rows: &mut [RequestRow], index: usize, text: String) {
+    rows.iter_mut().for_each(|row| row.is_chosen &= !row.is_guess);
+    rows[index].text = text;
+    toggle(&mut rows[index], true);
+}
+
+pub fn toggle(row: &mut RequestRow, is_chosen: bool) {
+    row.is_chosen = is_chosen;
+    row.is_guess = false;
 }
 
 /// Returns true if a button of the map opens the form. Whoever has chosen requests expects to see them again.
@@ -104,6 +123,30 @@ mod tests {
         assert_eq!(names(&[], &proposals[2..]), ["tax add"]);
         assert_eq!(names(&[RequestLine::get("/b")], &proposals[..]), ["GET /b"]);
         assert!(chosen(&rows(&[], &[])).is_err());
+    }
+
+    #[test]
+    fn typed_request_replaces_only_a_guess_that_is_not_confirmed() {
+        for (source, is_confirmed, expected) in [
+            (ProposalSource::StartPage, false, 1),
+            (ProposalSource::StartPage, true, 2),
+            (ProposalSource::Served, false, 2),
+        ] {
+            let proposal = Proposal {
+                request: "GET /".to_owned(),
+                source,
+                handlers: Vec::new(),
+            };
+            let mut rows = rows(&[], &[proposal]);
+            if is_confirmed {
+                toggle(&mut rows[0], true);
+            }
+
+            edit(&mut rows, 1, "POST /order {}".to_owned());
+
+            assert_eq!(chosen(&rows).unwrap().len(), expected, "{source:?}");
+            assert!(rows[1].is_chosen);
+        }
     }
 
     #[test]

@@ -95,16 +95,14 @@ fn fetch_rows(
 
 fn row(rows: RwSignal<Vec<RequestRow>>, index: usize, problem: RwSignal<Option<String>>) -> AnyView {
     let RequestRow { text, note, .. } = rows.with_untracked(|rows| rows[index].clone());
-    let toggle = move |event| rows.update(|rows| rows[index].is_chosen = event_target_checked(&event));
+    let toggle =
+        move |event| rows.update(|rows| request_rows::toggle(&mut rows[index], event_target_checked(&event)));
     // The note and the problem were about the former text.
     let note = RwSignal::new(note);
     let edit = move |event| {
         note.set(String::new());
         problem.set(None);
-        rows.update(|rows| {
-            rows[index].text = event_target_value(&event);
-            rows[index].is_chosen = true;
-        });
+        rows.update(|rows| request_rows::edit(rows, index, event_target_value(&event)));
     };
 
     let number = index + 1;
