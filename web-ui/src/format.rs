@@ -79,9 +79,9 @@ pub fn percent(part: f64, total: f64) -> String {
         "< 0.1 %".to_owned()
     } else if share < 9.95 {
         format!("{share:.1} %")
-    } else if share < 100.0 {
+    } else if (99.5..100.0).contains(&share) {
         // Less than the whole is never rounded up to 100 %.
-        format!("{:.0} %", share.min(99.0))
+        "> 99 %".to_owned()
     } else {
         format!("{share:.0} %")
     }
@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn percent_never_rounds_to_0_or_100() {
         assert_eq!(percent(1.0, 100_000.0), "< 0.1 %");
-        assert_eq!(percent(99_999.0, 100_000.0), "99 %");
+        assert_eq!(percent(99_999.0, 100_000.0), "> 99 %");
         assert_eq!(percent(0.0, 5.0), "0 %");
         assert_eq!(percent(5.0, 5.0), "100 %");
         assert_eq!(percent(0.4, 100.0), "0.4 %");

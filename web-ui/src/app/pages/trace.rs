@@ -240,7 +240,9 @@ fn time_shares(state: TraceState) -> AnyView {
         let shares = read_head(state, |head| {
             waterfall::time_shares::describe(&head.shares, head.travel_ns)
         });
-        let (largest, others) = shares.split_first()?;
+        // A missing call could take longer than all others.
+        let is_complete = read_head(state, |head| head.summary.missing == 0);
+        let (largest, others) = shares.split_first().filter(|_| is_complete)?;
         let others: String = others.iter().flat_map(|share| [", ", share]).collect();
         Some(view! { "Where the time went: " <b>{largest.clone()}</b> {others} ". " })
     };
