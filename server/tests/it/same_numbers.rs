@@ -102,7 +102,7 @@ fn search_has_one_count_and_one_period() {
 
     let result = wait_search(&home, query, 300);
     let truth = json!({
-        "coverage": "complete", "traces": 300, "failed": 30,
+        "coverage": "complete", "traces": 300, "failed": 30, "unfinished": 0,
         "first_unix_ms": START_MS + 3_000, "last_unix_ms": START_MS + 900_000,
         "p50_ns": (450 + 453) * MS / 2, "p99_ns": 891 * MS, "max_ns": 900 * MS,
     });
