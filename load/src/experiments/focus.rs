@@ -185,26 +185,20 @@ async fn refuse_failing_operations(options: &Options, succeeded: &BTreeSet<usize
 
     // One user sends all operations here, so that each finds what the earlier ones have created.
     let report = once::run(options.clone()).await?;
+    let mut failed = (0..)
+        .zip(operations)
+        .filter(|(index, _)| !succeeded.contains(index));
+    if let Some(failure) = failed.find_map(|(_, operation)| report.failure_of(operation)) {
+        bail!(UnfitScenario(format!("nothing was measured, because {failure}")));
+    }
     if succeeded.is_empty() {
         let reason = report.first_failure();
         let reason = reason
             .as_deref()
             .unwrap_or("`cleave load --once` with the same requests shows the responses");
         bail!(UnfitScenario(format!(
-            "every request of \"{name}\" failed: {reason}"
+            "no operation of \"{name}\" has succeeded: {reason}"
         )));
-    }
-
-    for (index, operation) in operations.iter().enumerate() {
-        if let Some(reason) = report
-            .failure_of(operation)
-            .filter(|_| !succeeded.contains(&index))
-        {
-            let name = &operation.name;
-            bail!(UnfitScenario(format!(
-                "correct or remove \"{name}\", which fails every time: {reason}"
-            )));
-        }
     }
     Ok(())
 }

@@ -63,7 +63,7 @@ impl OnceReport {
         self.steps.iter().find_map(ShownStep::failure)
     }
 
-    /// Does the same among the steps of one operation.
+    /// Does the same among the steps of one operation, and says which one it is.
     pub fn failure_of(&self, operation: &Operation) -> Option<String> {
         let is_own = |shown: &&ShownStep| {
             operation
@@ -71,7 +71,13 @@ impl OnceReport {
                 .iter()
                 .any(|step| one_line(&step.label) == shown.step)
         };
-        self.steps.iter().filter(is_own).find_map(ShownStep::failure)
+        let mut own = self.steps.iter().filter(is_own);
+        let (shown, failure) = own.find_map(|shown| Some((shown, shown.failure()?)))?;
+
+        Some(match operation.steps.len() {
+            1 => format!("`{}` fails: {failure}", one_line(&operation.name)),
+            _ => format!("{} fails: {failure}", shown.step),
+        })
     }
 }
 

@@ -145,27 +145,39 @@ fn equal_placements_seldom_have_a_winner() {
 }
 
 #[test]
-fn operation_that_always_fails_is_named_before_the_measurement() {
+fn request_that_always_fails_is_named_before_the_measurement() {
     let home = Home::shop().start();
-    let operations = ["cart", "nowhere"]
-        .map(|name| format!("[[operations]]\nname = \"{name}\"\nsteps = [{{ path = \"/{name}\" }}]\n"));
-    let cart = json!({ "mode": "groups", "groups": [["cart"]] });
-    let request = LoadTestRequest {
-        scenario: Some(operations.concat()),
-        ..LoadTestRequest::for_change(
-            &serde_json::from_value(cart).expect("it is a placement"),
-            &Placement::default(),
+    let operation = |name, paths: &[&str]| {
+        let steps = Vec::from_iter(paths.iter().map(|path| format!("{{ path = '{path}' }}")));
+        format!(
+            "[[operations]]\nname = '{name}'\nsteps = [{}]\n",
+            steps.join(", ")
         )
     };
+    let cart = json!({ "mode": "groups", "groups": [["cart"]] });
+    let cart = serde_json::from_value(cart).expect("it is a placement");
 
-    let test = failed_load_test(&home, &request);
+    for (scenario, culprit) in [
+        (
+            operation("good", &["/cart"]) + &operation("bad", &["/nowhere"]),
+            "`bad`",
+        ),
+        (
+            operation("both", &["/cart", "/nowhere"]),
+            "step 2 of `both` (GET /nowhere)",
+        ),
+    ] {
+        let request = LoadTestRequest {
+            scenario: Some(scenario),
+            ..LoadTestRequest::for_change(&cart, &Placement::default())
+        };
 
-    let error = test.error.unwrap();
-    assert!(test.needs_scenario, "{error}");
-    assert!(
-        error.contains("\"nowhere\", which fails every time: status 404"),
-        "{error}"
-    );
+        let test = failed_load_test(&home, &request);
+
+        let error = test.error.unwrap();
+        assert!(test.needs_scenario, "{error}");
+        assert!(error.contains(&format!("{culprit} fails: status 404")), "{error}");
+    }
 }
 
 /// Scenario: the button of the map, for an application with a scenario of its own.
