@@ -43,9 +43,16 @@ impl Question {
     }
 
     /// Asks what it costs to split these handlers from each other, or a single one from those that it imports. The others
-    /// stay where they are, and so does an entry point with callees.
+    /// stay where they are, and so does an entry point with callees. A name stands for the parts of its file too.
     pub fn of_handlers(names: &[HandlerName], all: &[Handler]) -> Self {
-        let named = || all.iter().filter(|handler| names.contains(&handler.name));
+        let is_named = |handler: &&Handler| {
+            names.contains(&handler.name)
+                || handler
+                    .part_of
+                    .as_ref()
+                    .is_some_and(|whole| names.contains(whole))
+        };
+        let named = || all.iter().filter(is_named);
         let mut imported = Vec::new();
         let mut callers = Vec::from_iter(named());
         while let Some(caller) = callers.pop() {
@@ -128,7 +135,35 @@ pub fn compared(current: &Placement, last_change: Option<(Placement, Placement)>
 
 #[cfg(test)]
 mod tests {
+    use cleave_protocol::api::handlers::{Caller, HandlerState};
+
     use super::*;
+    use crate::headlines::tests::handler;
+
+    #[test]
+    fn parts_are_split_off_with_their_file() {
+        let name = |text: &str| text.parse::<HandlerName>().unwrap();
+        let callee = |callee, caller, part_of: Option<&str>| Handler {
+            callers: vec![Caller {
+                handler: name(caller),
+                interface: "app:all/calls".parse().unwrap(),
+                functions: Vec::new(),
+                queued: false,
+            }],
+            part_of: part_of.map(name),
+            ..handler(callee, HandlerState::Serving)
+        };
+        let all = [
+            handler("gateway", HandlerState::Serving),
+            callee("pricing", "gateway", None),
+            callee("pricing-tax", "pricing", Some("pricing")),
+            callee("other-part", "other", Some("other")),
+        ];
+
+        let question = Question::of_handlers(&["gateway", "pricing"].map(name), &all);
+
+        assert_eq!(question.test.split, ["pricing", "pricing-tax"].map(name));
+    }
 
     #[test]
     fn cost_is_that_of_the_last_change_or_else_of_the_whole_split() {

@@ -286,13 +286,13 @@ pub fn sentence_case(text: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     use cleave_protocol::api::handlers::{HandlerStats, MissingImport};
     use cleave_protocol::{InterfaceName, TraceId};
 
-    fn handler(name: &str, state: HandlerState) -> Handler {
+    pub(crate) fn handler(name: &str, state: HandlerState) -> Handler {
         Handler {
             name: HandlerName::parse(name).unwrap(),
             file: None,
