@@ -87,8 +87,8 @@ pub struct TypicalTimes {
     /// Label of the button that selects this mode.
     mode_button: &'static str,
     callee: HandlerName,
-    /// Duration of this call, in ns.
-    call_ns: u64,
+    /// Overhead of this call. The rest of its time depends on its arguments rather than on the mode.
+    overhead_ns: u64,
     typical: Memo<FetchState<Option<TypicalSteps>>>,
 }
 
@@ -97,7 +97,7 @@ impl TypicalTimes {
     pub fn for_span(
         span: &Span,
         callee: &HandlerName,
-        here: u64,
+        overhead_ns: u64,
         typical: TypicalByTransport,
     ) -> Option<Self> {
         let (mode, remedy, transport) = match span.transport? {
@@ -109,7 +109,7 @@ impl TypicalTimes {
             mode,
             mode_button: remedy,
             callee: callee.clone(),
-            call_ns: here,
+            overhead_ns,
             typical: Memo::new(move |_| typical.for_transport(transport)),
         })
     }
@@ -148,8 +148,9 @@ impl TypicalTimes {
                 format!("{mode}: nothing to compare yet. Click {remedy} on the map and repeat this request.")
             }
             FetchState::Ready(Some(typical)) => format!(
-                "{mode}: {}; {}, latest at {}.",
-                ratio(self.call_ns, sum(typical)),
+                "{mode}: an overhead of {} instead of {}; {}, latest at {}.",
+                format::duration(typical.stages.overhead()),
+                format::duration(self.overhead_ns),
                 match typical.samples {
                     1 => "one call".to_owned(),
                     samples => format!("medians of {samples} calls"),
@@ -172,20 +173,6 @@ fn matching_step_ns(step: &CallStep, typical: &TypicalSteps, callee: &str) -> Op
         .iter()
         .find(|other| other.number == step.number && other.kind == step.kind);
     found.map(|other| other.ns)
-}
-
-/// Compares two durations: `51× less than this call`.
-fn ratio(here: u64, there: u64) -> String {
-    let more = here.max(there) as f64;
-    let less = here.min(there).max(1) as f64;
-    match more / less {
-        near if near < 1.05 => "as long as this call".to_owned(),
-        times => format!(
-            "{}× {} this call",
-            format::ratio(times),
-            if there < here { "less than" } else { "more than" }
-        ),
-    }
 }
 
 /// Returns the table of the steps. If `other` is set, it has a column for the other mode.
