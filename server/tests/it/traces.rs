@@ -6,7 +6,7 @@ use cleave_protocol::api::Page;
 use cleave_protocol::api::traces::{SpanRow, TraceDetail, TraceSummary, TypicalSteps};
 use cleave_protocol::span::{CalleeStages, CallerStages, Stages};
 use cleave_protocol::{SpanId, SpanKind, Transport};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::{Home, card_form, wait_for};
 
@@ -148,6 +148,23 @@ fn paths(detail: &TraceDetail) -> BTreeSet<String> {
         .iter()
         .filter(|row| row.span.kind != SpanKind::Client);
     serving.map(path).collect()
+}
+
+#[test]
+fn steps_of_a_manual_call_add_up_to_its_duration() {
+    let home = Home::with(&["currency"]).start();
+
+    let sums = (0..CHECKOUTS).flat_map(|_| {
+        let response = home.call("shop:currency/currency", "supported-currencies", &json!([]));
+        let id = response.expect::<Value>()["trace_id"].take();
+        stage_sums(&wait_trace(&home, id.as_str().expect("a manual call is traced")))
+    });
+    let of_caller = sums.filter(|((_, what), ..)| *what == "caller");
+
+    // The thread can be preempted between two clock readings.
+    let best = of_caller.min_by_key(|(_, parts, whole)| whole.abs_diff(*parts));
+    let (_, parts, whole) = best.expect("each call has steps");
+    assert!(is_close(parts, whole), "{parts} of {whole}");
 }
 
 #[test]

@@ -137,10 +137,15 @@ impl Reply {
     /// Decodes the value, which ends the caller's span.
     pub fn read<T>(mut self, decode: impl FnOnce(&[u8]) -> T) -> T {
         let decoded = decode(&self.value);
-        if let Some(span) = &mut self.span {
+        self.end_span();
+        decoded
+    }
+
+    /// Ends the caller's span with its last step.
+    pub fn end_span(&mut self) {
+        if let Some(mut span) = self.span.take() {
             span.finish_lower();
         }
-        decoded
     }
 }
 

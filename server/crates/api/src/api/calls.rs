@@ -144,7 +144,7 @@ async fn dispatch_call(
         ApiError::from_call_error(&error).with_stack_of(&error)
     })?;
     // The span of the call must end before the root span.
-    drop(reply.span.take());
+    reply.end_span();
     drop(span);
     let mut result = json::decode_result(&function.ty, &reply.value).map_err(|error| {
         ApiError::bad_gateway(format!(

@@ -153,7 +153,7 @@ impl Exchange<'_> {
             .await
             .map_err(|error| self.context.request_error(error, self.began))?;
         // The span of the call must end before that of the request.
-        drop(reply.span.take());
+        reply.end_span();
         Ok(reply)
     }
 }
