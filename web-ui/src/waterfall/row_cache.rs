@@ -78,9 +78,9 @@ impl<'a> RowRef<'a> {
                 parts.push(duration(self.duration()));
                 if let Some((start, end)) = row.inner {
                     let within = end.saturating_sub(start);
-                    let travel = self.duration().saturating_sub(within);
-                    if travel > 0 {
-                        parts.push(format!("{} in transit", duration(travel)));
+                    let outside = self.duration().saturating_sub(within);
+                    if outside > 0 {
+                        parts.push(format!("{} outside the callee", duration(outside)));
                     }
                 }
                 if row.failed {
