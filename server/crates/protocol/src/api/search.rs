@@ -76,7 +76,7 @@ impl SearchSummary {
             some => format!("{} of them failed", count(some)),
         };
         let burst = if self.failed >= PROBLEMS_BURST.into() {
-            " In a burst, not every failure keeps its trace; the edges count all."
+            " In a burst, not every failure keeps its trace. The edges count all, unless their caller gave up."
         } else {
             ""
         };
