@@ -55,7 +55,7 @@ fn printed_command_takes_a_file_apart_and_its_parts_change_together() {
 
     let said = command(&home, "deploy shop.wasm --parts").ok().stdout;
     assert!(
-        said.contains("keep no state") && said.contains("`cleave compare shop.wasm`"),
+        said.contains("keep no state") && said.contains("give it shop.wasm and a request"),
         "{said}"
     );
     assert_eq!(names(&home), ["shop", "shop-prices"]);

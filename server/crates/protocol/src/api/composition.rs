@@ -65,8 +65,8 @@ impl Composition {
     /// Says what can go wrong with the parts of `file`, which is a word for a shell.
     pub fn caveat(file: &str) -> String {
         format!(
-            "parts keep no state between calls, because each call can get another instance; `cleave compare {file}` \
-             checks that the answers stay the same"
+            "parts keep no state between calls, because each call can get another instance; `cleave compare` \
+             checks that the answers stay the same, if you give it {file} and a request with `--call` or `--target`"
         )
     }
 
