@@ -99,9 +99,10 @@ fn only_calls_of_handlers_are_cpu_time_of_the_application() {
     call(&home);
     import(&home, 1..2_000);
 
-    // Most of their work is in the task of the request, in a reader of the store, and on a blocking thread.
+    // Their work is in the task of the request, in readers of the stores, and on blocking threads.
     for path in [
         "/metrics",
+        "/api/v1/attention",
         "/api/v1/traces?sort=duration&limit=1",
         "/api/v1/edges/foreign?since=NUMBER",
     ] {

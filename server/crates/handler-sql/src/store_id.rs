@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
+use cleave_common::api_cpu;
 use cleave_protocol::builtin::settings::DatabaseSettings;
 use rusqlite::{Connection, OpenFlags};
 use sqlx::Connection as _;
@@ -82,8 +83,8 @@ impl Inspector {
     ) -> Result<Identity, Error> {
         let settings = self.settings.clone();
         let Connector::Postgres(server) = &self.connector else {
-            let read = spawn_blocking(move || identify_file(&settings, new_id.as_deref())).await;
-            return read.map_err(|_| sqlite::stopped())?;
+            let read = api_cpu::inherit(move || identify_file(&settings, new_id.as_deref()));
+            return spawn_blocking(read).await.map_err(|_| sqlite::stopped())?;
         };
 
         let begun = Instant::now();
@@ -137,7 +138,8 @@ impl Inspector {
             return None;
         }
         let settings = self.settings.clone();
-        spawn_blocking(move || try_checkpoint(&settings)).await.ok()?
+        let checkpoint = api_cpu::inherit(move || try_checkpoint(&settings));
+        spawn_blocking(checkpoint).await.ok()?
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use cleave_api::ApiError;
 use cleave_broker::queue::{QueueStore, Queues};
-use cleave_common::document;
+use cleave_common::{api_cpu, document};
 use cleave_config::DATA_FOLDERS;
 use cleave_protocol::api::attention::Concern;
 use cleave_queue_engines::StoreId;
@@ -192,7 +192,7 @@ impl StoreMonitor {
         all.extend(databases);
 
         let monitor = Arc::clone(self);
-        let recorded = spawn_blocking(move || monitor.record(all, begun, occasion)).await;
+        let recorded = spawn_blocking(api_cpu::inherit(move || monitor.record(all, begun, occasion))).await;
         recorded.unwrap_or_else(|_| describe_losses(&known))
     }
 
@@ -208,10 +208,10 @@ impl StoreMonitor {
             .ok()
             .and_then(Result::ok);
         if let (None, Some(file), Some(id)) = (&store.server, self.queues.file().cloned(), id.clone()) {
-            let check = move || {
+            let check = api_cpu::inherit(move || {
                 file.check_id(id.as_str())
                     .map_or(Found::Id(id), |_| Found::NoFile)
-            };
+            });
             return Observation {
                 name: QUEUE_FILE.to_owned(),
                 place: Place::queue_file(),
