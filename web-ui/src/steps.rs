@@ -1,6 +1,7 @@
 //! The nine steps of a call as a sentence and as a diagram.
 
 use cleave_protocol::Transport;
+use cleave_protocol::api::traces::TypicalSteps;
 pub use cleave_protocol::steps::{CallStep, FaultDelays, StepKind, steps, steps_with_faults, total};
 
 use crate::format;
@@ -95,6 +96,22 @@ pub fn lanes(steps: &[CallStep]) -> Vec<(f64, f64)> {
         .collect()
 }
 
+/// Describes the calls of a function in the other mode, of which the latest was at `newest`. Their overhead is compared
+/// with the median of the `own` mode, because a single call can be slower than both.
+pub fn compare_overheads(other: &TypicalSteps, own: Option<&TypicalSteps>, newest: &str) -> String {
+    let calls = |typical: &TypicalSteps| format::plural(typical.samples.into(), "call", "calls");
+    let overhead = |typical: &TypicalSteps| format::duration(typical.stages.overhead());
+    let against = own.map_or_else(String::new, |own| {
+        format!(", against {} for {} in this placement", overhead(own), calls(own))
+    });
+
+    format!(
+        "medians of {} with any arguments, latest at {newest}. Their overhead is {}{against}.",
+        calls(other),
+        overhead(other)
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -114,6 +131,25 @@ mod tests {
             encode: 1_800,
         },
     };
+
+    #[test]
+    fn overhead_is_compared_between_medians() {
+        let typical = |transport, samples, travel| TypicalSteps {
+            transport,
+            samples,
+            newest_unix_ns: 0,
+            duration_ns: 0,
+            stages: CallerStages { travel, ..APART },
+        };
+        let apart = typical(Transport::Quic, 40, 100_200);
+        let together = typical(Transport::Direct, 1, 200);
+
+        let text = compare_overheads(&apart, Some(&together), "08:30");
+
+        assert!(text.starts_with("medians of 40 calls"), "{text}");
+        assert!(text.contains("is 112 µs, against 12.0 µs for 1 call"), "{text}");
+        assert!(compare_overheads(&apart, None, "08:30").ends_with("is 112 µs."));
+    }
 
     #[test]
     fn nine_steps_sum_to_the_call() {

@@ -158,7 +158,7 @@ fn stages(own: &SpanRow, server: Option<&SpanRow>, typical: TypicalByTransport) 
         _ if span.is_external() => (external_card(span, &callee), ().into_any()),
         Some(Ok(stages)) => {
             let steps = steps_with_faults(&stages, span.connect_ns(), faults, callee.as_str());
-            let other = TypicalTimes::for_span(span, &callee, stages.overhead(), typical);
+            let other = TypicalTimes::for_span(span, &callee, typical);
             let table = table_card(&steps, other.as_ref());
             (nine_steps_card(span, server, &steps, &callee), table)
         }

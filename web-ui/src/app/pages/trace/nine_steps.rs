@@ -9,7 +9,7 @@ use crate::app::components::table::{Column, explanations, headers};
 use crate::app::live::FetchState;
 use crate::app::shell;
 use crate::format;
-use crate::steps::{CallStep, lanes, steps, total};
+use crate::steps::{CallStep, compare_overheads, lanes, steps, total};
 
 const WIDTH: f64 = 560.0;
 const LEFT: f64 = 8.0;
@@ -87,20 +87,16 @@ pub struct TypicalTimes {
     /// Label of the button that selects this mode.
     mode_button: &'static str,
     callee: HandlerName,
-    /// Overhead of this call. The rest of its time depends on its arguments rather than on the mode.
-    overhead_ns: u64,
     typical: Memo<FetchState<Option<TypicalSteps>>>,
+    /// Typical times on the transport of this call.
+    own: Memo<FetchState<Option<TypicalSteps>>>,
 }
 
 impl TypicalTimes {
     /// Returns the times for the other mode: together for a call between nodes, apart for a call within a process.
-    pub fn for_span(
-        span: &Span,
-        callee: &HandlerName,
-        overhead_ns: u64,
-        typical: TypicalByTransport,
-    ) -> Option<Self> {
-        let (mode, remedy, transport) = match span.transport? {
+    pub fn for_span(span: &Span, callee: &HandlerName, typical: TypicalByTransport) -> Option<Self> {
+        let own = span.transport?;
+        let (mode, remedy, transport) = match own {
             Transport::Quic | Transport::Uds | Transport::Tcp => ("together", "Together", Transport::Direct),
             Transport::Direct | Transport::Codec => ("apart", "Apart", Transport::Quic),
             Transport::Queue | Transport::External => return None,
@@ -109,8 +105,8 @@ impl TypicalTimes {
             mode,
             mode_button: remedy,
             callee: callee.clone(),
-            overhead_ns,
             typical: Memo::new(move |_| typical.for_transport(transport)),
+            own: Memo::new(move |_| typical.for_transport(own)),
         })
     }
 
@@ -147,16 +143,14 @@ impl TypicalTimes {
             FetchState::Ready(None) => {
                 format!("{mode}: nothing to compare yet. Click {remedy} on the map and repeat this request.")
             }
-            FetchState::Ready(Some(typical)) => format!(
-                "{mode}: an overhead of {} instead of {}; {}, latest at {}.",
-                format::duration(typical.stages.overhead()),
-                format::duration(self.overhead_ns),
-                match typical.samples {
-                    1 => "one call".to_owned(),
-                    samples => format!("medians of {samples} calls"),
-                },
-                shell::time_of_day(typical.newest_unix_ns / 1_000_000)
-            ),
+            FetchState::Ready(Some(typical)) => {
+                let own = match self.own.get() {
+                    FetchState::Ready(own) => own,
+                    FetchState::Loading | FetchState::Failed(_) => None,
+                };
+                let newest = shell::time_of_day(typical.newest_unix_ns / 1_000_000);
+                format!("{mode}: {}", compare_overheads(typical, own.as_ref(), &newest))
+            }
         })
     }
 }
