@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quinn::congestion::CubicConfig;
 use quinn::{EndpointConfig, IdleTimeout, MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt};
 
 use super::Config;
@@ -14,6 +15,10 @@ use super::tls::Tls;
 /// Maximum size of a datagram on the same machine, so that many calls share one packet. Loopback could carry 64 KiB.
 /// But quinn passes up to ten datagrams to the system at once, and all are lost if they exceed 65,507 bytes together.
 const LOCAL_DATAGRAM_BYTES_MAX: u16 = 6_500;
+
+/// Initial congestion window on the same machine: ten datagrams, as for those of normal size. The default has room for
+/// only one large datagram, whose acknowledgement the peer then delays by 25 ms.
+const LOCAL_INITIAL_WINDOW_BYTES: u64 = 10 * LOCAL_DATAGRAM_BYTES_MAX as u64;
 
 /// Keep-alive interval with network emulation. Ten packets fit the idle timeout, so that one arrives despite losses.
 const EMULATED_KEEP_ALIVE: Duration = Duration::from_millis(100);
@@ -50,6 +55,11 @@ impl Paths {
         let mut discovery = MtuDiscoveryConfig::default();
         discovery.upper_bound(LOCAL_DATAGRAM_BYTES_MAX);
         local.mtu_discovery_config(Some(discovery));
+
+        let mut congestion = CubicConfig::default();
+        congestion.initial_window(LOCAL_INITIAL_WINDOW_BYTES);
+        local.congestion_controller_factory(Arc::new(congestion));
+
         Self {
             local: Arc::new(local),
             remote: Arc::new(transport_config(config, ping_interval)),

@@ -8,6 +8,7 @@
 //! A failed run prints the command that repeats its seed: `CLEAVE_SEED=N cargo xtask test -p cleave-transport --
 //! sim::calls_end_once`.
 
+mod congestion;
 mod liveness;
 mod network;
 

@@ -211,6 +211,11 @@ impl AsyncUdpSocket for Socket {
         }
     }
 
+    /// Otherwise quinn would not look for larger datagrams, as it does on a real socket.
+    fn may_fragment(&self) -> bool {
+        false
+    }
+
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.address)
     }
