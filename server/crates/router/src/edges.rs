@@ -184,7 +184,7 @@ impl Edges {
         self.local_counters()
             .into_iter()
             .map(|(key, counters)| {
-                let totals = counters.totals();
+                let (totals, latency_ns) = counters.take_reading();
                 EdgeMetrics {
                     caller: key.caller,
                     callee: key.callee,
@@ -195,7 +195,7 @@ impl Edges {
                     returned_errors: totals.errs,
                     bytes_in: totals.bytes_in,
                     bytes_out: totals.bytes_out,
-                    latency_ns: totals.latency.non_empty(),
+                    latency_ns,
                 }
             })
             .filter(|metrics| metrics.calls > 0)

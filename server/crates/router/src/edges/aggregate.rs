@@ -126,7 +126,7 @@ impl Aggregate {
                 continue;
             }
 
-            let now = local.totals().latency.non_empty();
+            let (_, now) = local.take_reading();
             let growth = Growth {
                 before: &edge.local_latencies,
                 now: &now,

@@ -48,6 +48,8 @@ struct Stripe {
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
     max_ns: AtomicU64,
+    /// Maximum since the last [`EdgeCounters::take_reading`].
+    recent_max_ns: AtomicU64,
     buckets: [AtomicU64; BUCKETS],
 }
 
@@ -106,7 +108,8 @@ impl EdgeCounters {
             CallStatus::Err => drop(stripe.errs.fetch_add(1, Ordering::Relaxed)),
             CallStatus::Failed => drop(stripe.errors.fetch_add(1, Ordering::Relaxed)),
         }
-        if stripe.max_ns.load(Ordering::Relaxed) < call.latency_ns {
+        if stripe.recent_max_ns.load(Ordering::Relaxed) < call.latency_ns {
+            stripe.recent_max_ns.fetch_max(call.latency_ns, Ordering::Relaxed);
             stripe.max_ns.fetch_max(call.latency_ns, Ordering::Relaxed);
         }
         let calls = stripe.calls.fetch_add(1, Ordering::Relaxed) + 1;
@@ -178,6 +181,24 @@ impl EdgeCounters {
         totals
     }
 
+    /// Returns the totals, and their histogram in the form of [`Histogram::non_empty`]. The slowest call since the last
+    /// reading has its exact value there, so that each placement gets its own maximum.
+    pub(super) fn take_reading(&self) -> (CounterTotals, Vec<(u64, u64)>) {
+        let stripes = self.initialized_stripes();
+        let recent = stripes.map(|stripe| stripe.recent_max_ns.swap(0, Ordering::Relaxed));
+        let recent_ns = recent.max().unwrap_or(0);
+
+        let totals = self.totals();
+        let mut latencies = totals.latency.non_empty();
+        if let Some((ns, _)) = latencies
+            .iter_mut()
+            .find(|(ns, _)| bucket(*ns) == bucket(recent_ns))
+        {
+            *ns = recent_ns;
+        }
+        (totals, latencies)
+    }
+
     pub(super) fn add_to(&self, totals: &mut CounterTotals) {
         for stripe in self.initialized_stripes() {
             totals.errors += stripe.errors.load(Ordering::Relaxed);
@@ -234,6 +255,7 @@ impl Stripe {
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
             max_ns: AtomicU64::new(0),
+            recent_max_ns: AtomicU64::new(0),
             buckets: [const { AtomicU64::new(0) }; BUCKETS],
         }
     }

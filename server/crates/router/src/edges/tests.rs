@@ -326,3 +326,31 @@ fn percentiles_belong_to_the_placement_in_which_a_node_made_the_calls() {
     let listed = home.snapshot().remove(0);
     assert_eq!((listed.calls, listed.latency_ns.p99), (12, 2));
 }
+
+#[test]
+fn maximum_of_a_placement_is_exact_after_a_slower_call_in_another() {
+    let edge = key("frontend", "cart");
+    // The earlier call is in the same bucket, or in a higher one.
+    for (earlier_ns, is_on_child) in [2_200_000, 9_000_000]
+        .map(|ns| [(ns, false), (ns, true)])
+        .concat()
+    {
+        let (home, child) = (edges(), edges());
+        let max_after = |ns| {
+            let caller = if is_on_child { &child } else { &home };
+            caller.counters(&edge).record(completed(ns));
+            home.merge(&node("frontend"), 1, child.export_counters());
+            home.snapshot()[0].latency_ns.max
+        };
+        assert_eq!(max_after(earlier_ns), earlier_ns);
+
+        home.set_routes(&Arc::new(Routes {
+            generation: 2,
+            placement: "apart".to_owned(),
+            ..Routes::default()
+        }));
+
+        assert_eq!(max_after(2_192_910), 2_192_910, "after {earlier_ns}");
+        assert_eq!(max_after(1_000), 2_192_910);
+    }
+}
