@@ -100,13 +100,13 @@ pub fn lanes(steps: &[CallStep]) -> Vec<(f64, f64)> {
 /// with the median of the `own` mode, because a single call can be slower than both.
 pub fn compare_overheads(other: &TypicalSteps, own: Option<&TypicalSteps>, newest: &str) -> String {
     let calls = |typical: &TypicalSteps| format::plural(typical.samples.into(), "call", "calls");
-    let overhead = |typical: &TypicalSteps| format::duration(typical.stages.overhead());
+    let overhead = |typical: &TypicalSteps| format::duration(typical.overhead_ns);
     let against = own.map_or_else(String::new, |own| {
         format!(", against {} for {} in this placement", overhead(own), calls(own))
     });
 
     format!(
-        "medians of {} with any arguments, latest at {newest}. Their overhead is {}{against}.",
+        "medians of {} with any arguments, latest at {newest}. Their median overhead, without the wait and the run, is {}{against}.",
         calls(other),
         overhead(other)
     )
@@ -134,15 +134,16 @@ mod tests {
 
     #[test]
     fn overhead_is_compared_between_medians() {
-        let typical = |transport, samples, travel| TypicalSteps {
+        let typical = |transport, samples, overhead_ns| TypicalSteps {
             transport,
             samples,
             newest_unix_ns: 0,
             duration_ns: 0,
-            stages: CallerStages { travel, ..APART },
+            overhead_ns,
+            stages: APART,
         };
-        let apart = typical(Transport::Quic, 40, 100_200);
-        let together = typical(Transport::Direct, 1, 200);
+        let apart = typical(Transport::Quic, 40, 112_000);
+        let together = typical(Transport::Direct, 1, 12_000);
 
         let text = compare_overheads(&apart, Some(&together), "08:30");
 

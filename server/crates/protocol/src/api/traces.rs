@@ -279,6 +279,9 @@ pub struct TypicalSteps {
     pub newest_unix_ns: u64,
     /// Median duration of a call.
     pub duration_ns: u64,
+    /// Median overhead of a call: its duration without the wait for an instance, the run and the callee's own calls.
+    #[serde(default)]
+    pub overhead_ns: u64,
     /// Median of each stage. `callee.total` is the sum of the callee's medians and the median of its remaining time.
     /// The stages therefore add up, but their sum can differ from `duration_ns`.
     pub stages: CallerStages,

@@ -36,12 +36,14 @@ pub(crate) fn median_by_transport(samples: Vec<Sample>) -> Vec<TypicalSteps> {
             let newest_unix_ns = samples.first()?.start_unix_ns;
             let stages = samples.iter().map(|sample| &sample.stages);
             let mut durations: Vec<u64> = stages.clone().map(caller_stages_sum).collect();
+            let mut overheads: Vec<u64> = stages.clone().map(CallerStages::overhead).collect();
             Some(TypicalSteps {
                 transport,
                 samples: u32::try_from(samples.len()).unwrap_or(u32::MAX),
                 newest_unix_ns,
                 // The same rank as the stages, which are drawn as parts of this duration.
                 duration_ns: percentile(&mut durations, 500),
+                overhead_ns: percentile(&mut overheads, 500),
                 stages: stage_percentiles(stages, 500),
             })
         })
@@ -95,6 +97,24 @@ mod tests {
         assert_eq!(medians[0].stages.callee.run, 50);
         assert_eq!(medians[0].duration_ns, 1 + 2 + 50 + 7 + 1);
         assert_eq!(medians[1].stages.travel, 100);
+    }
+
+    #[test]
+    fn overhead_is_the_median_of_whole_calls() {
+        let call = |(lift, send, lower)| Sample {
+            stages: CallerStages {
+                lift,
+                send,
+                lower,
+                ..CallerStages::default()
+            },
+            ..sample(Transport::Direct, 0, 0)
+        };
+
+        // Each step is slow in another call, so the medians of the steps are all 0.
+        let medians = median_by_transport([(10, 0, 0), (0, 20, 0), (0, 0, 30)].map(call).to_vec());
+
+        assert_eq!(medians[0].overhead_ns, 20);
     }
 
     #[test]

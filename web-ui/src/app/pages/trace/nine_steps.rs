@@ -190,7 +190,8 @@ pub fn table(steps: &[CallStep], other: Option<&TypicalTimes>) -> AnyView {
         Column::new(
             other.mode,
             "num",
-            "The median time of the step in stored calls of this function, in the other placement.",
+            "The median time of the step in stored calls of this function, in the other placement. The total is the \
+             sum of these medians.",
         )
     }));
     let head = view! { <tr><th></th>{step.header()}<th></th>{headers(&columns)}</tr> };
