@@ -5,7 +5,7 @@ use cleave_chromium::{Chromium, Page};
 use serde_json::json;
 
 use super::gallery::Gallery;
-use super::{cleave, run_scenario, screenshots_dir};
+use super::{cleave, report, run_scenario, screenshots_dir};
 use crate::support::{Home, Req};
 
 const PATH: &str = "/~api/call.users()";
@@ -121,10 +121,7 @@ async fn read_other_reports(page: &mut Page, home: &Home) {
     page.select_option("[name='subject']", "verify").await;
     page.type_into("[name='visits']", "1").await;
     page.click("[data-action='start-load']").await;
-    let names_apart =
-        "document.querySelector('iframe').contentDocument.querySelector('h1').innerText.includes('apart')";
-    page.wait_until("the report of the verification", names_apart)
-        .await;
+    report::wait_for_text(page, "h1", "apart").await;
 
     page.select_option("[name='subject']", "scale").await;
     page.type_into("[name='scale']", "users").await;

@@ -4,8 +4,8 @@
 use cleave_chromium::Page;
 use serde_json::json;
 
-use super::cleave;
 use super::gallery::Gallery;
+use super::{cleave, report};
 
 /// Sorts the checkouts by duration, opens the slowest one, and reads what its longest call did.
 pub(super) async fn find_slowest_checkout(page: &mut Page) {
@@ -71,25 +71,9 @@ pub(super) async fn measure_split(page: &mut Page, gallery: &Gallery) {
     page.click("[data-action='start-load']").await;
     page.wait_for("[data-load='running'] .activity-chart").await;
     gallery.take(page, "load-running").await;
-    wait_report(page).await;
-    page.wait_until(
-        "the report",
-        "(frame => frame?.contentDocument?.body?.innerText.includes('apart'))(document.querySelector('iframe'))",
-    )
-    .await;
+    report::wait_for_frame(page).await;
+    report::wait_for_text(page, "body", "apart").await;
     gallery.take(page, "load-report").await;
-}
-
-/// Waits until the end of a load test opens its report, which takes longer than a usual wait.
-pub(super) async fn wait_report(page: &mut Page) {
-    const TURNS_MAX: usize = 4;
-    for _ in 0..TURNS_MAX {
-        let ended = "(async () => { for (let at = 0; at < 250; at++) {
-            if (document.querySelector('iframe, [data-load=failed]')) break;
-            await new Promise(go => setTimeout(go, 100)); } return true })()";
-        page.evaluate(ended).await;
-    }
-    page.wait_for("iframe").await;
 }
 
 /// Opens a queue through the search over everything.

@@ -5,8 +5,8 @@ use std::fs;
 use cleave_chromium::Page;
 use serde_json::json;
 
-use super::cleave;
 use super::gallery::Gallery;
+use super::{cleave, report};
 use crate::support::{Home, Req};
 
 /// Stores two runs as `cleave load` does. The second has twice the latency. The API compares no others.
@@ -45,25 +45,14 @@ pub(super) async fn compare(page: &mut Page, url: &str) {
     assert_eq!(address, "/load/2?baseline=1");
 
     page.goto(&format!("{url}/load/2?baseline=1")).await;
-    let report = "document.querySelector('iframe').contentDocument";
-    let result = page
-        .wait_until(
-            "the result",
-            &format!("{report}.querySelector('.summary').innerText"),
-        )
-        .await;
+    let result = &report::texts(page, ".summary").await[0];
     assert!(
         result
-            .as_str()
-            .unwrap()
             .starts_with("Worse than run 1 (tolerance 10 %): p50 of together is 2.00 ms instead of 1.00 ms"),
         "{result}"
     );
-    let cells = page
-        .evaluate(&format!(
-            "Array.from({report}.querySelector('tbody tr').cells, cell => cell.innerText)"
-        ))
-        .await;
+    let first_row = "Array.from(report.querySelector('tbody tr').cells, cell => cell.innerText)";
+    let cells = report::wait_until(page, "the first row", first_row).await;
     let cells = cells.as_array().unwrap();
     assert_eq!(cells[..4], ["p50", "1.00 ms", "2.00 ms", "+1.00 ms"]);
     assert_eq!(cells.last().unwrap(), "regression");

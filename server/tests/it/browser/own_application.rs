@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::gallery::Gallery;
 use super::resilience::run_off_thread;
-use super::{cleave, map, run_scenario, screenshots_dir};
+use super::{cleave, map, report, run_scenario, screenshots_dir};
 use crate::support::{Home, Req, wait_for};
 
 const ALL: &str = "/~api/http.notes()http.users()http.users()call.users()";
@@ -207,33 +207,25 @@ async fn measure_split(page: &mut Page, home: &Home, gallery: &Gallery) {
         .evaluate("[window.asked.focus, window.asked.compare.map(side => side.name)]")
         .await;
     assert_eq!(asked, json!([true, ["together-5ms", "users-apart-5ms"]]));
-    super::jobs::wait_report(page).await;
-    let report = "document.querySelector('iframe').contentDocument";
+    report::wait_for_frame(page).await;
     // The costs are there while the faults still run.
     page.wait_for("[data-benefits]").await;
-    let has_benefits = format!("{report}.body.innerText.includes('What users-apart-5ms brings')");
-    page.wait_until("what the split brings", &has_benefits).await;
-    page.wait_until(
-        "the warning below the headline",
-        &format!("!!{report}.querySelector('h1 + .warning')"),
-    )
-    .await;
+    report::wait_for_text(page, "body", "What users-apart-5ms brings").await;
+    let has_warning = "!!report.querySelector('h1 + .warning')";
+    report::wait_until(page, "the warning below the headline", has_warning).await;
     let run = run_off_thread(|| home.api.list::<LoadRun>("/api/v1/load-runs"))[0].id;
     let summary: LoadSummary = run_off_thread(|| home.api.get(&format!("/api/v1/load-runs/{run}/summary")));
-    let texts = |selector: &str| {
-        format!("Array.from({report}.querySelectorAll('{selector}'), found => found.innerText)")
-    };
-    assert_eq!(page.evaluate(&texts("h1")).await, json!([summary.title]));
-    assert_eq!(page.evaluate(&texts(".bars h2")).await, json!(["log in"]));
-    let times = [summary.answers[0].base_ns, summary.answers[0].other_ns].map(|ns| ns.map(duration));
-    assert_eq!(page.evaluate(&texts(".bars .num")).await, json!(times));
+    assert_eq!(report::texts(page, "h1").await, [summary.title]);
+    assert_eq!(report::texts(page, ".bars h2").await, ["log in"]);
+    let times = [summary.answers[0].base_ns, summary.answers[0].other_ns].map(|ns| duration(ns.unwrap()));
+    assert_eq!(report::texts(page, ".bars .num").await, times);
     gallery.take(page, "own-measured").await;
     // The frame grows with a folded part.
     let height = "document.querySelector('iframe').offsetHeight";
-    page.evaluate(&format!(
-        "window.folded = {height}; {report}.querySelectorAll('details').forEach(part => part.open = true)"
-    ))
-    .await;
+    let unfold = format!(
+        "window.folded = {height}, report.querySelectorAll('details').forEach(part => part.open = true), true"
+    );
+    report::wait_until(page, "the folded parts", &unfold).await;
     page.wait_until("a taller frame", &format!("{height} > window.folded + 500"))
         .await;
 

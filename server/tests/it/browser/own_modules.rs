@@ -5,8 +5,7 @@ use serde_json::json;
 
 use super::dropped_files::drop_files;
 use super::gallery::Gallery;
-use super::jobs::wait_report;
-use super::{run_scenario, screenshots_dir};
+use super::{report, run_scenario, screenshots_dir};
 use crate::demo::Workspace;
 use crate::support::{Home, UserModules, plug};
 
@@ -17,7 +16,6 @@ const SHORTEN_COMPARISON: &str = "(real => { window.fetch = (url, init) => {
     const body = asked.split ? JSON.stringify({ ...asked, duration_s: 1, rate_per_s: 20 }) : init?.body;
     return real(url, { ...init, body });
 } })(window.fetch.bind(window))";
-const REPORT: &str = "document.querySelector('iframe').contentDocument";
 
 #[test]
 #[ignore = "needs browser"]
@@ -112,22 +110,21 @@ fn measure_twice(url: &str, modules: UserModules, typed: &str) {
         deploy_and_measure(&mut page).await;
         type_request(&mut page, modules, typed).await;
         page.click("[data-action='measure']").await;
-        wait_report(&mut page).await;
+        report::wait_for_frame(&mut page).await;
         let [_, callee] = modules.names();
-        wait_for_headline(&mut page, &format!("With {callee} in its own process")).await;
+        report::wait_for_text(&mut page, "h1", &format!("With {callee} in its own process")).await;
         assert_eq!(page.evaluate("window.clicks").await, 3);
 
         let [caller, _] = modules.write(folder.path(), 2);
         drop_files(&mut page, "iframe", &[caller]).await;
         deploy_and_measure(&mut page).await;
         page.wait_for("[data-load='running']").await;
-        wait_for_headline(&mut page, ": 2 calls instead of 20").await;
-        let groups = format!("Array.from({REPORT}.querySelectorAll('.bars h2'), label => label.innerText)");
-        let labels = page.evaluate(&groups).await;
-        let operation = labels[0].as_str().unwrap().trim_start_matches("now: ");
+        report::wait_for_text(&mut page, "h1", ": 2 calls instead of 20").await;
+        let labels = report::texts(&mut page, ".bars h2").await;
+        let operation = labels[0].trim_start_matches("now: ");
         assert_eq!(
             labels,
-            json!([format!("now: {operation}"), format!("before: {operation}")])
+            [format!("now: {operation}"), format!("before: {operation}")]
         );
 
         page.evaluate("document.querySelector('[data-benefits] button')?.click()")
@@ -167,12 +164,4 @@ async fn type_request(page: &mut Page, modules: UserModules, typed: &str) {
     page.evaluate("document.activeElement.select()").await;
     page.command("Input.insertText", json!({ "text": typed })).await;
     Gallery::new().take(page, "own-requests").await;
-}
-
-async fn wait_for_headline(page: &mut Page, text: &str) {
-    let headline = format!("{REPORT}.querySelector('h1').innerText");
-    let has_text = format!(
-        "{headline}.includes({text:?}) || (() => {{ throw {headline} + document.querySelector('main').innerText }})()"
-    );
-    page.wait_until(text, &has_text).await;
 }
