@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use cleave_os::{CpuClock, system};
 use parking_lot::Mutex;
+use tokio::task::JoinHandle;
 
 /// Name of the threads that work only for the API.
 const THREAD_NAME: &str = "api-reader";
@@ -75,10 +76,10 @@ pub async fn exclude<F: Future>(future: F) -> F::Output {
     poll_fn(|context| run(false, || future.as_mut().poll(context))).await
 }
 
-/// Wraps work for another thread. It counts if the caller of this function works for the API.
-pub fn inherit<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+/// Runs blocking work on another thread. It counts if the caller of this function works for the API.
+pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     let is_counting = IS_COUNTING.get();
-    move || run(is_counting, work)
+    tokio::task::spawn_blocking(move || run(is_counting, work))
 }
 
 /// Returns the name for a thread that is about to start, and whose whole time counts. It is for the threads of libraries,
@@ -158,18 +159,17 @@ mod tests {
     /// One test has all cases, because the process has one account.
     #[tokio::test]
     async fn counts_only_work_for_the_api() {
-        let on_other_thread = || thread::spawn(inherit(work)).join().unwrap();
         let tasks = Tasks::new();
         tasks.spawn("call", async { work() }).await.unwrap();
-        on_other_thread();
+        spawn_blocking(work).await.unwrap();
         assert_eq!(units(), 0);
 
-        let request = tasks.for_api().spawn("request", async move {
+        let request = tasks.for_api().spawn("request", async {
             count(async { work() }).await;
             assert_eq!(units(), 1, "work in progress counts, and only once");
             exclude(async { work() }).await;
             assert_eq!(units(), 1);
-            on_other_thread();
+            spawn_blocking(work).await.unwrap();
             assert_eq!(units(), 2);
         });
         assert_eq!(request.await.unwrap(), Some(()));

@@ -12,7 +12,6 @@ use cleave_common::api_cpu;
 use cleave_protocol::builtin::settings::DatabaseSettings;
 use rusqlite::{Connection, OpenFlags};
 use sqlx::Connection as _;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use crate::connection::Connector;
@@ -83,8 +82,8 @@ impl Inspector {
     ) -> Result<Identity, Error> {
         let settings = self.settings.clone();
         let Connector::Postgres(server) = &self.connector else {
-            let read = api_cpu::inherit(move || identify_file(&settings, new_id.as_deref()));
-            return spawn_blocking(read).await.map_err(|_| sqlite::stopped())?;
+            let read = api_cpu::spawn_blocking(move || identify_file(&settings, new_id.as_deref()));
+            return read.await.map_err(|_| sqlite::stopped())?;
         };
 
         let begun = Instant::now();
@@ -121,7 +120,9 @@ impl Inspector {
             }
             Ok(())
         };
-        spawn_blocking(create).await.map_err(|_| sqlite::stopped())?
+        api_cpu::spawn_blocking(create)
+            .await
+            .map_err(|_| sqlite::stopped())?
     }
 
     /// Lets the next question go to another host, if the server has several.
@@ -138,8 +139,8 @@ impl Inspector {
             return None;
         }
         let settings = self.settings.clone();
-        let checkpoint = api_cpu::inherit(move || try_checkpoint(&settings));
-        spawn_blocking(checkpoint).await.ok()?
+        let checkpoint = api_cpu::spawn_blocking(move || try_checkpoint(&settings));
+        checkpoint.await.ok()?
     }
 }
 

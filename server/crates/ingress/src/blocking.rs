@@ -8,7 +8,7 @@ use super::error::Failure;
 pub async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
-    let done = tokio::task::spawn_blocking(api_cpu::inherit(work)).await;
+    let done = api_cpu::spawn_blocking(work).await;
     done.map_err(|error| Failure::internal(&error))
 }
 

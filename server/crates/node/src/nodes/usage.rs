@@ -101,7 +101,7 @@ impl NodeRegistry {
 
         let monitor = Arc::clone(&self.monitor);
         // After a failure, the last readings stay.
-        let _ = tokio::task::spawn_blocking(api_cpu::inherit(move || monitor.measure(&pids))).await;
+        let _ = api_cpu::spawn_blocking(move || monitor.measure(&pids)).await;
     }
 
     /// Samples the usage of all nodes until the task is cancelled.

@@ -16,7 +16,6 @@ use cleave_protocol::api::attention::Concern;
 use cleave_queue_engines::StoreId;
 use futures_util::future::join_all;
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::database_id::store_name;
@@ -163,7 +162,7 @@ impl StoreMonitor {
     pub(crate) async fn accept(self: &Arc<Self>, name: String) -> Result<(), ApiError> {
         self.check(Occasion::Request).await;
         let monitor = Arc::clone(self);
-        let accepted = spawn_blocking(move || monitor.forget(&name)).await;
+        let accepted = api_cpu::spawn_blocking(move || monitor.forget(&name)).await;
         accepted.map_err(|error| ApiError::internal(&error))??;
         self.check(Occasion::Request).await;
         Ok(())
@@ -192,7 +191,7 @@ impl StoreMonitor {
         all.extend(databases);
 
         let monitor = Arc::clone(self);
-        let recorded = spawn_blocking(api_cpu::inherit(move || monitor.record(all, begun, occasion))).await;
+        let recorded = api_cpu::spawn_blocking(move || monitor.record(all, begun, occasion)).await;
         recorded.unwrap_or_else(|_| describe_losses(&known))
     }
 
@@ -208,14 +207,14 @@ impl StoreMonitor {
             .ok()
             .and_then(Result::ok);
         if let (None, Some(file), Some(id)) = (&store.server, self.queues.file().cloned(), id.clone()) {
-            let check = api_cpu::inherit(move || {
+            let check = api_cpu::spawn_blocking(move || {
                 file.check_id(id.as_str())
                     .map_or(Found::Id(id), |_| Found::NoFile)
             });
             return Observation {
                 name: QUEUE_FILE.to_owned(),
                 place: Place::queue_file(),
-                found: spawn_blocking(check).await.unwrap_or(Found::NoAnswer),
+                found: check.await.unwrap_or(Found::NoAnswer),
             };
         }
 

@@ -247,7 +247,7 @@ impl Traces {
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
-    let done = tokio::task::spawn_blocking(api_cpu::inherit(work)).await;
+    let done = api_cpu::spawn_blocking(work).await;
     done.map_err(|error| Error::BlockingTask(error.to_string()))
 }
 
