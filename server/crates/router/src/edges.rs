@@ -40,6 +40,7 @@ use rustc_hash::FxHashMap;
 use active_routes::ActiveRoutes;
 use aggregate::Aggregate;
 pub use counters::EdgeCounters;
+use counters::Reading;
 use history::History;
 use latencies::Period;
 use rate::EdgeRate;
@@ -184,7 +185,7 @@ impl Edges {
         self.local_counters()
             .into_iter()
             .map(|(key, counters)| {
-                let (totals, latency_ns) = counters.take_reading();
+                let Reading { totals, latencies } = counters.take_reading();
                 EdgeMetrics {
                     caller: key.caller,
                     callee: key.callee,
@@ -195,7 +196,7 @@ impl Edges {
                     returned_errors: totals.errs,
                     bytes_in: totals.bytes_in,
                     bytes_out: totals.bytes_out,
-                    latency_ns,
+                    latency_ns: latencies,
                 }
             })
             .filter(|metrics| metrics.calls > 0)

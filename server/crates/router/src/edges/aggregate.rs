@@ -126,7 +126,7 @@ impl Aggregate {
                 continue;
             }
 
-            let (_, now) = local.take_reading();
+            let now = local.take_reading().latencies;
             let growth = Growth {
                 before: &edge.local_latencies,
                 now: &now,

@@ -14,7 +14,7 @@ use cleave_protocol::Transport;
 use cleave_protocol::control::EdgeMetrics;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{CallStatus, CompletedCall};
+use super::{CallStatus, CompletedCall, Latencies};
 
 /// Number of stripes. Each takes 10 KiB and is allocated when its first thread records a call.
 const STRIPES: usize = 4;
@@ -51,6 +51,15 @@ struct Stripe {
     /// Maximum since the last [`EdgeCounters::take_reading`].
     recent_max_ns: AtomicU64,
     buckets: [AtomicU64; BUCKETS],
+}
+
+/// The counters of one edge at one moment.
+#[derive(Debug)]
+pub(super) struct Reading {
+    pub(super) totals: CounterTotals,
+    /// The histogram of the totals. The slowest call since the last reading has its exact value, so that each placement
+    /// gets its own maximum.
+    pub(super) latencies: Latencies,
 }
 
 /// Sum of the counters of one edge.
@@ -181,9 +190,8 @@ impl EdgeCounters {
         totals
     }
 
-    /// Returns the totals, and their histogram in the form of [`Histogram::non_empty`]. The slowest call since the last
-    /// reading has its exact value there, so that each placement gets its own maximum.
-    pub(super) fn take_reading(&self) -> (CounterTotals, Vec<(u64, u64)>) {
+    /// Reads the counters, and begins a new period for the slowest call.
+    pub(super) fn take_reading(&self) -> Reading {
         let stripes = self.initialized_stripes();
         let recent = stripes.map(|stripe| stripe.recent_max_ns.swap(0, Ordering::Relaxed));
         let recent_ns = recent.max().unwrap_or(0);
@@ -196,7 +204,7 @@ impl EdgeCounters {
         {
             *ns = recent_ns;
         }
-        (totals, latencies)
+        Reading { totals, latencies }
     }
 
     pub(super) fn add_to(&self, totals: &mut CounterTotals) {
