@@ -143,7 +143,13 @@ impl Reply {
 
     /// Ends the caller's span with its last step.
     pub fn end_span(&mut self) {
-        if let Some(mut span) = self.span.take() {
+        self.finish_lower();
+        self.span = None;
+    }
+
+    /// Ends the last step, and leaves the span open for a body that may follow.
+    pub fn finish_lower(&mut self) {
+        if let Some(span) = &mut self.span {
             span.finish_lower();
         }
     }

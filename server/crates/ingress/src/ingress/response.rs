@@ -45,9 +45,7 @@ impl HandlerResponse {
     pub(super) fn from_reply(mut reply: Reply) -> Result<Self, Failure> {
         let head = http_call::Response::decode(&reply.value)
             .map_err(|error| Failure::bad_gateway(format!("the response is not valid HTTP: {error}")))?;
-        if let Some(span) = &mut reply.span {
-            span.finish_lower();
-        }
+        reply.finish_lower();
 
         // Without a streamed body, the span of the call ends here, before that of the request.
         let rest = reply.body.map(|body| (body, reply.span));

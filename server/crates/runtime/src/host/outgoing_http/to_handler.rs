@@ -124,16 +124,11 @@ impl HandlerRequest {
         let reply = self
             .limits
             .complete_within(self.limits.first_byte, self.router.dispatch(call));
-        let Reply {
-            value,
-            mut span,
-            body,
-            ..
-        } = reply.await.ok_or(Error::HttpResponseTimeout)??;
-        let (head, first) = decode_response(&value)?.into_parts();
-        if let Some(span) = &mut span {
-            span.finish_lower();
-        }
+        let mut reply = reply.await.ok_or(Error::HttpResponseTimeout)??;
+        let (head, first) = decode_response(&reply.value)?.into_parts();
+        reply.finish_lower();
+
+        let Reply { span, body, .. } = reply;
         let has_body = !is_head && !matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
         let (first, rest) = match body {
             body if has_body => (first, body),
