@@ -23,7 +23,7 @@ use crate::node::api::Api;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout of a placement change.
 const PLACE_MAX: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(20);
+pub(super) const POLL: Duration = Duration::from_millis(20);
 
 /// A running experiment.
 pub struct Lease {

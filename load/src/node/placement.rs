@@ -1,12 +1,20 @@
 //! `PlacementSwitch`: applies the sides of an experiment one after the other, as overlays of its lease.
 
+use std::time::{Duration, Instant};
+
 use anyhow::Context;
+use cleave_protocol::NodeName;
 use cleave_protocol::api::experiments::Overlay;
+use cleave_protocol::api::nodes::Node;
 use cleave_protocol::api::placement::{Mode, Placement};
 
 use crate::node::api::Api;
-use crate::node::lease::Lease;
+use crate::node::lease::{Lease, POLL};
+use crate::node::process;
 use crate::node::side::Side;
+
+/// Time after which home has killed a node that does not finish its calls.
+const NODE_END_MAX: Duration = Duration::from_secs(20);
 
 /// Applies sides.
 pub struct PlacementSwitch<'l> {
@@ -84,6 +92,7 @@ impl<'l> PlacementSwitch<'l> {
             return Ok(true);
         }
 
+        let earlier_nodes = self.local_nodes().await;
         let needs_children = has_children(&self.sides[side].placement);
         let without_children = (self.has_children && needs_children).then(|| Overlay {
             placement: Some(Placement::default()),
@@ -96,10 +105,39 @@ impl<'l> PlacementSwitch<'l> {
             }
         }
 
+        self.wait_for_end_of_children(&earlier_nodes).await;
+
         self.active = Some(side);
         self.has_children = needs_children;
         self.note_ineffective_settings(side).await;
         Ok(true)
+    }
+
+    /// Returns the nodes on this machine, if there are children. If the node does not answer, the next step says so.
+    async fn local_nodes(&self) -> Vec<Node> {
+        if !self.has_children || self.api.is_remote() {
+            return Vec::new();
+        }
+        let mut nodes = self.api.nodes().await.unwrap_or_default();
+        nodes.retain(|node| node.name.machine().is_none());
+        nodes
+    }
+
+    /// Home ends its earlier children after a placement is active. The CPU time for that would count for the requests
+    /// of the next side, and can exceed theirs.
+    async fn wait_for_end_of_children(&self, earlier_nodes: &[Node]) {
+        let Some(home) = earlier_nodes.iter().find(|node| node.name == NodeName::home()) else {
+            return;
+        };
+        let pids = Vec::from_iter(earlier_nodes.iter().map(|node| node.pid));
+
+        let deadline = Instant::now() + NODE_END_MAX;
+        while process::has_child_among(home.pid, &pids)
+            && Instant::now() < deadline
+            && !self.lease.stop.is_stopped()
+        {
+            tokio::time::sleep(POLL).await;
+        }
     }
 
     /// Asks the node which settings of the active side have no effect. Those that it shares with a split side are
