@@ -76,7 +76,8 @@ impl NextSteps<'_> {
 
         if let Some(url) = self.path.map(|path| format!("{}{path}", self.ingress_url)) {
             if artifact.http {
-                steps.push(step(NextStepKind::Open, "send it a request", url.clone()));
+                let text = format!("send it a request{}", self.root_remark().unwrap_or_default());
+                steps.push(step(NextStepKind::Open, &text, url.clone()));
             }
             if exports().any(is_websocket) {
                 let url = url.replacen("http", "ws", 1);
@@ -107,6 +108,17 @@ impl NextSteps<'_> {
             called.filter_map(|export| export.functions.iter().find_map(|function| self.call(function)));
         steps.extend(calls.take(CALLS_MAX));
         steps
+    }
+
+    /// Says how a handler without a route gets `/`. Many applications expect their style sheets and scripts there.
+    fn root_remark(self) -> Option<String> {
+        self.path?.starts_with("/~").then(|| {
+            format!(
+                " (if its pages load files from `/`, add `root = \"{}\"` under `[ingress]` to {}, and restart Cleave)",
+                self.name,
+                self.config.describe_file()
+            )
+        })
     }
 
     /// Returns the command that sends a message to a consumer, or the lines that give it a queue.

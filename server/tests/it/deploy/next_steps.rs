@@ -72,6 +72,24 @@ fn printed_commands_and_urls_reach_the_handlers() {
 
 #[test]
 #[ignore = "needs components"]
+fn second_web_handler_is_told_how_it_gets_the_root() {
+    let mut home = Home::with(&[]).start();
+    let [first, second] =
+        ["first", "second"].map(|name| upload(&home, name, read_component("guests/http-echo")));
+    assert_eq!(first[0].text, "send it a request");
+    let line = second[0].text.split('`').find(|part| part.starts_with("root"));
+
+    home.interrupt();
+    fs::write(home.rules_file(), format!("[ingress]\n{}\n", line.unwrap())).unwrap();
+    home.restart();
+    home.wait_serving("second");
+    let detail: Handler = home.api.get("/api/v1/handlers/second");
+    let root = format!("http://{}/", home.ingress.address());
+    assert_eq!(codes(&detail.next_steps, NextStepKind::Open), [root]);
+}
+
+#[test]
+#[ignore = "needs components"]
 fn suggested_lines_are_a_configuration_that_needs_no_further_ones() {
     let mut home = Home::with(&[]).start();
     let components = [
