@@ -24,6 +24,9 @@ EXAMPLES:
   cleave edge show 'frontend -> catalog'  all metrics of these calls")]
 pub(super) enum EdgeCommand {
     /// List the edges that have had calls
+    ///
+    /// The latency leaves out the time in which the caller encodes the arguments and decodes the result. So the span
+    /// of a call is a little longer.
     Ls(ls::EdgesArgs),
     /// Show all metrics of the calls from one handler to another
     Show {

@@ -19,7 +19,7 @@ use crate::cli::output::{Table, eprint_line, list, or_dash, print, print_json, p
 /// Commands for stored runs.
 #[derive(Debug, Subcommand)]
 pub(super) enum RunsCommand {
-    /// List stored runs, newest first
+    /// List your stored runs on all nodes, newest first
     #[command(after_help = "EXAMPLES:\n  cleave load ls\n  cleave load ls --json")]
     Ls(ListArgs),
     /// Show the report of a stored run
