@@ -136,7 +136,7 @@ fn recording_of_an_api_gets_a_setup_and_captures() {
         }],
         "operations": [
             { "name": "GET /tasks", "weight": 3, "steps": [{ "path": "/tasks?page=1", "status": 200 }] },
-            { "name": "POST /tasks", "weight": 1, "steps": [
+            { "name": "POST /tasks and 1 more", "weight": 1, "steps": [
                 {
                     "method": "POST", "path": "/tasks", "json": { "title": "a {{b}}", "count": 1, "user_id": "{id}" },
                     "status": 201, "capture": { "id_2": { "json": "/id" } },

@@ -314,7 +314,12 @@ impl Writer<'_> {
                     .iter()
                     .find(|(index, _)| !self.requests[*index].is_read())
                     .unwrap_or(&steps[0]);
+                // Reports give the time of all steps under this name.
                 let route = route(&self.requests[*index], &step.path);
+                let route = match steps.len() - 1 {
+                    0 => route,
+                    others => format!("{route} and {others} more"),
+                };
                 let count = routes.entry(route.clone()).or_insert(0);
                 *count += 1;
                 merged.push((

@@ -65,7 +65,7 @@ fn token_of_a_page_without_text_is_captured_by_its_name() {
         Some("POST /login, POST /save")
     );
     let scenario = parsed(&converted);
-    assert_eq!(scenario.operation_names(), ["GET /help", "POST /save"]);
+    assert_eq!(scenario.operation_names(), ["GET /help", "POST /save and 1 more"]);
     for page in [
         r#"<input name="q" value="x"><input name="csrfmiddlewaretoken" type="hidden" value="a&#43;b/">"#,
         "<input value='x' name='q'><input\nvalue='a&#x2B;b/' name='csrfmiddlewaretoken'>",
