@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use cleave_load_generator::client::Failure;
 use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop::Stop;
 use cleave_protocol::HandlerName;
@@ -53,6 +54,8 @@ pub struct Checked {
     pub compared: usize,
     /// True if the reference itself has values that differ between replays. They are not compared.
     pub has_varying_values: bool,
+    /// True if an answer of the reference was too large to be compared.
+    pub has_oversized_answer: bool,
     pub changed: Vec<ChangedAnswers>,
 }
 
@@ -86,9 +89,11 @@ pub async fn run(
     // These requests have used up the traces of this second, and the comparison begins with some that need theirs.
     ensure!(check.driver.pause(Duration::from_secs(1)).await, STOPPED);
 
+    let mut answers = expected.iter().flatten();
     let mut checked = Checked {
         compared: 0,
         has_varying_values: false,
+        has_oversized_answer: answers.any(|answer| matches!(answer, Err(Failure::TooLarge))),
         changed: Vec::new(),
     };
     for indexes in check.steps(&expected).values() {

@@ -69,8 +69,14 @@ pub(super) async fn run(args: &LoadArgs, options: &Options, stop: &Stop) -> Resu
         ))
     } else {
         // The comparison names a failure. It has none if only the parts serve the requests.
-        let notice = "The answers are not checked, because no request has succeeded without the split.";
-        sink(&Event::Notice(notice.to_owned()));
+        let reason = if checked.has_oversized_answer {
+            "they have more than 16 MiB without the split"
+        } else {
+            "no request has succeeded without the split"
+        };
+        sink(&Event::Notice(format!(
+            "The answers are not checked, because {reason}."
+        )));
         return Ok(Findings::default());
     };
 

@@ -217,6 +217,28 @@ fn wrong_path_gets_no_advice_about_the_modules() {
 }
 
 #[test]
+fn answer_that_is_too_large_for_the_check_is_no_failed_request() {
+    let workspace = Workspace::new();
+    let work = workspace.work();
+    UserModules::Web.write(&work, 1);
+    std::fs::create_dir(work.join("public")).unwrap();
+    std::fs::write(work.join("public/large.bin"), vec![0; 17 << 20]).unwrap();
+    std::fs::write(
+        work.join("cleave.toml"),
+        "[ingress]\nstatic = { '/files' = 'public' }",
+    )
+    .unwrap();
+
+    // The request reaches no handler, so the command ends after the check.
+    let arguments = "kiosk.wasm pricing.wasm --target /files/large.bin";
+    let refused = finish(&mut compare(&workspace, arguments)).failed(1).stderr;
+    assert!(
+        refused.contains("they have more than 16 MiB without the split"),
+        "{refused}"
+    );
+}
+
+#[test]
 fn only_functions_of_the_whole_file_are_offered() {
     let workspace = Workspace::new();
     let [caller, callee] = remembering_pair();
