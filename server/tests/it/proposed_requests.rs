@@ -119,3 +119,24 @@ fn ingress_calls_a_private_function_only_for_a_local_program_with_its_token() {
         assert!(refused.contains(reason), "{refused}");
     }
 }
+
+#[test]
+fn wrong_path_gets_the_prefix_also_after_a_visit_of_the_start_page() {
+    let home = Home::with(&[])
+        .rules("[ingress]\nroutes = { '/shop' = 'kiosk' }\n")
+        .start();
+    UserModules::Web.write(&home.folder(), 0);
+    run(&home, "deploy pricing.wasm kiosk.wasm").ok();
+    home.ingress.send(Req::get("/shop/"));
+    wait_for_proposal(&home, "kiosk", ProposalSource::Served, "GET /shop/");
+
+    for split in [" --split pricing", ""] {
+        let refused = run(&home, &format!("compare --target /quote{split}"))
+            .failed(1)
+            .stderr;
+        assert!(
+            refused.contains("The paths of kiosk begin with /shop/"),
+            "{refused}"
+        );
+    }
+}

@@ -230,7 +230,11 @@ async fn measure_on(
     Ok(code)
 }
 
-async fn next_steps(client: &Client, name: &HandlerName, kind: NextStepKind) -> Result<Vec<NextStep>, Error> {
+pub(super) async fn next_steps(
+    client: &Client,
+    name: &HandlerName,
+    kind: NextStepKind,
+) -> Result<Vec<NextStep>, Error> {
     let mut steps = client
         .fetch(&endpoints::HANDLER.at(name))
         .await?

@@ -9,17 +9,21 @@ use cleave_load_model::scenario::Scenario;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::experiments::ExperimentKind;
-use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::handlers::{Handler, NextStepKind};
 use cleave_protocol::api::load_requests::{Proposal, ProposalSource, REDACTED, RequestLine};
 use cleave_protocol::format::shell_word;
 use cleave_report::format::list;
+use http::Uri;
 
 use super::Requests;
+use super::compare::next_steps;
 use crate::cli::client::Client;
 use crate::cli::error::Error;
 
 /// Most calls that a remedy offers.
 const CALLS_MAX: usize = 3;
+/// Most web handlers whose paths a remedy names.
+const PREFIXES_MAX: usize = 6;
 
 /// Returns the proposed GET requests that succeed at `target`, and reach one of `handlers` if there are any.
 pub(super) async fn usable(
@@ -93,7 +97,8 @@ pub(super) async fn remedy(
     let reaching = api.proposals(handlers).await.unwrap_or_default();
     // Another path may reach them, unless they have functions to call and no web handler calls them.
     let known = server.fetch(&endpoints::HANDLERS).await.map(|page| page.items);
-    let is_off_the_web = known.is_ok_and(|known| !is_behind_web_handler(handlers, &known));
+    let is_off_the_web =
+        known.is_ok_and(|known| !handlers.is_empty() && web_handlers_in_front(handlers, &known).is_empty());
     let needs_call = is_off_the_web && !reaching.is_empty();
     let all = if needs_call {
         Vec::new()
@@ -157,48 +162,43 @@ fn what_to_check(failed: Option<&RequestLine>) -> &'static str {
     }
 }
 
-/// Returns true if one of these handlers serves HTTP, or is called by one that does, directly or through others.
-fn is_behind_web_handler(handlers: &[HandlerName], known: &[Handler]) -> bool {
+/// Returns the web handlers among these handlers and their direct or indirect callers. Without `handlers`, returns all.
+fn web_handlers_in_front<'k>(handlers: &[HandlerName], known: &'k [Handler]) -> Vec<&'k HandlerName> {
     let mut seen = BTreeSet::from_iter(handlers);
     let mut waiting = Vec::from_iter(handlers);
     while let Some(name) = waiting.pop() {
-        let Some(handler) = known.iter().find(|handler| handler.name == *name) else {
-            continue;
-        };
-        if handler.http {
-            return true;
-        }
-        let callers = handler.callers.iter().map(|caller| &caller.handler);
+        let callees = known.iter().filter(|handler| handler.name == *name);
+        let callers = callees
+            .flat_map(|handler| &handler.callers)
+            .map(|caller| &caller.handler);
         waiting.extend(callers.filter(|caller| seen.insert(caller)));
     }
-    handlers.is_empty()
+
+    let web = known
+        .iter()
+        .filter(|handler| handler.http)
+        .map(|handler| &handler.name);
+    web.filter(|name| handlers.is_empty() || seen.contains(name))
+        .collect()
 }
 
 /// Says how the paths begin that lead to these handlers, or to any, if another web handler has `/`.
 pub(super) async fn prefix_hint(server: &Client, handlers: &[HandlerName]) -> Option<String> {
-    let reaching = Api::new(server).proposals(handlers).await.ok()?;
-    let pages = reaching
-        .iter()
-        .filter(|one| one.source == ProposalSource::StartPage);
-    let mut prefixes = pages.filter_map(|page| match page.request.parse().ok()? {
-        RequestLine::Get(prefix) => Some(prefix),
-        _ => None,
-    });
-
-    if handlers.is_empty() {
-        let others = Vec::from_iter(prefixes.filter(|prefix| prefix != "/"));
-        return (!others.is_empty()).then(|| {
-            format!(
-                "The paths of web handlers also begin with {}",
-                others.join(" or ")
-            )
-        });
+    let known = server.fetch(&endpoints::HANDLERS).await.ok()?.items;
+    let mut hints = Vec::new();
+    for name in web_handlers_in_front(handlers, &known)
+        .into_iter()
+        .take(PREFIXES_MAX)
+    {
+        let steps = next_steps(server, name, NextStepKind::Open).await.ok()?;
+        let url = steps.into_iter().find_map(|step| step.code?.parse::<Uri>().ok());
+        match url.as_ref().map(Uri::path) {
+            Some("/") if !handlers.is_empty() => return None,
+            Some("/") | None => {}
+            Some(prefix) => hints.push(format!("of {name} begin with {prefix}")),
+        }
     }
-    let prefix = prefixes.next().filter(|prefix| prefix != "/")?;
-    Some(format!(
-        "The paths that lead to {} begin with {prefix}",
-        list(handlers)
-    ))
+    (!hints.is_empty()).then(|| format!("The paths {}", hints.join(" and those ")))
 }
 
 fn offer_calls(proposals: &[Proposal], command: &str, failed: Option<&RequestLine>) -> String {
