@@ -38,11 +38,11 @@ impl List {
 pub(super) fn render(document: &Document) -> String {
     let mut head = text::title_lines(document, WIDTH);
     head.truncate(HEAD_MAX);
-    let sections = document.sections.iter().filter(|section| !section.is_detail);
+    let sections = Vec::from_iter(document.sections.iter().filter(|section| !section.is_detail));
     let work = document.work_list.iter().filter(|section| !section.is_detail);
     let mut lists = vec![
         List::new(bars::lines(&document.bars, WIDTH)),
-        List::new(sections.flat_map(section_items).collect()),
+        List::new(sections.iter().copied().flat_map(section_items).collect()),
         List::new(
             document
                 .summary
@@ -88,6 +88,7 @@ pub(super) fn render(document: &Document) -> String {
         }
     }
 
+    mark_cut_table(&sections, &mut lists[1]);
     for list in lists[others..]
         .iter_mut()
         .filter(|list| (1..list.items.len()).contains(&list.shown))
@@ -116,6 +117,22 @@ pub(super) fn render(document: &Document) -> String {
 
     let lines = lines.iter().map(|line| format::truncated(line.trim_end(), WIDTH));
     text::joined(lines.chain(document.next.clone()))
+}
+
+/// Says in the heading of a table that rows are missing. Otherwise the parts of a sum would seem not to add up.
+fn mark_cut_table(sections: &[&Section], list: &mut List) {
+    let mut first = 0;
+    for section in sections {
+        let end = first + section_items(section).len();
+        if let Some(table) = &section.table
+            && (first + 1..end).contains(&list.shown)
+        {
+            let rows = table.rows.len();
+            let last_of_heading = wrap(&section.heading, WIDTH).len().saturating_sub(1);
+            list.items[first][last_of_heading] += &format!(", {} of {rows} rows", rows - (end - list.shown));
+        }
+        first = end;
+    }
 }
 
 /// Returns an empty line, the heading, the table and the sentences.

@@ -115,6 +115,28 @@ fn heading_of_a_shortened_work_list_counts_its_items() {
     assert!(screen(2).contains("Reads\n"), "{}", screen(2));
 }
 
+#[test]
+fn heading_says_how_many_rows_the_screen_shows() {
+    let screen = |rows| {
+        let mut table = Table::new(&[("calls", "The edge.")]);
+        (0..rows).for_each(|_| table.row(["an edge"]));
+        let sections = vec![Section::with_table("Parts", table)];
+        Document {
+            sections,
+            ..Document::default()
+        }
+        .to_screen()
+    };
+
+    let shown = screen(40).matches("an edge").count();
+    assert!(
+        screen(40).contains(&format!("Parts, {shown} of 40 rows\n")),
+        "{}",
+        screen(40)
+    );
+    assert!(screen(shown).contains("Parts\n"), "{}", screen(shown));
+}
+
 /// Every mode of `cleave load` is a document, so no result can exceed the screen. Warnings add lines.
 #[test]
 fn any_document_fits_one_screen() {
