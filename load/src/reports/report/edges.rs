@@ -77,11 +77,11 @@ pub(super) fn added_section(report: &Report, comparison: &Comparison, operation:
             "calls",
             "The calling and the called handler. Cleave's own hops are those of the ingress, the state and the queues.",
         ),
-        ("#added", "How much longer a request waits for these calls."),
+        ("#added", "How much longer the operation waits for these calls."),
         ("#share", "Their share of the whole added time."),
         (
-            "per request",
-            "How many of these calls go to another process while a request waits.",
+            "per operation",
+            "How many of these calls go to another process while the operation waits.",
         ),
     ]);
     for part in &parts {

@@ -28,7 +28,7 @@ index  together ████████████                   1.00 ms
        apart    ██████████████████████████████ 2.50 ms  +1.5 ± 0.8 ms
 
 What apart adds to \"index\"
-calls                      added  share  per request
+calls                      added  share  per operation
 frontend → catalog       +900 µs   60 %  2 remote calls
 frontend → cart          +450 µs   30 %  2 remote calls
 in handlers and waiting  +150 µs   10 %
