@@ -56,6 +56,8 @@ pub struct Checked {
     pub has_varying_values: bool,
     /// True if an answer of the reference was too large to be compared.
     pub has_oversized_answer: bool,
+    /// True if a request with such an answer gets a server error after the split.
+    pub oversized_answer_fails: bool,
     pub changed: Vec<ChangedAnswers>,
 }
 
@@ -89,11 +91,11 @@ pub async fn run(
     // These requests have used up the traces of this second, and the comparison begins with some that need theirs.
     ensure!(check.driver.pause(Duration::from_secs(1)).await, STOPPED);
 
-    let mut answers = expected.iter().flatten();
     let mut checked = Checked {
         compared: 0,
         has_varying_values: false,
-        has_oversized_answer: answers.any(|answer| matches!(answer, Err(Failure::TooLarge))),
+        has_oversized_answer: expected.iter().flatten().any(is_oversized),
+        oversized_answer_fails: found.iter().any(|found| oversized_answer_fails(&expected, found)),
         changed: Vec::new(),
     };
     for indexes in check.steps(&expected).values() {
@@ -285,6 +287,20 @@ fn has_varying_values(indexes: &[usize], expected: &[Answers]) -> bool {
     })
 }
 
+fn is_oversized(outcome: &AnswerResult) -> bool {
+    matches!(outcome, Err(Failure::TooLarge))
+}
+
+/// Such an answer cannot be compared. But a large value may fit a call within a file, and no call between handlers.
+fn oversized_answer_fails(expected: &[Answers], found: &[Answers]) -> bool {
+    let requests = expected.first().map_or(0, Vec::len);
+    let fails = |outcome: &AnswerResult| answer::is_failure(outcome) && !is_overloaded(outcome);
+    (0..requests).any(|index| {
+        expected.iter().all(|answers| is_oversized(&answers[index]))
+            && found.iter().all(|answers| fails(&answers[index]))
+    })
+}
+
 /// Returns true for a request that was refused or timed out. That is a cost of the split, which the comparison measures.
 fn is_overloaded(outcome: &AnswerResult) -> bool {
     !outcome
@@ -317,6 +333,26 @@ mod tests {
         let (compared, change) = compare(&Vec::from_iter(0..VISITS_MAX), expected, found);
         assert_eq!(compared, REPLAYS * VISITS_MAX);
         change.map(|change| change.count)
+    }
+
+    #[test]
+    fn only_a_server_error_in_place_of_an_oversized_answer_is_blamed_on_the_split() {
+        let with_status = |status| {
+            let mut answer = ComparableAnswer::of_text("");
+            answer.status = status;
+            Ok(answer)
+        };
+        for (expected, found, is_blamed) in [
+            (Err(Failure::TooLarge), with_status(502), true),
+            (Err(Failure::TooLarge), with_status(503), false),
+            (Err(Failure::TooLarge), Err(Failure::TooLarge), false),
+            (with_status(502), with_status(502), false),
+        ] {
+            assert_eq!(
+                oversized_answer_fails(&[vec![expected]], &[vec![found]]),
+                is_blamed
+            );
+        }
     }
 
     #[test]

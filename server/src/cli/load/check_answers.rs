@@ -23,6 +23,7 @@ pub(super) struct Findings {
     /// Says that no answer has changed. That means nothing until the requests are known to cross the split.
     unchanged_notice: Option<String>,
     logged_warnings: Vec<String>,
+    oversized_answer_fails: bool,
 }
 
 impl Findings {
@@ -36,7 +37,10 @@ impl Findings {
 
     /// Returns the failure of the comparison. If the split makes the requests fail, that is the result and no mistake.
     pub(super) fn explain(&self, error: Error) -> Error {
-        let Some(change) = changed_answers::describe(&self.changed) else {
+        let oversized = self.oversized_answer_fails.then(|| {
+            "A request that gets more than 16 MiB as its answer without the split fails after it.".to_owned()
+        });
+        let Some(change) = changed_answers::describe(&self.changed).or(oversized) else {
             return error;
         };
         eprint_line(&format!("{change}\nThe costs are not measured: {error}"));
@@ -77,7 +81,10 @@ pub(super) async fn run(args: &LoadArgs, options: &Options, stop: &Stop) -> Resu
         sink(&Event::Notice(format!(
             "The answers are not checked, because {reason}."
         )));
-        return Ok(Findings::default());
+        return Ok(Findings {
+            oversized_answer_fails: checked.oversized_answer_fails,
+            ..Findings::default()
+        });
     };
 
     let logged_warnings = logged_warnings(&options.server).await?;
@@ -88,6 +95,7 @@ pub(super) async fn run(args: &LoadArgs, options: &Options, stop: &Stop) -> Resu
         changed: checked.changed,
         unchanged_notice,
         logged_warnings,
+        oversized_answer_fails: checked.oversized_answer_fails,
     })
 }
 
@@ -120,6 +128,12 @@ mod tests {
 
         let findings = Findings {
             changed: vec![ChangedAnswers::default()],
+            ..Findings::default()
+        };
+        assert_eq!(findings.explain(failure()).exit_code(), 6);
+
+        let findings = Findings {
+            oversized_answer_fails: true,
             ..Findings::default()
         };
         assert_eq!(findings.explain(failure()).exit_code(), 6);
