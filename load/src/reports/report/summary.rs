@@ -274,7 +274,7 @@ fn sequence(report: &Report, comparison: &Comparison, operation: &str) -> Option
 
     (count > 0.0).then(|| {
         format!(
-            "In {}, \"{operation}\" waits for {} in sequence, so each millisecond of round trip between handlers adds {count} ms.",
+            "In {}, \"{operation}\" waits for {} in sequence between handlers, so each millisecond of their round trip adds {count} ms.",
             comparison.other,
             edges::remote_calls(count)
         )
