@@ -38,12 +38,12 @@ impl Findings {
     /// Returns the failure of the comparison. If the split makes the requests fail, that is the result and no mistake.
     pub(super) fn explain(&self, error: Error) -> Error {
         let oversized = self.oversized_answer_fails.then(|| {
-            "A request that gets more than 16 MiB as its answer without the split fails after it.".to_owned()
+            "The request succeeds in the files as they are, and fails once they are taken apart.".to_owned()
         });
         let Some(change) = changed_answers::describe(&self.changed).or(oversized) else {
             return error;
         };
-        eprint_line(&format!("{change}\nThe costs are not measured: {error}"));
+        eprint_line(&format!("{change}\nThe comparison has stopped: {error}"));
         Error::Exited(EXIT_DIFFERENCES)
     }
 }
