@@ -11,6 +11,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use cleave_load_model::scenario::{Scenario, Step, Template, Value};
 use cleave_load_model::schedule::{Arrival, splitmix64};
+use cleave_protocol::TraceId;
 use cleave_protocol::api::load_requests::CALL_TOKEN_HEADER;
 use http::{HeaderValue, Request, Uri};
 
@@ -98,6 +99,13 @@ impl Workload {
             }
             intended = end;
         }
+    }
+
+    /// Sends the request of a step once, and returns its trace if it succeeds. As in a run, the size of the body has no
+    /// limit unless the step reads it. The steps of an operation must come in order.
+    pub async fn trace(&self, session: &mut Session, step: &Step, draw: u64) -> Option<TraceId> {
+        self.request(session, step, Draw::Arrival(draw)).await.ok()?;
+        session.response.as_ref()?.trace_id()
     }
 
     /// Sends the request of a step, and checks its response, which stays in the session.

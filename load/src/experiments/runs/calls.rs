@@ -65,11 +65,7 @@ pub(crate) async fn perform(
     let mut session = Session::new(user);
     let mut traces = Vec::new();
     for step in &operation.steps {
-        let response = work.exchange(&mut session, step, draw).await.ok()?;
-        if !step.expect.allows(response.code()) {
-            return None;
-        }
-        traces.push(response.trace_id()?);
+        traces.push(work.trace(&mut session, step, draw).await?);
     }
     Some(traces)
 }

@@ -236,6 +236,7 @@ fn answer_that_is_too_large_for_the_check_is_no_failed_request() {
         refused.contains("they have more than 16 MiB without the split"),
         "{refused}"
     );
+    assert!(!refused.contains("has succeeded"), "{refused}");
 }
 
 #[test]
