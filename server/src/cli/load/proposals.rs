@@ -120,7 +120,7 @@ pub(super) async fn remedy(
         format!("cleave {} ", Vec::from_iter(words).join(" "))
     };
 
-    let mut text = String::from(what_to_check(failed));
+    let mut text = failed.map(what_to_check).unwrap_or_default();
     if needs_call && !matches!(failed, Some(RequestLine::Call { .. })) {
         text += &format!(
             "\nNo web handler calls {}, so no path can measure it.",
@@ -150,16 +150,17 @@ pub(super) async fn remedy(
     text
 }
 
-/// Returns the line about the parts of a failed request that can be wrong.
-fn what_to_check(failed: Option<&RequestLine>) -> &'static str {
-    match failed {
-        Some(RequestLine::Call { .. }) => "\nCheck the function and the arguments in --call.",
-        Some(RequestLine::Send { .. }) => {
-            "\nCheck the method, the path and the JSON body in --target. Headers and forms need a --scenario."
+/// Returns the line about the parts of a failed request that can be wrong. A crash or a status does not show whether
+/// the request or the module is at fault, so the line names both.
+fn what_to_check(failed: &RequestLine) -> String {
+    let parts = match failed {
+        RequestLine::Call { .. } => "the function and the arguments in --call.",
+        RequestLine::Send { .. } => {
+            "the method, the path and the JSON body in --target. Headers and forms need a --scenario."
         }
-        Some(RequestLine::Get(_)) => "\nCheck the path and the query in --target.",
-        None => "",
-    }
+        RequestLine::Get(_) => "the path and the query in --target.",
+    };
+    format!("\nIf the fault is in the request and not in a module, check {parts}")
 }
 
 /// Returns the web handlers among these handlers and their direct or indirect callers. Without `handlers`, returns all.

@@ -195,7 +195,7 @@ fn missing_file_is_named_before_other_requests() {
         .find("also name the file that exports it")
         .expect(&refused);
     let others = refused
-        .find("Check the function and the arguments")
+        .find("not in a module, check the function and the arguments")
         .expect(&refused);
     assert!(cause < others, "{refused}");
 }
