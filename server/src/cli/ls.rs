@@ -253,9 +253,13 @@ pub(super) fn edges(edges: &[Edge]) -> Table<'_, Edge> {
             "CALLS/S",
         ])
         .footer(
-            ["VIA and times are those of the active placement. Counts are since the start.".to_owned()]
-                .into_iter()
-                .chain(counts_lag(is_apart)),
+            [
+                "VIA and times are those of the active placement. Counts are since the start.",
+                "FAILED leaves out the calls that their caller gave up before the deadline.",
+            ]
+            .map(str::to_owned)
+            .into_iter()
+            .chain(counts_lag(is_apart)),
         )
 }
 
