@@ -105,8 +105,7 @@ impl Histogram {
     /// Returns the bucket of a percentile, given in thousandths, by the nearest-rank method. `None` if the histogram is
     /// empty.
     pub fn bucket_at(&self, permille: u64) -> Option<usize> {
-        let total = self.total();
-        let rank = (u128::from(total) * u128::from(permille)).div_ceil(1_000).max(1) as u64;
+        let rank = self.rank(permille);
         let mut below = 0;
         self.buckets.iter().position(|count| {
             below += count;
@@ -114,11 +113,19 @@ impl Histogram {
         })
     }
 
-    /// Returns the percentiles for the API.
+    /// Returns the position of a percentile among the sorted values, from 1.
+    fn rank(&self, permille: u64) -> u64 {
+        (u128::from(self.total()) * u128::from(permille))
+            .div_ceil(1_000)
+            .max(1) as u64
+    }
+
+    /// Returns the percentiles for the API. With few values, a high percentile is the largest one, which is known exactly.
     pub fn to_latency(&self) -> Latency {
-        let at = |permille| {
-            self.bucket_at(permille)
-                .map_or(0, |bucket| middle(bucket).min(self.max))
+        let at = |permille| match self.bucket_at(permille) {
+            None => 0,
+            Some(at) if at == bucket(self.max) && self.rank(permille) == self.total() => self.max,
+            Some(at) => middle(at).min(self.max),
         };
         Latency {
             p50: at(500),
@@ -173,6 +180,7 @@ mod tests {
                 prop_assert!(actual.abs_diff(exact) as f64 <= exact as f64 / 64.0, "{permille}: {actual} for {exact}");
             }
             prop_assert_eq!(latency.max, *values.last().unwrap());
+            prop_assert_eq!(latency.p99_9, latency.max, "of fewer than 1,000 values");
         }
 
         #[test]
