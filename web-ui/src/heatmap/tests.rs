@@ -250,7 +250,7 @@ fn describes_heatmap_as_text_and_table() {
     };
     assert_eq!(
         sentence(&summary, &heatmap, HERE),
-        "7 traces from 14:13:20 to 14:14:20: median 1.10 ms, p99 900 ms, max 900 ms; 1 of them failed."
+        "7 traces from 14:13:20 to 14:14:20: median 1.10 ms, p99 900 ms, max 900 ms; 1 with a failed span."
     );
     for (unfinished, has_median) in [(6, true), (7, false)] {
         let text = sentence(

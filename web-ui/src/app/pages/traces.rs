@@ -188,8 +188,8 @@ fn headline(traces: TracesState) -> String {
                 _ if summary.coverage == SearchCoverage::Searching => format!("{all} so far"),
                 (0, _) => "No traces".to_owned(),
                 (_, 0) => format!("{all}, none failed"),
-                (count, failed) if count == failed => format!("{all}, all failed"),
-                (_, failed) => format!("{} of {all} failed", format::count(failed)),
+                (count, failed) if count == failed => format!("{all}, all with a failed span"),
+                (_, failed) => format!("{all}, {} with a failed span", format::count(failed)),
             }
         }
     })

@@ -69,11 +69,12 @@ impl SearchSummary {
             SearchCoverage::Searching => " Older traces are not searched yet.",
             SearchCoverage::Limited => " Older traces are not counted.",
         };
+        // A retry or a fallback lets a request succeed in spite of a failed span.
         let failed = match self.failed {
             _ if self.traces == 0 => return format!("No traces yet.{rest}"),
             0 => "none failed".to_owned(),
-            all if all == self.traces => "all failed".to_owned(),
-            some => format!("{} of them failed", count(some)),
+            all if all == self.traces => "all with a failed span".to_owned(),
+            some => format!("{} with a failed span", count(some)),
         };
         let burst = if self.failed >= PROBLEMS_BURST.into() {
             " In a burst, not every failure keeps its trace. The edges count all, unless their caller gave up."

@@ -19,7 +19,7 @@ pub const COLUMNS: [Column<'static>; 9] = [
     Column::new(
         "trace",
         "",
-        "The name of the root span, and the error if the trace failed.",
+        "The name of the root span, and the error if a span failed.",
     ),
     Column::new(
         "status",

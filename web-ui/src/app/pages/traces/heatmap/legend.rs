@@ -17,7 +17,7 @@ const COLUMNS: [Column<'static>; 4] = [
         "num",
         "Stored traces in this slice that match the search.",
     ),
-    Column::new("failed", "num", "How many of these traces failed."),
+    Column::new("failed", "num", "How many of these traces have a failed span."),
     Column::new(
         "median",
         "num",
