@@ -52,6 +52,18 @@ fn count_entries(directory: &tempfile::TempDir) -> usize {
     fs::read_dir(directory).expect("the directory exists").count()
 }
 
+/// Starts a node, waits until it serves this number of handlers, and stops it.
+fn assert_serves(workspace: &Workspace, arguments: &[&str], expected: usize) {
+    let mut running = DemoProcess::start(workspace.up(arguments));
+    let api = Client::new(&running.wait_for_output("Cleave   http://"));
+    wait_for(&format!("{expected} handlers with {arguments:?}"), || {
+        let handlers = api.fetch(&endpoints::HANDLERS).items;
+        let is_done = handlers.len() == expected && handlers.iter().all(Handler::serves_fully);
+        if is_done { Ok(()) } else { Err(format!("{handlers:?}")) }
+    });
+    running.stop_with_signal(libc::SIGINT);
+}
+
 #[test]
 #[ignore = "needs components"]
 fn files_are_served_and_followed_and_never_changed() {
@@ -147,19 +159,9 @@ fn parts_outlast_a_restart_and_a_backup_until_the_file_is_named_without_the_opti
         "shop.wasm",
         &plug(&adding(1, &["prices"], "app"), &adding(10, &[], "prices")),
     );
-    let check = |arguments: &[&str], expected: usize| {
-        let mut running = DemoProcess::start(workspace.up(arguments));
-        let api = Client::new(&running.wait_for_output("Cleave   http://"));
-        wait_for(&format!("{expected} handlers with {arguments:?}"), || {
-            let handlers = api.fetch(&endpoints::HANDLERS).items;
-            let is_done = handlers.len() == expected && handlers.iter().all(Handler::serves_fully);
-            if is_done { Ok(()) } else { Err(format!("{handlers:?}")) }
-        });
-        running.stop_with_signal(libc::SIGINT);
-    };
 
-    check(&["shop.wasm", "--parts", "--data", "kept"], 2);
-    check(&["--data", "kept"], 2);
+    assert_serves(&workspace, &["shop.wasm", "--parts", "--data", "kept"], 2);
+    assert_serves(&workspace, &["--data", "kept"], 2);
 
     cleave_in(
         workspace.work.path(),
@@ -171,9 +173,32 @@ fn parts_outlast_a_restart_and_a_backup_until_the_file_is_named_without_the_opti
         &["restore", "copy.tar.gz", "--data", "restored"],
     )
     .ok();
-    check(&["--data", "restored"], 2);
+    assert_serves(&workspace, &["--data", "restored"], 2);
 
-    check(&["shop.wasm", "--data", "kept"], 1);
+    assert_serves(&workspace, &["shop.wasm", "--data", "kept"], 1);
+}
+
+#[test]
+fn same_command_starts_again_after_its_file_was_deployed() {
+    for (deploy_flags, up_flags, expected) in [
+        (&["--parts"][..], &[][..], 2),
+        (&[], &[], 1),
+        (&[], &["--parts"], 2),
+    ] {
+        let workspace = Workspace::new();
+        let composed = plug(&adding(1, &["prices"], "app"), &adding(10, &[], "prices"));
+        workspace.write("shop.wasm", &composed);
+        let up = ["shop.wasm", "--data", "kept"];
+
+        let mut running = DemoProcess::start(workspace.up(&up));
+        let server = format!("http://{}", running.wait_for_output("Cleave   http://"));
+        running.wait_for_output("cleave call ");
+        let deploy = [&["deploy", "shop.wasm", "--server", &server], deploy_flags].concat();
+        cleave_in(workspace.work.path(), &deploy).ok();
+        running.stop_with_signal(libc::SIGINT);
+
+        assert_serves(&workspace, &[&up, up_flags].concat(), expected);
+    }
 }
 
 #[test]

@@ -12,6 +12,7 @@ use cleave_common::address::Address;
 use cleave_common::console::print_line;
 use cleave_common::document::{Backup, Declaration, Document, SetAside};
 use cleave_common::shutdown_signals::ShutdownSignals;
+use cleave_composition::request_parts;
 use cleave_config::{Config, Database};
 use cleave_protocol::HandlerName;
 use cleave_runtime::inspect::inspect;
@@ -194,9 +195,14 @@ fn link_all(files: &[GivenFile<'_>], data: &Path) -> Result<()> {
         let link = existing.path(name);
         match link.canonicalize() {
             Ok(target) if path.canonicalize().is_ok_and(|given| given == target) => {}
+            // A deployment has replaced the link with a copy. That stays only if it has the request for parts.
+            Ok(_) if is_copy(&link, path, <[u8]>::to_vec) => links.push((std::path::absolute(path)?, link)),
+            Ok(_) if is_copy(&link, path, request_parts) => {}
             Ok(_) => bail!(
-                "the handler `{name}` already has the file `{}`; remove that, or choose another directory with --data",
-                link.display()
+                "the handler `{name}` already has the file `{}`; to serve that one, leave `{}` out of the \
+                 command; otherwise remove it, or choose another directory with --data",
+                link.display(),
+                path.display()
             ),
             Err(_) => links.push((std::path::absolute(path)?, link)),
         }
@@ -205,13 +211,23 @@ fn link_all(files: &[GivenFile<'_>], data: &Path) -> Result<()> {
     let folder = data.join("handlers");
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot create `{}`", folder.display()))?;
     for (target, link) in links {
-        // An earlier start has linked a file that is gone.
-        let removed = if link.is_symlink() { std::fs::remove_file(&link) } else { Ok(()) };
+        // The place can have a copy, or a link to a file that is gone.
+        let removed = if link.symlink_metadata().is_ok() {
+            std::fs::remove_file(&link)
+        } else {
+            Ok(())
+        };
         removed
             .and_then(|()| symlink(target, &link))
             .with_context(|| format!("cannot create the link `{}`", link.display()))?;
     }
     Ok(())
+}
+
+/// Returns true if `file` is no link, and has the content of `original` after `change`.
+fn is_copy(file: &Path, original: &Path, change: fn(&[u8]) -> Vec<u8>) -> bool {
+    let contents = read_file(file).ok().zip(read_file(original).ok());
+    !file.is_symlink() && contents.is_some_and(|(file, original)| file == change(&original))
 }
 
 /// Stores whether these files run as parts, for this start and for later ones that do not name them.
