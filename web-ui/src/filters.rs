@@ -225,13 +225,9 @@ pub fn chips(query: &TraceQuery, here: TimeContext) -> Vec<(Filter, String)> {
                 Filter::Period => between(query.from, query.to, ("from", "before"), |ms| {
                     format::moment(ms, here.now_ms, here.offset_min)
                 }),
-                Filter::Status => {
-                    value(query, part).map(
-                        |status| {
-                            if status == "error" { "failed".to_owned() } else { status }
-                        },
-                    )
-                }
+                Filter::Status => value(query, part).map(|status| {
+                    if status == "error" { "with a failed span".to_owned() } else { status }
+                }),
                 _ => value(query, part),
             };
             Some((part, text?))

@@ -129,7 +129,7 @@ struct ListArgs {
     #[arg(long, value_name = "MS", hide = true, conflicts_with = "min_duration")]
     min_ms: Option<u64>,
 
-    /// Only traces with this outcome
+    /// Only traces with a failed span (error), or without one (ok)
     #[arg(long, value_parser = ["ok", "error"])]
     status: Option<String>,
 

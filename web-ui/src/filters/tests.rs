@@ -88,7 +88,7 @@ fn chips_show_and_remove_every_filter() {
     assert_eq!(
         labels,
         [
-            "status failed",
+            "status with a failed span",
             "handler cart",
             "placement apart",
             "node cart",

@@ -98,7 +98,7 @@ pub(super) static ALL: [Tool; 11] = [
             optional(
                 "status",
                 Kind::Choice(&["ok", "error"]),
-                "Only traces with this outcome",
+                "Only traces with a failed span (error), or without one (ok)",
             ),
             optional("min_ms", Kind::Number, "Minimum duration in milliseconds"),
             optional(

@@ -150,7 +150,7 @@ fn more_button(known: Memo<Option<KnownValues>>, is_long: RwSignal<bool>) -> Any
 /// Returns the displayed text of a value. The tooltip has the full value.
 fn value_text(part: Filter, text: &str) -> String {
     match (part, text.parse::<EdgeName>()) {
-        (Filter::Status, _) if text == "error" => "failed".to_owned(),
+        (Filter::Status, _) if text == "error" => "with a failed span".to_owned(),
         (Filter::Edge, Ok(edge)) => format!("{} → {}", edge.caller, edge.interface.last_word()),
         _ => text.to_owned(),
     }

@@ -45,7 +45,7 @@ pub const COLUMNS: [Column<'static>; 9] = [
     Column::new(
         "placement",
         "wide placed",
-        "How the handlers were placed: together (a monolith), apart (microservices) or in groups.",
+        "How the handlers were placed: together (a monolith), apart (microservices) or in groups, as in a comparison that splits off only some of them.",
     ),
     Column::new(
         "handlers",
@@ -121,7 +121,7 @@ fn error_text(trace: &TraceSummary) -> Option<String> {
             .then(|| "a function returned an error".to_owned()),
         (None, errors) => Some(format!(
             "{} failed",
-            format::plural(errors.into(), "step", "steps")
+            format::plural(errors.into(), "span", "spans")
         )),
     }
 }

@@ -38,7 +38,7 @@ pub fn shades(traces: TracesState) -> AnyView {
     view! {
         <ul class="legend small soft heat-legend" aria-label="Colour scale">
             <li>"1"<span class="heat-shades" aria-hidden="true">{steps}</span>{move || format::plural(most().into(), "trace", "traces")}</li>
-            <li><i class="heat-shade heat-failed" aria-hidden="true"></i>"failed"</li>
+            <li><i class="heat-shade heat-failed" aria-hidden="true"></i>"failed span"</li>
         </ul>
     }
     .into_any()
