@@ -8,7 +8,7 @@ use cleave_protocol::api::traces::{SpanRow, TraceDetail};
 use cleave_protocol::external::DB_QUERY_TEXT;
 use cleave_protocol::format::{duration_f64, plural};
 use cleave_protocol::span::{CallerStages, Span, Stages};
-use cleave_protocol::steps::{FaultDelays, steps_with_faults, total};
+use cleave_protocol::steps::{CallStep, FaultDelays, steps_with_faults, total};
 use cleave_protocol::{SpanId, SpanKind, SpanStatus, Transport, http_call};
 
 use super::causes::{profiles, stack_traces};
@@ -198,13 +198,27 @@ fn steps(span: &Span, stages: &CallerStages, trace: &[SpanRow]) -> String {
         )
     });
     format!(
-        "\nSlowest call by self time: {} -> {peer} {}, {} in all\n{}{}",
+        "\nSlowest call by self time: {} -> {peer} {}, {} in all\n{}{}{}",
         span.handler,
         escape(&span.name),
         duration(span.duration_ns),
         table.render(),
+        estimate_legend(span, &rows),
         body.unwrap_or_default()
     )
+}
+
+/// Explains the mark of the steps that are not measured on their own.
+fn estimate_legend(span: &Span, steps: &[CallStep]) -> String {
+    if !steps.iter().any(|step| step.is_half_of_measured) {
+        return String::new();
+    }
+
+    let mut legend = "≈ Only the sum of steps 3 and 8 is measured. Each shows half of it.\n".to_owned();
+    if matches!(span.transport, Some(Transport::Direct | Transport::Codec)) {
+        legend += "  Within one process, they are the handover between caller and callee.\n";
+    }
+    legend
 }
 
 #[cfg(test)]
@@ -409,6 +423,13 @@ mod tests {
         ] {
             let is_row = |line: &str| line.contains(title) && line.ends_with(time);
             assert!(text.lines().any(is_row), "{title}: {text}");
+        }
+
+        for (transport, is_local) in [(Transport::Direct, true), (Transport::Quic, false)] {
+            trace[0].span.transport = Some(transport);
+            let text = steps(&trace[0].span, &stages, &trace);
+            assert!(text.contains("≈ Only the sum"), "{text}");
+            assert_eq!(text.contains("Within one process"), is_local, "{text}");
         }
     }
 
