@@ -168,7 +168,12 @@ pub(super) async fn run(command: &PolicyCommand) -> Result<(), Error> {
         PolicyCommand::On { switch, max_wait } => (&switch.remote, switch.turn(true, *max_wait).await?),
         PolicyCommand::Off(switch) => (&switch.remote, switch.turn(false, None).await?),
     };
-    remote.print(&settings, &table(&settings))
+
+    let mut text = table(&settings);
+    if matches!(command, PolicyCommand::Set(_)) {
+        text += "temporary: the change ends with a restart; write it into cleave.toml to keep it\n";
+    }
+    remote.print(&settings, &text)
 }
 
 impl SwitchArgs {
