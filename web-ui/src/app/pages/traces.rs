@@ -198,7 +198,7 @@ fn headline(traces: TracesState) -> String {
 fn sampling_text(live: Live) -> Option<String> {
     live.status.map(|status| {
         format!(
-            "Sampling {} · {} recorded, {} dropped · {} stored",
+            "Sampling {} · {} recorded and {} dropped since the start · {} stored",
             status.sampling,
             format::plural(status.spans.recorded, "span", "spans"),
             format::count(status.spans.dropped),

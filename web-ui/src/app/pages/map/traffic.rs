@@ -298,6 +298,7 @@ impl Traffic {
                 let text = view! {
                     <p class="small">{format!("Comparing {names}, with the map paused. ")}<span class="soft">{phase}</span></p>
                     {progress::notices(self.test)}
+                    <p class="small soft">"The report opens with the costs. The tests with faults follow, and take further time."</p>
                 };
                 (text.into_any(), progress::stop_button())
             }
