@@ -128,7 +128,7 @@ fn search_has_one_count_and_one_period() {
     assert_eq!(printed["items"], json!(result.page.items[..20]));
     let footer = run_against(&home, &["trace", "ls", "--query", query]).ok().stderr;
     assert!(
-        footer.starts_with("300 traces from ") && footer.contains("max 900 ms; 30 of them"),
+        footer.starts_with("300 traces from ") && footer.contains("max 900 ms; 30 with a failed span"),
         "{footer}"
     );
 
