@@ -199,8 +199,8 @@ fn link_all(files: &[GivenFile<'_>], data: &Path) -> Result<()> {
             Ok(_) if is_copy(&link, path, <[u8]>::to_vec) => links.push((std::path::absolute(path)?, link)),
             Ok(_) if is_copy(&link, path, request_parts) => {}
             Ok(_) => bail!(
-                "the handler `{name}` already has the file `{}`; to serve that one, leave `{}` out of the \
-                 command; otherwise remove it, or choose another directory with --data",
+                "the handler `{name}` already has the file `{}`; remove that, choose another directory with \
+                 --data, or serve it by leaving `{}` out of the command",
                 link.display(),
                 path.display()
             ),
