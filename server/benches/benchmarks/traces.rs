@@ -15,7 +15,7 @@ use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::traces::FindQuery;
 use cleave_protocol::{NodeName, Span, TraceId};
 use cleave_spans::otlp::{self, Encoding, SpanConverter};
-use cleave_traces::{Retention, Traces};
+use cleave_traces::{Retention, TraceFile, Traces};
 use tokio::runtime::Runtime;
 
 use crate::table::{Bound, Row, format_rounded, quantile};
@@ -52,10 +52,10 @@ impl Harness {
         let dir = tempfile::tempdir().expect("a directory for traces");
         let (recorder, spans) = Recorder::channel(NodeName::home(), Clock::system());
         let tasks = Tasks::new();
-        let file = dir.path().join("traces.db");
-        let traces = Traces::open(&file, Retention::default(), Arc::clone(&recorder), spans, &tasks).await;
+        let file = TraceFile::open(&dir.path().join("traces.db")).await;
+        let file = file.expect("a fresh store opens");
         Self {
-            traces: traces.expect("a fresh store opens"),
+            traces: Traces::start(file, Retention::default(), Arc::clone(&recorder), spans, &tasks),
             recorder,
             tasks,
             _dir: dir,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use cleave_common::document::{AnyDocument, Backup};
 use cleave_node::documents;
 
-use crate::support::{CommandOutput, Home, cleave};
+use crate::support::{CommandOutput, Home, cleave, full_disk_launcher};
 
 const RULES: &str = "[database.app]\n[handler.ad]\ndatabases = ['app']\n\
                      [schedule.daily]\ncron = '0 0 * * *'\nqueue = 'jobs'\n";
@@ -122,11 +122,8 @@ fn no_damage_of_a_document_goes_unnoticed_and_none_keeps_a_node_from_starting_fo
 #[test]
 #[ignore = "needs namespaces"]
 fn full_disk_damages_no_document_and_keeps_no_node_from_starting() {
-    // Each start gets a copy of the data directory. From the second one on, the rest of its disk is filled.
-    let mount = "[ -e data/lock ] || exec \"$0\" \"$@\"; mkdir -p small && mount -t tmpfs -o size=20m tmpfs small \
-                 && cp -a data/. small && mount --move small data || exit; cat /dev/zero >data/filling; exec \"$0\" \"$@\"";
-    let launcher = ["unshare", "--mount", "sh", "-c", mount].map(str::to_owned);
-    let mut home = Home::with(&[]).rules(RULES).launcher(launcher.into()).start();
+    let launcher = full_disk_launcher("true");
+    let mut home = Home::with(&[]).rules(RULES).launcher(launcher).start();
     home.kill();
     let data = home.data();
     let wholes = Vec::from_iter(documents::all().map(|document| write_if_missing(document, &data)));

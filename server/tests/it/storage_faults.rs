@@ -5,7 +5,7 @@ use cleave_protocol::api::Status;
 use cleave_protocol::api::queues::Queue;
 use serde_json::json;
 
-use super::support::{Home, Req, Visitor, card_form, limit_file_size, wait_for};
+use super::support::{Home, Req, Visitor, card_form, full_disk_launcher, limit_file_size, wait_for};
 
 fn status(home: &Home) -> Status {
     home.api.get("/api/v1/status")
@@ -118,4 +118,19 @@ fn survives_a_file_size_limit_below_current_size() {
     limit_file_size(home.pid(), None);
     wait_ready(&home);
     assert!(add().text().contains("ok"), "{}", add().text());
+}
+
+/// SQLite empties the `-shm` file of a killed process when it opens the database, and then needs the same space again.
+/// Here that space is free from the start, so that any write before the last database is open takes it.
+#[test]
+#[ignore = "needs namespaces"]
+fn no_database_takes_the_space_that_another_needs_to_open() {
+    for database in ["traces.db", "logs.db", "queue.db"] {
+        let launcher = full_disk_launcher(&format!("rm data/{database}-shm"));
+        let mut home = Home::with(&[]).launcher(launcher).start();
+        home.kill();
+
+        home.stand_by();
+        assert!(home.becomes_home(), "{database}: {:#?}", home.wait_end());
+    }
 }

@@ -34,7 +34,7 @@ pub(crate) use events::Events;
 pub(crate) use failure_report::FailureReport;
 pub(crate) use home::{Home, HomeBuilder, RULES};
 pub(crate) use hosts::{Host, Hosts};
-pub(crate) use logged_process::launcher_of;
+pub(crate) use logged_process::{full_disk_launcher, launcher_of};
 pub(crate) use machine::{JoinedMachine, cluster_address, is_lost, is_ready};
 pub(crate) use message_history::{MessageHistory, messages, send_request};
 pub(crate) use number_modules::{adding, number_module, plug, remembering_pair};

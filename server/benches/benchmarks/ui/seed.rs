@@ -10,7 +10,7 @@ use cleave_call::telemetry::Recorder;
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::{NodeName, TraceId};
-use cleave_traces::{Retention, Traces};
+use cleave_traces::{Retention, TraceFile, Traces};
 
 use crate::traces::spans;
 
@@ -31,9 +31,9 @@ pub async fn fill(data: &Path) {
     std::fs::create_dir_all(data).expect("a folder for the store");
     let (recorder, ended) = Recorder::channel(NodeName::home(), Clock::system());
     let tasks = Tasks::new();
-    let file = data.join("traces.db");
-    let traces = Traces::open(&file, Retention::default(), Arc::clone(&recorder), ended, &tasks).await;
-    let traces = traces.expect("a fresh store opens");
+    let file = TraceFile::open(&data.join("traces.db")).await;
+    let file = file.expect("a fresh store opens");
+    let traces = Traces::start(file, Retention::default(), Arc::clone(&recorder), ended, &tasks);
     let now_ns = recorder.clock().unix_ns();
     for (trace, count, percent) in [
         (SMALL, 10_000, 100),

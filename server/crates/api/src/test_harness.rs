@@ -28,8 +28,8 @@ use cleave_protocol::{
 };
 use cleave_router::{RouteTable, Target};
 use cleave_spans::otlp::SpanConverter;
-use cleave_traces::Retention;
 use cleave_traces::logs::{self, Logs};
+use cleave_traces::{Retention, TraceFile};
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -453,15 +453,8 @@ async fn open_stores(
     spans: mpsc::Receiver<Box<Span>>,
     tasks: &Tasks,
 ) -> (Traces, Queues, Logs) {
-    let traces = Traces::open(
-        &folder.join("traces.db"),
-        Retention::default(),
-        Arc::clone(recorder),
-        spans,
-        tasks,
-    )
-    .await
-    .unwrap();
+    let file = TraceFile::open(&folder.join("traces.db")).await.unwrap();
+    let traces = Traces::start(file, Retention::default(), Arc::clone(recorder), spans, tasks);
     let database = folder.join("queue.db");
     // The messages of this queue wait until a test processes them.
     let consumer = ConsumerSettings {

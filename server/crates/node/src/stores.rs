@@ -1,7 +1,8 @@
 //! `Stores`: home's databases, opened together and closed in order. The queues and the state share one.
 //!
 //! Invariants: if one database cannot be opened, the others are closed before the error is returned, so that no
-//! write-ahead log is left. Closing first writes everything that was accepted.
+//! write-ahead log is left. No task writes before all are open, because on a full disk it would take the space that SQLite
+//! frees and needs again when it opens the files of a killed process. Closing first writes everything that was accepted.
 
 mod database_id;
 pub(crate) mod document_id;
@@ -22,8 +23,8 @@ use cleave_protocol::api::StoreFault;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::builtin::settings::DatabaseSettings;
 use cleave_protocol::{DatabaseName, NodeName};
-use cleave_traces::Traces;
 use cleave_traces::logs::Logs;
+use cleave_traces::{TraceFile, Traces};
 
 pub(crate) use self::database_id::WatchedDatabase;
 use self::monitor::Occasion;
@@ -91,26 +92,25 @@ impl Stores {
         registry.save_orphaned_logs(data)?;
 
         let (recorder, spans) = Recorder::channel(NodeName::home(), clock.clone());
-        let traces = Traces::open(
-            &data.join("traces.db"),
-            config.traces.retention,
-            Arc::clone(&recorder),
-            spans,
-            writers,
-        )
-        .await?;
+        let trace_file = TraceFile::open(&data.join("traces.db")).await?;
         let log_file = data.join("logs.db");
         let has_logs = log_file.exists();
-        let logs = Logs::open(&log_file, config.logs.retention, recorder.log_lines(), writers).await?;
-        // Last, so that a start that another file prevents does not migrate this one.
-        let database = data.join("queue.db");
-        let settings = config.queue.clone();
-        let queues = match cluster {
-            Some(cluster) => {
-                Queues::open_in_cluster(&cluster.lease, &database, settings, clock.clone(), writers).await?
-            }
-            None => Queues::open(&database, settings, clock.clone(), writers).await?,
+        let others = async {
+            let logs = Logs::open(&log_file, config.logs.retention, recorder.log_lines(), writers).await?;
+            // Last, so that a start that another file prevents does not migrate this one.
+            let queues = open_queues(data, config, clock, cluster, writers).await?;
+            anyhow::Ok((logs, queues))
         };
+        let (logs, queues) = match others.await {
+            Ok(opened) => opened,
+            Err(error) => {
+                trace_file.close().await;
+                return Err(error);
+            }
+        };
+
+        let retention = config.traces.retention;
+        let traces = Traces::start(trace_file, retention, Arc::clone(&recorder), spans, writers);
         let state = queues.state(config.state.synchronous);
         if !has_logs {
             let started_ms = clock.now_ms();
@@ -197,6 +197,24 @@ impl Stores {
             tracing::warn!("still writing after {CLOSE_MAX:?}: {}", names.join(", "));
         }
     }
+}
+
+/// Opens the queues in `queue.db`, or in the database of the cluster.
+async fn open_queues(
+    data: &Path,
+    config: &Config,
+    clock: &Clock,
+    cluster: Option<&ClusterHome>,
+    writers: &Tasks,
+) -> anyhow::Result<Queues> {
+    let file = data.join("queue.db");
+    let settings = config.queue.clone();
+    Ok(match cluster {
+        Some(cluster) => {
+            Queues::open_in_cluster(&cluster.lease, &file, settings, clock.clone(), writers).await?
+        }
+        None => Queues::open(&file, settings, clock.clone(), writers).await?,
+    })
 }
 
 /// Returns the databases that a handler may use.

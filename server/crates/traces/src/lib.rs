@@ -25,12 +25,12 @@ mod test_harness;
 mod test_spans;
 #[cfg(test)]
 mod tests;
+mod trace_file;
 mod view;
 
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -59,7 +59,8 @@ use store::change_log::ChangeLog;
 use store::column_cache::ColumnCache;
 use store::confirmed_time::ConfirmedTime;
 pub use store::span_columns::SpanColumns;
-use store::{Store, StringTable, links, sample};
+use store::{StringTable, links, sample};
+pub use trace_file::TraceFile;
 use view::detail::run_blocking;
 use view::foreign_edges::ForeignSumCache;
 pub use view::foreign_traces::ForeignTraces;
@@ -203,16 +204,17 @@ struct NodeSpans {
 }
 
 impl Traces {
-    /// Opens the file and starts the writer task. `spans` receives the spans of `recorder`. Cancel `tasks` after the
-    /// last call: the writer then stores the accepted spans and closes the file.
-    pub async fn open(
-        file: &Path,
+    /// Starts the writer task. `spans` receives the spans of `recorder`. Cancel `tasks` after the last call: the writer
+    /// then stores the accepted spans and closes the file.
+    pub fn start(
+        file: TraceFile,
         retention: Retention,
         recorder: Arc<Recorder>,
         spans: mpsc::Receiver<Box<Span>>,
         tasks: &Tasks,
-    ) -> Result<Self, Error> {
-        let (db, store) = Store::open(file).await?;
+    ) -> Self {
+        let TraceFile { db, store } = file;
+        let path = db.path().to_owned();
         let retention = Retention {
             bytes: retention.bytes.max(RETENTION_BYTES_MIN),
             ..retention
@@ -272,8 +274,8 @@ impl Traces {
             last_batch_spans: 0,
         };
         let token = tasks.token();
-        tasks.spawn("traces", run_on_own_thread(file.to_owned(), || writer.run(token)));
-        Ok(traces)
+        tasks.spawn("traces", run_on_own_thread(path, || writer.run(token)));
+        traces
     }
 
     /// Starts the task that evicts unused cache entries.

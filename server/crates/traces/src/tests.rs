@@ -60,10 +60,8 @@ impl Harness {
     async fn with_retention(dir: TempDir, retention: Retention, clock: Clock) -> Self {
         let (recorder, spans) = Recorder::channel(NodeName::home(), clock);
         let tasks = Tasks::new();
-        let file = dir.path().join("traces.db");
-        let traces = Traces::open(&file, retention, Arc::clone(&recorder), spans, &tasks)
-            .await
-            .unwrap();
+        let file = TraceFile::open(&dir.path().join("traces.db")).await.unwrap();
+        let traces = Traces::start(file, retention, Arc::clone(&recorder), spans, &tasks);
         Self {
             dir,
             tasks,
@@ -274,10 +272,7 @@ async fn rejects_corrupt_or_newer_file_unchanged() {
     let file = dir.path().join("traces.db");
     let text = "no database at all, only a long enough line of text to fill a header ".repeat(20);
     std::fs::write(&file, &text).unwrap();
-    let open = async || {
-        let (recorder, spans) = Recorder::channel(NodeName::home(), Clock::system());
-        Traces::open(&file, Retention::default(), recorder, spans, &Tasks::new()).await
-    };
+    let open = || TraceFile::open(&file);
     assert!(matches!(
         open().await,
         Err(Error::Db(db::Error::NotADatabase { .. }))

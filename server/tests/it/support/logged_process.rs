@@ -30,6 +30,18 @@ pub(crate) fn launcher_of(binary: &str) -> Vec<String> {
         .into()
 }
 
+/// Returns a launcher that gives each start after the first a copy of the data directory, on a full disk. The shell
+/// command `when_full` runs before Cleave.
+pub(crate) fn full_disk_launcher(when_full: &str) -> Vec<String> {
+    let script = format!(
+        r#"[ -e data/lock ] || exec "$0" "$@"
+        mkdir -p small && mount -t tmpfs -o size=20m tmpfs small && cp -a data/. small && mount --move small data || exit
+        cat /dev/zero >data/filling
+        {when_full} && exec "$0" "$@""#
+    );
+    Vec::from(["unshare", "--mount", "sh", "-c", &script].map(str::to_owned))
+}
+
 /// A running process with its log.
 #[derive(Debug)]
 pub(super) struct LoggedProcess {

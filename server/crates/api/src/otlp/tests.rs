@@ -7,7 +7,7 @@ use cleave_call::telemetry::Recorder;
 use cleave_common::clock::Clock;
 use cleave_protocol::{NodeName, TraceId};
 use cleave_spans::otlp::export::{ExportStats, Exporter, parse_endpoint};
-use cleave_traces::Retention;
+use cleave_traces::{Retention, TraceFile};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::HeaderValue;
@@ -38,10 +38,8 @@ impl Harness {
         let clock = Clock::system();
         let folder = tempfile::tempdir().unwrap();
         let (recorder, spans) = Recorder::channel(NodeName::home(), clock.clone());
-        let file = folder.path().join("traces.db");
-        let traces = Traces::open(&file, Retention::default(), recorder, spans, &Tasks::new())
-            .await
-            .unwrap();
+        let file = TraceFile::open(&folder.path().join("traces.db")).await.unwrap();
+        let traces = Traces::start(file, Retention::default(), recorder, spans, &Tasks::new());
         let receiver = Arc::new(OtlpReceiver::new(
             traces.clone(),
             Arc::new(SpanConverter::new(clock)),

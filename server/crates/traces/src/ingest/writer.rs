@@ -25,9 +25,9 @@ use tokio_util::sync::CancellationToken;
 use super::batch_queue::BatchQueue;
 use super::exemplars::Exemplars;
 use super::tail_sampling::TailSampler;
-use crate::Retention;
 use crate::store::confirmed_time::ConfirmedTime;
 use crate::store::{Store, StoreSize};
+use crate::{Retention, TraceFile};
 
 /// Maximum number of spans in a transaction.
 const BATCH_SPANS: usize = 8_000;
@@ -164,11 +164,8 @@ impl TraceWriter {
         let left = self.tail_sampler.drain();
         self.store(left);
         self.save_confirmed_time();
-        self.db.close().await;
-        let path = self.db.path().display().to_string();
-        if let Err(error) = self.store.close() {
-            tracing::warn!(db.path = path, %error, "trace store did not close cleanly");
-        }
+        let Self { db, store, .. } = self;
+        TraceFile { db, store }.close().await;
     }
 
     /// Collects more spans for a short time, then writes the batch.
