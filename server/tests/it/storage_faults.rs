@@ -134,3 +134,19 @@ fn no_database_takes_the_space_that_another_needs_to_open() {
         assert!(home.becomes_home(), "{database}: {:#?}", home.wait_end());
     }
 }
+
+#[test]
+#[ignore = "needs namespaces"]
+fn start_without_space_for_the_databases_names_the_full_disk() {
+    let mut home = Home::with(&[]).launcher(full_disk_launcher("true")).start();
+    home.interrupt();
+
+    home.stand_by();
+    let (status, log) = home.wait_end();
+    let error = log.last().expect("it says why");
+    assert_eq!(status.code(), Some(1), "{error}");
+    assert!(
+        error.contains("`data/traces.db`: the disk is full") && error.contains("free some space"),
+        "{error}"
+    );
+}

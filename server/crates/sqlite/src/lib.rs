@@ -15,6 +15,7 @@
 //! Not here: statements about the tables of a store. They are in the `store.rs` of each store.
 
 mod connection;
+mod free_space;
 pub mod group_commit;
 mod health;
 mod open_files;
@@ -106,6 +107,13 @@ pub enum Error {
         path: PathBuf,
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// There is no space for the file, or for those that SQLite keeps beside it.
+    #[error("use `{path}`: the disk is full or the file size limit is reached; free some space")]
+    Full {
+        path: PathBuf,
+        #[source]
+        source: SqlError,
     },
     /// Another process holds the lock.
     #[error("open `{path}`: locked by another process; stop it or choose another data directory")]
@@ -399,6 +407,9 @@ fn classify(path: &Path, source: impl Into<SqlError>) -> Error {
             source: source.into(),
         },
         Some(DatabaseFault::Damaged) => Error::NotADatabase { path, source },
+        Some(DatabaseFault::Full) => Error::Full { path, source },
+        // SQLite reports an I/O error if the index of the write-ahead log cannot grow.
+        Some(DatabaseFault::Io) if free_space::is_exhausted(&path) => Error::Full { path, source },
         _ => Error::Sqlite { path, source },
     }
 }

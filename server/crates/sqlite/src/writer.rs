@@ -4,7 +4,6 @@
 //! - While writes fail, a test write runs every second, so that [`Health`] stays correct without other writes.
 //!   A failed or blocked checkpoint is repeated in the same way.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +13,12 @@ use tokio::time::Instant;
 
 use super::health::{DatabaseFault, Health};
 use super::open_files::{FileLoss, OpenFiles};
-use super::{Connection, Error, SqlError, Synchronous, WAL_BLOCKED_PAGES, WAL_PAGES_MAX, WAL_RETRY_PAGES};
+use super::{
+    Connection, Error, SqlError, Synchronous, WAL_BLOCKED_PAGES, WAL_PAGES_MAX, WAL_RETRY_PAGES, free_space,
+};
 
 /// Interval of test writes while the database cannot be written.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
-/// Free space that a test write needs: a few ordinary writes. An almost full disk accepts some pages and refuses the
-/// next ones.
-const FREE_SPACE_MIN_BYTES: usize = 256 << 10;
 
 /// The only connection that writes a database.
 #[derive(Debug)]
@@ -156,7 +154,7 @@ impl Writer {
             return;
         }
         self.probe_at = Some(Instant::now() + PROBE_EVERY);
-        if !has_free_space(&self.path) {
+        if free_space::check(&self.path).is_err() {
             return;
         }
         // Writes the current version again: this writes one page to the log and changes nothing.
@@ -258,14 +256,4 @@ impl Writer {
         let closed = self.connection.inner.close();
         closed.map_err(|(_, source)| Error::from_statement(&self.path, source.into()))
     }
-}
-
-/// Returns true if some writes would fit on the disk. Creates a temporary file next to the database and removes it.
-fn has_free_space(path: &Path) -> bool {
-    let mut probe_path = path.as_os_str().to_owned();
-    probe_path.push("-room");
-    let written = std::fs::File::create(&probe_path)
-        .and_then(|mut file| file.write_all(&vec![1; FREE_SPACE_MIN_BYTES]));
-    let removed = std::fs::remove_file(&probe_path);
-    written.and(removed).is_ok()
 }
