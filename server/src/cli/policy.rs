@@ -170,7 +170,7 @@ pub(super) async fn run(command: &PolicyCommand) -> Result<(), Error> {
     };
 
     let mut text = table(&settings);
-    if matches!(command, PolicyCommand::Set(_)) {
+    if !matches!(command, PolicyCommand::Ls(_) | PolicyCommand::Show { .. }) {
         text += "temporary: the change ends with a restart; write it into cleave.toml to keep it\n";
     }
     remote.print(&settings, &text)

@@ -329,3 +329,30 @@ fn policies_that_do_not_fit_are_refused_with_their_line() {
         }
     }
 }
+
+#[test]
+fn every_change_says_that_it_ends_with_a_restart() {
+    let mut home = Home::with(&["frontend", "catalog", "currency", "cart", "ad"]).start();
+    let initial = home.api.fetch(&endpoints::POLICIES);
+    let is_temporary = |arguments: &[&str]| {
+        let text = run(&home, &[&["policy"], arguments].concat()).ok().stdout;
+        text.contains("temporary: the change ends with a restart")
+    };
+
+    for change in [
+        &["set", ADS, "--breaker", "--timeout", "1s"][..],
+        &["rm", ADS, "timeout"],
+        &["on", "--max-wait", "3s"],
+        &["off"],
+    ] {
+        assert!(is_temporary(change), "{change:?}");
+    }
+    assert!(!is_temporary(&["ls"]) && !is_temporary(&["show", ADS]));
+
+    home.interrupt();
+    home.restart();
+    let restarted = home.api.fetch(&endpoints::POLICIES);
+    assert_eq!(restarted.edges, []);
+    assert_eq!(restarted.defaults, initial.defaults);
+    assert!(restarted.enabled);
+}
