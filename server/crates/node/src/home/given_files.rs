@@ -193,18 +193,15 @@ fn link_all(files: &[GivenFile<'_>], data: &Path) -> Result<()> {
     let mut links = Vec::new();
     for GivenFile { path, name, .. } in files {
         let link = existing.path(name);
-        match link.canonicalize() {
-            Ok(target) if path.canonicalize().is_ok_and(|given| given == target) => {}
-            // A deployment has replaced the link with a copy. That stays only if it has the request for parts.
-            Ok(_) if is_copy(&link, path, <[u8]>::to_vec) => links.push((std::path::absolute(path)?, link)),
-            Ok(_) if is_copy(&link, path, request_parts) => {}
-            Ok(_) => bail!(
+        match Existing::at(&link, path) {
+            Existing::Nothing | Existing::Copy => links.push((std::path::absolute(path)?, link)),
+            Existing::Link | Existing::CopyWithParts => {}
+            Existing::OtherFile => bail!(
                 "the handler `{name}` already has the file `{}`; remove that, choose another directory with \
                  --data, or serve it by leaving `{}` out of the command",
                 link.display(),
                 path.display()
             ),
-            Err(_) => links.push((std::path::absolute(path)?, link)),
         }
     }
 
@@ -224,10 +221,36 @@ fn link_all(files: &[GivenFile<'_>], data: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns true if `file` is no link, and has the content of `original` after `change`.
-fn is_copy(file: &Path, original: &Path, change: fn(&[u8]) -> Vec<u8>) -> bool {
-    let contents = read_file(file).ok().zip(read_file(original).ok());
-    !file.is_symlink() && contents.is_some_and(|(file, original)| file == change(&original))
+/// What the handlers folder has in the place of a given file.
+enum Existing {
+    /// No file, or a link to one that is gone.
+    Nothing,
+    Link,
+    /// A deployment has replaced the link with the same content.
+    Copy,
+    /// A copy with the request for parts, which a new link would lose.
+    CopyWithParts,
+    OtherFile,
+}
+
+impl Existing {
+    fn at(place: &Path, given: &Path) -> Self {
+        let Ok(target) = place.canonicalize() else {
+            return Self::Nothing;
+        };
+        if given.canonicalize().is_ok_and(|given| given == target) {
+            return Self::Link;
+        }
+        if place.is_symlink() {
+            return Self::OtherFile;
+        }
+
+        match (read_file(place), read_file(given)) {
+            (Ok(found), Ok(given)) if found == given => Self::Copy,
+            (Ok(found), Ok(given)) if found == request_parts(&given) => Self::CopyWithParts,
+            _ => Self::OtherFile,
+        }
+    }
 }
 
 /// Stores whether these files run as parts, for this start and for later ones that do not name them.
