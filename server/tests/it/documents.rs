@@ -1,6 +1,7 @@
 //! The small files of a data directory: each is declared, and behaves as its declaration says.
 
 use std::fs;
+use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 
 use cleave_common::document::{AnyDocument, Backup};
@@ -139,8 +140,12 @@ fn full_disk_damages_no_document_and_keeps_no_node_from_starting() {
             document.check(&full).expect(name);
             assert!(full.join(name).exists() || data.join(name) == path, "{name}");
         }
-        assert_eq!(undeclared_files(&full), ["filling"]);
-        home.kill();
+
+        // A running node has temporary files for a moment. The open folder keeps its disk after the node's end.
+        let folder = fs::File::open(&full).unwrap();
+        home.interrupt();
+        let left = PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
+        assert_eq!(undeclared_files(&left), ["filling"]);
         fs::write(path, whole).unwrap();
     }
 }
