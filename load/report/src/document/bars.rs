@@ -29,7 +29,8 @@ pub struct Bar {
     pub change: String,
     /// Ends of the interval of its length, if the first bar were exact.
     pub interval_ns: Option<(f64, f64)>,
-    /// What makes it longer than the first bar. Only HTML shows them.
+    /// What makes it longer than the first bar. The last one is what the others do not explain. Only HTML
+    /// shows them.
     pub parts: Vec<BarPart>,
 }
 
@@ -141,9 +142,10 @@ pub(super) fn html(groups: &[BarGroup], out: &mut String) {
             let positive_ns: f64 = bar.parts.iter().map(|part| part.ns.max(0.0)).sum();
             let mut pieces = format!("<i style=\"width:{:.2}%\"></i>", percent(bar.ns - added_ns));
             let mut legend = String::new();
-            for part in &bar.parts {
+            for (position, part) in bar.parts.iter().enumerate() {
                 let class = match coloured.iter().position(|label| **label == part.label) {
                     Some(index) => format!("edge-{index}"),
+                    None if position + 1 < bar.parts.len() => "other-edges".to_owned(),
                     None => "rest".to_owned(),
                 };
                 // A negative part has no length, so the others share the added time.

@@ -94,6 +94,30 @@ fn numbers_are_aligned_and_long_text_wraps() {
 }
 
 #[test]
+fn each_part_of_a_bar_has_its_own_style() {
+    let parts = [
+        ("a → b", Some(1.0)),
+        ("other edges", None),
+        ("own hops", Some(1.0)),
+        ("the remainder", None),
+    ];
+    let mut document = document("checkout");
+    document.bars[0].bars[0].parts = Vec::from(parts.map(|(label, remote_calls)| BarPart {
+        label: label.to_owned(),
+        ns: 1e5,
+        remote_calls,
+    }));
+
+    let html = document.to_html();
+    let legend = html.split("<li><i class=\"").skip(1);
+    let classes = std::collections::BTreeSet::from_iter(legend.map(|item| item.split('"').next().unwrap()));
+    assert_eq!(classes.len(), parts.len(), "{classes:?}");
+    for class in classes {
+        assert!(html.contains(&format!(".bars .{class}{{background")), "{class}");
+    }
+}
+
+#[test]
 fn heading_of_a_shortened_work_list_counts_its_items() {
     let screen = |rows| {
         let mut table = Table::new(&[("table", "What needs work.")]);
