@@ -121,6 +121,24 @@ fn no_damage_of_a_document_goes_unnoticed_and_none_keeps_a_node_from_starting_fo
 }
 
 #[test]
+fn start_removes_the_temporary_files_that_a_killed_node_left_of_its_documents() {
+    let mut home = Home::with(&[]).start();
+    home.kill();
+    let data = home.data();
+    for document in documents::all() {
+        let path = data.join(document.declaration().name);
+        let temporary = format!(".{}.1.0123abcd", path.file_name().unwrap().display());
+        fs::write(path.with_file_name(temporary), "{").unwrap();
+    }
+    // An editor's file for the same document.
+    fs::write(data.join(".protos.json.swp"), "").unwrap();
+
+    home.restart();
+    home.interrupt();
+    assert_eq!(undeclared_files(&data), [".protos.json.swp"]);
+}
+
+#[test]
 #[ignore = "needs namespaces"]
 fn full_disk_damages_no_document_and_keeps_no_node_from_starting() {
     let launcher = full_disk_launcher("true");

@@ -4,6 +4,8 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
+use crate::documents;
+
 /// Suffix after the pid in the lock file of a temporary directory.
 const TEMPORARY_MARK: &str = " temporary";
 
@@ -25,7 +27,7 @@ pub(super) enum LockError {
 }
 
 impl DataLock {
-    /// Creates the directory if necessary and locks it.
+    /// Creates the directory if necessary and locks it. Removes the half-written documents of the former holder.
     pub(super) fn acquire(directory: &Path) -> Result<Self, LockError> {
         let failed = |reason| LockError::NotWritable {
             path: directory.to_owned(),
@@ -42,6 +44,7 @@ impl DataLock {
             .map_err(failed)?;
         match file.try_lock() {
             Ok(()) => {
+                documents::remove_leftovers(directory);
                 file.set_len(0).and_then(|()| file.rewind()).map_err(failed)?;
                 write!(file, "{}", std::process::id()).map_err(failed)?;
                 Ok(Self { file })
