@@ -3,6 +3,7 @@
 mod file_names;
 mod given_files;
 mod grants;
+mod interrupted;
 mod last_good;
 mod next_steps;
 

@@ -306,6 +306,8 @@ impl Handlers {
         databases: Databases,
         public: PublicInterfaces,
     ) -> Self {
+        upload::remove_unfinished(&data.join("handlers"));
+
         let config = Arc::clone(&sections.started);
         let changes = watch::Sender::new(0);
         let edge_rules = RwLock::new(config.edges.clone());

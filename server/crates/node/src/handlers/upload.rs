@@ -31,7 +31,7 @@ pub(super) struct TemporaryFile(pub(super) PathBuf);
 
 impl Drop for TemporaryFile {
     fn drop(&mut self) {
-        // A leftover is harmless: its name is hidden, so it is not loaded as a handler.
+        // A leftover has a hidden name, so it is not loaded as a handler. The next start removes it.
         let _ = std::fs::remove_file(&self.0);
     }
 }
@@ -153,8 +153,7 @@ impl Handlers {
         bytes: &[u8],
     ) -> Result<(Version, TemporaryFile), Rejection> {
         let failed = |error| write_rejection(&self.files.lock().path(name), &error);
-        let number = rand::random::<u32>();
-        let temporary = TemporaryFile(folder.join(format!(".{name}.{number:08x}.upload")));
+        let temporary = TemporaryFile(folder.join(temporary_name(name)));
         tokio::fs::create_dir_all(folder).await.map_err(failed)?;
         tokio::fs::write(&temporary.0, bytes).await.map_err(failed)?;
         Ok((self.load(&temporary.0, name, section, None).await?, temporary))
@@ -174,6 +173,26 @@ impl Handlers {
     }
 }
 
+/// Deletes the uploads that a killed node has left in the handlers directory. Call it before uploads are accepted.
+pub(super) fn remove_unfinished(folder: &Path) {
+    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+        if entry.file_name().to_str().is_some_and(is_temporary_name) {
+            // After a failure, the next start tries again.
+            let _ = std::fs::remove_file(entry.path());
+        }
+    }
+}
+
+fn temporary_name(name: &HandlerName) -> String {
+    format!(".{name}.{:08x}.upload", rand::random::<u32>())
+}
+
+/// Is strict, because the directory also has files of the user.
+fn is_temporary_name(file: &str) -> bool {
+    let parts = Vec::from_iter(file.split('.'));
+    matches!(parts[..], ["", _, number, "upload"] if number.len() == 8 && u32::from_str_radix(number, 16).is_ok())
+}
+
 pub(super) async fn modified_time(path: &Path) -> Option<SystemTime> {
     tokio::fs::metadata(path).await.ok()?.modified().ok()
 }
@@ -183,4 +202,16 @@ fn write_rejection(target: &Path, error: &std::io::Error) -> Rejection {
         format!("`{}` cannot be written: {error}", target.display()),
         "check the free space and the permissions of the directory",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unfinished_upload_is_recognized_by_its_name() {
+        let name = "cart-2".parse().unwrap();
+        assert!(is_temporary_name(&temporary_name(&name)));
+        assert!(!is_temporary_name(&name.default_file_name()));
+    }
 }
