@@ -24,7 +24,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 22
+          node-version: 26
       - run: rustup toolchain install && rustup target add wasm32-unknown-unknown
       - uses: Swatinem/rust-cache@v2
         with:
@@ -49,7 +49,7 @@ jobs:
       # For the tracer, the packages and the accessibility check.
       - uses: actions/setup-node@v6
         with:
-          node-version: 22
+          node-version: 26
       - name: Prepare the container
         run: |
           # The checkout belongs to the user of the runner.

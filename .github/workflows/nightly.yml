@@ -29,7 +29,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v6
         with:
-          node-version: 22
+          node-version: 26
       - if: matrix.command == 'test --slow'
         uses: mamba-org/setup-micromamba@v2
       - if: matrix.command == 'languages'

@@ -58,7 +58,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - name: Prepare the container
         run: |
           # The checkout belongs to the user of the runner, and the packages get their time from git.
@@ -131,7 +131,7 @@ jobs:
           merge-multiple: true
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - name: Publish the binaries, and then the launcher that depends on them
         run: |
           for package in cleave-cli-linux-*.tgz "cleave-cli-${GITHUB_REF_NAME#v}.tgz"; do

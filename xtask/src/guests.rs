@@ -50,7 +50,9 @@ pub fn build(project: &Project, wasm_std: &WasmStd, kinds: &[GuestKind]) -> Resu
         bail!("no package under handlers/ or examples/ has a `cdylib`: nothing to build");
     }
     let mut cargo = wasm_std.cargo(project);
-    cargo.args(["build", "--profile", PROFILE, "--target", TARGET]);
+    cargo
+        .args(["build", "--profile", PROFILE])
+        .args(wasm_std.target_arguments());
     for (package, _) in &modules {
         cargo.args(["--package", &package.name]);
     }

@@ -16,7 +16,7 @@ use crate::command::{self, ChildGuard};
 use crate::progress::{Progress, print_detail};
 use crate::project::Project;
 use crate::python_tool::PythonTool;
-use crate::wasm_std::{TARGET, WasmStd};
+use crate::wasm_std::WasmStd;
 use crate::{debian, web_ui};
 
 /// Details for `cargo xtask lint --help`.
@@ -120,10 +120,11 @@ fn clippy(project: &Project) -> Result<()> {
 
 /// Checks the pages of the web UI with the target and profile that build them.
 fn clippy_web_ui(project: &Project) -> Result<()> {
-    let mut clippy = match WasmStd::set_up(project) {
-        Ok(wasm_std) => wasm_std.ui_cargo(project),
+    let wasm_std = match WasmStd::set_up(project) {
+        Ok(wasm_std) => wasm_std,
         Err(reason) => return skip("the pages of the web UI", &format!("{reason:#}")),
     };
+    let mut clippy = wasm_std.ui_cargo(project);
     clippy.args([
         "clippy",
         "--package",
@@ -131,7 +132,8 @@ fn clippy_web_ui(project: &Project) -> Result<()> {
         "--profile",
         web_ui::PROFILE,
     ]);
-    command::run(clippy.args(["--quiet", "--target", TARGET, "--", "-D", "warnings"]))
+    clippy.args(wasm_std.target_arguments());
+    command::run(clippy.args(["--quiet", "--", "-D", "warnings"]))
 }
 
 fn deny(project: &Project) -> Result<()> {

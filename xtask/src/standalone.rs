@@ -40,7 +40,8 @@ pub fn build(project: &Project, wasm_std: &WasmStd) -> Result<()> {
     command::run(
         cargo
             .current_dir(&handler)
-            .args(["build", "--quiet", "--release", "--target", TARGET]),
+            .args(["build", "--quiet", "--release"])
+            .args(wasm_std.target_arguments()),
     )?;
     let built = project
         .target

@@ -18,7 +18,7 @@ use crate::project::{Project, empty_folder};
 /// The need of the programs and headers for the installation.
 pub const TOOLS: &str = "tracer-tools";
 /// From conda-forge.
-const RUNTIMES: [&str; 2] = ["nodejs=24", "python=3.14"];
+const RUNTIMES: [&str; 2] = ["nodejs=26", "python=3.14"];
 
 /// Returns the folder. Does nothing if it has these versions.
 pub fn install(project: &Project) -> Result<PathBuf> {

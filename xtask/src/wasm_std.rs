@@ -16,7 +16,7 @@ use crate::project::Project;
 
 pub const TARGET: &str = "wasm32-unknown-unknown";
 
-/// A compiler reads only the library of exactly its version.
+/// A compiler reads only the library of exactly its version. This is the latest that conda-forge has.
 const CONDA_PACKAGES: [&str; 2] = ["rust=1.96.0", "rust-std-wasm32-unknown-unknown=1.96.0"];
 
 /// A toolchain that compiles for the target.
@@ -56,6 +56,15 @@ impl WasmStd {
                 .chain(env::split_paths(&inherited)),
         )?;
         Ok(Self { path: Some(path) })
+    }
+
+    /// Returns the arguments of `cargo build` or `cargo clippy` that select the target.
+    pub fn target_arguments(&self) -> &'static [&'static str] {
+        match self.path {
+            // conda-forge's compiler is older than the packages ask for.
+            Some(_) => &["--target", TARGET, "--ignore-rust-version"],
+            None => &["--target", TARGET],
+        }
     }
 
     /// Returns a cargo command that supports `--target wasm32-unknown-unknown` and builds into `target/wasm`.

@@ -38,7 +38,9 @@ pub fn build(project: &Project, wasm_std: &WasmStd) -> Result<()> {
 /// Compiles the package to a core module.
 fn compile(project: &Project, wasm_std: &WasmStd) -> Result<PathBuf> {
     let mut cargo = wasm_std.ui_cargo(project);
-    cargo.args(["build", "--lib", "--profile", PROFILE, "--target", TARGET]);
+    cargo
+        .args(["build", "--lib", "--profile", PROFILE])
+        .args(wasm_std.target_arguments());
     command::run(cargo.args(["--package", PACKAGE]))?;
     let built = project.target.join("wasm").join(TARGET).join(PROFILE);
     Ok(built.join(format!("{}.wasm", PACKAGE.replace('-', "_"))))

@@ -8,7 +8,7 @@ use std::fmt;
 
 use cleave_common::splitmix64::{INCREMENT, mix, to_unit_f64};
 use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{RngCore, SeedableRng};
+use rand_chacha::rand_core::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
 
 /// Distribution of the gaps between arrivals.

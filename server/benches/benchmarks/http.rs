@@ -110,9 +110,9 @@ fn cleave(directory: &Path, component: &Path) -> Process {
 /// Starts `wasmtime serve` with these options. The error is the reason why it cannot be compared.
 fn wasmtime(component: &Path, options: &[&str]) -> Result<Process, &'static str> {
     let version = Command::new("wasmtime").arg("--version").output();
-    if !version.is_ok_and(|output| output.stdout.starts_with(b"wasmtime 48.")) {
+    if !version.is_ok_and(|output| output.stdout.starts_with(b"wasmtime 52.")) {
         return Err(
-            "`wasmtime` 48 is not installed; `cargo install --locked wasmtime-cli --version ^48` installs it",
+            "`wasmtime` 52 is not installed; `cargo install --locked wasmtime-cli --version ^52` installs it",
         );
     }
     let mut child = Command::new("wasmtime")

@@ -34,7 +34,7 @@ const WORKERS: usize = 2;
 
 fn main() -> ExitCode {
     // tonic uses the default of the process, and rustls has two to choose from. An error means that it is already set.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = cleave_common::connector::crypto_provider().install_default();
     // `cargo bench` adds `--bench`.
     let words: Vec<String> = std::env::args()
         .skip(1)

@@ -14,7 +14,7 @@ use cleave_protocol::{HandlerName, InterfaceName, Transport};
 use http::Method;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 
 use crate::support::{Home, Req, cleave, cleave_in, read_component, wait_for};

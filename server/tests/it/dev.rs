@@ -357,7 +357,7 @@ fn module_with_all_imports(wit: &Path, package: &str) -> Vec<u8> {
             continue;
         };
         for (name, function) in &resolve.interfaces[*id].functions {
-            let signature = resolve.wasm_signature(AbiVariant::GuestImport, function);
+            let signature = resolve.wasm_signature(world, AbiVariant::GuestImport, function);
             let [parameters, results] = [signature.params, signature.results].map(|types| {
                 let names = types.iter().map(|ty| match ty {
                     WasmType::I64 | WasmType::PointerOrI64 => " i64",

@@ -368,7 +368,7 @@ fn journal_line<M: Pictured>(
 }
 
 fn encode<M: Serialize>(stored: &Stored<M>) -> Result<Vec<u8>, Fault> {
-    postcard::to_allocvec(stored).map_err(|error| Fault::Storage(error.to_string()))
+    postcard::to_vec(stored).map_err(|error| Fault::Storage(error.to_string()))
 }
 
 fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<Stored<M>, Fault> {

@@ -2,7 +2,7 @@
 
 use cleave_load_generator::timeline::Timeline;
 use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{RngCore, SeedableRng};
+use rand_chacha::rand_core::{Rng, SeedableRng};
 
 use super::*;
 use crate::reports::report::levels;

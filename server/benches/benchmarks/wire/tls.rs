@@ -17,7 +17,7 @@ pub fn configs() -> (ServerConfig, ClientConfig) {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(certificate.clone()).expect("a root");
     let roots = Arc::new(roots);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(cleave_common::connector::crypto_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
         .build()
         .expect("a verifier");

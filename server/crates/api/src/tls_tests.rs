@@ -67,7 +67,7 @@ impl TlsIngress {
         for certificate in trusted {
             roots.add(CertificateDer::from(certificate.clone())).unwrap();
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(cleave_common::connector::crypto_provider());
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()

@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use cleave_common::splitmix64;
 use cleave_protocol::log_record::LogRecord;
 use cleave_protocol::{NodeName, Span, SpanId, TraceContext, TraceId};
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::mpsc;
 
 use cleave_common::clock::Clock;

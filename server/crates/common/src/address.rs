@@ -96,7 +96,7 @@ impl Address {
 
     /// Returns the secret in the text before an `@`. Only Postgres takes a single word for the name of a user.
     fn password<'t>(&self, login: &'t str) -> Option<&'t str> {
-        let word = Some(login).filter(|_| !self.0.starts_with("postgres"));
+        let word = (!self.0.starts_with("postgres")).then_some(login);
         login.split_once(':').map(|(_, password)| password).or(word)
     }
 }

@@ -20,6 +20,15 @@ use tower::{BoxError, Service};
 
 pub use tls_client::{HTTP_1_1, HTTP_2, TlsClient, TlsError, config_builder, read_system_roots};
 
+/// Returns the cryptography of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "the successor, aws-lc, adds minutes of C to the first build"
+)]
+pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// A TCP connection, with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {
     /// Returns true if a TLS handshake has selected HTTP/2.

@@ -155,7 +155,7 @@ fn encode_with_bridge(
     let mut resolve = wit_component::metadata::decode(adapter)?.1.resolve;
     let package = resolve.push_str("module.wit", &wit)?;
     let world = resolve.select_world(&[package], None)?;
-    wit_component::embed_component_metadata(&mut rewritten, &resolve, world, StringEncoding::UTF8)?;
+    wit_component::embed_component_metadata(&mut rewritten, &resolve, world, StringEncoding::UTF8, false)?;
 
     encode(&rewritten, Some(adapter))
 }
@@ -175,16 +175,19 @@ fn embed_wit(module: &mut Vec<u8>, folder: &Path, world: &str) -> Result<(), Rej
             "name a world of its package",
         )
     })?;
-    wit_component::embed_component_metadata(module, &resolve, world, StringEncoding::UTF8).map_err(|error| {
-        let reason = format!("the WIT cannot be added to the module: {error:#}");
-        Rejection::new(reason, "correct the WIT files")
-    })
+    wit_component::embed_component_metadata(module, &resolve, world, StringEncoding::UTF8, false).map_err(
+        |error| {
+            let reason = format!("the WIT cannot be added to the module: {error:#}");
+            Rejection::new(reason, "correct the WIT files")
+        },
+    )
 }
 
 fn encode(module: &[u8], adapter: Option<&[u8]>) -> anyhow::Result<Vec<u8>> {
-    let mut encoder = ComponentEncoder::default().validate(true).module(module)?;
+    let mut encoder = ComponentEncoder::default();
+    encoder.validate(true).module(module)?;
     if let Some(adapter) = adapter {
-        encoder = encoder.adapter(WASI_MODULE, adapter)?;
+        encoder.adapter(WASI_MODULE, adapter)?;
     }
     encoder.encode()
 }

@@ -228,7 +228,8 @@ impl<'f> Reader<'f> {
         for section in sections::of(component) {
             match section? {
                 Payload::ComponentSection { unchecked_range, .. } => {
-                    let nested = component.get(unchecked_range).ok_or_else(sections::cut_short)?;
+                    let range = unchecked_range.start as usize..unchecked_range.end as usize;
+                    let nested = component.get(range).ok_or_else(sections::cut_short)?;
                     scope.push(Sort::Component, Item::Component(nested));
                 }
                 Payload::ComponentImportSection(imports) => {

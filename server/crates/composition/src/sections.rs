@@ -48,7 +48,9 @@ pub(crate) fn of(component: &[u8]) -> impl Iterator<Item = Result<Payload<'_>, E
         let nested_bytes = match &payload {
             Payload::End(_) => return None,
             Payload::ModuleSection { unchecked_range, .. }
-            | Payload::ComponentSection { unchecked_range, .. } => unchecked_range.len(),
+            | Payload::ComponentSection { unchecked_range, .. } => {
+                (unchecked_range.end - unchecked_range.start) as usize
+            }
             _ => 0,
         };
 

@@ -395,7 +395,7 @@ impl Service {
                     failure.status =
                         Status::with_details(status.code(), text, status.details().to_vec().into());
                 }
-                let answer = Some(&failure.status).filter(|_| failure.stage == Stage::Answered);
+                let answer = (failure.stage == Stage::Answered).then_some(&failure.status);
                 let value = answer.and_then(|status| binding.decode_error(status));
                 Ok(Reply {
                     is_err: true,

@@ -97,10 +97,10 @@ impl OpenFile {
     fn open(settings: DatabaseSettings, is_dropped: guard::Flag) -> Result<Self, Error> {
         let open = || {
             let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-            let driver = rusqlite::Connection::open_with_flags(&settings.address, flags)?;
+            let mut driver = rusqlite::Connection::open_with_flags(&settings.address, flags)?;
             driver.set_prepared_statement_cache_capacity(PREPARED_MAX);
             driver.execute_batch(&store::handler_settings(&settings))?;
-            guard::install(&driver, &is_dropped, settings.result_bytes_max)?;
+            guard::install(&mut driver, &is_dropped, settings.result_bytes_max)?;
             Ok(driver)
         };
         Ok(Self {
@@ -193,7 +193,7 @@ fn fetch(
         type_name: String::new(),
     };
     if prepared.column_count() > 0 {
-        (result.columns, result.rows) = (prepared.column_names().into_iter().map(column).collect(), rows);
+        (result.columns, result.rows) = (prepared.column_names().map(column).collect(), rows);
     }
     Ok(())
 }

@@ -90,7 +90,7 @@ fn encode(module: &str, wit: &str, mut packages: Resolve) -> Vec<u8> {
     let world = packages.select_world(&[package], None).unwrap();
 
     let mut module = wat::parse_str(module).unwrap();
-    embed_component_metadata(&mut module, &packages, world, StringEncoding::UTF8).unwrap();
+    embed_component_metadata(&mut module, &packages, world, StringEncoding::UTF8, false).unwrap();
     ComponentEncoder::default()
         .module(&module)
         .unwrap()

@@ -82,7 +82,7 @@ impl TlsListener {
     /// Creates a listener. Fails if there is no certificate for `address`, which is any address of this machine.
     pub fn new(source: CertificateSource, address: IpAddr) -> Result<Self, Error> {
         let certificate = source.current(address)?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(cleave_common::connector::crypto_provider());
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("ring supports TLS 1.2 and 1.3")

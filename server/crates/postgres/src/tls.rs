@@ -11,7 +11,7 @@ use cleave_common::pem::read_pem;
 use cleave_protocol::{InvalidInput, invalid};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -139,7 +139,7 @@ impl Tls {
         identity: Option<(Vec<u8>, Vec<u8>)>,
     ) -> Result<ClientConfig, sqlx::error::BoxDynError> {
         let certificates = |pem: &[u8]| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-        let provider = ring::default_provider();
+        let provider = cleave_common::connector::crypto_provider();
         let mut verifier = Verifier {
             certificates: certificates(authorities)?,
             roots: RootCertStore::empty(),

@@ -107,7 +107,7 @@ fn parse<'a>(allocator: &'a Allocator, source: &'a Source) -> Result<Program<'a>
                 .with_options(options)
                 .parse()
         })
-        .find(|parsed| !parsed.panicked && parsed.diagnostics.is_empty())
+        .find(|parsed| !parsed.fatal_error && parsed.diagnostics.is_empty())
         .map(|parsed| parsed.program)
         .ok_or(Error::Syntax)
 }

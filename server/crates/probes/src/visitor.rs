@@ -121,7 +121,8 @@ impl<'a> Visitor<'a, '_> {
     }
 
     fn member_name(&self, key: &PropertyKey<'a>) -> String {
-        let name = key.name().unwrap_or_else(|| "[computed]".into());
+        let name = key.name().and_then(|name| name.into_cow_str());
+        let name = name.unwrap_or_else(|| "[computed]".into());
         self.class
             .as_ref()
             .map_or_else(|| name.to_string(), |class| format!("{class}.{name}"))
@@ -381,7 +382,7 @@ impl<'a> Visit<'a> for Visitor<'a, '_> {
     }
 
     fn visit_object_property(&mut self, property: &ObjectProperty<'a>) {
-        if let Some(name) = property.key.name() {
+        if let Some(name) = property.key.name().and_then(|name| name.into_cow_str()) {
             self.name(&property.value, &name);
         }
         walk::walk_object_property(self, property);

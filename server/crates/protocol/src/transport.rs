@@ -347,7 +347,7 @@ mod tests {
     #[test]
     fn config_round_trips_in_postcard() {
         let config = options("tcp+2ms+~1ms+1%+10Mbit/s").unwrap().resolve();
-        let bytes = postcard::to_stdvec(&config).unwrap();
+        let bytes = postcard::to_vec(&config).unwrap();
         assert_eq!(postcard::from_bytes::<TransportConfig>(&bytes).unwrap(), config);
     }
 }

@@ -59,7 +59,7 @@ where
 {
     // Client libraries use the default of the process. rustls has none by itself, because `zookeeper-client` enables a
     // second one. An error means that it is already set.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = cleave_common::connector::crypto_provider().install_default();
     connect_until(engine, Instant::now() + open_timeout(), connect).await
 }
 

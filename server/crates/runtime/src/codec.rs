@@ -1,7 +1,7 @@
 //! The direct codec: converts between the canonical ABI and the value encoding, without `Val`.
 //!
 //! [`Lowered`] writes wire bytes into a guest's memory, [`Lifted`] reads them from it. Both follow the component's own
-//! types. They use hidden API of wasmtime 48 (`ComponentType`, `Lower`, `Lift`), so the version is pinned.
+//! types. They use hidden API of wasmtime 52 (`ComponentType`, `Lower`, `Lift`), so the version is pinned.
 //! `codec/differential.rs` compares them with the `Val` path on generated types and values. Only serializable types are
 //! routed, and only components with UTF-8 strings are accepted.
 //!

@@ -180,7 +180,10 @@ type HostCallHook = fn(&mut StoreContextMut<'_, StoreState>) -> wasmtime::Result
 fn host_call_hook(engine: EngineKind) -> HostCallHook {
     match engine {
         EngineKind::Sync => |_| Ok(()),
-        EngineKind::Concurrent => |store| active_calls::enter_current_call(store).map(|_| ()),
+        EngineKind::Concurrent => |store| {
+            active_calls::enter_current_call(store.data_mut());
+            Ok(())
+        },
     }
 }
 

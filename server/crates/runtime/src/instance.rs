@@ -206,7 +206,7 @@ impl Instance {
             return None;
         }
         let bytes = guest.limiter.grown_bytes();
-        let handles = guest.table.iter_mut().count();
+        let handles = guest.table.len();
         let (earlier_bytes, earlier_handles) = self.footprint.replace((bytes, handles))?;
         (bytes > earlier_bytes || handles > earlier_handles).then_some(TerminationReason::UseLimit)
     }

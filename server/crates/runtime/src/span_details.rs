@@ -151,7 +151,7 @@ pub(super) fn note_wait(store: &mut StoreContextMut<'_, StoreState>, since: Inst
 }
 
 /// Samples the stack of the current call, at a tick.
-pub(super) fn sample(store: &mut StoreContextMut<'_, StoreState>) {
+pub(super) fn sample(store: &mut wasmtime::StoreHookState<'_, StoreState>) {
     if !store.data().cpu_permit.resumption.is_before_tick() {
         return;
     }

@@ -15,7 +15,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use sqlx::sqlite::SqliteConnectOptions;
 use tempfile::TempDir;
 
@@ -113,7 +113,7 @@ impl SimulatedDisk {
         let mut state = self.state.lock();
         state.cut();
         let files = state.left.clone().unwrap_or_default();
-        let disk = Self::with_files(state.random.clone(), self.synchronous, files);
+        let disk = Self::with_files(state.random.fork(), self.synchronous, files);
         if state.random.random() {
             // The shared memory of a log is a file that is never synced. SQLite must not trust what is left of it.
             for name in state.names.keys().map(|name| format!("{name}-shm")) {

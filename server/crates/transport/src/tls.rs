@@ -43,7 +43,7 @@ pub(super) struct Tls {
 impl Tls {
     /// Creates the configurations of a node that offers the versions of the wire protocol up to `version_max`.
     pub(super) fn new(identity: &Identity, version_max: Version) -> Result<Self, Error> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(cleave_common::connector::crypto_provider());
         let mut roots = RootCertStore::empty();
         roots
             .add(identity.authority()?)

@@ -87,7 +87,8 @@ impl Store {
         let mut resolve = Resolve::default();
         let package = resolve.push_str("kit.wit", &wit).expect("the WIT is valid");
         let put = &resolve.interfaces[resolve.packages[package].interfaces["kit"]].functions["put"];
-        let params = resolve.wasm_signature(AbiVariant::GuestImport, put).params;
+        let world = resolve.packages[package].worlds["shop"];
+        let params = resolve.wasm_signature(world, AbiVariant::GuestImport, put).params;
         let core_type = |ty| if matches!(ty, WasmType::I64 | WasmType::PointerOrI64) { "i64" } else { "i32" };
         let types = Vec::from_iter(params.into_iter().map(core_type));
         let args: String = types.iter().map(|ty| format!("({ty}.const 8)")).collect();

@@ -21,7 +21,7 @@ fn require_certificate(server: &mut Server) -> String {
     });
     let mut roots = RootCertStore::empty();
     roots.add(identity.cert.der().clone()).expect("it is valid");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(cleave_common::connector::crypto_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
     let own = pem::parse(chain.as_bytes(), key.as_bytes()).expect("they belong together");
     let config = ServerConfig::builder_with_provider(provider)

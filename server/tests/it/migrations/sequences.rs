@@ -9,7 +9,7 @@ use cleave_common::test_seed;
 use cleave_queue_engines::conformance::servers;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use wasm_encoder::{ComponentSection as _, CustomSection};
 
 use super::{Application, run_by_hand};

@@ -215,9 +215,10 @@ fn add_world(mut module: Vec<u8>, mut resolve: wit_parser::Resolve, world: &str)
         .select_world(&[package], None)
         .expect("the package has a world");
     let utf8 = wit_component::StringEncoding::UTF8;
-    wit_component::embed_component_metadata(&mut module, &resolve, world, utf8).expect("the metadata fits");
-    let encoder = wit_component::ComponentEncoder::default().module(&module);
-    encoder
-        .and_then(|mut encoder| encoder.encode())
+    wit_component::embed_component_metadata(&mut module, &resolve, world, utf8, false)
+        .expect("the metadata fits");
+    wit_component::ComponentEncoder::default()
+        .module(&module)
+        .and_then(|encoder| encoder.encode())
         .expect("the module serves its world")
 }

@@ -3,7 +3,7 @@
 use cleave_common::test_seed;
 use http::header::SET_COOKIE;
 use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{RngCore, SeedableRng};
+use rand_chacha::rand_core::{Rng, SeedableRng};
 
 use super::*;
 

@@ -81,10 +81,7 @@ pub(super) fn check(app: &AppState, faults: &[HandlerFault]) -> Result<(), ApiEr
                 fault.handler
             )));
         }
-        let mut named = Some(&fault.handler)
-            .filter(|_| !is_service)
-            .into_iter()
-            .chain(caller);
+        let mut named = (!is_service).then_some(&fault.handler).into_iter().chain(caller);
         if let Some(unknown) = named.find(|name| !handlers.contains(*name)) {
             return Err(handler_not_found(app, unknown));
         }

@@ -7,7 +7,7 @@ use cleave_protocol::policy::{
     BreakerPolicy, BreakerState, DefaultPolicies, EdgePolicy, Fallback, RateLimit,
 };
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 

@@ -236,7 +236,7 @@ mod tests {
     use cleave_protocol::frame::PROPAGATED_BYTES_MAX;
     use rand::rngs::StdRng;
     use rand::seq::IndexedRandom as _;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
 
     use super::*;
 

@@ -122,7 +122,7 @@ impl Sampler {
     fn admit_within(&self, rate: u32, second: u64) -> bool {
         let admitted = self
             .window
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |window| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |window| {
                 let taken = if window >> 32 == second { window & 0xffff_ffff } else { 0 };
                 (taken < u64::from(rate)).then_some(second << 32 | (taken + 1))
             });

@@ -32,6 +32,6 @@ pub fn parse(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, PemError> {
     }
     let key = PrivateKeyDer::from_pem_slice(&to_utf_8(key))
         .map_err(|_| PemError::Key("it has no private key in PEM format without a password".to_owned()))?;
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = super::crypto_provider();
     CertifiedKey::from_der(chain, key, &provider).map_err(PemError::Mismatch)
 }

@@ -131,7 +131,7 @@ impl Stream for TlsStream<TcpStream> {
 
 /// Begins the configuration of a client.
 pub fn config_builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
-    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    ClientConfig::builder_with_provider(Arc::new(super::crypto_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports TLS 1.2 and 1.3")
 }

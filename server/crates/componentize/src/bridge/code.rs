@@ -374,6 +374,7 @@ fn word(memory_index: u32, offset: u64) -> MemArg {
     MemArg {
         offset,
         align: 0,
-        memory_index,
+        target: wasm_encoder::MemArgTarget::Memory(memory_index),
+        ordering: None,
     }
 }

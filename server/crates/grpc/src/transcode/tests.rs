@@ -6,7 +6,7 @@ use cleave_call::wit_interface::Type;
 use cleave_common::test_seed;
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 

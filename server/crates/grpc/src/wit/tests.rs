@@ -6,7 +6,7 @@ mod updates;
 
 use cleave_call::wit_type::{FunctionType, WitType};
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use wit_parser::{Resolve, TypeDefKind};
 

@@ -79,7 +79,11 @@ impl Drop for Guard {
     }
 }
 
-pub(super) fn install(driver: &Connection, is_dropped: &Flag, value_bytes_max: u64) -> rusqlite::Result<()> {
+pub(super) fn install(
+    driver: &mut Connection,
+    is_dropped: &Flag,
+    value_bytes_max: u64,
+) -> rusqlite::Result<()> {
     let must_stop = || {
         let is_dropped = Arc::clone(is_dropped);
         Some(move || is_dropped.load(Ordering::Relaxed))

@@ -3,14 +3,15 @@
 //! Files that have not changed recently are copied first, while the handler continues. Then its changes wait while the
 //! copy is put together from those that are still the same, and from the others.
 
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use cleave_common::clock::Clock;
-use walkdir::WalkDir;
+use walkdir::os::unix::MetadataExt as _;
+use walkdir::{Metadata, WalkDir};
 
 use super::{DATA_FOLDERS, Progress, TemporaryFolder, create_private_folder, names_in};
 use crate::stores::folder_id;

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use cleave_common::test_seed;
 use cleave_sqlite::{Db, Migration, Synchronous};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 

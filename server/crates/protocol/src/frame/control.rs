@@ -162,7 +162,7 @@ pub fn encode_control(control: &Control) -> Result<Bytes, FrameError> {
 }
 
 pub(super) fn encode_message(message: &impl Serialize) -> Result<Bytes, FrameError> {
-    let body = postcard::to_stdvec(message).map_err(|_| FrameError::Malformed("control message"))?;
+    let body = postcard::to_vec(message).map_err(|_| FrameError::Malformed("control message"))?;
     if body.len() > CONTROL_BYTES_MAX {
         return Err(FrameError::TooLong {
             bytes: body.len() as u64,

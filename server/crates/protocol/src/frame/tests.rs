@@ -447,7 +447,7 @@ fn routes_of_another_release_may_have_more_or_fewer_limits_and_grants() {
         r#"{"warm":3,"sockets_max":9}"#,
         r#"{"printers":["office"],"queues":["mail"]}"#,
     );
-    let named = postcard::to_stdvec(&named).unwrap();
+    let named = postcard::to_vec(&named).unwrap();
     let body = [
         &old[..start],
         &named[..],

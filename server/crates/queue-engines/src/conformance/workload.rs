@@ -12,7 +12,7 @@ use cleave_protocol::QueueName;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::case::{Broken, Case, CaseResult, Context, case, error, message};

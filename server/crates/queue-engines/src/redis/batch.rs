@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ::redis::Value;
 use bytes::Bytes;
 use cleave_protocol::QueueName;
-use rand::Rng;
+use rand::RngExt;
 
 use super::failure::{decode, failed, full};
 use super::script;

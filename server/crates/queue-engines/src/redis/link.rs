@@ -254,7 +254,7 @@ impl ServerLink {
 
     /// Checks the connection and replaces it when it is lost. Never ends.
     pub(super) async fn maintain(self: Arc<Self>) {
-        for number in 1.. {
+        for number in 1..=u64::MAX {
             self.watch_connection().await;
             let connected = self
                 .health

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use cleave_call::wit_type::{FunctionType, WitType};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng as _};
+use rand::{Rng, SeedableRng as _};
 #[cfg(test)]
 use wasmtime::component::Func;
 use wasmtime::component::{Component, Linker, TypedFunc, Val};
@@ -53,25 +53,28 @@ struct ByteRng<'b> {
     tail: StdRng,
 }
 
-impl RngCore for ByteRng<'_> {
-    fn next_u32(&mut self) -> u32 {
+impl rand::TryRng for ByteRng<'_> {
+    type Error = std::convert::Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Self::Error> {
         let mut bytes = [0; 4];
         self.fill_bytes(&mut bytes);
-        u32::from_le_bytes(bytes)
+        Ok(u32::from_le_bytes(bytes))
     }
 
-    fn next_u64(&mut self) -> u64 {
+    fn try_next_u64(&mut self) -> Result<u64, Self::Error> {
         let mut bytes = [0; 8];
         self.fill_bytes(&mut bytes);
-        u64::from_le_bytes(bytes)
+        Ok(u64::from_le_bytes(bytes))
     }
 
-    fn fill_bytes(&mut self, out: &mut [u8]) {
+    fn try_fill_bytes(&mut self, out: &mut [u8]) -> Result<(), Self::Error> {
         let (taken, rest) = self.bytes.split_at(out.len().min(self.bytes.len()));
         let (given, missing) = out.split_at_mut(taken.len());
         given.copy_from_slice(taken);
         self.tail.fill_bytes(missing);
         self.bytes = rest;
+        Ok(())
     }
 }
 

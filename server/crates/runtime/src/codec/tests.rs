@@ -3,7 +3,7 @@
 use cleave_call::wit_type::WitType;
 use cleave_common::test_seed;
 use rand::rngs::StdRng;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 
 use super::TypeMismatch;
 use super::differential::{DEPTH, Harness, check_input, generate, oracle};

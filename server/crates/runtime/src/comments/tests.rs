@@ -2,7 +2,7 @@
 
 use cleave_common::test_seed;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tempfile::TempDir;
 
 use super::*;

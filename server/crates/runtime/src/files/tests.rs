@@ -8,7 +8,7 @@ use std::path::Path;
 use cleave_common::test_seed;
 use cleave_protocol::value::{put_bytes, put_str};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::tests::Harness;

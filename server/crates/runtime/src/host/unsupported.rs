@@ -6,7 +6,6 @@
 use std::future::pending;
 
 use cleave_protocol::api::handlers::ImportKind;
-use wasmtime::AsContextMut as _;
 use wasmtime::component::types::{ComponentFunc, ComponentItem};
 use wasmtime::component::{Linker, ResourceType};
 
@@ -187,7 +186,7 @@ fn define_failure(
         let reason = reason.clone();
         Box::pin(async move {
             accessor.with(|mut access| {
-                let Some(call) = active_calls::enter_current_call(&mut access.as_context_mut())? else {
+                let Some(call) = active_calls::enter_current_call(access.data_mut()) else {
                     wasmtime::bail!("{reason}");
                 };
                 active_calls::fail_call(access.data_mut(), call, |what, guest| {

@@ -1,18 +1,19 @@
 //! `ActiveCalls`: the active calls of one shared store, by their guest tasks.
 //!
-//! wasmtime reports the guest task that calls the host, and the outermost call that this task belongs to. Deadline,
+//! wasmtime reports each switch between groups of guest tasks, of which every call from the host has one. Deadline,
 //! trace, hop, log lines and outgoing time can therefore be kept per call. A host function that acts for a guest first
 //! uses [`enter_current_call`], which selects that call as the store's current one. A task may continue after it has
 //! returned its result; its actions then belong to no call.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use cleave_protocol::CallError;
+use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
-use wasmtime::StoreContextMut;
-use wasmtime::component::GuestTaskId;
+use wasmtime::component::{TaskGroupHook, TaskGroupId};
 
 use super::job::JobResult;
 use crate::store_state::{CallContext, CallName, MovingDeadline, StoreState};
@@ -27,8 +28,10 @@ pub(crate) struct CallId(u64);
 pub(crate) struct ActiveCalls {
     by_id: FxHashMap<CallId, ActiveCall>,
     /// The newest call of each task id, which may have ended. The ids are reused, so this does not grow.
-    by_task: FxHashMap<GuestTaskId, CallId>,
+    by_task: FxHashMap<TaskGroupId, CallId>,
     last_id: CallId,
+    /// Set if the store is shared.
+    pub(super) running: Option<RunningGroup>,
     /// The call whose context is in `StoreState::call`. Its entry in `by_id` contains the store's idle context
     /// meanwhile.
     current: Option<CallId>,
@@ -36,6 +39,39 @@ pub(crate) struct ActiveCalls {
     pub(super) culprit: Option<CallId>,
     /// The number of consecutive ticks in which a task without a call was running.
     pub(super) stray_ticks: u32,
+}
+
+/// Follows the group of tasks that a store runs.
+#[derive(Clone, Default)]
+pub(super) struct RunningGroup(Arc<Mutex<Switches>>);
+
+#[derive(Default)]
+struct Switches {
+    last_entered: Option<TaskGroupId>,
+    has_exited: bool,
+}
+
+impl TaskGroupHook for RunningGroup {
+    fn handle_start(&mut self, _: TaskGroupId) -> wasmtime::Result<()> {
+        Ok(())
+    }
+
+    fn handle_enter(&mut self, id: TaskGroupId) -> wasmtime::Result<()> {
+        *self.0.lock() = Switches {
+            last_entered: Some(id),
+            has_exited: false,
+        };
+        Ok(())
+    }
+
+    fn handle_exit(&mut self, _: TaskGroupId) -> wasmtime::Result<()> {
+        self.0.lock().has_exited = true;
+        Ok(())
+    }
+
+    fn handle_finish(&mut self, _: TaskGroupId) -> wasmtime::Result<()> {
+        Ok(())
+    }
 }
 
 /// An active call in a shared store.
@@ -70,7 +106,7 @@ impl ActiveCall {
 
 impl ActiveCalls {
     /// Adds a call when its task starts.
-    pub(super) fn begin(&mut self, task: GuestTaskId, call: ActiveCall) -> CallId {
+    pub(super) fn begin(&mut self, task: TaskGroupId, call: ActiveCall) -> CallId {
         self.stray_ticks = 0;
         self.last_id.0 += 1;
         self.by_task.insert(task, self.last_id);
@@ -98,18 +134,18 @@ impl ActiveCalls {
     }
 }
 
-/// Returns the call for which the running guest task was started.
-pub(super) fn running_call(store: &mut StoreContextMut<'_, StoreState>) -> wasmtime::Result<Option<CallId>> {
-    let root = store.async_call_stack()?.last();
-    Ok(root.and_then(|task| store.data().active_calls.by_task.get(&task).copied()))
+/// Returns the call whose guest task has run last. After a trap, that is its cause.
+pub(super) fn last_running_call(guest: &StoreState) -> Option<CallId> {
+    let calls = &guest.active_calls;
+    let group = calls.running.as_ref()?.0.lock().last_entered?;
+    calls.by_task.get(&group).copied()
 }
 
 /// Selects the call of the running guest task as the store's current call. Returns `None` if the task has no call.
-pub(crate) fn enter_current_call(
-    store: &mut StoreContextMut<'_, StoreState>,
-) -> wasmtime::Result<Option<CallId>> {
-    let id = running_call(store)?;
-    Ok(switch_to(store.data_mut(), id))
+pub(crate) fn enter_current_call(guest: &mut StoreState) -> Option<CallId> {
+    let running = guest.active_calls.running.as_ref();
+    let is_running = running.is_some_and(|running| !running.0.lock().has_exited);
+    switch_to(guest, last_running_call(guest).filter(|_| is_running))
 }
 
 /// Selects a call as the store's current call.

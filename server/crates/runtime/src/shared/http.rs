@@ -15,7 +15,7 @@ use cleave_protocol::http_call::{self, Request};
 use cleave_protocol::{CallError, ErrorCode};
 use tokio::sync::{mpsc, oneshot};
 use wasmtime::AsContextMut as _;
-use wasmtime::component::{Accessor, GuestTaskId, Instance, InstancePre};
+use wasmtime::component::{Accessor, Instance, InstancePre, TaskGroupId};
 use wasmtime_wasi_http::p2::bindings::ProxyIndices;
 use wasmtime_wasi_http::p3;
 use wasmtime_wasi_http::p3::bindings::ServiceIndices;
@@ -121,7 +121,7 @@ pub(super) fn start<'a>(
     spec: &InstanceSpec,
     job: HttpJob,
     since: Option<Instant>,
-) -> wasmtime::Result<(GuestTaskId, JobFuture<'a>)> {
+) -> wasmtime::Result<(TaskGroupId, JobFuture<'a>)> {
     let HttpJob {
         request,
         outgoing_time,
@@ -155,7 +155,7 @@ fn start_handler<'a>(
     service: &ServiceIndices,
     (head, rest): (Request, Option<BodyStream>),
     exchange: Exchange,
-) -> wasmtime::Result<(GuestTaskId, JobFuture<'a>)> {
+) -> wasmtime::Result<(TaskGroupId, JobFuture<'a>)> {
     type Sent = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
     let (handle, call, sent, guard) = accessor.with(|mut access| {
         let service = service.load(access.as_context_mut(), instance)?;
@@ -168,7 +168,7 @@ fn start_handler<'a>(
         let call = handle.start_call_concurrent(access.as_context_mut(), (request,))?;
         Ok::<_, wasmtime::Error>((handle, call, sent, guard))
     })?;
-    let task = call.task();
+    let task = call.group();
     let request = Arc::clone(&exchange.request);
     let handled = async move {
         let _guard = guard;
@@ -195,7 +195,7 @@ fn start_incoming_handler<'a>(
     proxy: &ProxyIndices,
     request: (Request, Option<BodyStream>),
     exchange: Exchange,
-) -> wasmtime::Result<(GuestTaskId, JobFuture<'a>)> {
+) -> wasmtime::Result<(TaskGroupId, JobFuture<'a>)> {
     let active = Arc::clone(&exchange.request);
     let (sender, mut answered) = oneshot::channel();
     let answer = |answer: GuestAnswer| {
@@ -210,7 +210,7 @@ fn start_incoming_handler<'a>(
         let call = handle.start_call_concurrent(access.as_context_mut(), (request.request, request.out))?;
         Ok::<_, wasmtime::Error>((handle, call, request.guard))
     })?;
-    let task = call.task();
+    let task = call.group();
     let handled = async move {
         let _guard = guard;
         handle.finish_call_concurrent(accessor, call).await?;

@@ -87,7 +87,7 @@ impl SharedImport {
         args: Bytes,
         began: Option<Instant>,
     ) -> wasmtime::Result<Result<StartedCall, (Option<active_calls::CallId>, CallError)>> {
-        let Some(parent) = active_calls::enter_current_call(store)? else {
+        let Some(parent) = active_calls::enter_current_call(store.data_mut()) else {
             let message = format!(
                 "`{}` was called while its caller served no call; call it from an exported function, and wait for the \
                  result before returning",

@@ -15,7 +15,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 use wasmtime::component::Accessor;
-use wasmtime::{AsContextMut as _, Store, UpdateDeadline};
+use wasmtime::{Store, UpdateDeadline};
 
 use super::active_calls::{self, ActiveCall};
 use super::job::{EndedCall, JobOutput, JobResult};
@@ -105,6 +105,9 @@ impl InstanceTask {
         let mut store = Store::new(spec.executor.engine(), guest);
         store.limiter(|guest| &mut guest.limiter);
         store.set_hostcall_fuel(spec.policy.limits.host_call_bytes_max as usize);
+        let running = active_calls::RunningGroup::default();
+        store.task_group_hook(running.clone());
+        store.data_mut().active_calls.running = Some(running);
         store.set_epoch_deadline(1);
         store.epoch_deadline_callback(|store| Ok(start_tick(store.data())));
         let cpu_permit = Arc::clone(&store.data().cpu_permit);
@@ -115,7 +118,7 @@ impl InstanceTask {
             Ok(Ok(instance)) => {
                 store.data_mut().limiter.mark_started();
                 store.epoch_deadline_callback(|mut store| {
-                    let id = active_calls::enter_current_call(&mut store)?;
+                    let id = active_calls::enter_current_call(store.data_mut());
                     if id.is_some() {
                         span_details::sample(&mut store);
                     }
@@ -381,7 +384,7 @@ fn end_all(
     error: &wasmtime::Error,
 ) -> TerminationReason {
     let handler = &pool.spec.handler;
-    let running = active_calls::running_call(&mut store.as_context_mut()).unwrap_or_default();
+    let running = active_calls::last_running_call(store.data());
     let guest = store.data_mut();
     let culprit = active_calls::select_program(guest)
         .or(guest.active_calls.culprit)

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use cleave_protocol::{CallError, ErrorCode};
 use tokio::sync::oneshot;
-use wasmtime::component::{Accessor, Func, GuestTaskId, Instance};
+use wasmtime::component::{Accessor, Func, Instance, TaskGroupId};
 use wasmtime::{AsContextMut as _, StoreContextMut};
 
 use super::active_calls::{ActiveCall, CallId};
@@ -98,17 +98,17 @@ fn start<'a, A: Arguments>(
     results: usize,
     args: A,
     stopwatch: Option<Arc<Stopwatch>>,
-) -> wasmtime::Result<(GuestTaskId, JobFuture<'a>)> {
+) -> wasmtime::Result<(TaskGroupId, JobFuture<'a>)> {
     fn call_function<'a, A: Arguments, const N: usize>(
         mut store: StoreContextMut<'_, StoreState>,
         accessor: &'a Accessor<StoreState>,
         export: &Func,
         args: A,
         stopwatch: Option<Arc<Stopwatch>>,
-    ) -> wasmtime::Result<(GuestTaskId, JobFuture<'a>)> {
+    ) -> wasmtime::Result<(TaskGroupId, JobFuture<'a>)> {
         let (export, args) = args.prepare::<N>(store.as_context_mut(), export, stopwatch)?;
         let call = export.start_call_concurrent(store, args)?;
-        let task = call.task();
+        let task = call.group();
         let result = async move {
             let lifted = export.finish_call_concurrent(accessor, call).await?;
             Ok(JobOutput {

@@ -317,7 +317,7 @@ fn encode(text: &str, imports: &str, mut resolve: wit_parser::Resolve, wit: &str
     let package = resolve.push_str("guest.wit", wit).unwrap();
     let world = resolve.select_world(&[package], None).unwrap();
     let utf8 = wit_component::StringEncoding::UTF8;
-    wit_component::embed_component_metadata(&mut module, &resolve, world, utf8).unwrap();
-    let encoder = wit_component::ComponentEncoder::default().module(&module);
-    encoder.unwrap().encode().unwrap()
+    wit_component::embed_component_metadata(&mut module, &resolve, world, utf8, false).unwrap();
+    let mut encoder = wit_component::ComponentEncoder::default();
+    encoder.module(&module).unwrap().encode().unwrap()
 }

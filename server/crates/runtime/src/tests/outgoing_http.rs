@@ -162,7 +162,7 @@ async fn start_test_server(answer: Option<&'static str>, tasks: &Tasks) -> (Stri
     let received = Arc::clone(&asked);
     let connections = tasks.clone();
     tasks.spawn("test-server", async move {
-        for number in 1_u32.. {
+        for number in 1..=u32::MAX {
             let (mut stream, _) = listener.accept().await.unwrap();
             let received = Arc::clone(&received);
             connections.spawn("test-connection", async move {

@@ -1,7 +1,7 @@
 //! Tests for the write-ahead log: what is in its file after a commit, and how large it gets.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::simulated_disk::SimulatedDisk;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use cleave_protocol::NetworkEmulation;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Payload of one TCP segment.
 const SEGMENT_BYTES: usize = 1_460;

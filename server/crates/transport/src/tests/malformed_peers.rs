@@ -5,7 +5,7 @@ use cleave_common::test_seed;
 use cleave_protocol::frame::{self, CallHead, ControlKind, Hello, MuxHead, MuxKind, SHARED_STREAM, VERSION};
 use quinn::{Connection, ConnectionError, Endpoint, SendStream};
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use rustls::ClientConfig;
 use rustls::client::ResolvesClientCert;
 use rustls::sign::CertifiedKey;

@@ -19,7 +19,7 @@ use std::panic::AssertUnwindSafe;
 
 use futures_util::future::{join, join_all};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::sleep;
 
 use super::super::quic_config;

@@ -34,7 +34,7 @@ pub(super) fn server_config(
 /// Returns the configuration of a machine. `authority` is the BLAKE3 hash of the CA's certificate. The machine presents
 /// the certificate of `identity`, if it has one.
 pub(crate) fn client_config(authority: [u8; 32], identity: Option<&Identity>) -> Result<ClientConfig, Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(cleave_common::connector::crypto_provider());
     let verifier = NodeVerifier {
         node: Some(NodeName::home()),
         authority: Authority::Pinned(authority),

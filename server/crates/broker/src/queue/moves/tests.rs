@@ -11,7 +11,7 @@ use cleave_common::test_seed;
 use cleave_protocol::api::queues::{LastError, MessageState};
 use cleave_queue_engines::{Backoff, EngineOptions, Growth, Lease, NewMessage, Settlement, StoredMessage};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::timeout;
 
 use super::batch::{HOLD, dedupe_key};

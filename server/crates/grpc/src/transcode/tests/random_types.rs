@@ -9,7 +9,7 @@ use cleave_call::wit_type::WitType;
 use cleave_protocol::InterfaceName;
 use cleave_protocol::value::{put_bytes, put_char, put_leb, put_sleb, put_str};
 use heck::{ToShoutySnakeCase as _, ToSnakeCase as _};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 

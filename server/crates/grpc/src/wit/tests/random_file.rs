@@ -4,7 +4,7 @@
 //! often move to other fields.
 
 use prost::encoding::{bytes, fixed32, uint32};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedMutRandom as _, IndexedRandom as _};
 
 const NAMES: [&str; 10] = [
@@ -52,18 +52,18 @@ enum Label {
     OneOf,
 }
 
-fn pick<T: Copy>(random: &mut impl Rng, all: &[T]) -> T {
+fn pick<T: Copy>(random: &mut impl rand::Rng, all: &[T]) -> T {
     *all.choose(random).expect("there is a choice")
 }
 
-fn free_name(random: &mut impl Rng, taken: &[&str]) -> Option<&'static str> {
+fn free_name(random: &mut impl rand::Rng, taken: &[&str]) -> Option<&'static str> {
     let free = Vec::from_iter(NAMES.into_iter().filter(|name| !taken.contains(name)));
     free.choose(random).copied()
 }
 
 impl RandomFile {
     /// The last message has no fields at first.
-    pub(super) fn new(random: &mut impl Rng) -> Self {
+    pub(super) fn new(random: &mut impl rand::Rng) -> Self {
         let mut file = Self {
             messages: vec![Message::default(); MESSAGES],
             values: NAMES[..3].to_vec(),
@@ -74,7 +74,7 @@ impl RandomFile {
         file
     }
 
-    pub(super) fn change(&mut self, random: &mut impl Rng) {
+    pub(super) fn change(&mut self, random: &mut impl rand::Rng) {
         let at = pick(random, &[0, 0, 0, 1, 2, 3]);
         let message = &mut self.messages[at];
         let count = message.fields.len();
@@ -140,11 +140,11 @@ impl RandomFile {
     }
 
     /// Returns an encoded value of the first message.
-    pub(super) fn sample(&self, random: &mut impl Rng) -> Vec<u8> {
+    pub(super) fn sample(&self, random: &mut impl rand::Rng) -> Vec<u8> {
         self.encode(random, 0)
     }
 
-    fn encode(&self, random: &mut impl Rng, at: usize) -> Vec<u8> {
+    fn encode(&self, random: &mut impl rand::Rng, at: usize) -> Vec<u8> {
         let fields = &self.messages[at].fields;
         let members = Vec::from_iter(fields.iter().filter(|field| field.label == Label::OneOf));
         let member = members.choose(random).map(|field| field.number);
@@ -188,7 +188,7 @@ impl RandomFile {
 }
 
 impl Message {
-    fn free_name(&self, random: &mut impl Rng) -> Option<&'static str> {
+    fn free_name(&self, random: &mut impl rand::Rng) -> Option<&'static str> {
         free_name(
             random,
             &Vec::from_iter(self.fields.iter().map(|field| field.name)),
@@ -196,7 +196,7 @@ impl Message {
     }
 
     /// A message contains only later ones. `at` is its own position.
-    fn add_field(&mut self, random: &mut impl Rng, at: usize) {
+    fn add_field(&mut self, random: &mut impl rand::Rng, at: usize) {
         let Some(name) = self.free_name(random) else {
             return;
         };
@@ -228,7 +228,7 @@ impl Message {
 }
 
 impl Field {
-    fn change_type(&mut self, random: &mut impl Rng) {
+    fn change_type(&mut self, random: &mut impl rand::Rng) {
         let is_delimited = matches!(self.ty, Type::Message(_) | Type::Scalar("string" | "bytes"));
         if self.label == Label::Plain && random.random_bool(0.4) {
             self.label = if is_delimited { Label::Repeated } else { Label::Optional };

@@ -3,13 +3,13 @@
 use std::fmt::Write as _;
 
 use cleave_call::wit_type::{FunctionType, WitType};
-use rand::{Rng as _, RngCore};
+use rand::{Rng, RngExt as _};
 use wasmtime::component::Val;
 
 /// Generates a type with at most `depth` levels.
-pub(crate) fn any_type(random: &mut dyn RngCore, depth: u32) -> WitType {
+pub(crate) fn any_type(random: &mut dyn Rng, depth: u32) -> WitType {
     let kinds = if depth == 0 { 13 } else { 21 };
-    let inner = |random: &mut dyn RngCore| any_type(random, depth - 1);
+    let inner = |random: &mut dyn Rng| any_type(random, depth - 1);
     match random.random_range(0..kinds) {
         0 => WitType::Bool,
         1 => WitType::U8,
@@ -50,14 +50,14 @@ pub(crate) fn any_type(random: &mut dyn RngCore, depth: u32) -> WitType {
     }
 }
 
-fn names(random: &mut dyn RngCore, count: std::ops::Range<usize>) -> Vec<String> {
+fn names(random: &mut dyn Rng, count: std::ops::Range<usize>) -> Vec<String> {
     (0..random.random_range(count))
         .map(|index| format!("n{index}"))
         .collect()
 }
 
 /// Generates a value of a type. Floats are never NaN, because NaN is not equal to itself.
-pub(crate) fn any_value(random: &mut dyn RngCore, ty: &WitType) -> Val {
+pub(crate) fn any_value(random: &mut dyn Rng, ty: &WitType) -> Val {
     match ty {
         WitType::Bool => Val::Bool(random.random()),
         WitType::U8 => Val::U8(random.random()),

@@ -4,7 +4,7 @@
 //! the folder is measured again. So it does not matter how space became free, or who freed it.
 
 use std::collections::HashMap;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
@@ -33,12 +33,12 @@ impl Usage {
     }
 
     /// Returns the usage of one name. Holes count, because a backup has none.
-    fn of(file: &Metadata) -> Self {
+    fn of(is_folder: bool, bytes: u64) -> Self {
         // A folder keeps its size when its files are deleted.
-        let included_bytes = if file.is_dir() { NAME_BYTES } else { 0 };
+        let included_bytes = if is_folder { NAME_BYTES } else { 0 };
         Self {
             names: 1,
-            content_bytes: file.len().saturating_sub(included_bytes),
+            content_bytes: bytes.saturating_sub(included_bytes),
         }
     }
 }
@@ -80,7 +80,8 @@ impl Quota {
                 changes.lock_shared()?;
             }
             if !(is_lock && fs::remove_dir(entry.path()).is_ok()) {
-                used = used.plus(Usage::of(&entry.metadata()?));
+                let file = entry.metadata()?;
+                used = used.plus(Usage::of(file.is_dir(), file.len()));
             }
         }
         changes.unlock()?;
@@ -110,11 +111,12 @@ impl Quota {
         if cost != Usage::default() && !fits(self.used) {
             let deleted: HashMap<_, _> = open
                 .filter_map(|file| file.metadata().ok().filter(|file| file.nlink() == 0))
-                .map(|file| (file.ino(), Usage::of(&file)))
+                .map(|file| (file.ino(), Usage::of(file.is_dir(), file.len())))
                 .collect();
             let mut used = deleted.into_values().fold(Usage::default(), Usage::plus);
             for entry in WalkDir::new(&self.root).min_depth(1) {
-                used = used.plus(Usage::of(&entry?.metadata()?));
+                let file = entry?.metadata()?;
+                used = used.plus(Usage::of(file.is_dir(), file.len()));
             }
             self.used = used;
             if !fits(used) {

@@ -61,8 +61,8 @@ pub(super) fn define(types: &mut Types<'_>) -> wasmtime::Result<()> {
             check_listings(
                 guest
                     .table
-                    .iter_mut()
-                    .filter(|entry| entry.is::<ReaddirIterator>())
+                    .iter()
+                    .filter(|(_, entry)| entry.entry().is::<ReaddirIterator>())
                     .count(),
             )?;
             match guest.filesystem().read_directory(folder).await {
@@ -218,10 +218,13 @@ impl StreamConsumer<StoreState> for Consumer {
     ) -> Poll<wasmtime::Result<StreamResult>> {
         let mut source = source.as_direct(store);
         let writer = &mut self.writer;
-        let pending = writer.pending.take().unwrap_or_else(|| {
-            let part = source.remaining().chunks(WRITE_BYTES_MAX).next();
-            writer.start(Bytes::copy_from_slice(part.unwrap_or_default()))
-        });
+        let pending = match writer.pending.take() {
+            Some(pending) => pending,
+            None => {
+                let part = source.remaining()?.chunks(WRITE_BYTES_MAX).next();
+                writer.start(Bytes::copy_from_slice(part.unwrap_or_default()))
+            }
+        };
         let written = ready!(writer.pending.insert(pending).poll_unpin(context));
         writer.pending = None;
         match written {

@@ -6,7 +6,6 @@ use std::future::ready;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
-use wasmtime::AsContextMut as _;
 use wasmtime::component::{
     Accessor, ComponentType, FutureReader, Lift, Linker, Lower, Resource, StreamReader,
 };
@@ -136,7 +135,7 @@ async fn stream_keys(
     (store,): (Resource<Bucket>,),
 ) -> wasmtime::Result<(StreamReader<String>, FutureReader<Result<(), SpinError>>)> {
     let bytes_max = accessor.with(|mut access| access.data_mut().policy.limits.host_call_bytes_max);
-    let call = accessor.with(|mut access| active_calls::enter_current_call(&mut access.as_context_mut()))?;
+    let call = accessor.with(|mut access| active_calls::enter_current_call(access.data_mut()));
     let read_page = |args| {
         accessor.with(|mut access| active_calls::switch_to(access.data_mut(), call));
         spawn(accessor, list, args)

@@ -1,7 +1,6 @@
 //! `wasi:http` 0.3, for components with async functions.
 
 use http::uri::Authority;
-use wasmtime::AsContextMut as _;
 use wasmtime::component::{Accessor, Linker, Resource};
 use wasmtime_wasi_http::p3::Response;
 use wasmtime_wasi_http::p3::bindings::http::{client, types};
@@ -25,7 +24,7 @@ async fn send_request(
     accessor: &Accessor<StoreState>,
     request: Resource<wasmtime_wasi_http::p3::Request>,
 ) -> wasmtime::Result<(Result<Resource<Response>, types::ErrorCode>,)> {
-    let call = accessor.with(|mut access| active_calls::enter_current_call(&mut access.as_context_mut()))?;
+    let call = accessor.with(|mut access| active_calls::enter_current_call(access.data_mut()));
     let http = accessor.with_getter::<WasiHttp>(StoreState::http);
     http.with(|mut access| -> wasmtime::Result<()> {
         let authority = &mut access.get().table.get_mut(&request)?.authority;

@@ -30,7 +30,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<StoreState>) -> wasmtime::Result
     let mut types = linker.instance("wasi:sockets/types@0.3.0")?;
     super::define_resource::<TcpSocket>(&mut types, "tcp-socket")?;
     types.func_wrap("[static]tcp-socket.create", |mut store, (family,)| {
-        enter_current_call(&mut store)?;
+        enter_current_call(store.data_mut());
         let refusal = ErrorCode::Other(Some("too many open sockets".to_owned()));
         super::create(store.data_mut(), refusal, |mut view| view.create(family))
     })?;
@@ -75,7 +75,7 @@ async fn connect(
     socket: Socket,
     to: IpSocketAddress,
 ) -> Returned<(), ErrorCode> {
-    accessor.with(|mut access| enter_current_call(&mut access.as_context_mut()))?;
+    accessor.with(|mut access| enter_current_call(access.data_mut()));
     let Some(mut connection) = accessor.with(|mut access| super::begin_connect(access.data_mut(), to.into()))
     else {
         return Ok((Err(ErrorCode::AccessDenied),));
@@ -87,7 +87,7 @@ async fn connect(
 }
 
 async fn resolve(accessor: &Accessor<StoreState>, name: String) -> Returned<Vec<IpAddress>, LookupError> {
-    let call = accessor.with(|mut access| enter_current_call(&mut access.as_context_mut()))?;
+    let call = accessor.with(|mut access| enter_current_call(access.data_mut()));
     let found = accessor
         .with(|mut access| super::begin_lookup(access.data_mut(), &name))
         .await;

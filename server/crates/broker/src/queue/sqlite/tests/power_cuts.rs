@@ -16,7 +16,7 @@ use cleave_queue_engines::{Subscription, TopicOptions};
 use cleave_sqlite::simulated_disk::{self, SimulatedDisk};
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use sqlx::Connection;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
 

@@ -3,7 +3,7 @@
 use cleave_common::test_seed;
 use cleave_queue_engines::{Backoff, RatePerSecond};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 

@@ -9,7 +9,7 @@ use cleave_protocol::api::queues::LastError;
 use cleave_queue_engines::{
     BACKOFF_MAX, Fence, MessageId, RetryDecision, Settled, Settlement, after_failure, lease_expired,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::Op;
 use super::batch::{Batch, SqlResult};

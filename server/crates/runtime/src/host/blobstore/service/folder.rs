@@ -184,7 +184,7 @@ impl Folder {
     /// Reserves space for new content.
     pub(super) fn reserve(&self, bytes: u64) -> Result<(), Error> {
         let add = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= self.bytes_max);
-        match self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) {
+        match self.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add) {
             Ok(_) => Ok(()),
             Err(_) => Err(Error::Refused(format!(
                 "the objects of this handler would have more than {}; delete some, or raise `max_bytes` under [blobs] \
@@ -200,7 +200,7 @@ impl Folder {
         let subtract = |used: u64| Some(used.saturating_sub(bytes));
         let _ = self
             .bytes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
     }
 
     /// Locks `changes`, and keeps backups from beginning.
