@@ -64,6 +64,11 @@ pub(crate) fn handler(input: &Input) -> syn::Result<TokenStream> {
 
             struct Component;
 
+            /// Lets the host use an instance for one request after the other.
+            #[used]
+            #[unsafe(link_section = "cleave:reuse")]
+            static REUSE: u8 = 1;
+
             #exported
 
             bindings::export!(Component with_types_in bindings);

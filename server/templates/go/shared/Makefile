@@ -2,9 +2,12 @@
 
 MODULE = example.com/{{name}}
 
+# The section `cleave:reuse` lets Cleave use an instance for one request after the other. So keep no data of a user in a
+# global variable.
 build/module.wasm: bindings $(shell find . -name '*.go' -not -path './bindings/*')
 	mkdir -p build
 	GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -ldflags='-checklinkname=0 -s -w' -o $@ .
+	printf '\000\015\014cleave:reuse' >> $@
 
 # `wit-bindgen` prints the version of the Go module that the bindings need. If it cannot be
 # downloaded, the next build tries again.

@@ -15,6 +15,11 @@ use crate::{Request, Response, respond};
 /// Size of one read in bytes.
 const READ_BYTES: u64 = 64 * 1024;
 
+/// Lets Cleave use an instance for one request after the other. So keep no data of a user in a `static`.
+#[used]
+#[unsafe(link_section = "cleave:reuse")]
+static REUSE: u8 = 1;
+
 struct Component;
 
 impl Guest for Component {

@@ -161,5 +161,10 @@ mod component {
         }
     }
 
+    /// Lets the host use an instance for one request after the other.
+    #[used]
+    #[unsafe(link_section = "cleave:reuse")]
+    static REUSE: u8 = 1;
+
     export!(Handler);
 }

@@ -99,5 +99,10 @@ mod component {
         }
     }
 
+    /// Lets the host use an instance for one request after the other.
+    #[used]
+    #[unsafe(link_section = "cleave:reuse")]
+    static REUSE: u8 = 1;
+
     export!(Echo);
 }

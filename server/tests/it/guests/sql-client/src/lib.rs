@@ -255,5 +255,10 @@ mod component {
         OutgoingBody::finish(body, None).expect("the body is complete");
     }
 
+    /// Lets the host use an instance for one request after the other.
+    #[used]
+    #[unsafe(link_section = "cleave:reuse")]
+    static REUSE: u8 = 1;
+
     export!(Client);
 }
