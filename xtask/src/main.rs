@@ -16,7 +16,7 @@ mod bench;
 mod build;
 mod command;
 // The runtime would have to be compiled before any command can start.
-#[path = "../../server/crates/runtime/src/comments/section.rs"]
+#[path = "../../server/crates/inspect/src/comments/section.rs"]
 mod comments;
 mod debian;
 mod dist;

@@ -42,7 +42,7 @@ impl Part {
         match self {
             Self::Shop => &[
                 "handlers",
-                "server/crates/runtime/src/comments/section.rs",
+                "server/crates/inspect/src/comments/section.rs",
                 "xtask/src/guests.rs",
             ],
             Self::Labs => &[

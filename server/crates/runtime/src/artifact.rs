@@ -3,12 +3,14 @@
 //! Home creates it from a file, a child from the cache of compiled code. Both get the same information. It is not
 //! linked yet.
 
-pub(crate) mod unserved;
-
 use std::sync::Arc;
 
 use cleave_call::rejection::Rejection;
 use cleave_call::wit_type::FunctionType;
+pub(crate) use cleave_inspect::interfaces::OWN_PACKAGE;
+pub use cleave_inspect::interfaces::{PLAIN_FUNCTIONS, routed_interface};
+use cleave_inspect::interfaces::{is_build_hook, plain_functions, served_name};
+use cleave_inspect::{platforms, unserved};
 use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::builtin;
 use cleave_protocol::builtin::program::{is_async_run, is_run};
@@ -28,17 +30,6 @@ use super::{host, program};
 pub const INCOMING_HANDLER: &str = "wasi:http/incoming-handler@0.2";
 /// The interface that an HTTP handler of WASI 0.3 exports.
 const ASYNC_HANDLER: &str = "wasi:http/handler@0.3";
-
-/// The interface with the plain functions of a handler, which its world exports without an interface.
-pub const PLAIN_FUNCTIONS: &str = "cleave:handler/functions";
-/// The package of [`PLAIN_FUNCTIONS`], and of exported interfaces that belong to no package.
-pub(crate) const OWN_PACKAGE: &str = "cleave:handler/";
-
-/// The remedies for an import and for an export whose values cannot leave their instance.
-pub(crate) const COMPOSE_IMPORT_REMEDY: &str = "compose it with the component that exports this interface, and deploy \
-     the result: `wac plug IMPORTER.wasm --plug EXPORTER.wasm -o both.wasm`";
-pub(crate) const COMPOSE_EXPORT_REMEDY: &str = "compose it with the component that imports this interface, and deploy \
-     the result: `wac plug IMPORTER.wasm --plug EXPORTER.wasm -o both.wasm`";
 
 /// A compiled component.
 pub struct Artifact {
@@ -308,34 +299,6 @@ impl ExportedInterface {
     }
 }
 
-/// Returns the name by which an exported interface is called. One without a package gets [`OWN_PACKAGE`].
-pub(crate) fn served_name(export: &str) -> String {
-    if export.contains(':') {
-        export.to_owned()
-    } else {
-        format!("{OWN_PACKAGE}{export}")
-    }
-}
-
-fn plain_functions() -> InterfaceName {
-    InterfaceName::parse(PLAIN_FUNCTIONS).expect("the constant is an interface name")
-}
-
-/// Returns the interface by which an import of a component is routed, if there can be one.
-pub fn routed_interface(import: &str, is_function: bool) -> Option<InterfaceName> {
-    if is_function {
-        Some(plain_functions())
-    } else {
-        InterfaceName::parse(&served_name(import)).ok()
-    }
-}
-
-/// Returns true for the interface through which componentize-py starts Python during the build. It stays in the
-/// component, but is no part of the application.
-pub(crate) fn is_build_hook(served_name: &str, mut functions: impl Iterator<Item = impl AsRef<str>>) -> bool {
-    served_name.strip_prefix(OWN_PACKAGE) == Some("exports") && functions.all(|name| name.as_ref() == "init")
-}
-
 fn imports(engine: &Engine, component: &Component) -> Vec<ImportedInterface> {
     let ty = component.component_type();
     let mut imports = Vec::new();
@@ -390,7 +353,7 @@ fn imported_interface(
         if functions.is_empty() { ImportKind::Types } else { ImportKind::BuiltIn }
     } else if functions.is_empty() && !resources {
         ImportKind::Types
-    } else if !is_plain && host::unsupported::is_of_platform(name) {
+    } else if !is_plain && platforms::is_of_platform(name) {
         ImportKind::Unsupported
     } else {
         ImportKind::Handler
@@ -401,7 +364,7 @@ fn imported_interface(
         kind,
         functions,
         resources,
-        alternative: host::unsupported::alternative(name),
+        alternative: platforms::alternative(name),
     })
 }
 

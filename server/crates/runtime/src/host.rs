@@ -17,16 +17,18 @@ pub(crate) mod open_files;
 mod otel;
 mod outgoing_http;
 mod poll;
+mod program_output;
 mod queue;
 pub mod settings;
 mod sockets;
 pub(crate) mod sql;
 mod stdio;
 pub(crate) mod unsupported;
-pub(crate) mod wasi;
+mod wasi;
 pub(crate) mod websocket;
 
 use cleave_call::rejection::Rejection;
+use cleave_inspect::unserved;
 use cleave_protocol::{FunctionPath, Grants, HandlerName, InterfaceName, builtin};
 use wasmtime::component::Linker;
 use wasmtime::{Engine, StoreContextMut};
@@ -34,10 +36,11 @@ use wasmtime::{Engine, StoreContextMut};
 pub(super) use self::messaging::{Message, add_message};
 pub(super) use denials::Denials;
 pub(super) use outgoing_http::{ConnectionPool, OutgoingHttp};
+pub(super) use program_output::OutputPipe;
 pub(super) use sockets::Sockets;
 pub(super) use stdio::Stdio;
 
-use super::artifact::{Artifact, unserved};
+use super::artifact::Artifact;
 use super::engine::EngineKind;
 use super::shared::active_calls;
 use super::store_state::StoreState;
@@ -55,6 +58,7 @@ pub(super) const CAPABILITIES: &[&dyn Capability] = &[
     &messaging::Messaging,
     &websocket::WebSocket,
     &logging::Logging,
+    &program_output::ProgramOutput,
     &otel::Otel,
     &names::Names,
     &unsupported::Unsupported,

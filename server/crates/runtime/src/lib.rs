@@ -8,16 +8,16 @@
 //! - Guests reach queues, state, objects and settings only through calls, so they work the same on every node.
 //! - No other crate uses wasmtime.
 //!
-//! Not here: routing between nodes (`cleave-router`), and the choice of files to deploy (`cleave-node`).
+//! Not here: reading the WIT of a file (`cleave-inspect`), routing between nodes (`cleave-router`), and the choice of files
+//! to deploy (`cleave-node`).
 
 mod arguments;
 pub mod artifact;
 pub mod cache;
 mod canary;
 pub mod catalog;
-mod code_cleanup;
+pub mod code_cleanup;
 mod codec;
-pub mod comments;
 pub mod compile_queue;
 mod component_store;
 mod deadlines;
@@ -32,9 +32,9 @@ mod guest_body;
 mod guest_response;
 mod guest_stack;
 pub mod host;
+mod idle_instances;
 mod imports;
 mod incoming_http;
-pub mod inspect;
 mod instance;
 mod instance_stats;
 mod invocation;
@@ -47,12 +47,14 @@ mod maintenance;
 mod markers;
 mod memory_limiter;
 pub mod message_consumer;
+mod parts;
 mod pool;
 mod prewarm;
 mod program;
 mod reflect;
 mod request_body;
 mod scheduling;
+mod servable;
 mod serve;
 mod settings;
 mod shared;
@@ -61,6 +63,7 @@ mod spin_headers;
 mod start_gate;
 mod store_state;
 mod ticker;
+mod toolchain;
 mod trial_start;
 mod wait_queue;
 
@@ -76,7 +79,9 @@ use cleave_call::telemetry::Recorder;
 use cleave_call::wit_type::FunctionType;
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
+use cleave_inspect::required_engine;
 use cleave_protocol::control::{InstanceMetrics, InstancePolicy};
+use cleave_protocol::parts::FileRoute;
 use cleave_protocol::{FunctionPath, HandlerName, TypeHash};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
@@ -96,6 +101,7 @@ pub use grants::HandlerPolicy;
 use instance_stats::InstanceStats;
 pub use instance_stats::next_cold_start;
 use markers::{Marker, Markers};
+use parts::{Part, Parts};
 use store_state::StoreState;
 
 /// An error that prevents this node from serving a handler.
@@ -146,7 +152,8 @@ pub struct Runtime {
     router: Dispatcher,
     recorder: Arc<Recorder>,
     clock: Clock,
-    deployed: ArcSwap<DeployedHandlers>,
+    deployed: Arc<ArcSwap<DeployedHandlers>>,
+    parts: Arc<Parts>,
     link_rarely_used: host::Link,
     markers: Arc<Markers>,
     faults: Arc<Faults>,
@@ -186,7 +193,8 @@ impl Runtime {
             router,
             recorder,
             clock,
-            deployed: ArcSwap::default(),
+            deployed: Arc::default(),
+            parts: Arc::default(),
             markers,
             faults: Arc::default(),
             shedding: Arc::default(),
@@ -246,7 +254,7 @@ impl Runtime {
             }
         }
         let files = Unpacked::open(&self.cache, &hash).map_err(|error| Error::Folders(error.into()))?;
-        let (executor, cache) = match inspect::required_engine(wasm) {
+        let (executor, cache) = match required_engine(wasm) {
             EngineKind::Sync => (&self.executor, self.cache.clone()),
             EngineKind::Concurrent => (&self.concurrent_engine()?.executor, self.cache.concurrent()),
         };
@@ -269,7 +277,7 @@ impl Runtime {
     /// Stores a component and the markers of its toolchain. Returns its hash.
     fn register_component(&self, wasm: &[u8]) -> String {
         let hash = blake3::hash(wasm).to_hex().to_string();
-        if let Some(marker) = inspect::toolchain::marker(wasm) {
+        if let Some(marker) = toolchain::marker(wasm) {
             self.markers.set(&hash, marker);
         }
         if spin_headers::are_expected_by(wasm) {
@@ -289,7 +297,7 @@ impl Runtime {
         }
         let cached = self.cached_artifact(hash);
         // An older version of Cleave may have compiled it for the other engine.
-        cached.filter(|artifact| artifact.engine == inspect::required_engine(wasm))
+        cached.filter(|artifact| artifact.engine == required_engine(wasm))
     }
 
     /// Returns the artifact with a content hash, if it is already compiled.
@@ -373,12 +381,24 @@ impl Runtime {
         artifact: &Arc<Artifact>,
         policy: impl Into<HandlerPolicy>,
     ) -> Result<(), Error> {
+        self.deploy_part(name, artifact, policy.into(), None)
+    }
+
+    /// Like [`Self::deploy`], for a handler that may be a part of a composed `file`.
+    pub fn deploy_part(
+        &self,
+        name: &HandlerName,
+        artifact: &Arc<Artifact>,
+        policy: HandlerPolicy,
+        file: Option<&FileRoute>,
+    ) -> Result<(), Error> {
         let before = self.deployed.load().get(name).cloned();
+        let part = file.and_then(|file| self.parts.part(name, file, before.as_deref()));
         let stats = before
             .as_ref()
             .map(|before| Arc::clone(before.stats()))
             .unwrap_or_default();
-        let mut deployed = self.link(name, artifact, policy.into(), stats, &self.router)?;
+        let mut deployed = self.link_part(name, artifact, policy, stats, &self.router, part)?;
         if let Some(before) = before {
             deployed.role = before.role.clone();
             self.renew_canary(&deployed)?;
@@ -393,6 +413,7 @@ impl Runtime {
         maintenance::hand_over_data_folder(&deployed);
         if let Some(replaced) = replaced.get(name) {
             replaced.set_replaced();
+            self.parts.retire(replaced);
         }
         Ok(())
     }
@@ -417,6 +438,18 @@ impl Runtime {
         stats: Arc<InstanceStats>,
         router: &Dispatcher,
     ) -> Result<Deployed, Error> {
+        self.link_part(name, artifact, policy, stats, router, None)
+    }
+
+    fn link_part(
+        &self,
+        name: &HandlerName,
+        artifact: &Arc<Artifact>,
+        policy: HandlerPolicy,
+        stats: Arc<InstanceStats>,
+        router: &Dispatcher,
+        part: Option<Arc<Part>>,
+    ) -> Result<Deployed, Error> {
         let (base, executor) = match artifact.engine {
             EngineKind::Sync if policy.limits.policy == Some(InstancePolicy::Shared) => {
                 return Err(Error::Policy {
@@ -440,6 +473,8 @@ impl Runtime {
             faults: &self.faults,
             shedding: &self.shedding,
             pools: &self.pools,
+            part,
+            idle_instances: idle_instances::IdleInstances(Arc::downgrade(&self.deployed)),
             code: self.cache.directory(),
         };
         Deployed::link(&context, name.clone(), Arc::clone(artifact), policy, stats).map_err(|source| {
@@ -459,18 +494,32 @@ impl Runtime {
         });
         if let Some(replaced) = replaced.get(name) {
             replaced.set_replaced();
+            self.parts.retire(replaced);
         }
     }
 
+    /// Replaces the instances of a handler. Active calls finish in the old ones. Returns false if it is not deployed.
+    pub fn redeploy(&self, name: &HandlerName) -> Result<bool, Error> {
+        let Some(deployed) = self.deployed.load().get(name).cloned() else {
+            return Ok(false);
+        };
+        let policy = HandlerPolicy::clone(&deployed.policy);
+        let file = deployed.part.as_ref().map(|part| part.file());
+        self.deploy_part(name, &deployed.artifact, policy, file)?;
+        Ok(true)
+    }
+
     /// Ends all instances of a handler and fails their calls, as a crash of the process would. New calls get new
-    /// instances. Does nothing if the handler is not deployed.
+    /// instances. The other parts of a composed file end too, also if this node lacks the handler.
     pub fn kill(&self, name: &HandlerName) -> Result<(), Error> {
         let Some(killed) = self.deployed.load().get(name).cloned() else {
+            self.end_files_with(name);
             return Ok(());
         };
         let canary = killed.role.canary();
         // First, so that a retry does not reach the killed instances.
-        self.deploy(name, &killed.artifact, HandlerPolicy::clone(&killed.policy))?;
+        self.redeploy(name)?;
+        self.end_files_with(name);
         killed.kill();
         if let Some(canary) = canary {
             canary.deployed.kill();
@@ -522,8 +571,13 @@ impl Runtime {
     /// Returns the instance metrics of each handler, including the instances of its canary.
     pub fn instance_stats(&self) -> Vec<(HandlerName, InstanceMetrics)> {
         let table = self.deployed.load();
+        let members = self.count_members();
         let metrics = table.values().map(|deployed| {
             let mut metrics = deployed.instance_stats();
+            if let Some((idle, busy)) = members.get(&deployed.name) {
+                metrics.idle += idle;
+                metrics.busy += busy;
+            }
             // The versions share all other counters.
             if let Some(canary) = deployed.role.canary() {
                 let of_canary = canary.deployed.instance_stats();

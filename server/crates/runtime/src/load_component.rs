@@ -14,6 +14,7 @@ use std::time::Instant;
 
 use cleave_call::rejection::{FILE_BYTES_MAX, Rejection};
 use cleave_call::wit_interface;
+use cleave_inspect::{Inspected, inspect_with_comments};
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::wit::Interface;
 
@@ -22,7 +23,7 @@ use super::compile_queue::CompileProgress;
 use super::describe::Docs;
 use super::files::{FolderSources, add_folders};
 use super::grants::{self, HandlerPolicy};
-use super::inspect::{Inspected, check_servable, inspect_with_comments, link_rejection};
+use super::servable::{check_servable, link_rejection};
 use super::{Error, Runtime};
 
 /// A component that can be deployed.

@@ -152,6 +152,7 @@ pub(crate) fn call(handler: &str, interface: &str, function: &str, x: u64) -> Ca
         propagated: Propagated::default(),
         hop: 3,
         lift_ns: 0,
+        part: None,
         body: None,
     }
 }
@@ -256,7 +257,7 @@ async fn plain_functions_belong_to_an_interface() {
         (func $double (param "x" u32) (result u32) (canon lift (core func $c "double")))
         (export "double" (func $double)))"#;
     let wasm = wat::parse_str(text).unwrap();
-    let described = inspect::inspect(&wasm).unwrap().interfaces;
+    let described = cleave_inspect::inspect(&wasm).unwrap().interfaces;
     assert_eq!(described[0].name, artifact::PLAIN_FUNCTIONS);
     assert_eq!(described[0].functions[0].name, "double");
     let harness = Harness::without_router();

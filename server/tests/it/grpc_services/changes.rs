@@ -104,7 +104,7 @@ impl Store {
         let folder = self.server.folder.path();
         if has_comments {
             std::fs::write(folder.join("kit.wit"), wit).expect("the folder is writable");
-            cleave_runtime::comments::add_comments(&mut component, folder).expect("the WIT is valid");
+            cleave_inspect::comments::add_comments(&mut component, folder).expect("the WIT is valid");
         }
         let file = folder.join(format!("{name}.wasm"));
         std::fs::write(&file, component).expect("the folder is writable");

@@ -12,9 +12,9 @@ use cleave_broker::queue::import_state;
 use cleave_common::clock::Clock;
 use cleave_common::error_chain;
 use cleave_config::{Config, Store};
+use cleave_inspect::inspect;
 use cleave_placement::cluster::{self, ClusterStore, Document, DocumentStorage};
 use cleave_queue_engines::postgres::home::{HomeFiles, HomeLease, HomeStore};
-use cleave_runtime::inspect::inspect;
 use cleave_transport::CertificateAuthority;
 use futures_util::future::BoxFuture;
 

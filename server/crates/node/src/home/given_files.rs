@@ -1,7 +1,7 @@
 //! `cleave up FILE…`: serves the files of the command line.
 //!
 //! The handlers folder gets a link to each file. So a file that is built again is served again, and an upload or a removal
-//! changes only the link. Without `--data`, the data directory is temporary.
+//! changes only the link. Without `--data`, the data directory is temporary, and the node is isolated.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
@@ -13,9 +13,9 @@ use cleave_common::console::print_line;
 use cleave_common::document::{Backup, Declaration, Document, SetAside};
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_composition::request_parts;
-use cleave_config::{Config, Database};
+use cleave_config::{Config, Trial};
+use cleave_inspect::inspect;
 use cleave_protocol::HandlerName;
-use cleave_runtime::inspect::inspect;
 use cleave_runtime::load_component::read_file;
 use futures_util::future::join_all;
 
@@ -24,6 +24,7 @@ use super::up::start;
 use super::{Home, ROOT_HANDLER, initial_placement};
 use crate::data_lock::DataLock;
 use crate::demo::DataDirectory;
+use crate::file_swap::{self, Replacement};
 use crate::folder::handler_name;
 use crate::handler_files::HandlerFiles;
 use crate::temporary::Addresses;
@@ -49,17 +50,26 @@ struct GivenFile<'a> {
     serves_http: bool,
 }
 
-/// Runs home until Ctrl-C. Fails if none of the files serves.
+/// Runs home until Ctrl-C. Fails if one of the files has no version that serves.
 pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<DataDirectory>) -> Result<()> {
     let files = read_all(&args.files)?;
     if args.stop_with_parent {
         cleave_os::system()
             .end_with_parent()
             .context("watch the parent process")?;
-        isolate(&mut config, &files)?;
+        leave_ports(&mut config);
     }
-    check_stores(args, &config)?;
-    let is_public = |file: &&GivenFile<'_>| file.serves_http && !config.ingress.private.contains(&file.name);
+    if args.data.is_none() {
+        origin::isolate(&mut config, Trial::Temporary);
+    }
+    if config.store.is_some() {
+        bail!(
+            "the handlers of a cluster with [store] come from its database; start it without files, and use \
+             `cleave deploy`"
+        );
+    }
+
+    let is_public = |file: &&GivenFile<'_>| file.serves_http && config.may_become_root(&file.name);
     let root = files.iter().find(is_public).map(|first| &first.name);
     if let Some(root) = root {
         config.set_default_root(root);
@@ -72,10 +82,16 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
     let mut lock = DataLock::acquire(data)?;
     if args.data.is_none() {
         lock.mark_temporary()?;
+        config.state = cleave_config::State::TEMPORARY;
     }
     origin::check_restored(data, &mut config)?;
-    link_all(&files, data)?;
+    let added = link_all(&files, data)?;
+    // A comparison reports the reason of each file itself.
+    if files.len() > 1 && !args.stop_with_parent {
+        config.given_together = files.iter().map(|file| file.name.clone()).collect();
+    }
     note_parts(&files, args.parts, data)?;
+    let former_root = ROOT_HANDLER.read(data).unwrap_or_default();
     if let Some(root) = root.filter(|root| config.ingress.root == **root) {
         ROOT_HANDLER.write(data, &BTreeSet::from([root.clone()]))?;
     }
@@ -109,7 +125,12 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
     };
     if !is_served {
         home.stop().await;
-        bail!("no file can be served; the lines above have the reasons");
+        ROOT_HANDLER.write(data, &former_root)?;
+        for link in added {
+            std::fs::remove_file(&link)
+                .with_context(|| format!("cannot delete the link `{}`", link.display()))?;
+        }
+        bail!("a file is rejected, so none is served; the lines above have the reason");
     }
     if args.open {
         home.open_browser("");
@@ -149,52 +170,23 @@ fn read_all(paths: &[PathBuf]) -> Result<Vec<GivenFile<'_>>> {
     Ok(files)
 }
 
-/// Keeps a node that runs for one measurement away from the servers and ports of the project's real node.
-fn isolate(config: &mut Config, files: &[GivenFile<'_>]) -> Result<()> {
-    let mut granted = files.iter().flat_map(|file| config.grants(&file.name).databases);
-    if let Some(name) = granted.find(|name| config.databases.get(name).is_some_and(Database::has_server)) {
-        bail!(
-            "a temporary node would migrate the server of [database.{name}]; start `cleave up` with the files, and run \
-             `cleave compare` without them"
-        );
-    }
-
-    origin::isolate_copy(config);
+/// Keeps a node that runs for one measurement away from the ports of the project's real node.
+fn leave_ports(config: &mut Config) {
     let defaults = Config::default();
     config.cluster = defaults.cluster;
     config.otlp = defaults.otlp;
     config.ui = defaults.ui;
-    Ok(())
 }
 
-/// Refuses a configuration with which these files would work on the messages of another node.
-fn check_stores(args: &UpArgs, config: &Config) -> Result<()> {
-    if config.store.is_some() {
-        bail!(
-            "the handlers of a cluster with [store] come from its database; start it without files, and use \
-             `cleave deploy`"
-        );
-    }
-    if let Some(server) = origin::queue_servers(config)
-        .next()
-        .filter(|_| args.data.is_none())
-    {
-        bail!(
-            "the configuration keeps messages in {server}, which needs a data directory that lasts; choose one with \
-             --data, or another configuration with --config"
-        );
-    }
-    Ok(())
-}
-
-/// Links all files into the handlers folder, or none if one of their handlers has another file there.
-fn link_all(files: &[GivenFile<'_>], data: &Path) -> Result<()> {
+/// Links all files into the handlers folder, or none if one of their handlers has another file there. Returns the links
+/// of new handlers.
+fn link_all(files: &[GivenFile<'_>], data: &Path) -> Result<Vec<PathBuf>> {
     let existing = HandlerFiles::read(data);
     let mut links = Vec::new();
     for GivenFile { path, name, .. } in files {
         let link = existing.path(name);
         match Existing::at(&link, path) {
-            Existing::Nothing | Existing::Copy => links.push((std::path::absolute(path)?, link)),
+            Existing::Nothing | Existing::Copy => links.push((name, std::path::absolute(path)?, link)),
             Existing::Link | Existing::CopyWithParts => {}
             Existing::OtherFile => bail!(
                 "the handler `{name}` already has the file `{}`; remove that, choose another directory with \
@@ -207,18 +199,20 @@ fn link_all(files: &[GivenFile<'_>], data: &Path) -> Result<()> {
 
     let folder = data.join("handlers");
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot create `{}`", folder.display()))?;
-    for (target, link) in links {
+    let mut added = Vec::new();
+    let mut replacements = Vec::new();
+    for (name, given, target) in links {
+        let source = folder.join(file_swap::temporary_name(name));
+        symlink(given, &source).with_context(|| format!("cannot create the link `{}`", target.display()))?;
         // The place can have a copy, or a link to a file that is gone.
-        let removed = if link.symlink_metadata().is_ok() {
-            std::fs::remove_file(&link)
-        } else {
-            Ok(())
-        };
-        removed
-            .and_then(|()| symlink(target, &link))
-            .with_context(|| format!("cannot create the link `{}`", link.display()))?;
+        added.extend((!target.is_symlink() && !target.exists()).then(|| target.clone()));
+        replacements.push(Replacement { source, target });
     }
-    Ok(())
+
+    if !replacements.is_empty() {
+        file_swap::replace_all(&folder, &replacements)?;
+    }
+    Ok(added)
 }
 
 /// What the handlers folder has in the place of a given file.
@@ -268,8 +262,8 @@ fn note_parts(files: &[GivenFile<'_>], are_parts: bool, data: &Path) -> Result<(
     Ok(())
 }
 
-/// Prints the next steps of each file as soon as it serves. Returns false if all are rejected.
+/// Prints the next steps of each file as soon as it serves. Returns false if one has no version that serves.
 async fn announce_all(home: &Home, files: &[GivenFile<'_>]) -> bool {
     let announced = files.iter().map(|file| home.announce(&file.name, file.path));
-    join_all(announced).await.contains(&true)
+    !join_all(announced).await.contains(&false)
 }

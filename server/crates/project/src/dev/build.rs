@@ -5,7 +5,7 @@ use std::path::Path;
 use cleave_common::command_error::{Error, failed};
 use cleave_common::process_tree;
 use cleave_componentize::componentize;
-use cleave_runtime::comments::add_comments;
+use cleave_inspect::comments::add_comments;
 use cleave_runtime::files::add_folders;
 use tokio::process::Command;
 

@@ -241,10 +241,11 @@ fn picks_first_compatible_provider() {
     assert_eq!(affected(&resolution), ["basket"]);
     assert_eq!(served_by(&resolution, "checkout", CART).as_deref(), Some("cart"));
     assert_eq!(served_by(&resolution, "wide", CART).as_deref(), Some("basket"));
-    let [edge] = resolution.edge_providers.as_slice() else {
-        panic!("expected one importer with its own provider: {resolution:?}")
-    };
-    assert_eq!((&edge.caller, &edge.provider), (&name("checkout"), &name("cart")));
+    let edges = resolution.edge_providers.iter();
+    let named: Vec<_> = edges
+        .map(|edge| (edge.caller.as_str(), edge.provider.as_str()))
+        .collect();
+    assert_eq!(named, [("checkout", "cart"), ("wide", "basket")]);
 }
 
 /// Returns the rejected newer versions with their reasons.
@@ -460,11 +461,11 @@ async fn resources_between_handlers_get_the_command_that_composes_them() {
         harness.runtime.compile(&wat::parse_str(text).unwrap()).unwrap().0
     };
 
-    let rejection = crate::inspect::check_servable(&importing("acme:auth/sessions")).unwrap_err();
+    let rejection = crate::servable::check_servable(&importing("acme:auth/sessions")).unwrap_err();
     assert!(rejection.remedy.contains("wac plug"), "{rejection}");
     for interface in ["wasmcloud:hello/sessions", "wasi:http/handler@0.3.0"] {
         let app = importing(interface);
-        crate::inspect::check_servable(&app).unwrap();
+        crate::servable::check_servable(&app).unwrap();
         let resolution = resolve(&known([("app", app)]), &Wiring::default());
         assert!(warnings(&resolution, "app").contains("wac plug"), "{interface}");
     }

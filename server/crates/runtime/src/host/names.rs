@@ -1,5 +1,6 @@
 //! `cleave:handler/names@0.1.0`: tells a handler its own name, and lets it choose the handler of its next call by name.
 
+pub use cleave_inspect::interfaces::NAMES;
 use cleave_protocol::{CallError, ErrorCode, FunctionPath, Grants, HandlerName};
 use wasmtime::StoreContextMut;
 use wasmtime::component::Linker;
@@ -9,8 +10,6 @@ use crate::artifact::Artifact;
 use crate::engine::EngineKind;
 use crate::store_state::StoreState;
 
-/// The interface, without its version.
-pub const NAMES: &str = "cleave:handler/names";
 /// The function that selects the handler of the next call.
 const SELECT_CALLEE: &str = "select-callee";
 

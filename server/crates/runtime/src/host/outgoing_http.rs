@@ -62,7 +62,7 @@ pub(super) struct Http;
 
 impl Capability for Http {
     fn serves(&self, interface: &str) -> bool {
-        interface.starts_with("wasi:http/") && super::wasi::has_released_version(interface)
+        interface.starts_with("wasi:http/") && cleave_inspect::interfaces::has_released_version(interface)
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
@@ -228,10 +228,12 @@ impl OutgoingHttp {
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
         let port = port(request.uri());
         let Some(grant) = self.policy.grants.find_host(host, port).cloned() else {
-            let reason = format!(
-                "`hosts` under {} in cleave.toml does not name it",
-                self.policy.section(&self.handler)
-            );
+            let reason = if self.policy.grants.needs_allow {
+                super::denials::remedy_of_trial(&format!("{}:{port}", authority.host()))
+            } else {
+                let section = self.policy.section(&self.handler);
+                format!("`hosts` under {section} in cleave.toml does not name it")
+            };
             return Err(self.deny(host, port, &reason));
         };
         let prepared = HostRequest {

@@ -4,8 +4,8 @@
 use cleave_call::rejection::Rejection;
 use wit_parser::{Function, Resolve, Type, TypeDefKind, WorldId, WorldItem};
 
-use crate::artifact::COMPOSE_IMPORT_REMEDY;
-use crate::host::unsupported::is_of_platform;
+use crate::interfaces::COMPOSE_IMPORT_REMEDY;
+use crate::platforms::is_of_platform;
 
 /// The maximum depth of nested types. WIT has no recursive types, but a file may contain very deep ones.
 const DEPTH_MAX: usize = 64;

@@ -1,38 +1,42 @@
 //! Inspects a file's bytes and returns a component that can be compiled, or a rejection with reason and remedy.
 //!
-//! Nothing is compiled here. A core module is converted to a component by `cleave-componentize`. Unsupported components
-//! (with UTF-16 strings, or precompiled) are rejected here, and the required engine is determined here, so that later
-//! steps can rely on both.
+//! Invariants:
+//! - Nothing is compiled or run here. A core module is converted to a component by `cleave-componentize`.
+//! - Unsupported components (with UTF-16 strings, or precompiled) are rejected here, and the required engine is determined
+//!   here, so that later steps can rely on both.
+//!
+//! Not here: compiling and linking (`cleave-runtime`), and the parts of a composed file (`cleave-composition`).
 
+pub mod comments;
 mod contract;
+mod engine;
 mod exports;
+pub mod interfaces;
+pub mod platforms;
 mod release_candidate;
 mod remotable;
+pub mod unserved;
 mod unsupported;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use cleave_call::rejection::Rejection;
 use cleave_call::wit_interface;
 use cleave_componentize::componentize;
-use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::api::wit::Interface;
 use cleave_protocol::file_kind::FileKind;
 use wasmparser::{Encoding, Parser};
 use wit_component::{DecodedWasm, WitPrinter};
 use wit_parser::{Function, Resolve, WorldId};
 
-use super::artifact::{Artifact, COMPOSE_EXPORT_REMEDY, COMPOSE_IMPORT_REMEDY, PLAIN_FUNCTIONS};
-use super::comments;
-use super::describe::Docs;
-
-mod engine;
-pub(crate) mod toolchain;
-
 pub use engine::required_engine;
-pub use unsupported::link_rejection;
+use interfaces::PLAIN_FUNCTIONS;
+
+/// The first line of each function's documentation, by `interface.function`.
+pub type Docs = BTreeMap<String, String>;
 
 /// The bytes of a component, with its WIT for users.
 pub struct Inspected<'a> {
@@ -53,7 +57,7 @@ pub fn inspect(bytes: &[u8]) -> Result<Inspected<'_>, Rejection> {
 }
 
 /// Does the same, and takes the comments of the WIT from a folder.
-pub(crate) fn inspect_with_comments<'a>(
+pub fn inspect_with_comments<'a>(
     bytes: &'a [u8],
     wit_folder: Option<&Path>,
 ) -> Result<Inspected<'a>, Rejection> {
@@ -64,58 +68,6 @@ pub(crate) fn inspect_with_comments<'a>(
     check_sections(&component)?;
     release_candidate::rename(&mut component);
     extract_wit(component, wit_folder)
-}
-
-/// Rejects components that compile and link but cannot be called.
-pub fn check_servable(artifact: &Artifact) -> Result<(), Rejection> {
-    if !artifact.http && artifact.callable_functions().next().is_none() {
-        return Err(uncallable(artifact));
-    }
-    for import in artifact
-        .imports
-        .iter()
-        .filter(|import| import.kind == ImportKind::Handler)
-    {
-        let mut functions = import.functions.iter();
-        if let Some((function, obstacle)) = functions.find_map(|f| Some((f, f.ty.remote_call_obstacle()?))) {
-            return Err(Rejection::new(
-                format!(
-                    "it imports `{}` of `{}`, which has {obstacle} in its type; that cannot be passed between handlers",
-                    function.path.function, import.name
-                ),
-                COMPOSE_IMPORT_REMEDY,
-            ));
-        }
-        if import.resources {
-            return Err(Rejection::new(
-                format!(
-                    "it imports `{}`, which has resources; those cannot be passed between handlers",
-                    import.name
-                ),
-                COMPOSE_IMPORT_REMEDY,
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Explains why a component has nothing that can be called.
-fn uncallable(artifact: &Artifact) -> Rejection {
-    let mut functions = artifact.exports.iter().flat_map(|export| &export.functions);
-    let local = functions.find_map(|function| {
-        let reason = format!(
-            "none of its functions can be called from outside: `{}` has {} in its type, which cannot be passed between \
-             handlers",
-            function.path, function.call_obstacle?
-        );
-        Some(Rejection::new(reason, COMPOSE_EXPORT_REMEDY))
-    });
-    artifact.left_out.first().cloned().or(local).unwrap_or_else(|| {
-        Rejection::new(
-            "it exports no function and does not serve HTTP, so it cannot be called",
-            "export a function or an interface in its world",
-        )
-    })
 }
 
 /// Detects the format of a file by its first bytes.

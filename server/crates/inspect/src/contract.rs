@@ -9,7 +9,7 @@ use wit_parser::{
     Docs, Function, Handle, InterfaceId, Resolve, Type, TypeDefKind, TypeId, TypeOwner, WorldId, WorldItem,
 };
 
-use crate::artifact::{PLAIN_FUNCTIONS, is_build_hook, served_name};
+use crate::interfaces::{PLAIN_FUNCTIONS, is_build_hook, served_name};
 
 /// The maximum depth of nested types. WIT has no recursive types, but a file may contain very deep ones.
 const DEPTH_MAX: usize = 64;

@@ -8,7 +8,7 @@ use cleave_protocol::InterfaceName;
 use wit_parser::{Docs, Resolve, TypeDefKind, TypeId, TypeOwner, WorldId, WorldItem};
 
 use super::contract::{docs, plain_functions};
-use crate::artifact::{PLAIN_FUNCTIONS, is_build_hook, served_name};
+use crate::interfaces::{PLAIN_FUNCTIONS, is_build_hook, served_name};
 
 /// Returns the interfaces that a world exports, except those of `wasi`.
 pub(super) fn interfaces(resolve: &Resolve, world: WorldId) -> Vec<Arc<Interface>> {

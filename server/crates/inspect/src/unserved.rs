@@ -5,9 +5,7 @@ use cleave_call::rejection::Rejection;
 use cleave_componentize::old_spin_http;
 use cleave_protocol::InterfaceName;
 
-use super::{PLAIN_FUNCTIONS, served_name};
-use crate::host::names::NAMES;
-use crate::host::wasi::has_released_version;
+use crate::interfaces::{COMPOSE_EXPORT_REMEDY, NAMES, PLAIN_FUNCTIONS, has_released_version, served_name};
 
 /// The interfaces with which WASI serves HTTP and runs programs.
 const ENTRY_POINTS: [&str; 3] = ["wasi:http/incoming-handler", "wasi:http/handler", "wasi:cli/run"];
@@ -15,7 +13,7 @@ const ENTRY_POINTS: [&str; 3] = ["wasi:http/incoming-handler", "wasi:http/handle
 const SPIN_HTTP: [&str; 2] = ["fermyon:spin/inbound-http", "inbound-http"];
 
 /// Returns the reason why an exported interface is left out, with the remedy.
-pub(crate) fn reason(name: &str) -> Option<Rejection> {
+pub fn reason(name: &str) -> Option<Rejection> {
     if is_old_spin_http(name) {
         return Some(old_spin_http(name));
     }
@@ -32,10 +30,9 @@ pub(crate) fn reason(name: &str) -> Option<Rejection> {
             "and Cleave does not have this version",
             "build it with tools for a released version of WASI 0.2 or 0.3",
         ),
-        Some(other) if other.starts_with("wasi:http/") || other.starts_with("wasi:cli/") => (
-            "which only the host provides to handlers",
-            super::COMPOSE_EXPORT_REMEDY,
-        ),
+        Some(other) if other.starts_with("wasi:http/") || other.starts_with("wasi:cli/") => {
+            ("which only the host provides to handlers", COMPOSE_EXPORT_REMEDY)
+        }
         Some(_) => return None,
     };
     Some(Rejection::new(format!("it exports `{name}`, {why}"), remedy))

@@ -3,12 +3,11 @@
 //! A component needs it if it has an `async func`, uses the async ABI, or has a stream or future type. It also needs it
 //! if it imports an interface of WASI 0.3, which only that engine provides.
 
+use cleave_protocol::api::handlers::Engine as EngineKind;
 use wasmparser::{
     CanonicalFunction, CanonicalOption, ComponentDefinedType, ComponentType, ComponentTypeDeclaration,
     InstanceTypeDeclaration, Parser, Payload,
 };
-
-use crate::engine::EngineKind;
 
 /// Returns the engine that a component needs. An unreadable component gets the sync engine, which then reports the
 /// error.

@@ -1,14 +1,14 @@
 //! Rejects WebAssembly features, imports and exports that Cleave cannot link, each by its name and with a remedy. Pure.
 //!
 //! The engine also rejects such components, but only after their compilation and in terms of its linker. An interface
-//! that Cleave does not have is no reason: see `host/unsupported.rs`.
+//! that Cleave does not have is no reason: see `host/unsupported.rs` of the runtime.
 
 use cleave_call::rejection::Rejection;
 use wasmparser::{CanonicalFunction, CanonicalOption, Parser, Payload, TypeRef};
 use wit_parser::{Resolve, WorldId, WorldItem};
 
-use crate::artifact::{Artifact, unserved};
-use crate::host::wasi::is_base_interface;
+use crate::interfaces::is_base_interface;
+use crate::unserved;
 
 /// Rejects a section of a core module that needs threads.
 pub(super) fn check_section(section: &Payload<'_>) -> Result<(), Rejection> {
@@ -87,28 +87,9 @@ fn uses_utf16(component: &[u8]) -> bool {
     })
 }
 
-/// Explains why the engine could not link a component. `error` is the engine's own message.
-pub fn link_rejection(artifact: &Artifact, error: &str) -> Rejection {
-    let mut imports = artifact.imports.iter();
-    let import = imports.find(|import| error.contains(&format!("`{}`", import.name)));
-    match import {
-        Some(import) => Rejection::new(
-            format!(
-                "it imports `{}`, but Cleave has another version of this interface, or functions of other types",
-                import.name
-            ),
-            "build it with a current version of its tools and their WIT; `CLEAVE_LOG=debug` shows the difference",
-        ),
-        None => Rejection::new(
-            "its imports do not match those of Cleave",
-            "import only interfaces of the host or of other handlers; `CLEAVE_LOG=debug` shows the difference",
-        ),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use crate::inspect::inspect;
+    use crate::inspect;
 
     fn rejection(text: &str) -> String {
         let bytes = wat::parse_str(text).unwrap_or_else(|error| panic!("{error}\n{text}"));

@@ -6,7 +6,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tempfile::TempDir;
 
 use super::*;
-use crate::inspect::{inspect, inspect_with_comments};
+use crate::{inspect, inspect_with_comments};
 
 const WIT: &str = "package test:bank@1.0.0;
     /// C-types
