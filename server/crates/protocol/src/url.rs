@@ -1,6 +1,10 @@
-//! Percent-encoding of texts in URLs and forms.
+//! Percent-encoding of texts in URLs and forms, and the tokens in their paths.
+
+mod tokens;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+pub use tokens::{looks_like_token, without_tokens};
 
 /// Characters to encode in a segment of a path or a value of a query: all but the unreserved ones of RFC 3986.
 pub const VALUE: &AsciiSet = &NON_ALPHANUMERIC
