@@ -59,7 +59,7 @@ pub(super) struct CheckArgs {
     #[arg(long, value_name = "FILE|HANDLER")]
     against: Option<String>,
 
-    /// Address of that node [default: CLEAVE_SERVER, or http://127.0.0.1:7070]
+    /// Address of that node [default: CLEAVE_SERVER, or this project's node]
     #[arg(long, value_name = "URL", requires = "against", value_parser = super::client::server)]
     server: Option<String>,
 
@@ -80,8 +80,6 @@ struct ValidComponent {
     name: HandlerName,
     accepted: LoadedComponent,
     terms: HandlerPolicy,
-    /// True if an instance can answer only one HTTP request.
-    is_single_use: bool,
     composition: Option<Composition>,
     crash: Option<Crash>,
 }
@@ -133,7 +131,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let mut with_rules = Config::clone(&config);
     with_rules.edges = resolved.rules;
 
-    let problems = resolve_policies(&config, &with_rules.edges, &known).problems;
+    let problems = resolve_policies(&config, &with_rules.edges, &known, &config.wiring()).problems;
     let sections = config.public_sections()?;
     let exported = valid(&checked).flat_map(|good| good.accepted.exports.iter().map(|wit| (&good.name, wit)));
     let report = Report {
@@ -211,7 +209,6 @@ fn check_file(runtime: &Runtime, file: &Path, config: &Config) -> Result<ValidCo
         name,
         accepted,
         terms,
-        is_single_use: false,
         composition,
         crash: None,
     })

@@ -1,4 +1,4 @@
-//! `cleave deploy`: sends components to a running node, and waits until each one serves.
+//! `cleave deploy`: sends components to a running node in one request, and waits until all of them serve.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,6 +10,7 @@ use cleave_node::folder::handler_name;
 use cleave_node::quoted;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::composition::DeployQuery;
+use cleave_protocol::api::deployment::{DeploymentQuery, WasmForm, rejected_handler};
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{Handler, NextStepKind};
 use cleave_protocol::api::next_steps::describe_steps;
@@ -22,19 +23,19 @@ use super::ls::warnings;
 use super::output::{eprint_line, list, prefixed, print, print_json};
 
 /// Time in which the node must have compiled a component.
-const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
+const COMPILE_TIMEOUT: Duration = cleave_runtime::job::DURATION_MAX;
 
 /// Arguments of `cleave deploy`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The node keeps the file in its handlers folder. A new version replaces the previous one without a failed call. If the
-node rejects a file, the previous version keeps serving, and the remaining files are not sent. The output says how to
-reach each handler, and what it lacks.
+node rejects one file, it deploys none, and the previous versions keep serving. The output says how to reach each
+handler, and what it lacks.
 
 EXAMPLES:
   cleave deploy cart.wasm                 as the handler `cart`
   cleave deploy out/app.wasm --name cart
-  cleave deploy stock.wasm shop.wasm      one after the other
+  cleave deploy stock.wasm shop.wasm      both, or neither
   cleave deploy app.wasm --parts          a composed file, as one handler for each part
   cleave canary start cart cart.wasm      give it only a share of the calls")]
 pub(super) struct DeployArgs {
@@ -59,7 +60,6 @@ pub(super) struct DeployArgs {
 }
 
 pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
-    // A mistake in one argument must not leave a part of the files deployed.
     let mut components = Vec::new();
     for file in &args.files {
         let name = args.name.clone().unwrap_or_else(|| handler_name(file));
@@ -72,21 +72,11 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
     }
 
     let client = args.remote.client();
-    let query = DeployQuery {
-        migrate: args.migrate.then_some(true),
-        ..DeployQuery::new(args.parts)
-    };
+    let handlers = send(&client, args, components).await?;
     let mut deployed = BTreeMap::new();
     let mut responses = BTreeMap::new();
-    for (file, (name, component)) in args.files.iter().zip(components) {
-        let handler = upload(&client, &name, component, &query)
-            .await
-            .map_err(|error| match error {
-                Error::Api(error @ ApiError::Refused(_)) => {
-                    failed!("`{}`: {error}", file.display())
-                }
-                other => other,
-            })?;
+    for (file, handler) in args.files.iter().zip(handlers) {
+        let name = handler.name.clone();
         if !args.remote.json {
             print(&applied_migrations(&handler))?;
             let is_renamed = !file.ends_with(name.default_file_name());
@@ -109,7 +99,7 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
         responses.insert(name, handler);
     }
 
-    // Only now it is known which imports stay missing.
+    // The response lacks the parts.
     let mut handlers = Vec::new();
     for handler in client.fetch(&endpoints::HANDLERS).await?.items {
         if deployed.contains_key(handler.part_of.as_ref().unwrap_or(&handler.name)) {
@@ -141,6 +131,42 @@ pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
         eprint_line(&format!("warning: {warning}"));
     }
     Ok(())
+}
+
+/// Deploys the components, and returns their handlers in the same order.
+async fn send(
+    client: &Client,
+    args: &DeployArgs,
+    mut components: Vec<(HandlerName, Vec<u8>)>,
+) -> Result<Vec<Handler>, Error> {
+    let migrate = args.migrate.then_some(true);
+    if let [(name, component)] = &mut components[..] {
+        let query = DeployQuery {
+            migrate,
+            ..DeployQuery::new(args.parts)
+        };
+        return match upload(client, name, std::mem::take(component), &query).await {
+            Err(Error::Api(error @ ApiError::Refused(_))) => {
+                Err(failed!("`{}`: {error}", args.files[0].display()))
+            }
+            outcome => Ok(vec![outcome?]),
+        };
+    }
+
+    let names = components.iter().map(|(name, _)| name);
+    let query = DeploymentQuery {
+        migrate,
+        ..DeploymentQuery::with_parts(names.filter(|_| args.parts))
+    };
+    upload_all(client, &components, &query)
+        .await
+        .map_err(|error| match rejected_file(error, &components) {
+            (Some(index), error) => failed!(
+                "no file was deployed, because of `{}`: {error}",
+                args.files[index].display()
+            ),
+            (None, error) => error.into(),
+        })
 }
 
 /// Returns one line for each migration that the deployment of a handler has applied.
@@ -177,4 +203,34 @@ pub(super) async fn upload(
     Ok(client
         .upload(&endpoint, "application/wasm", component.into())
         .await?)
+}
+
+/// Deploys all components or none, and returns their handlers in the same order when they serve.
+pub(super) async fn upload_all(
+    client: &Client,
+    components: &[(HandlerName, Vec<u8>)],
+    query: &DeploymentQuery,
+) -> Result<Vec<Handler>, ApiError> {
+    let client = client.waiting(COMPILE_TIMEOUT * components.len() as u32);
+    let endpoint = endpoints::DEPLOY_HANDLERS.query(query);
+    let form = WasmForm::new(rand::random());
+    let body = form.encode(components).into();
+    Ok(client.upload(&endpoint, &form.content_type(), body).await?.items)
+}
+
+/// Splits an error of [`upload_all`] into the position of the rejected component, if it names one, and the reason.
+pub(super) fn rejected_file(
+    mut error: ApiError,
+    components: &[(HandlerName, Vec<u8>)],
+) -> (Option<usize>, ApiError) {
+    let ApiError::Refused(problem) = &mut error else {
+        return (None, error);
+    };
+
+    let rejected = rejected_handler(problem);
+    let index = components
+        .iter()
+        .position(|(name, _)| Some(name.as_str()) == rejected);
+    problem.pointer = None;
+    (index, error)
 }

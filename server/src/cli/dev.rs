@@ -5,7 +5,6 @@
 //! version before keeps serving. A change of `cleave.toml` restarts the node, because it reads its settings only once.
 
 mod activity;
-mod batch;
 mod session;
 mod start;
 
@@ -22,7 +21,7 @@ use cleave_project::{CONFIG, Project, wit_deps};
 use cleave_protocol::HandlerName;
 
 use super::client;
-use super::error::{Error, INTERRUPTED};
+use super::error::Error;
 use super::output::{eprint_line, list, print, write_with_folders};
 use session::{Session, Target};
 
@@ -120,7 +119,7 @@ async fn until_signal<T>(
 ) -> Result<T, Error> {
     tokio::select! {
         biased;
-        () = signals.next() => Err(Error::Exited(INTERRUPTED as u8)),
+        () = signals.next() => Err(Error::Interrupted),
         result = step => result,
     }
 }

@@ -1,11 +1,14 @@
 //! Adding, changing and deleting handler files, valid and invalid ones.
 
+#[cfg(target_os = "linux")]
+mod costly_files;
 mod file_names;
 mod given_files;
 mod grants;
 mod interrupted;
 mod last_good;
 mod next_steps;
+pub(crate) mod together;
 
 use cleave_protocol::api::handlers::{Handler, HandlerState};
 use http::Method;
@@ -499,10 +502,10 @@ fn rejects_incompatible_versions_and_keeps_the_old_one() {
 
 #[test]
 #[ignore = "needs components"]
-fn first_handler_by_name_wins_an_interface() {
+fn first_exporter_keeps_an_interface_until_it_is_removed() {
     let home = Home::with(&["examples/hello"]).start();
-    home.install_component("zweite", "examples/hello");
-    let second = home.wait_serving("zweite");
+    home.install_component("another", "examples/hello");
+    let second = home.wait_serving("another");
     let shadowed_by = |handler: &Handler| {
         handler.exports[0]
             .shadowed_by
@@ -513,16 +516,16 @@ fn first_handler_by_name_wins_an_interface() {
     assert_eq!(second.warnings, [""; 0]);
     assert_eq!(shadowed_by(&home.wait_serving("hello")), None);
     let by_name: Value = home
-        .call(&format!("zweite@{HELLO}"), "greet", &json!(["Ada"]))
+        .call(&format!("another@{HELLO}"), "greet", &json!(["Ada"]))
         .expect();
     assert_eq!(by_name["result"], json!("Hello, Ada!"));
     let calls = |name: &str| home.wait_serving(name).stats.calls;
-    let before = (calls("hello"), calls("zweite"));
+    let before = (calls("hello"), calls("another"));
     greeting(&home);
-    assert_eq!((calls("hello"), calls("zweite")), (before.0 + 1, before.1));
+    assert_eq!((calls("hello"), calls("another")), (before.0 + 1, before.1));
 
     std::fs::remove_file(home.folder().join("hello.wasm")).expect("the file goes");
-    home.wait_handler("zweite", "out of the shadow", |handler| {
+    home.wait_handler("another", "out of the shadow", |handler| {
         shadowed_by(handler).is_none()
     });
     assert_eq!(greeting(&home), json!("Hello, Ada!"));

@@ -4,6 +4,7 @@ mod restart;
 
 use std::collections::BTreeSet;
 
+use cleave_protocol::api::deployment::WasmForm;
 use cleave_protocol::api::endpoint::{Endpoint, Route};
 use cleave_protocol::api::endpoints;
 use serde_json::{Value, json};
@@ -185,6 +186,13 @@ impl Checker<'_> {
         self.get(&endpoints::END_EXPERIMENT.at(id));
     }
 
+    fn check_deployment(&mut self) {
+        let form = WasmForm::new(7);
+        let body = form.encode(&[("currency".parse().expect("a name"), read_component("currency"))]);
+        let request = Req::to(&endpoints::DEPLOY_HANDLERS).body(&form.content_type(), body);
+        self.exchange(endpoints::DEPLOY_HANDLERS.route, request, &Value::Null);
+    }
+
     fn check_canary(&mut self) {
         // A custom section gives the same code another version.
         let file = [&read_component("currency")[..], b"\0\x02\x01v"].concat();
@@ -253,6 +261,7 @@ fn responses_fit_their_schemas() {
     });
     checker.check_trace(&trace.trace_id.to_string());
     checker.check_changes();
+    checker.check_deployment();
     checker.check_canary();
     checker.check_experiment();
     checker.get(&endpoints::HANDLER.at("checkout"));

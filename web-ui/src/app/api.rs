@@ -7,6 +7,7 @@ use std::borrow::Borrow;
 
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::calls::{CallReply, CallRequest};
+use cleave_protocol::api::deployment::WasmForm;
 use cleave_protocol::api::endpoint::Endpoint;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::problem::Problem;
@@ -17,7 +18,7 @@ use serde::de::DeserializeOwned;
 use wasm_bindgen::prelude::Closure;
 use wasm_bindgen::{JsCast, JsValue};
 use wasm_bindgen_futures::JsFuture;
-use web_sys::{AbortSignal, ProgressEvent, RequestInit, Response, XmlHttpRequest};
+use web_sys::{AbortSignal, Blob, File, ProgressEvent, RequestInit, Response, XmlHttpRequest};
 
 use super::navigation;
 use crate::format::escape_bidi;
@@ -86,19 +87,50 @@ pub async fn send<Q, B: Serialize, R: DeserializeOwned>(
 }
 
 /// Uploads a file. `progress` receives the share that was sent, from 0 to 1.
-///
-/// The file is read first, so that one that was changed or deleted is not reported as a server error.
 pub async fn upload<Q, B, T: DeserializeOwned>(
     endpoint: &Endpoint<Q, B, T>,
     media_type: &str,
-    file: &web_sys::File,
+    file: &File,
+    progress: impl Fn(f64) + 'static,
+) -> Result<T, Problem> {
+    let pieces = js_sys::Array::of1(&read_file(file).await?);
+    send_pieces(endpoint, media_type, &pieces, progress).await
+}
+
+/// Uploads one component for each handler in one request.
+pub async fn upload_form<Q, T: DeserializeOwned>(
+    endpoint: &Endpoint<Q, WasmForm, T>,
+    files: &[(HandlerName, File)],
+    progress: impl Fn(f64) + 'static,
+) -> Result<T, Problem> {
+    let form = WasmForm::new(js_sys::Math::random().to_bits());
+    let pieces = js_sys::Array::new();
+    for (name, file) in files {
+        pieces.push(&JsValue::from_str(&form.field_start(name)));
+        pieces.push(&read_file(file).await?);
+        pieces.push(&JsValue::from_str(WasmForm::FIELD_END));
+    }
+    pieces.push(&JsValue::from_str(&form.end()));
+    send_pieces(endpoint, &form.content_type(), &pieces, progress).await
+}
+
+/// A file is read before it is sent, so that one that was changed or deleted is not reported as a server error.
+async fn read_file(file: &File) -> Result<JsValue, Problem> {
+    JsFuture::from(file.array_buffer())
+        .await
+        .map_err(|_| unreadable_file(&file.name()))
+}
+
+/// Sends texts and buffers as one body.
+async fn send_pieces<Q, B, T: DeserializeOwned>(
+    endpoint: &Endpoint<Q, B, T>,
+    media_type: &str,
+    pieces: &js_sys::Array,
     progress: impl Fn(f64) + 'static,
 ) -> Result<T, Problem> {
     let method = endpoint.route.method;
     let url = endpoint.url();
-    let bytes = JsFuture::from(file.array_buffer())
-        .await
-        .map_err(|_| unreadable_file(&file.name()))?;
+    let body = Blob::new_with_buffer_source_sequence(pieces).map_err(network_error)?;
     let sender = XmlHttpRequest::new().map_err(network_error)?;
     sender.open(method, url).map_err(network_error)?;
     sender
@@ -118,9 +150,7 @@ pub async fn upload<Q, B, T: DeserializeOwned>(
         sender.set_ontimeout(Some(&done));
         sender.set_onloadend(Some(&done));
     });
-    sender
-        .send_with_opt_buffer_source(Some(bytes.unchecked_ref()))
-        .map_err(network_error)?;
+    sender.send_with_opt_blob(Some(&body)).map_err(network_error)?;
     let end: ProgressEvent = JsFuture::from(ended)
         .await
         .map_err(network_error)?
@@ -149,7 +179,7 @@ pub fn problem_text(problem: impl Borrow<Problem>) -> String {
 
 /// Converts an error response into a problem. If the session has ended, the user has to log in again.
 fn problem_from_response(text: &str, status: u16, request: &str) -> Problem {
-    if status == 401 && navigation::is_remote() {
+    if status == 401 {
         navigation::log_in();
     }
     serde_json::from_str(text).unwrap_or_else(|_| {

@@ -31,12 +31,14 @@ mod predictions;
 mod proposals;
 mod queues;
 mod recorded_calls;
+mod runs;
 mod schedules;
 mod tokens;
 mod topics;
 mod trace_view;
 mod traces;
 mod typed_router;
+mod wasm_form;
 
 use std::sync::Arc;
 
@@ -62,6 +64,9 @@ use crate::ApiError;
 
 /// What most functions of the API return.
 type JsonResult<T> = Result<Json<T>, ApiError>;
+
+/// Media type of a document with one JSON value per line.
+const JSON_LINES: &str = "application/x-ndjson";
 
 /// Returns the router for all paths on the UI's port.
 pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>, guard: AccessGuard) -> Router {
@@ -105,6 +110,7 @@ fn node_routes() -> Router<AppState> {
         .serve(endpoints::HANDLERS, handlers::list)
         .serve(endpoints::HANDLER, handlers::show)
         .serve(endpoints::DEPLOY_HANDLER, handlers::put)
+        .serve(endpoints::DEPLOY_HANDLERS, handlers::put_all)
         .serve(endpoints::DELETE_HANDLER, handlers::delete)
         .serve(endpoints::HANDLER_LOGS, logs::of_handler)
         .serve(endpoints::RESTART_HANDLER, control(HandlerAction::Restart))
@@ -115,6 +121,7 @@ fn node_routes() -> Router<AppState> {
         .serve(endpoints::DELETE_LAB, labs::delete)
         .serve(endpoints::CALL, calls::call)
         .serve(endpoints::CALL_IN_PACKAGE, calls::call)
+        .serve(endpoints::RUN_PROGRAM, runs::start)
         .serve(endpoints::RECORDED_CALLS, recorded_calls::list)
         .serve(endpoints::RECORDED_CALLS_IN_PACKAGE, recorded_calls::list)
         .serve(endpoints::MEASURE_CALL, call_measurements::measure)

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - Every request has a limit in size and time. Connections are those of `cleave-ingress`.
 //! - Only [`ApiError`] chooses the status of a failure.
-//! - Requests to the UI's port come from this machine or from a user (`access_guard`), and from Cleave's own pages or
+//! - Requests to the UI's port come from the node's owner or from a token's holder (`access_guard`), and from Cleave's own pages or
 //!   from programs (`request_guard`). Only health checks are open to everyone.
 //! - On shutdown, requests in progress finish within a time limit, and event streams end at once.
 //! - The CPU time of this listener is not the application's (`cleave_common::api_cpu`), except for calls of handlers.
@@ -18,6 +18,7 @@ mod api;
 mod assets;
 #[cfg(test)]
 mod compat_tests;
+mod deployment;
 mod edge_list;
 mod error;
 mod events;
@@ -33,6 +34,7 @@ mod login;
 mod map;
 mod metrics;
 mod otlp;
+mod program_outputs;
 mod recent_requests;
 mod request_guard;
 mod route_roles;
@@ -46,13 +48,16 @@ mod test_harness;
 mod tests;
 #[cfg(test)]
 mod tls_tests;
+mod trace_effects;
 mod trace_search;
 mod work_streams;
 
 use std::sync::Arc;
 
+pub use deployment::{DeployError, Deployment, HandlerFile};
 pub use error::ApiError;
 pub use otlp::{OtlpReceiver, serve_otlp};
+pub use program_outputs::ProgramOutputs;
 pub use recent_requests::RecentRequests;
 
 use bytes::Bytes;
@@ -66,7 +71,6 @@ use cleave_placement::cluster;
 use cleave_placement::cluster::access::Access;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::canaries::{Canary, CanarySettings};
-use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::doctor::TestedConnection;
 use cleave_protocol::api::edges::{Delivery, Edge};
 use cleave_protocol::api::event_log::{EventLogQuery, LifecycleEvent};
@@ -126,12 +130,16 @@ pub struct Context {
     pub home: Arc<dyn HomeApi>,
     /// The machines of the cluster, if there is one.
     pub machines: Option<Arc<dyn MachineApi>>,
-    /// Users on other machines. `None` if only programs on this machine can reach the UI.
-    pub access: Option<Arc<Access>>,
+    /// Decides who may use the API.
+    pub access: Arc<Access>,
     /// Receives and converts the spans of other programs.
     pub otlp: Arc<OtlpReceiver>,
     /// The WebSocket connections of the ingress.
     pub websockets: Arc<WebsocketService>,
+    /// The output of the programs that clients run.
+    pub program_outputs: Arc<ProgramOutputs>,
+    /// The tasks of requests that go on while their response is sent.
+    pub tasks: Tasks,
 }
 
 impl Context {
@@ -193,13 +201,8 @@ pub trait HomeApi: HomeState {
     /// Ends the instances of a handler on all nodes, as a crash would. Returns false if it runs nowhere.
     fn kill_handler(&self, name: HandlerName) -> BoxFuture<'_, bool>;
 
-    /// Deploys a component and waits until it serves or is rejected.
-    fn put_handler(
-        &self,
-        name: HandlerName,
-        file: Bytes,
-        query: DeployQuery,
-    ) -> BoxFuture<'_, Result<Handler, Rejection>>;
+    /// Deploys components, and returns their handlers in the same order when all of them serve.
+    fn put_handlers(&self, deployment: Deployment) -> BoxFuture<'_, Result<Vec<Handler>, DeployError>>;
 
     /// Returns the running or the last canary of each handler.
     fn canaries(&self) -> Vec<Canary>;
@@ -290,7 +293,7 @@ pub async fn serve_ui(listener: Listener, context: Arc<Context>, tasks: Tasks) {
     let hub = events::Hub::start(Arc::clone(&context), &tasks);
     let guard = AccessGuard {
         port,
-        access: context.access.clone(),
+        access: Arc::clone(&context.access),
         public_url: context.home.status().ui_url,
         proxies: Arc::clone(&listener.proxies),
         tasks: tasks.clone(),

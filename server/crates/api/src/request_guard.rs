@@ -1,9 +1,9 @@
 //! Protects the UI's port from foreign web pages. Any page can send requests to loopback, and DNS rebinding makes them
 //! same-origin. Therefore:
 //!
-//! - Every request of this machine must have a loopback `Host` (otherwise 421).
+//! - Every request of the node's owner must have a loopback `Host` (otherwise 421).
 //! - A request that can change something must come from a page on the same port, if it has an `Origin` (otherwise 403).
-//! - A body must be JSON or WebAssembly, which HTML forms cannot send (otherwise 415).
+//! - A body must be JSON, WebAssembly or the form of a `PATCH`, which HTML forms cannot send (otherwise 415).
 //!
 //! The port in `Host` can differ from the listener's port, because `ssh -L`, dev containers and editors forward ports.
 //! A page of another local program still has another port than the one in `Host`.
@@ -11,6 +11,7 @@
 use std::fmt;
 
 use cleave_ingress::headers::{has_media_type, loopback_port};
+use cleave_protocol::api::deployment::WasmForm;
 use http::header::{CONTENT_LENGTH, HOST, ORIGIN, TRANSFER_ENCODING};
 use http::uri::Authority;
 use http::{HeaderMap, Method, Uri};
@@ -48,7 +49,7 @@ pub(super) fn is_read(method: &Method) -> bool {
     matches!(*method, Method::GET | Method::HEAD)
 }
 
-/// Checks a request of a program on this machine.
+/// Checks a request of the node's owner.
 pub(super) fn check(method: &Method, uri: &Uri, headers: &HeaderMap, own: LocalUrl) -> Result<(), ApiError> {
     let host_port = check_host(uri, headers, own)?;
     check_origin(method, headers, |origin| {
@@ -125,6 +126,10 @@ pub(super) fn check_content_type(method: &Method, uri: &Uri, headers: &HeaderMap
             .get(CONTENT_LENGTH)
             .is_some_and(|length| length.as_bytes() != b"0");
     if *method == Method::DELETE && !has_body {
+        return Ok(());
+    }
+    // An HTML form can have this type, but not this method.
+    if *method == Method::PATCH && has_media_type(headers, WasmForm::MEDIA_TYPE) {
         return Ok(());
     }
     if has_media_type(headers, APPLICATION_JSON) || has_media_type(headers, APPLICATION_WASM) {

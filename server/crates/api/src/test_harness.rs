@@ -14,7 +14,6 @@ use cleave_grpc::public::PublicApi;
 use cleave_ingress::{CallableFunction, IngressRoutes, serve_ingress};
 use cleave_placement::cluster::{ClusterStore, FileStorage};
 use cleave_placement::{Inventory, ReconcilerInput};
-use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::edges::Delivery;
 use cleave_protocol::api::event_log::EventKind;
 use cleave_protocol::api::handlers::{Export, Function, HandlerAction, HandlerState, Remotability};
@@ -365,18 +364,14 @@ impl HomeApi for FakeHome {
         Box::pin(std::future::ready(wanted == name("till")))
     }
 
-    fn put_handler(
-        &self,
-        _: HandlerName,
-        bytes: Bytes,
-        _: DeployQuery,
-    ) -> BoxFuture<'_, Result<Handler, Rejection>> {
-        let outcome = if bytes.starts_with(b"\0asm") {
-            Ok(self.till_handler())
-        } else {
-            Err(Rejection::new("it is not WebAssembly", "build a component"))
+    fn put_handlers(&self, deployment: Deployment) -> BoxFuture<'_, Result<Vec<Handler>, DeployError>> {
+        let deploy = |file: &HandlerFile| {
+            if file.bytes.starts_with(b"\0asm") {
+                return Ok(self.till_handler());
+            }
+            Err(Rejection::new("it is not WebAssembly", "build a component").into())
         };
-        Box::pin(async move { outcome })
+        Box::pin(std::future::ready(deployment.files.iter().map(deploy).collect()))
     }
 
     fn labs(&self) -> Vec<Lab> {
@@ -479,7 +474,7 @@ async fn open_stores(
     (traces, queues, logs)
 }
 
-async fn open_access(folder: &Path, clock: &Clock, tasks: &Tasks) -> Arc<Access> {
+pub async fn open_access(folder: &Path, clock: &Clock, tasks: &Tasks) -> Arc<Access> {
     let storage = FileStorage::new(&folder.join("cluster.json"));
     let cluster = ClusterStore::open(Arc::new(storage)).await.unwrap();
     Access::start(cluster, [7; 32], &folder.join("audit.log"), clock.clone(), tasks)
@@ -541,6 +536,8 @@ impl Harness {
             recorder,
             sampler,
             policies: Arc::new(NoPolicies),
+            program_outputs: Arc::default(),
+            tasks: tasks.clone(),
             call_tokens: Arc::clone(&of_ingress.call_tokens),
             recent_requests: Arc::default(),
             traces: traces.clone(),
@@ -554,7 +551,7 @@ impl Harness {
             consumers,
             home: Arc::clone(&home) as Arc<dyn HomeApi>,
             machines: None,
-            access: Some(access),
+            access,
             otlp: Arc::new(OtlpReceiver::new(traces, Arc::new(SpanConverter::new(clock)))),
         });
         let addresses = [&ui, &ingress].map(|listener| format!("http://{}", listener.local_addr().unwrap()));

@@ -88,6 +88,11 @@ impl Config {
             .with_private(private)
     }
 
+    /// Returns false for a handler that is private or serves only some hosts. `/` would open it to everybody.
+    pub fn may_become_root(&self, handler: &HandlerName) -> bool {
+        !self.ingress.private.contains(handler) && self.ingress_routes().path_to(handler).is_some()
+    }
+
     /// Gives a handler the requests without a route, unless the file names one.
     pub fn set_default_root(&mut self, handler: &HandlerName) {
         if !self.names_root() {
@@ -100,8 +105,8 @@ impl Config {
         handler_refs.any(|named| named.key.starts_with("ingress.root"))
     }
 
-    /// Returns the web handler that gets `/` because the operator has chosen none: the `former` one, or the only one. `web`
-    /// has those of `all` handlers that serve HTTP.
+    /// Returns the handler that gets `/` because the operator has chosen none: the `former` one, the default one, or the only
+    /// web handler. `web` has those of `all` handlers that serve HTTP.
     pub fn implicit_root(
         &self,
         all: &[HandlerName],
@@ -114,14 +119,20 @@ impl Config {
             private,
             ..
         } = &self.ingress;
-        let public = Vec::from_iter(web.iter().filter(|name| !private.contains(*name)));
-        let chosen = former
-            .filter(|former| all.contains(former) && !private.contains(*former))
-            .or_else(|| public.first().copied().filter(|_| public.len() == 1))?;
+        if self.names_root() {
+            return None;
+        }
 
         // For a handler with a route, `/` would be a way around the host and the limit of that route.
-        let has_route = routes.iter().any(|(_, routed)| routed == chosen);
-        (!self.names_root() && !all.contains(root) && !has_route).then(|| chosen.clone())
+        let has_no_route = |name: &&HandlerName| routes.iter().all(|(_, routed)| routed != *name);
+        let public: Vec<_> = web.iter().filter(|name| !private.contains(*name)).collect();
+        let lone = public.first().copied().filter(|_| public.len() == 1);
+        former
+            .filter(|former| all.contains(former) && !private.contains(*former))
+            .filter(has_no_route)
+            .or_else(|| all.contains(root).then_some(root))
+            .or_else(|| lone.filter(has_no_route))
+            .cloned()
     }
 
     /// Returns the rate limits for the listener.

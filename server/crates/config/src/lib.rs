@@ -14,6 +14,7 @@ mod edges;
 mod folders;
 mod grpc;
 mod ingress;
+mod isolation;
 mod listeners;
 mod policies;
 mod quantity;
@@ -61,6 +62,7 @@ pub use edges::{ResolvedRules, known_edges};
 pub use folders::DATA_FOLDERS;
 pub use grpc::PublicSections;
 pub use ingress::Ingress;
+pub use isolation::{Allowed, Isolation, Trial, Withheld};
 pub use policies::PolicySwitches;
 pub use settings::{SettingSource, Tls};
 pub use store::Store;
@@ -123,6 +125,7 @@ pub struct Config {
     pub code: Code,
     pub cluster: Cluster,
     pub tls: Tls,
+    pub isolation: Isolation,
     /// `[dev]` and `[dev.NAME]`: the builds of a project, for `cleave dev`.
     pub dev: Vec<Dev>,
     /// Handlers that have settings, but are deployed only on request: the participants of the labs in a demo.
@@ -133,6 +136,8 @@ pub struct Config {
     pub is_dev: bool,
     /// Handlers whose files `cleave up --parts` takes apart.
     pub given_as_parts: BTreeSet<HandlerName>,
+    /// The handlers of `cleave up FILE…`, if it names several. If one file is rejected, all are.
+    pub given_together: BTreeSet<HandlerName>,
     /// The handlers whose sections have limits or grants, even if only with their default values.
     pub with_terms: BTreeSet<HandlerName>,
     /// The file from which each deployment reads the section of its handler. It need not exist. `cleave dev` has none,
@@ -229,6 +234,13 @@ impl Default for Logs {
 pub struct State {
     /// Durability of writes.
     pub synchronous: Synchronous,
+}
+
+impl State {
+    /// The settings of a node that deletes its data at its end, so that no write needs to wait for the disk.
+    pub const TEMPORARY: Self = Self {
+        synchronous: Synchronous::Normal,
+    };
 }
 
 /// Settings of the object store for handlers.
@@ -365,6 +377,11 @@ impl Config {
         })
     }
 
+    /// Returns the file from which it was loaded.
+    pub fn file(&self) -> Option<&Path> {
+        self.file.as_ref().map(|(file, _)| file.as_path())
+    }
+
     /// Parses the text of a file. Returns all problems, sorted by line.
     pub fn parse(text: &str) -> Result<Self, Vec<Problem>> {
         sections::read(text)
@@ -377,7 +394,8 @@ impl Config {
 
     /// Returns the grants of a handler, or the defaults.
     pub fn grants(&self, handler: &HandlerName) -> Grants {
-        let mut grants = self.grants.get(handler).cloned().unwrap_or_default();
+        let configured = self.grants.get(handler).cloned().unwrap_or_default();
+        let mut grants = self.isolation.restrict(configured);
         let needs_roots = !grants.hosts.is_empty() && self.tls != Tls::default();
         let has_storage = grants.data_folder.is_some() || !grants.databases.is_empty();
         grants.settings = needs_roots || has_storage || self.settings.contains_key(handler);

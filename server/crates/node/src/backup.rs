@@ -11,6 +11,7 @@ mod data_folders;
 mod gaps;
 mod queue_moves;
 mod restore;
+mod revocations;
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -24,6 +25,7 @@ use cleave_protocol::format::size;
 
 use crate::databases::MIGRATED_FOLDER;
 use crate::documents;
+use crate::handlers::LAST_GOOD_FOLDER;
 
 pub use archive::{Content, Gap, Manifest};
 pub use create::{Destination, create};
@@ -55,7 +57,14 @@ fn is_plain_file(name: &str) -> bool {
 fn is_backed_up(name: &str) -> bool {
     let others = [DATABASES, TRACE_DATABASES, FOLDERS].into_iter().flatten();
     let mut names = others.chain(document_names(Backup::BeforeQueues));
-    [OBJECTS, MIGRATED_FOLDER, DATA_FOLDERS, DATABASES_FOLDER].contains(&name)
+    [
+        OBJECTS,
+        LAST_GOOD_FOLDER,
+        MIGRATED_FOLDER,
+        DATA_FOLDERS,
+        DATABASES_FOLDER,
+    ]
+    .contains(&name)
         || is_plain_file(name)
         || names.any(|known| known == name)
 }

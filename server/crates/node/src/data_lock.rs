@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use crate::documents;
+use crate::{data_owner, documents};
 
 /// Suffix after the pid in the lock file of a temporary directory.
 const TEMPORARY_MARK: &str = " temporary";
@@ -20,15 +20,26 @@ pub(super) struct DataLock {
 pub(super) enum LockError {
     #[error("the data directory `{path}` cannot be written: {reason}; choose another one with --data")]
     NotWritable { path: PathBuf, reason: std::io::Error },
+    #[error("an interrupted deployment cannot be undone: {0}; check the permissions of the directory")]
+    Undo(#[from] crate::file_swap::Error),
     #[error(
         "Cleave is already running on `{path}` (pid {pid}); stop it, or choose another directory with --data"
     )]
     AlreadyRunning { path: PathBuf, pid: String },
+    #[error(
+        "`{path}` is not a data directory, and a node would change `{entry}`; choose an empty directory with --data"
+    )]
+    Foreign { path: PathBuf, entry: PathBuf },
 }
 
 impl DataLock {
-    /// Creates the directory if necessary and locks it. Removes the half-written documents of the former holder.
+    /// Creates the directory if necessary and locks it. Removes the half-written documents and deployments of the former holder.
     pub(super) fn acquire(directory: &Path) -> Result<Self, LockError> {
+        if let Some(entry) = data_owner::foreign_entry(directory) {
+            let path = directory.to_owned();
+            return Err(LockError::Foreign { path, entry });
+        }
+
         let failed = |reason| LockError::NotWritable {
             path: directory.to_owned(),
             reason,
@@ -45,6 +56,7 @@ impl DataLock {
         match file.try_lock() {
             Ok(()) => {
                 documents::remove_leftovers(directory);
+                crate::file_swap::recover(&directory.join("handlers"))?;
                 file.set_len(0).and_then(|()| file.rewind()).map_err(failed)?;
                 write!(file, "{}", std::process::id()).map_err(failed)?;
                 Ok(Self { file })
@@ -65,6 +77,11 @@ impl DataLock {
     pub(super) fn mark_temporary(&mut self) -> std::io::Result<()> {
         self.file.write_all(TEMPORARY_MARK.as_bytes())
     }
+}
+
+/// Returns true for the content of a lock file.
+pub(super) fn is_lock(text: &str) -> bool {
+    text.trim_end_matches(TEMPORARY_MARK).parse::<u32>().is_ok()
 }
 
 /// Returns true if a temporary directory is left over from a killed process.

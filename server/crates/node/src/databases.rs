@@ -159,15 +159,10 @@ impl Databases {
                 others.push(database);
             }
         }
-        let can_wait = |database: &Database| !is_replacement || database.migrations.is_none();
 
         // No file runs before all databases are checked. The first one is checked as it migrates.
         for database in migrating.iter().skip(1) {
-            match Box::pin(database.pending()).await {
-                Err(Error::Unreachable(_)) if can_wait(database) => {}
-                Err(error) => return Err(Box::pin(self.reject(database, &error, &[])).await),
-                Ok(_) => {}
-            }
+            self.check_one(database, is_replacement).await?;
         }
 
         let mut migrated = Migrated::default();
@@ -184,7 +179,7 @@ impl Databases {
             migrated.applied.extend(files);
             match outcome {
                 Ok(()) => {}
-                Err(Error::Unreachable(reason)) if can_wait(database) => {
+                Err(Error::Unreachable(reason)) if database.can_wait(is_replacement) => {
                     self.run_later(database, Step::Migrate, &reason);
                 }
                 Err(error) => return Err(Box::pin(self.reject(database, &error, &changes)).await),
@@ -198,6 +193,29 @@ impl Databases {
             Box::pin(self.resume(database, &mut migrated)).await;
         }
         Ok(migrated)
+    }
+
+    /// Fails if a database would refuse [`Self::prepare`] before its first file. Changes nothing.
+    pub(crate) async fn check(
+        &self,
+        names: &[DatabaseName],
+        cause: Cause,
+        is_replacement: bool,
+    ) -> Result<(), Rejection> {
+        for database in self.named(names) {
+            if Box::pin(database.migrates_for(cause)).await {
+                self.check_one(&database, is_replacement).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_one(&self, database: &Database, is_replacement: bool) -> Result<(), Rejection> {
+        match Box::pin(database.pending()).await {
+            Err(Error::Unreachable(_)) if database.can_wait(is_replacement) => Ok(()),
+            Err(error) => Err(Box::pin(self.reject(database, &error, &[])).await),
+            Ok(_) => Ok(()),
+        }
     }
 
     /// Prepares a database for a known component, which serves even if that fails.
@@ -399,6 +417,11 @@ impl Databases {
 }
 
 impl Database {
+    /// Returns true if a version is deployed although the server is down.
+    fn can_wait(&self, is_replacement: bool) -> bool {
+        !is_replacement || self.migrations.is_none()
+    }
+
     /// Keeps the return of a server from applying the files of a version that has been refused or rolled back meanwhile.
     fn cancel_awaited_migration(&self) {
         if let Some(step) = self.awaited.lock().as_mut() {

@@ -1,21 +1,24 @@
 //! `Handlers`: the components in the handlers directory, loaded for placement and the API.
 //!
-//! Each file loads in a task of its own, see `loading.rs`, and its databases migrate after all checks, see
-//! `migration.rs`. After each change, all imports are resolved again.
+//! Each file loads in a task of its own, see `loading.rs`. The files of an upload load together, see `upload.rs`.
+//! Databases migrate after all checks, see `checks.rs` and `migration.rs`. After each change, all imports are resolved again.
 //!
 //! If a new file is rejected or incompatible with its callers, the previous version stays active. A file whose
 //! handler name belongs to another file is listed as rejected, under a similar name, see `file_names.rs`.
 
 mod canaries;
+mod checks;
 mod delivery;
 mod describe;
 mod file_names;
+mod incumbents;
 mod last_good;
 mod loading;
 mod migration;
 mod parts;
 pub(crate) mod public;
 mod section;
+mod start;
 mod stop;
 mod upload;
 
@@ -36,7 +39,7 @@ use cleave_protocol::control::EdgeProvider;
 use cleave_protocol::control::{InstancePolicy, Limits, ServiceRoute};
 use cleave_protocol::{Grants, HandlerName, InterfaceName};
 use cleave_runtime::artifact::Artifact;
-use cleave_runtime::catalog::{self, Artifacts, Resolution, Wiring, compat};
+use cleave_runtime::catalog::{self, Artifacts, Incumbents, Resolution};
 use cleave_runtime::compile_queue::CompileQueue;
 use cleave_runtime::load_component::LoadedComponent;
 use cleave_runtime::{HandlerPolicy, Runtime, grants};
@@ -48,16 +51,19 @@ use super::event_log::EventLog;
 use super::grpc_services::GrpcServices;
 use super::local_node::LocalNode;
 use crate::handler_files::HandlerFiles;
+use checks::{Refusals, Versions};
 use file_names::MisnamedFile;
+pub(crate) use incumbents::PROVIDERS;
 use last_good::LastGood;
-pub(crate) use last_good::last_good_file;
+pub(crate) use last_good::{FOLDER as LAST_GOOD_FOLDER, last_good_file};
 use loading::{Loading, READS_MAX};
 use migration::MigrationState;
 use parts::{InnerImport, InnerPart};
 use public::PublicInterfaces;
 use section::Section;
 pub(crate) use section::SectionReader;
-use upload::{TemporaryFile, Upload};
+use start::{ChangedFile, Phase};
+use upload::{FileIdentity, TemporaryFile};
 
 /// A component that can be served.
 #[derive(Clone)]
@@ -123,6 +129,8 @@ struct Entry {
     is_stopped: bool,
     /// Latest load of the file, until it ends.
     loading: Option<Loading>,
+    /// Set while the file is that of an upload, which has loaded it already.
+    uploaded: Option<FileIdentity>,
     /// For an inner part, the handler of its file.
     part_of: Option<HandlerName>,
 }
@@ -133,10 +141,52 @@ impl Entry {
         self.version.as_ref().filter(|_| !self.is_stopped)
     }
 
+    /// Forgets the former file, and cancels its load.
+    fn end_load(&mut self) {
+        self.loading = None;
+        self.pending_version = None;
+        self.rejection = None;
+        self.migration = MigrationState::Done;
+    }
+
+    /// Adds the version of the file. It is pending if it differs from an active one.
+    fn add_version(
+        &mut self,
+        name: &HandlerName,
+        version: Version,
+        migration: MigrationState,
+        event_log: &EventLog,
+    ) {
+        match &mut self.version {
+            Some(active) if active.artifact().hash == version.artifact().hash => active.renew(version),
+            Some(_) => {
+                self.migration = migration;
+                self.pending_version = Some(version);
+            }
+            None => {
+                let text = format!("version {} deployed", version.short_hash());
+                event_log.record_handler(name, EventKind::HandlerServes, text);
+                self.version = Some(version);
+            }
+        }
+    }
+
+    fn activate_pending(&mut self, name: &HandlerName, event_log: &EventLog) {
+        let Some(newer) = self.pending_version.take() else {
+            return;
+        };
+
+        let version = newer.short_hash();
+        tracing::info!(handler = %name, version, "handler `{name}` has a new version");
+        let text = format!("version {version} replaced the previous one");
+        event_log.record_handler(name, EventKind::HandlerServes, text);
+        self.version = Some(newer);
+    }
+
     /// Returns the instance policy of the active version.
     fn policy(&self, limits: Limits) -> Option<InstancePolicy> {
         let artifact = self.version.as_ref()?.artifact();
-        Some(limits.policy.unwrap_or_else(|| artifact.default_policy()))
+        Some(artifact.policy(limits))
     }
 }
 
@@ -148,8 +198,12 @@ struct HandlerTable {
     resolution: Resolution,
     /// The edges within the files that run as parts.
     inner_providers: BTreeMap<EdgeName, HandlerName>,
-    /// The last upload of each handler, which has migrated the databases. A new handler has no entry yet.
-    uploaded: BTreeMap<HandlerName, Upload>,
+    /// The composed files that run as their parts.
+    files: Vec<cleave_protocol::parts::FileRoute>,
+    incumbents: Incumbents,
+    phase: Phase,
+    /// The files that wait for the check at the start.
+    changed_files: BTreeMap<HandlerName, ChangedFile>,
     /// Handlers and hashes of pending versions whose migrations are to be started.
     due_migrations: Vec<(HandlerName, String)>,
     /// Last known provider of each import, kept after the provider was removed.
@@ -171,24 +225,11 @@ impl HandlerTable {
     }
 
     /// Returns the versions that wait for activation.
-    fn pending_versions(&self) -> Artifacts {
-        self.artifacts(|entry| entry.pending_version.as_ref())
-    }
-
-    fn incompatible_versions(&self, newer: &Artifacts, config: &Config) -> BTreeMap<HandlerName, Rejection> {
-        self.incompatible_with(newer, &self.wiring(config), config)
-    }
-
-    fn incompatible_with(
-        &self,
-        newer: &Artifacts,
-        wiring: &Wiring,
-        config: &Config,
-    ) -> BTreeMap<HandlerName, Rejection> {
-        if newer.is_empty() {
-            return BTreeMap::new();
-        }
-        compat::incompatible_versions(&self.serving(), newer, wiring, &config.ingress.root)
+    fn pending_versions(&self) -> Versions {
+        self.entries
+            .iter()
+            .filter_map(|(name, entry)| Some((name.clone(), entry.pending_version.clone()?)))
+            .collect()
     }
 
     /// Activates the pending versions that fit, and finds the provider of each import.
@@ -208,56 +249,39 @@ impl HandlerTable {
 
     /// Asks for the migrations of the pending versions that are not `refused`. Returns these versions, without the ones
     /// that need a version whose databases are not migrated yet.
-    fn migrated_versions(
-        &mut self,
-        refused: &BTreeMap<HandlerName, Rejection>,
-        config: &Config,
-    ) -> Artifacts {
+    fn migrated_versions(&mut self, refused: &Refusals, config: &Config) -> Versions {
         let mut migrated = self.pending_versions();
-        migrated.retain(|name, artifact| {
+        migrated.retain(|name, version| {
             let entry = self.entries.get_mut(name).filter(|_| !refused.contains_key(name));
             let Some(entry) = entry else { return false };
             if entry.migration == MigrationState::Waiting {
                 entry.migration = MigrationState::Running;
-                self.due_migrations.push((name.clone(), artifact.hash.clone()));
+                self.due_migrations
+                    .push((name.clone(), version.artifact().hash.clone()));
             }
             entry.migration == MigrationState::Done
         });
-        let too_early = self.incompatible_versions(&migrated, config);
+        let too_early = self.refusals(migrated.clone(), config);
         migrated.retain(|name, _| !too_early.contains_key(name));
         migrated
     }
 
     /// Activates all pending versions that are compatible with their callers and have their migrations, in one step.
     fn activate_compatible(&mut self, config: &Config, event_log: &EventLog) {
-        let mut refused = self.incompatible_versions(&self.pending_versions(), config);
+        let mut refused = self.refusals(self.pending_versions(), config);
         let migrated = self.migrated_versions(&refused, config);
         for (name, entry) in &mut self.entries {
-            let Some(newer) = entry.pending_version.take() else {
+            let Some(newer) = &entry.pending_version else {
                 continue;
             };
             let rejection = refused.remove(name);
-            let version = newer.short_hash();
-            match &rejection {
-                None if migrated.contains_key(name) => {
-                    tracing::info!(handler = %name, version, "handler `{name}` has a new version");
-                    event_log.record_handler(
-                        name,
-                        EventKind::HandlerServes,
-                        format!("version {version} replaced the previous one"),
-                    );
-                }
-                Some(reason) if entry.rejection.as_ref() != Some(reason) => {
-                    tracing::warn!(handler = %name, version, "`{}` cannot replace the running version: {reason}", entry.file);
-                    let text = format!("version {version} cannot replace the running version: {reason}");
-                    event_log.record_handler(name, EventKind::HandlerRefused, text);
-                }
-                _ => {}
-            }
             if migrated.contains_key(name) {
-                entry.version = Some(newer);
-            } else {
-                entry.pending_version = Some(newer);
+                entry.activate_pending(name, event_log);
+            } else if let Some(reason) = rejection.as_ref().filter(|_| entry.rejection != rejection) {
+                let version = newer.short_hash();
+                tracing::warn!(handler = %name, version, "`{}` cannot replace the running version: {reason}", entry.file);
+                let text = format!("version {version} cannot replace the running version: {reason}");
+                event_log.record_handler(name, EventKind::HandlerRefused, text);
             }
             entry.rejection = rejection;
         }
@@ -266,6 +290,7 @@ impl HandlerTable {
 
 /// All handlers of a home node.
 pub(super) struct Handlers {
+    data: PathBuf,
     runtime: Arc<Runtime>,
     /// The configuration at the start. Grants, limits and settings are in the section of each version.
     config: Arc<Config>,
@@ -277,6 +302,8 @@ pub(super) struct Handlers {
     table: RwLock<HandlerTable>,
     /// It is never locked together with the table.
     files: Mutex<HandlerFiles>,
+    /// Held while a deployment replaces its files and versions. It is locked first.
+    committing: tokio::sync::Mutex<()>,
     /// The running or the last canary of each handler. It is locked after the table.
     canaries: Mutex<BTreeMap<HandlerName, canaries::Release>>,
     changes: watch::Sender<u64>,
@@ -306,8 +333,10 @@ impl Handlers {
         databases: Databases,
         public: PublicInterfaces,
     ) -> Self {
-        upload::remove_unfinished(&data.join("handlers"));
-
+        let table = HandlerTable {
+            incumbents: PROVIDERS.read(data).unwrap_or_default(),
+            ..HandlerTable::default()
+        };
         let config = Arc::clone(&sections.started);
         let changes = watch::Sender::new(0);
         let edge_rules = RwLock::new(config.edges.clone());
@@ -324,7 +353,9 @@ impl Handlers {
             databases,
             grpc_services: Arc::clone(&node.grpc_services),
             public,
-            table: RwLock::default(),
+            data: data.to_owned(),
+            table: RwLock::new(table),
+            committing: tokio::sync::Mutex::default(),
             files: Mutex::new(HandlerFiles::read(data)),
             canaries: Mutex::default(),
             changes,
@@ -361,6 +392,7 @@ impl Handlers {
 
     fn resolve_table(&self, table: &mut HandlerTable) {
         table.resolve(&self.config, &self.event_log);
+        self.record_incumbents(table);
         for (name, entry) in &mut table.entries {
             let Some(version) = &mut entry.version else {
                 continue;
@@ -472,6 +504,7 @@ impl Handlers {
             interfaces: table.resolution.interfaces.clone(),
             edge_providers: table.resolution.edge_providers.clone(),
             services: self.bind_services(&table),
+            files: table.files.clone(),
             ..Inventory::default()
         };
         let stopped = table.entries.iter().filter(|(_, entry)| entry.is_stopped);

@@ -7,7 +7,9 @@
 //! Invariants:
 //! - This is the only crate that knows more than one implementation of `Dispatch`.
 //! - A deployed handler is stored for the next home node before its user gets an answer.
+//! - A file is screened before it is parsed.
 //! - The key of a cluster is never in a database without encryption.
+//! - A temporary node and a restored copy reach only what `--allow` names, and no node deletes a file of the user.
 //! - No key, handler or state is replaced by that of another node without a copy.
 
 mod access_control;
@@ -21,12 +23,14 @@ mod child;
 mod cluster;
 mod code_cleanup;
 mod data_lock;
+mod data_owner;
 mod databases;
 pub mod demo;
 pub mod dev;
 pub mod documents;
 mod event_log;
 mod executor;
+mod file_swap;
 pub mod folder;
 mod former_names;
 pub mod grpc_services;
@@ -46,6 +50,8 @@ mod process_monitor;
 mod protos_file;
 mod queue_consumers;
 mod queued_edges;
+pub mod running_nodes;
+mod screening;
 mod services;
 mod stores;
 pub mod temporary;
@@ -57,3 +63,8 @@ pub use child::child;
 pub use executor::executor;
 pub use home::args::{NodeArgs, UpArgs, quoted};
 pub use home::up::up;
+
+/// Screens or compiles a file if this process was started for that. The program must call it before anything else.
+pub fn serve_job_if_asked() -> Option<std::process::ExitCode> {
+    cleave_runtime::job::serve_if_asked(&[&screening::SCREEN, &cleave_runtime::engine::COMPILE])
+}

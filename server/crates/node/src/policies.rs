@@ -84,6 +84,7 @@ impl HomePolicies {
             &self.config,
             &self.handlers.edge_rules(),
             &self.handlers.artifacts(),
+            &self.handlers.wiring(),
         )
     }
 
@@ -188,6 +189,7 @@ impl PolicyApi for HomePolicies {
             .to_policy()
             .map_err(|reason| format!("`{}`: {reason}", change.edge))?;
         let artifacts = self.handlers.artifacts();
+        let wiring = self.handlers.wiring();
         let name = change.edge.only_name(&self.handlers.known_edges())?;
         let changed = self.handlers.change_edge_rules(|rules| {
             // An existing rule can name the interface with another version or without one.
@@ -211,7 +213,7 @@ impl PolicyApi for HomePolicies {
                         "`fallback`: there is no handler `{name}`; see `cleave handler ls`"
                     ));
                 }
-                resolve::check(&self.config, &name, &policy, &artifacts)?;
+                resolve::check(&self.config, &name, &policy, &artifacts, &wiring)?;
             }
             let before = rule.policy_with_timeout();
             rule.policy = policy;

@@ -242,6 +242,23 @@ impl PlacementController {
         })
     }
 
+    /// Fails if the operator's placement would need more child nodes for these handlers than the machines can run.
+    pub fn check_room(&self, handlers: Vec<HandlerName>) -> Result<(), PlanError> {
+        let member = |name| Member {
+            name,
+            bound_to: Vec::new(),
+            machines: Vec::new(),
+        };
+        let desired = self.desired.borrow();
+        let members = desired
+            .machines
+            .restrict(handlers.into_iter().map(member).collect());
+        let placement = desired.covered.as_ref().unwrap_or(&desired.placement);
+
+        let (_, mut errors) = plan::plan_best_effort(placement, &members, desired.machines.children_max());
+        errors.pop().map_or(Ok(()), Err)
+    }
+
     /// Drains and restarts a child node, while other nodes serve its handlers.
     pub fn drain(&self, node: &NodeName) -> Result<Accepted, Error> {
         if *node == NodeName::home() {

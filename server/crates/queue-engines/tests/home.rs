@@ -216,7 +216,10 @@ async fn files_and_document_stay_for_the_next_home_node() {
         hash: "12".to_owned(),
     };
     for content in ["old", "new"] {
-        first.put_file(&file, content.as_bytes()).await.unwrap();
+        first
+            .change_files(&[(file.clone(), content.into())], &[])
+            .await
+            .unwrap();
     }
     assert!(first.replace_document(1, "{}").await.unwrap());
     assert!(!first.replace_document(1, "no").await.unwrap());
@@ -233,9 +236,15 @@ async fn files_and_document_stay_for_the_next_home_node() {
         second.files().read(&file.name).await.unwrap().as_deref(),
         Some(&b"new"[..])
     );
-    second.delete_file(&file.name).await.unwrap();
+    second
+        .change_files(&[], std::slice::from_ref(&file.name))
+        .await
+        .unwrap();
     assert_eq!(second.files().read(&file.name).await.unwrap(), None);
-    let late = first.put_file(&file, b"late").await.unwrap_err();
+    let late = first
+        .change_files(&[(file, "late".into())], &[])
+        .await
+        .unwrap_err();
     assert!(matches!(late, Error::Failed { .. }), "{late}");
     assert!(pooled.engine().enqueue(message("mail", "late")).await.is_err());
     assert_eq!(second.files().list().await.unwrap(), []);

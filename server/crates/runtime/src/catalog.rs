@@ -1,10 +1,10 @@
 //! The catalog: resolves the imports of all handlers to the handlers that export them. Pure.
 //!
-//! A provider exports the same interface in the same semver range. Among several providers, the best is the one that
-//! lacks the fewest of the imported functions. A function also counts as lacking if its type differs. With equal
-//! counts, the configured provider comes first, then the alphabetically first. A handler never serves itself or its parts.
-//! A configured gRPC service comes before all handlers, and is assumed to have every function. An edge with a provider
-//! of its own has no other.
+//! A provider exports the same interface in the same semver range. An import keeps the provider that it has, see
+//! `incumbents`. A new import gets the one that lacks the fewest of its functions. A function also counts as lacking if its
+//! type differs. With equal counts, the configured provider comes first, then the incumbent of the interface, then the
+//! alphabetically first. A handler never serves itself or its parts. A configured gRPC service comes before all handlers,
+//! and is assumed to have every function. An edge with a provider of its own has no other.
 //!
 //! An interface of a platform without a provider is unsupported instead of missing, because it is rarely called.
 //! A missing function does not prevent its importer from being served, nor the callers of that importer. The rules for
@@ -12,6 +12,7 @@
 
 pub mod changes;
 pub mod compat;
+mod incumbents;
 mod wiring;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +28,7 @@ use super::host::names::NAMES;
 use super::host::unsupported::composition_warnings;
 use super::host::websocket::is_events;
 use super::message_consumer::is_consumer;
+pub use incumbents::Incumbents;
 pub use wiring::Wiring;
 
 /// The artifacts of all handlers that could be read.
@@ -139,7 +141,6 @@ impl Resolution {
         // `min_by_key` returns the first of equal candidates, so the order of preference decides.
         let best = scored.iter().min_by_key(|(_, mismatches)| mismatches.len());
         let serving = best.filter(|(_, mismatches)| mismatches.len() < import.functions.len().max(1));
-        let chosen = providers.wiring.provider(importer, &import.name);
         let named = providers.named_in_routes(importer, import, serving.map(|(callee, _)| *callee));
         self.edge_providers.extend(named.map(|provider| EdgeProvider {
             caller: importer.clone(),
@@ -150,16 +151,12 @@ impl Resolution {
         if let Some((callee, lacking)) = serving {
             self.served_by
                 .insert((importer.clone(), import.name.clone()), (*callee).clone());
-            // A copy of the same component would give the same answers.
-            let rivals = scored.iter().filter(|(other, mismatches)| {
-                mismatches.len() == lacking.len() && artifacts[*other].hash != artifacts[*callee].hash
-            });
-            let rivals = Vec::from_iter(rivals.map(|(other, _)| *other));
+            let rivals = providers.rivals(importer, import, callee, lacking.len());
             if !rivals.is_empty()
                 && !providers.wiring.prefers(callee, &import.name)
                 && !artifacts[importer].uses(NAMES)
             {
-                let reason = wiring::chosen_by_name(&edge(importer, &import.name), callee, &rivals);
+                let reason = wiring::not_chosen(&edge(importer, &import.name), callee, &rivals);
                 self.unsettled.push((importer.clone(), reason));
             }
         }
@@ -172,7 +169,7 @@ impl Resolution {
                     .iter()
                     .map(|f| f.path.function.to_string())
                     .collect(),
-                reason: match chosen {
+                reason: match candidates.first() {
                     Some(chosen) => format!(
                         "no handler serves `{}`, because its provider `{chosen}` is not in service",
                         import.name
@@ -254,18 +251,32 @@ fn edge(importer: &HandlerName, import: &InterfaceName) -> EdgeName {
 struct Providers<'w> {
     /// In order of preference.
     by_range: BTreeMap<String, Vec<HandlerName>>,
+    artifacts: &'w Artifacts,
     wiring: &'w Wiring,
 }
 
 impl<'w> Providers<'w> {
-    fn new(artifacts: &Artifacts, wiring: &'w Wiring) -> Self {
+    fn new(artifacts: &'w Artifacts, wiring: &'w Wiring) -> Self {
+        let incumbent = |range: &String| {
+            let is_in_place = |name: &&HandlerName| match artifacts.get(*name) {
+                Some(artifact) => {
+                    exported_name(artifact, range).is_some() && !wiring.parts.contains_key(*name)
+                }
+                None => wiring.absent.contains(*name),
+            };
+            let name = wiring.incumbents.interfaces.get(range).filter(is_in_place);
+            name.into_iter().cloned().collect()
+        };
+
         let mut by_range: BTreeMap<String, Vec<HandlerName>> = BTreeMap::new();
         for (name, artifact) in artifacts
             .iter()
             .filter(|(name, _)| !wiring.parts.contains_key(*name))
         {
             for interface in &artifact.exports {
-                let names = by_range.entry(interface.name.semver_range()).or_default();
+                let names = by_range
+                    .entry(interface.name.semver_range())
+                    .or_insert_with_key(incumbent);
                 if wiring.prefers(name, &interface.name) {
                     names.retain(|other| other != name);
                     names.insert(0, name.clone());
@@ -289,7 +300,11 @@ impl<'w> Providers<'w> {
                 by_range.entry(range).or_default().insert(0, service.clone());
             }
         }
-        Self { by_range, wiring }
+        Self {
+            by_range,
+            artifacts,
+            wiring,
+        }
     }
 
     fn of(&self, interface: &InterfaceName) -> &[HandlerName] {
@@ -298,8 +313,73 @@ impl<'w> Providers<'w> {
             .map_or(&[], Vec::as_slice)
     }
 
-    /// Returns those that may serve an import, in order of preference.
+    /// Returns those that may get the calls of an import, in order of preference.
     fn candidates(&self, importer: &HandlerName, import: &ImportedInterface) -> Vec<&HandlerName> {
+        let exporters = self.exporters(importer, import);
+        match self.settled(importer, import, &exporters) {
+            Some(provider) => vec![provider],
+            None => exporters,
+        }
+    }
+
+    /// Returns the incumbent of an edge, or the configured provider that replaces it.
+    fn settled<'p>(
+        &'p self,
+        importer: &HandlerName,
+        import: &ImportedInterface,
+        exporters: &[&'p HandlerName],
+    ) -> Option<&'p HandlerName> {
+        if self.wiring.provider(importer, &import.name).is_some() {
+            return None;
+        }
+        let is_absent =
+            |name: &HandlerName| self.wiring.absent.contains(name) && !self.artifacts.contains_key(name);
+        let first = *exporters.first()?;
+        let incumbent = self.wiring.incumbents.of_edge(importer, &import.name);
+        let incumbent = incumbent.or_else(|| is_absent(first).then_some(first))?;
+
+        let lacking = |name| self.lacking(name, importer, import);
+        let is_configured = self.wiring.prefers(first, &import.name)
+            && lacking(first).is_some_and(|own| lacking(incumbent).is_none_or(|other| own <= other));
+        if first.is_external() || is_configured {
+            Some(first)
+        } else if is_absent(incumbent) {
+            // A caller that selects its callees by name works with any of them.
+            (!self.artifacts[importer].uses(NAMES)).then_some(incumbent)
+        } else {
+            exporters.contains(&incumbent).then_some(incumbent)
+        }
+    }
+
+    /// Returns the number of imported functions that a handler lacks, if it is in service.
+    fn lacking(
+        &self,
+        name: &HandlerName,
+        importer: &HandlerName,
+        import: &ImportedInterface,
+    ) -> Option<usize> {
+        Some(import_mismatches(name, self.artifacts.get(name)?, importer, import).len())
+    }
+
+    /// Returns the other components that fit an import as well as its provider does, which lacks `lacking` functions.
+    fn rivals(
+        &self,
+        importer: &HandlerName,
+        import: &ImportedInterface,
+        provider: &HandlerName,
+        lacking: usize,
+    ) -> Vec<&HandlerName> {
+        let mut rivals = self.exporters(importer, import);
+        rivals.retain(|other| {
+            self.lacking(other, importer, import)
+                .is_some_and(|count| count <= lacking)
+                && self.artifacts[*other].hash != self.artifacts[provider].hash
+        });
+        rivals
+    }
+
+    /// Returns those that the configuration and the composed files allow for an import, in order of preference.
+    fn exporters(&self, importer: &HandlerName, import: &ImportedInterface) -> Vec<&HandlerName> {
         if let Some(chosen) = self.wiring.provider(importer, &import.name) {
             return vec![chosen];
         }
@@ -324,6 +404,10 @@ impl<'w> Providers<'w> {
 
         let first = self.of(&import.name).iter().find(|name| *name != importer)?;
         let provider = serving.or_else(|| self.candidates(importer, import).first().copied());
+        // The router would go to the next exporter while this one runs on no node.
+        if self.exporters(importer, import).len() > 1 && !self.artifacts[importer].uses(NAMES) {
+            return provider;
+        }
         Some(provider.unwrap_or(importer)).filter(|provider| *provider != first)
     }
 

@@ -11,17 +11,18 @@ use cleave_embedded::is_shop_interface;
 use cleave_project::dev::sources::Sources;
 use cleave_project::dev::watcher::{Change, Watcher};
 use cleave_project::dev::{build, install};
-use cleave_project::{Build, NODE_FOLDER, Project, wit_deps};
+use cleave_project::{Build, NODE_FOLDER, Project, SHOP_FOLDER, wit_deps};
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::composition::DeployQuery;
+use cleave_protocol::api::deployment::DeploymentQuery;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{Handler, NextStepKind};
 use cleave_protocol::api::next_steps::describe_steps;
 use cleave_runtime::describe::describe_missing;
 
 use super::activity::Activity;
-use super::{DevArgs, batch, load, start};
-use crate::cli::client::{Client, default_server, for_server, option_for};
+use super::{DevArgs, load, start};
+use crate::cli::client::{Client, for_server, option_for};
 use crate::cli::deploy;
 use crate::cli::error::{ApiError, Error};
 use crate::cli::output::{eprint_line, list, log_text, print};
@@ -42,7 +43,7 @@ impl Target {
     pub(super) fn data(self, project: &Project) -> PathBuf {
         project
             .data()
-            .join(if self == Self::WithShop { "shop" } else { NODE_FOLDER })
+            .join(if self == Self::WithShop { SHOP_FOLDER } else { NODE_FOLDER })
     }
 }
 
@@ -67,10 +68,16 @@ struct Deployments {
 }
 
 impl Deployments {
-    fn accept(&mut self, name: &HandlerName) {
+    /// Records and prints a deployment whose build has begun at `began`.
+    fn accept(&mut self, handler: &Handler, began: Instant) -> Result<(), Error> {
+        let Handler { name, version, .. } = handler;
         self.refused.remove(name);
         self.served.insert(name.clone());
         self.unstarted.insert(name.clone());
+
+        print(&deploy::applied_migrations(handler))?;
+        let seconds = began.elapsed().as_secs_f64();
+        print(&format!("{name} serves version {version} after {seconds:.1} s\n"))
     }
 }
 
@@ -189,7 +196,7 @@ impl<'p> Session<'p> {
                 }
             }
         }
-        self.deploy_batch(deployments).await?;
+        self.deploy_together(deployments).await?;
         for (name, error) in &deployments.refused {
             eprint_line(&format!("{name}: {error}"));
         }
@@ -209,26 +216,37 @@ impl<'p> Session<'p> {
         Ok(has_failed || !deployments.refused.is_empty())
     }
 
-    /// Deploys the refused handlers in one step, if there are several and the node's directory is known.
-    async fn deploy_batch(&self, deployments: &mut Deployments) -> Result<(), Error> {
+    /// Deploys the refused handlers in one step, which a change of an interface between them needs.
+    async fn deploy_together(&self, deployments: &mut Deployments) -> Result<(), Error> {
         let is_refused = |build: &&Build| {
             matches!(
                 deployments.refused.get(&build.handler),
                 Some(Error::Api(ApiError::Refused(_)))
             )
         };
-        let builds: Vec<_> = self.project.chosen().filter(is_refused).collect();
-        if builds.len() < 2 || self.target == Target::Running {
-            return Ok(());
+        let mut components = Vec::new();
+        for build in self.project.chosen().filter(is_refused) {
+            components.push((build.handler.clone(), build::component(build)?));
         }
-        let folder = self.target.data(self.project).join("handlers");
+
         let began = Instant::now();
-        let accepted = batch::deploy(&self.client, &self.project.config, &folder, &builds).await?;
-        for build in builds {
-            // Only the answer to an upload shows that calls reach the new version.
-            if accepted.iter().any(|handler| handler.name == build.handler) {
-                self.deploy(build, began, deployments).await?;
-            }
+        while components.len() > 1 {
+            let error = match deploy::upload_all(&self.client, &components, &DeploymentQuery::default()).await
+            {
+                Ok(handlers) => {
+                    return handlers
+                        .iter()
+                        .try_for_each(|handler| deployments.accept(handler, began));
+                }
+                Err(error) => error,
+            };
+            // The others may not need the rejected one.
+            let (Some(index), error) = deploy::rejected_file(error, &components) else {
+                break;
+            };
+            deployments
+                .refused
+                .insert(components.remove(index).0, error.into());
         }
         Ok(())
     }
@@ -246,14 +264,7 @@ impl<'p> Session<'p> {
             Err(error) => Err(error.into()),
         };
         match deployed {
-            Ok(handler) => {
-                deployments.accept(name);
-                print(&deploy::applied_migrations(&handler))?;
-                let version = handler.version;
-                let seconds = began.elapsed().as_secs_f64();
-                print(&format!("{name} serves version {version} after {seconds:.1} s\n"))?;
-                Ok(true)
-            }
+            Ok(handler) => deployments.accept(&handler, began).map(|()| true),
             Err(error) => {
                 deployments.refused.insert(name.clone(), error);
                 Ok(false)
@@ -280,9 +291,9 @@ impl<'p> Session<'p> {
                 text.push_str(&self.links(&detail.handler));
             }
         }
-        if !text.is_empty() && self.server != default_server() {
+        if !text.is_empty() && !option_for(&self.server).is_empty() {
             text.push_str(&format!(
-                "  shell    export CLEAVE_SERVER={} (for `cleave call` and other commands)\n",
+                "  shell    export CLEAVE_SERVER={} (for commands in other folders)\n",
                 self.server
             ));
         }

@@ -69,12 +69,16 @@ fn dropped_files_go_by_their_content() {
 
         let hello = read_component("examples/hello");
         let components = [
+            file("earlier.txt", &hello),
             file("cut.wasm", &hello[..hello.len() / 2]),
-            file("later.txt", &hello),
         ];
         drop_files(&mut page, "h1", &components).await;
         page.click(DEPLOY).await;
-        assert!(page.text("[data-failed]").await.contains("cut short"));
+        assert!(
+            page.text("[data-offer='cut.wasm'] [data-failed]")
+                .await
+                .contains("cut short")
+        );
         Gallery::new().take(&mut page, "drop-rejected").await;
         page.click(CLOSE).await;
         assert_eq!(handler_names(&home), [""; 0]);

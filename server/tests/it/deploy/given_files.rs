@@ -202,19 +202,40 @@ fn same_command_starts_again_after_its_file_was_deployed() {
 }
 
 #[test]
+fn one_rejected_file_keeps_all_others_from_changing_the_data_directory() {
+    let workspace = Workspace::new();
+    let up = ["one.wasm", "two.wasm", "--data", "kept"];
+    workspace.write("one.wasm", &answering(1));
+    workspace.write("two.wasm", &failing_start());
+    let said = finish(&mut workspace.up(&up)).failed(1).stderr;
+    assert!(said.contains("given together with `two`"), "{said}");
+    assert_serves(&workspace, &["--data", "kept"], 0);
+
+    workspace.write("two.wasm", &answering(2));
+    assert_serves(&workspace, &up, 2);
+    workspace.write("one.wasm", &answering(10));
+    workspace.write("two.wasm", &failing_start());
+    let mut running = DemoProcess::start(workspace.up(&up));
+    let server = format!("http://{}", running.wait_for_output("Cleave   http://"));
+    wait_for("the last good version", || {
+        let answer = cleave(&["call", "one", "answer", "--server", &server]).stdout;
+        if answer == "1\n" { Ok(()) } else { Err(answer) }
+    });
+    running.stop_with_signal(libc::SIGINT);
+}
+
+#[test]
 fn ends_if_it_cannot_serve_the_files() {
     let workspace = Workspace::new();
     workspace.write("a_b.wasm", &answering(1));
     workspace.write("a-b.wasm", &answering(2));
     workspace.write("letter.wasm", b"a letter");
     workspace.write("broken.wasm", &failing_start());
-    workspace.write("shared.toml", b"[queue]\nengine = \"redis://127.0.0.1:1\"\n");
 
     for (arguments, expected) in [
         (&["absent.wasm"][..], "`absent.wasm`: the file cannot be read"),
         (&["a_b.wasm", "letter.wasm"], "`letter.wasm`: the file is text"),
         (&["a_b.wasm", "a-b.wasm"], "would both become the handler `a-b`"),
-        (&["a_b.wasm", "--config", "shared.toml"], "choose one with --data"),
         (&["broken.wasm"], "could not start"),
     ] {
         let ran = finish(&mut workspace.up(arguments)).failed(1);

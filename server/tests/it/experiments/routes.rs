@@ -1,5 +1,6 @@
 //! Every route of the API that can change something is used during a comparison.
 
+use cleave_protocol::api::deployment::WasmForm;
 use cleave_protocol::api::endpoint::Route;
 use cleave_protocol::api::endpoints::{self, ROUTES};
 use serde_json::{Value, json};
@@ -22,6 +23,7 @@ const REQUESTS: &str = r#"
     POST /nodes/ad/kill {} => node `ad` was killed
     PUT /placement {"mode":"together"} => the placement was changed
     PUT /handlers/ad a => a new version of `ad` was deployed
+    PATCH /handlers c => a new version of `ad` was deployed
     POST /handlers/ad/restart {} => `ad` was restarted
     POST /handlers/ad/stop {} => `ad` was stopped
     POST /handlers/ad/start {} => `ad` was started
@@ -44,6 +46,7 @@ const REQUESTS: &str = r#"
     PUT /edges/delivery {"edge":"checkout -> email","via":"call"} => the delivery of an edge was changed
     POST /call/currency/supported-currencies {} => counted
     POST /call/shop:currency/currency/supported-currencies {} => counted
+    POST /handlers/currency/runs {} => refused
     POST /call-measurements {"protocol":"json","interface":"shop:catalog/catalog","function":"list-products"} => /call-
     POST /queues/notes/messages {"text":"a"} => counted
     POST /topics/news/messages {"text":"a"} => counted
@@ -76,7 +79,7 @@ const REQUESTS: &str = r#"
     PUT /machines/b/draining {"draining":true} => refused
     POST /machine-tokens {} => refused
     DELETE /machine-tokens/other - => refused
-    POST /tokens {"name":"other","role":"view"} => refused
+    POST /tokens {"name":"other","role":"view"} => /tokens
     DELETE /tokens/other - => refused
 "#;
 
@@ -147,6 +150,11 @@ fn each_changing_route_is_harmless_or_named() {
         let request = Req::new(method.parse().unwrap(), &path);
         let request = match body.as_bytes() {
             b"-" => request,
+            [version] if method == "PATCH" => {
+                let form = WasmForm::new(7);
+                let body = form.encode(&[("ad".parse().unwrap(), new_version("ad", *version))]);
+                request.body(&form.content_type(), body)
+            }
             [version] => request.body("application/wasm", new_version("ad", *version)),
             json => request.body("application/json", json),
         };

@@ -1,12 +1,13 @@
 //! `Deploy`: the dialog that offers components for deployment, and then says what to do next.
 //!
-//! Nothing is sent before the user confirms the names. The files are deployed in their order, up to the first failure.
+//! Nothing is sent before the user confirms the names. Then all files are deployed, or none.
 //! A deployment goes on if the dialog is closed, and a failure opens it again.
 
 use std::collections::BTreeMap;
 
 use cleave_protocol::HandlerName;
-use cleave_protocol::api::composition::{Composition, DeployQuery};
+use cleave_protocol::api::composition::Composition;
+use cleave_protocol::api::deployment::{DeploymentQuery, rejected_handler};
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::problem::Problem;
@@ -36,11 +37,11 @@ pub(super) struct Deploy {
     /// Content of the offers, by their ids.
     files: StoredValue<BTreeMap<u32, File>, LocalStorage>,
     next_id: StoredValue<u32>,
-    /// True from the confirmation until its last file is done.
+    /// True from the confirmation until the node has responded.
     is_busy: RwSignal<bool>,
     /// True if the last confirmation has replaced a handler.
     has_replaced: RwSignal<bool>,
-    /// Share of the current file that was sent.
+    /// Share of the files that was sent.
     sent: RwSignal<f64>,
 }
 
@@ -135,14 +136,7 @@ impl Deploy {
 
     /// Without `as_parts`, only the new version of a handler that runs as parts is taken apart.
     async fn run(self, plan: Vec<(u32, HandlerName)>, as_parts: bool) {
-        let mut failed = None;
-        for (id, name) in &plan {
-            let is_apart = untrack(|| self.live.handler(name, Handler::is_apart)) == Some(true);
-            if !self.upload(*id, name, as_parts || is_apart).await {
-                failed = Some(*id);
-                break;
-            }
-        }
+        let failed = self.upload(&plan, as_parts).await.err();
         self.refresh_deployed().await;
         self.is_busy.set(false);
 
@@ -155,33 +149,55 @@ impl Deploy {
         }
     }
 
-    /// Deploys one file, and returns true if that has succeeded.
-    async fn upload(self, id: u32, name: &HandlerName, as_parts: bool) -> bool {
-        let Some(file) = self.files.with_value(|files| files.get(&id).cloned()) else {
-            return true;
+    /// Deploys the files in one step. The error is the id of the offer that shows the reason.
+    async fn upload(self, plan: &[(u32, HandlerName)], as_parts: bool) -> Result<(), u32> {
+        let files: Vec<(HandlerName, File)> = self.files.with_value(|files| {
+            plan.iter()
+                .filter_map(|(id, name)| Some((name.clone(), files.get(id)?.clone())))
+                .collect()
+        });
+        let is_apart = |name: &&HandlerName| {
+            as_parts || untrack(|| self.live.handler(name, Handler::is_apart)) == Some(true)
         };
-        self.sent.set(0.0);
-        self.change(id, |offer| offer.stage = Stage::Sending);
+        let query = DeploymentQuery::with_parts(plan.iter().map(|(_, name)| name).filter(is_apart));
 
+        let ids: Vec<u32> = plan.iter().map(|(id, _)| *id).collect();
+        self.sent.set(0.0);
+        self.set_stages(&ids, &Stage::Sending);
+        let sent_ids = ids.clone();
         let progress = move |share: f64| {
             self.sent.set(share);
             if share >= 1.0 {
-                self.change(id, |offer| offer.stage = Stage::Compiling);
+                self.set_stages(&sent_ids, &Stage::Compiling);
             }
         };
-        let endpoint = endpoints::DEPLOY_HANDLER
-            .at(name)
-            .query(&DeployQuery::new(as_parts));
-        let result: Result<Handler, Problem> =
-            api::upload(&endpoint, "application/wasm", &file, progress).await;
 
-        let is_deployed = result.is_ok();
-        let stage = result.map_or_else(Stage::Failed, |handler| Stage::Deployed(Box::new(handler)));
-        self.change(id, |offer| offer.stage = stage);
-        is_deployed
+        match api::upload_form(&endpoints::DEPLOY_HANDLERS.query(&query), &files, progress).await {
+            Ok(handlers) => {
+                for (id, handler) in ids.into_iter().zip(handlers.items) {
+                    self.change(id, |offer| offer.stage = Stage::Deployed(Box::new(handler)));
+                }
+                Ok(())
+            }
+            Err(problem) => {
+                let rejected = plan
+                    .iter()
+                    .find(|(_, name)| Some(name.as_str()) == rejected_handler(&problem));
+                let id = rejected.map_or(ids[0], |(id, _)| *id);
+                self.set_stages(&ids, &Stage::Offered);
+                self.change(id, |offer| offer.stage = Stage::Failed(problem));
+                Err(id)
+            }
+        }
     }
 
-    /// Fetches the handlers again, because a later file may provide an import or call them. Entry points then come first.
+    fn set_stages(self, ids: &[u32], stage: &Stage) {
+        for id in ids {
+            self.change(*id, |offer| offer.stage = stage.clone());
+        }
+    }
+
+    /// Fetches the handlers again, because new files may provide imports of earlier ones, or call them. Entry points then come first.
     async fn refresh_deployed(self) {
         for offer in self.offers.get_untracked() {
             if let Some(handler) = offer.deployed()
@@ -394,14 +410,6 @@ impl Deploy {
     /// Says what a file is composed of, with the button that takes it apart.
     fn parts(self, id: u32, name: &HandlerName, composition: &Composition) -> AnyView {
         let sentence = |text: String| prose::with_code(&format!("{}.", headlines::sentence_case(&text)));
-        let file = self
-            .files
-            .with_value(|files| files.get(&id).map(File::name))
-            .unwrap_or_default();
-        let caveat = composition.is_apart.then(|| {
-            let text = Composition::caveat(&format::shell_word(&format::escape_bidi(file)));
-            view! { <p class="small soft">{sentence(text)}</p> }
-        });
         let name = name.clone();
         let button = composition.can_come_apart().then(|| {
             view! {
@@ -410,7 +418,7 @@ impl Deploy {
                     <span class="small soft">" Then you can measure their split."</span></p>
             }
         });
-        view! { <p data-parts="">{sentence(composition.describe())}</p> {caveat} {button} }.into_any()
+        view! { <p data-parts="">{sentence(composition.describe())}</p>  {button} }.into_any()
     }
 
     fn result(self, id: u32, handler: &Handler) -> AnyView {

@@ -33,7 +33,7 @@ const JSON_OBJECTS_MAX: usize = 10_000;
 /// Maximum size of a body that is read to see whether it is empty.
 const UNUSED_BYTES_MAX: usize = 64 << 10;
 /// Timeout for receiving a body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the decoded parameters of the path.
 async fn path<T: DeserializeOwned + Send>(parts: &mut Parts) -> Result<T, ApiError> {

@@ -3,14 +3,15 @@
 use axum::Json;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::composition::DeployQuery;
+use cleave_protocol::api::deployment::DeploymentQuery;
 use cleave_protocol::api::handlers::{Handler, HandlerAction, HandlerDetail};
 use cleave_protocol::{HandlerName, did_you_mean};
 use http::StatusCode;
 
 use super::extract::{EmptyBody, JsonBody, PathParam, QueryParams, WasmBody};
+use super::wasm_form::WasmFormBody;
 use super::{AppState, JsonResult, single_page};
-use crate::ApiError;
-use crate::Context;
+use crate::{ApiError, Context, Deployment, HandlerFile};
 
 pub(super) async fn list(app: AppState) -> Json<Page<Handler>> {
     single_page(app.home.handlers())
@@ -29,7 +30,43 @@ pub(super) async fn put(
     QueryParams(query): QueryParams<DeployQuery>,
     WasmBody(bytes): WasmBody,
 ) -> JsonResult<Handler> {
-    Ok(Json(app.home.put_handler(name, bytes, query).await?))
+    let as_parts = query.parts == Some(true);
+    let deployment = Deployment {
+        files: vec![HandlerFile {
+            name,
+            bytes,
+            as_parts,
+        }],
+        migrates: query.migrate == Some(true),
+    };
+    let deployed = app.home.put_handlers(deployment).await;
+    let mut handlers = deployed.map_err(|error| error.rejection)?;
+    Ok(Json(handlers.pop().expect("each file has its handler")))
+}
+
+pub(super) async fn put_all(
+    app: AppState,
+    QueryParams(query): QueryParams<DeploymentQuery>,
+    WasmFormBody(components): WasmFormBody,
+) -> JsonResult<Page<Handler>> {
+    let parts: Vec<&str> = query.parts.iter().flat_map(|names| names.split(',')).collect();
+    let is_sent = |wanted: &str| components.iter().any(|(name, _)| name.as_str() == wanted);
+    if let Some(name) = parts.iter().find(|name| !is_sent(name)) {
+        return Err(ApiError::invalid(format!(
+            "`parts` has `{name}`, which is not in the form; list the names of fields, separated by commas"
+        )));
+    }
+
+    let files = components.into_iter().map(|(name, bytes)| HandlerFile {
+        as_parts: parts.contains(&name.as_str()),
+        name,
+        bytes,
+    });
+    let deployment = Deployment {
+        files: files.collect(),
+        migrates: query.migrate == Some(true),
+    };
+    Ok(single_page(app.home.put_handlers(deployment).await?))
 }
 
 pub(super) async fn delete(

@@ -11,6 +11,7 @@ use axum::response::Response;
 use axum::routing::{MethodFilter, on};
 use axum::{Extension, Json, Router};
 use cleave_protocol::api::calls::CallRequest;
+use cleave_protocol::api::deployment::WasmForm;
 use cleave_protocol::api::endpoint::{Endpoint, Route, Wasm};
 use cleave_protocol::api::heatmap::HeatmapQuery;
 use cleave_protocol::api::placement::Placement;
@@ -25,6 +26,7 @@ use super::extract::{
 };
 use super::placement::PlacementRequest;
 use super::queues::send::Messages;
+use super::wasm_form::WasmFormBody;
 use crate::ApiError;
 use crate::access_guard::Visitor;
 use crate::state::AppState;
@@ -103,6 +105,7 @@ impl<Q> Reads<Q, ()> for JsonBody<EmptyBody> {}
 impl<Q> Reads<Q, Placement> for JsonBody<PlacementRequest> {}
 impl<Q> Reads<Q, SendRequest> for JsonBody<Messages> {}
 impl<Q> Reads<Q, Wasm> for WasmBody {}
+impl<Q> Reads<Q, WasmForm> for WasmFormBody {}
 impl<Q> Reads<Q, serde_json::Value> for Request {}
 impl<Q> Reads<Q, CallRequest> for Request {}
 

@@ -10,6 +10,7 @@ use cleave_traces as traces;
 use cleave_traces::logs;
 
 use super::ApiError;
+use crate::DeployError;
 
 impl From<InvalidInput> for ApiError {
     fn from(error: InvalidInput) -> Self {
@@ -20,6 +21,16 @@ impl From<InvalidInput> for ApiError {
 impl From<Rejection> for ApiError {
     fn from(rejection: Rejection) -> Self {
         Self::handler_rejected(rejection)
+    }
+}
+
+impl From<DeployError> for ApiError {
+    fn from(error: DeployError) -> Self {
+        let rejected = Self::from(error.rejection);
+        match error.handler {
+            Some(name) => rejected.with_pointer(format!("/{name}")),
+            None => rejected,
+        }
     }
 }
 

@@ -31,6 +31,7 @@ const HARMLESS: &[&Route] = &[
 /// Routes whose change is noted where it takes effect: by the task of the lease, or before a fault is injected.
 const NOTED_ELSEWHERE: &[&Route] = &[
     &endpoints::DEPLOY_HANDLER.route,
+    &endpoints::DEPLOY_HANDLERS.route,
     &endpoints::DELETE_HANDLER.route,
     &endpoints::STOP_HANDLER.route,
     &endpoints::START_HANDLER.route,
@@ -47,6 +48,7 @@ const NOTED_ELSEWHERE: &[&Route] = &[
 const REQUESTS: &[&Route] = &[
     &endpoints::CALL.route,
     &endpoints::CALL_IN_PACKAGE.route,
+    &endpoints::RUN_PROGRAM.route,
     &endpoints::SEND_MESSAGE.route,
     &endpoints::PUBLISH_MESSAGE.route,
 ];

@@ -23,8 +23,10 @@ use super::{
     sql_databases,
 };
 use crate::databases::refused_handlers;
+use crate::file_swap::{self, FolderLock, Unfinished};
+use crate::folder::handler_name;
 use crate::handler_files::HandlerFiles;
-use crate::handlers::last_good_file;
+use crate::handlers::{LAST_GOOD_FOLDER, last_good_file};
 use crate::home::LINKED_PARTS;
 use crate::origin::Origin;
 
@@ -75,10 +77,14 @@ pub fn create(
     if with_traces {
         databases.extend(begin_snapshots(data, &TRACE_DATABASES));
     }
+    let deployments = FolderLock::acquire(&data.join("handlers"));
     copy_files(data, &copies)?;
+    undo_unfinished_deployment(data, &copies)?;
     found.extend(gaps::remove_damaged_documents(&copies)?);
     replace_refused_files(data, &copies)?;
     request_linked_parts(data, &copies)?;
+    copy_last_good_versions(data, &copies)?;
+    drop(deployments);
     if databases
         .iter()
         .any(|(name, _)| name.starts_with(DATABASES_FOLDER))
@@ -190,6 +196,36 @@ fn copy_files(data: &Path, copies: &Path) -> Result<()> {
         // Hidden files are still being written.
         for name in names_in(&from)?.iter().filter(|name| !name.starts_with('.')) {
             copy_file(&from, &to, name)?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives the copies the files that the next start of a killed node would put back.
+fn undo_unfinished_deployment(data: &Path, copies: &Path) -> Result<()> {
+    for Unfinished { file, former } in file_swap::unfinished(&data.join("handlers"))? {
+        let copy = copies.join("handlers").join(file);
+        match former {
+            Some(former) => fs::copy(former, &copy).map(drop),
+            None => fs::remove_file(&copy),
+        }
+        .with_context(|| format!("cannot write `{}`", copy.display()))?;
+    }
+    Ok(())
+}
+
+/// Copies the versions that serve instead of their files, so that a restored node rejects those files too.
+fn copy_last_good_versions(data: &Path, copies: &Path) -> Result<()> {
+    let [from, to] = [data, copies].map(|directory| directory.join(LAST_GOOD_FOLDER));
+    let files = HandlerFiles::read(copies);
+    let names = if from.is_dir() { names_in(&from)? } else { Vec::new() };
+    for file in names {
+        let name = handler_name(Path::new(&file));
+        if files.owner(&name).is_some() && last_good_file(data, &name) == Some(from.join(&file)) {
+            if !to.exists() {
+                create_private_folder(&to)?;
+            }
+            copy_file(&from, &to, &file)?;
         }
     }
     Ok(())

@@ -3,7 +3,9 @@
 //! - Home copies them there before it serves, after each deployment, and within a second of any other change.
 //! - Before a node becomes home, it gets all of them. Handlers that the cluster does not have are moved aside.
 //! - A node with another key than the cluster is refused if it has data of its own. Otherwise its key is moved aside.
-//! - The key of the CA is sealed ([`SealingKey`]). It is stored last, so a database that has it has all files.
+//! - The key of the CA is sealed ([`SealingKey`]). A database that has it has all files.
+//! - All changes are stored in one transaction, so the next home node has all files of a deployment or none.
+//! - A last good version is copied only while it differs from the file of its handler.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -26,6 +28,10 @@ use parking_lot::Mutex;
 use super::cluster_document;
 use super::sealing_key::SealingKey;
 use crate::documents;
+use crate::file_swap::FolderLock;
+use crate::folder::handler_name;
+use crate::handler_files::HandlerFiles;
+use crate::handlers::LAST_GOOD_FOLDER;
 
 const AUTHORITY: &str = "identity/authority.pem";
 const HANDLERS: &str = "handlers/";
@@ -38,6 +44,12 @@ type Hashes = BTreeMap<String, String>;
 
 /// What changes when a file is written or replaced.
 type Fingerprint = [i64; 5];
+
+/// What the database of the cluster lacks.
+struct Changes {
+    written: Vec<(StoredFile, Vec<u8>)>,
+    deleted: Vec<String>,
+}
 
 /// Refusal of a node that has been home of another cluster.
 #[derive(Debug, thiserror::Error)]
@@ -108,7 +120,7 @@ impl ClusterFiles {
             if name.starts_with(HANDLERS) {
                 components.push(self.data.join(&name));
             }
-            if is_new_member && local.contains_key(&name) {
+            if is_new_member && local.contains_key(&name) && !is_last_good(&name) {
                 let name = name.clone();
                 self.run_blocking(move |files| files.set_aside(&name)).await?;
             }
@@ -120,6 +132,14 @@ impl ClusterFiles {
             if name.starts_with(HANDLERS) {
                 self.run_blocking(move |files| files.set_aside(&name)).await?;
             }
+        }
+
+        // Those of an earlier time as home must not come back.
+        let local = self.run_blocking(|files| Ok(files.hashes()?)).await?;
+        for name in local.keys().filter(|name| is_last_good(name) && !is_listed(name)) {
+            let path = self.data.join(name);
+            let removed = tokio::fs::remove_file(&path).await;
+            removed.with_context(|| format!("cannot delete `{}`", path.display()))?;
         }
         Ok(components)
     }
@@ -146,28 +166,29 @@ impl ClusterFiles {
         // Asked each time, because an earlier change can arrive after its connection was given up.
         let listed = lease.files().list().await?.into_iter();
         let stored: Hashes = listed.map(|file| (file.name, file.hash)).collect();
-        let local = self.run_blocking(|files| Ok(files.hashes()?)).await?;
-        let is_changed = |(name, hash): &(&String, &String)| stored.get(*name) != Some(*hash);
-        let mut changed: Vec<String> = local
-            .iter()
-            .filter(is_changed)
-            .map(|(name, _)| name.clone())
-            .collect();
-        changed.sort_by_key(|name| name == AUTHORITY);
-        for name in changed {
-            let read = self.run_blocking(move |files| files.read(name)).await?;
-            // Otherwise it was deleted meanwhile.
-            if let Some((file, content)) = read {
-                lease.put_file(&file, &content).await?;
-            }
-        }
-        // Other files are missing only if the data directory was damaged. Then only the database still has them.
-        let is_deleted =
-            |name: &String| name.starts_with(HANDLERS) && is_cluster_file(name) && !local.contains_key(name);
-        for name in stored.into_keys().filter(is_deleted) {
-            lease.delete_file(&name).await?;
+        let Changes { written, deleted } = self.run_blocking(move |files| files.changes(stored)).await?;
+        if !written.is_empty() || !deleted.is_empty() {
+            lease.change_files(&written, &deleted).await?;
         }
         Ok(())
+    }
+
+    /// Compares the data directory with the files in the database, at a moment between two deployments.
+    fn changes(&self, stored: Hashes) -> Result<Changes> {
+        let _deployments = FolderLock::acquire(&self.data.join(HANDLERS));
+        let local = self.hashes()?;
+        let mut written = Vec::new();
+        for (name, hash) in &local {
+            if stored.get(name) != Some(hash) {
+                // It can have been deleted meanwhile.
+                written.extend(self.read(name.clone())?);
+            }
+        }
+
+        // Other files are missing only if the data directory was damaged. Then only the database still has them.
+        let is_deleted = |name: &String| is_component(name) && !local.contains_key(name);
+        let deleted = stored.into_keys().filter(is_deleted).collect();
+        Ok(Changes { written, deleted })
     }
 
     /// Copies changes until the future is dropped.
@@ -207,6 +228,13 @@ impl ClusterFiles {
             let name = entry?.file_name().into_string();
             names.extend(name.ok().map(|name| format!("{HANDLERS}{name}")));
         }
+        for entry in fs::read_dir(self.data.join(LAST_GOOD_FOLDER))
+            .into_iter()
+            .flatten()
+        {
+            let name = entry?.file_name().into_string();
+            names.extend(name.ok().map(|name| format!("{LAST_GOOD_FOLDER}/{name}")));
+        }
         for name in names.into_iter().filter(|name| is_cluster_file(name)) {
             let path = self.data.join(&name);
             let Some(fingerprint) = found(fs::metadata(&path))?.map(|metadata| fingerprint(&metadata)) else {
@@ -222,7 +250,24 @@ impl ClusterFiles {
             known.insert(name.clone(), (fingerprint, hash.clone()));
             hashes.insert(name, hash);
         }
+        self.leave_out_equal_copies(&mut hashes);
         Ok(hashes)
+    }
+
+    /// Leaves only those last good versions that differ from the files of their handlers.
+    fn leave_out_equal_copies(&self, hashes: &mut Hashes) {
+        let copies: Hashes = hashes.extract_if(.., |name, _| is_last_good(name)).collect();
+        if copies.is_empty() {
+            return;
+        }
+
+        let files = HandlerFiles::read(&self.data);
+        for (name, hash) in copies {
+            let file = files.owner(&handler_name(Path::new(&name)));
+            if file.is_some_and(|file| hashes.get(&format!("{HANDLERS}{file}")) != Some(&hash)) {
+                hashes.insert(name, hash);
+            }
+        }
     }
 
     /// Returns a file as the database stores it, or `None` if it does not exist.
@@ -239,6 +284,9 @@ impl ClusterFiles {
     fn write(&self, name: &str, content: &[u8]) -> Result<()> {
         let path = self.data.join(name);
         let failed = || format!("cannot write `{}`", path.display());
+        if is_last_good(name) {
+            fs::create_dir_all(self.data.join(LAST_GOOD_FOLDER)).with_context(failed)?;
+        }
         if name != AUTHORITY {
             return atomic_file::write(&path, content).with_context(failed);
         }
@@ -292,10 +340,19 @@ fn other_files() -> impl Iterator<Item = &'static str> {
 /// Returns true for the names of files that this module copies. Others, such as paths outside of the data directory,
 /// are never written.
 fn is_cluster_file(name: &str) -> bool {
-    let handler = name.strip_prefix(HANDLERS);
-    let is_component =
-        |file: &str| wasm_stem(file).is_some() && !file.starts_with('.') && !file.contains('/');
-    other_files().any(|other| other == name) || handler.is_some_and(is_component)
+    other_files().any(|other| other == name) || is_component(name)
+}
+
+/// Returns true for the file of a handler, and for its last good version.
+fn is_component(name: &str) -> bool {
+    let is_visible = |file: &str| wasm_stem(file).is_some() && !file.starts_with('.') && !file.contains('/');
+    (name.starts_with(HANDLERS) || is_last_good(name))
+        && name.split_once('/').is_some_and(|(_, file)| is_visible(file))
+}
+
+fn is_last_good(name: &str) -> bool {
+    name.split_once('/')
+        .is_some_and(|(folder, _)| folder == LAST_GOOD_FOLDER)
 }
 
 /// Returns `None` if a file does not exist.
@@ -354,7 +411,11 @@ mod tests {
         let second = open(two.path(), SECRET);
         write(
             two.path(),
-            &[("handlers/own.wasm", "own"), ("handlers/cart.wasm", "own")],
+            &[
+                ("handlers/own.wasm", "own"),
+                ("handlers/cart.wasm", "own"),
+                ("last-good/cart.wasm", "own"),
+            ],
         );
         second.restore(&lease.files()).await.unwrap();
         assert!(
@@ -390,10 +451,16 @@ mod tests {
         assert_eq!(read("handlers.old/cart.wasm").as_deref(), Some("own"));
         assert_eq!(fs::read_dir(two.path().join(HANDLERS)).unwrap().count(), 1);
         assert_eq!(read("traces.db"), None);
+        assert_eq!(read("last-good/cart.wasm"), None);
         for declared in documents::all().map(|document| document.declaration()) {
             let expected = declared.is_replicated.then_some("content");
             assert_eq!(read(declared.name).as_deref(), expected, "{}", declared.name);
         }
+
+        write(one.path(), &[("last-good/cart.wasm", "serving")]);
+        first.store(&lease).await.unwrap();
+        second.restore(&lease.files()).await.unwrap();
+        assert_eq!(read("last-good/cart.wasm").as_deref(), Some("serving"));
 
         let other = tempfile::tempdir().unwrap();
         let refused = open(other.path(), "another one").restore(&lease.files()).await;

@@ -86,7 +86,6 @@ impl Handlers {
         if table.entries.get(name).is_none_or(|entry| entry.file != file) {
             return;
         }
-        table.uploaded.remove(name);
         table.entries.remove(name);
         drop(table);
 

@@ -12,9 +12,10 @@ use cleave_runtime::load_component::read_file;
 
 use super::upload::TemporaryFile;
 use crate::folder::handler_name;
+use crate::former_names;
 use crate::handler_files::HandlerFiles;
 
-const FOLDER: &str = "last-good";
+pub(crate) const FOLDER: &str = "last-good";
 
 /// The folder of the copies.
 #[derive(Clone)]
@@ -25,15 +26,24 @@ pub(crate) fn last_good_file(data: &Path, name: &HandlerName) -> Option<PathBuf>
     LastGood(data.join(FOLDER)).instead_of(name, &HandlerFiles::read(data).path(name))
 }
 
+/// Returns true for the name of a copy that was prepared and never committed.
+fn is_unfinished(file: &str) -> bool {
+    let parts: Vec<&str> = file.split('.').collect();
+    matches!(parts[..], ["", _, number] if number.len() == 8 && u32::from_str_radix(number, 16).is_ok())
+}
+
 impl LastGood {
     /// Deletes unfinished copies, and those of handlers that were removed while the node was stopped.
     pub(super) fn open(data: &Path) -> Self {
         let copies = Self(data.join(FOLDER));
         let files = HandlerFiles::read(data);
+        let known = former_names::read(data);
         for entry in fs::read_dir(&copies.0).into_iter().flatten().flatten() {
             let path = entry.path();
             let name = handler_name(&path);
-            if path != copies.path(&name) || files.owner(&name).is_none() {
+            let is_copy = path == copies.path(&name) && known.contains(&name);
+            if is_unfinished(&entry.file_name().to_string_lossy()) || is_copy && files.owner(&name).is_none()
+            {
                 let _ = fs::remove_file(path);
             }
         }

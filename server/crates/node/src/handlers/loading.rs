@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use cleave_call::rejection::Rejection;
 use cleave_composition::Part;
@@ -19,11 +19,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::file_names::file_name;
 use super::parts::{InnerImport, InnerPart, terms_with};
-use super::upload::modified_time;
-use super::{Entry, Handlers, MigrationState, Section, Version};
+use super::start::Phase;
+use super::upload::{FileIdentity, TemporaryFile, modified_time};
+use super::{Entry, HandlerTable, Handlers, MigrationState, Section, Version};
 use crate::databases::Cause;
 use crate::folder;
 use crate::parts::Layout;
+use crate::screening::screen;
 
 /// Interval at which subscribers are notified of the progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,13 +38,37 @@ pub(super) struct Loading {
     _replaced: DropGuard,
     /// Progress of the compilation. `None` while the file is read, and if its code is cached.
     pub(super) compiling: Option<Arc<CompileProgress>>,
+    /// True if the file is loaded, and waits for the check at the start.
+    pub(super) is_held: bool,
 }
 
 /// A file to load.
+#[derive(Clone)]
 pub(crate) struct FileLoad {
     pub(crate) path: PathBuf,
     pub(crate) name: HandlerName,
     replaced: CancellationToken,
+    /// True if it has begun before the check at the start.
+    is_early: bool,
+}
+
+/// How a load has ended.
+pub(super) struct LoadResult {
+    pub(super) outcome: Result<(Version, MigrationState), Rejection>,
+    /// The version that serves instead, after a start.
+    pub(super) last_good: Option<Version>,
+}
+
+impl HandlerTable {
+    pub(super) fn loads(&self) -> impl Iterator<Item = &Loading> {
+        self.entries.values().filter_map(|entry| entry.loading.as_ref())
+    }
+
+    /// Returns `None` if the load was replaced. Loads are cancelled while the table is locked.
+    pub(super) fn loading_mut(&mut self, load: &FileLoad) -> Option<&mut Loading> {
+        let loading = self.entries.get_mut(&load.name)?.loading.as_mut();
+        loading.filter(|_| !load.replaced.is_cancelled())
+    }
 }
 
 impl Handlers {
@@ -55,9 +81,18 @@ impl Handlers {
         let loading = Loading {
             _replaced: replaced.clone().drop_guard(),
             compiling: None,
+            is_held: false,
         };
+        let identity = FileIdentity::read(&path);
+
         let mut table = self.table.write();
+        let is_early = table.phase == Phase::Loading;
         let entry = table.entries.entry(name.clone()).or_default();
+        if identity.is_some() && entry.uploaded == identity {
+            return None;
+        }
+        entry.uploaded = None;
+
         let was_part = entry.part_of.is_some();
         if was_part {
             *entry = Entry::default();
@@ -71,58 +106,87 @@ impl Handlers {
         }
         drop(table);
         self.notify_changed();
-        Some(FileLoad { path, name, replaced })
+        Some(FileLoad {
+            path,
+            name,
+            replaced,
+            is_early,
+        })
     }
 
     /// Loads a file, and activates its version if its callers can use it. Returns true if that is the first version of a
-    /// handler, and nobody has uploaded it.
+    /// handler.
     pub(crate) async fn finish_load(&self, load: &FileLoad, is_start: bool) -> bool {
-        let mut last_good = None;
-        let loaded = async {
-            let migrated = async {
-                let version = Box::pin(self.load_file(load, is_start)).await?;
-                let migration = self.migrate_for_file(&load.name, &load.path, &version).await?;
-                Ok((version, migration))
-            };
-            let outcome = Box::pin(migrated).await;
-            if outcome.is_err() {
-                let file_hash = self.hash_file(&load.path).await.unwrap_or_default();
-                self.note_refusal(&load.name, &file_hash).await;
-                if is_start {
-                    last_good = Box::pin(self.load_last_good(load)).await;
-                }
-            }
-            outcome
+        let loading = Box::pin(self.load_and_migrate(load, is_start));
+        let Some(result) = load.replaced.run_until_cancelled(loading).await.flatten() else {
+            return false;
         };
-        let loaded = load.replaced.run_until_cancelled(loaded).await;
-        let Some(outcome) = loaded else { return false };
 
-        let is_first = outcome.is_ok() && self.version(&load.name).is_none();
-        let is_copied = is_first && !self.is_uploaded(&load.name, &load.path).await;
-        self.record_load_result(load, outcome, last_good);
-        is_copied
+        let is_first = result.outcome.is_ok() && self.version(&load.name).is_none();
+        let mut table = self.table.write();
+        self.record_load_result(&mut table, load, result);
+        // Under the same lock, so that nobody sees a loaded handler without its routes.
+        self.resolve_table(&mut table);
+        drop(table);
+        self.notify_changed();
+        is_first
+    }
+
+    /// Returns `None` if the file waits for the check at the start.
+    async fn load_and_migrate(&self, load: &FileLoad, is_start: bool) -> Option<LoadResult> {
+        let outcome = match Box::pin(self.load_file(load, is_start)).await {
+            Ok(mut version) => {
+                if load.is_early {
+                    version = Box::pin(self.hold_if_changed(load, version)).await?;
+                }
+                let migration = Box::pin(self.migrate_for_file(&load.name, &load.path, &version)).await;
+                migration.map(|migration| (version, migration))
+            }
+            Err(rejection) => Err(rejection),
+        };
+
+        let mut last_good = None;
+        if outcome.is_err() {
+            let file_hash = self.hash_file(&load.path).await.unwrap_or_default();
+            self.note_refusal(&load.name, &file_hash).await;
+            if load.is_early && self.version(&load.name).is_none() {
+                let loaded = Box::pin(self.load_last_good(load)).await;
+                last_good = self.resume(&load.name, loaded).await;
+            }
+        }
+        Some(LoadResult { outcome, last_good })
     }
 
     /// Loads a file with its section, and prepares its copy.
     async fn load_file(&self, load: &FileLoad, is_start: bool) -> Result<Version, Rejection> {
         let modified = modified_time(&load.path).await;
-        let section = match self.uploaded_section(&load.name, modified) {
-            Some(section) => section,
-            None if is_start => self.section(&load.name),
-            None => self.read_section(&load.name).await?,
+        let section = if is_start {
+            self.section(&load.name)
+        } else {
+            self.read_section(&load.name).await?
         };
-        let mut version = self.load(&load.path, &load.name, section, Some(load)).await?;
 
-        let copies = self.last_good.clone();
-        let name = load.name.clone();
-        let path = load.path.clone();
-        let copy = spawn_blocking(move || copies.prepare(&name, &path, modified?)).await;
-        version.copy = copy.ok().flatten().map(Arc::new);
+        let mut version = self.load(&load.path, &load.name, section, Some(load)).await?;
+        version.copy = self.prepare_copy(&load.name, &load.path, modified).await;
         Ok(version)
     }
 
-    /// Loads the version that served before a file was damaged or refused.
-    async fn load_last_good(&self, load: &FileLoad) -> Option<Version> {
+    /// Returns `None` if the file is the last good version already, or has changed since `modified`.
+    pub(super) async fn prepare_copy(
+        &self,
+        name: &HandlerName,
+        path: &Path,
+        modified: Option<SystemTime>,
+    ) -> Option<Arc<TemporaryFile>> {
+        let copies = self.last_good.clone();
+        let name = name.clone();
+        let path = path.to_owned();
+        let copy = spawn_blocking(move || copies.prepare(&name, &path, modified?)).await;
+        copy.ok().flatten().map(Arc::new)
+    }
+
+    /// Loads the version that served before the file changed.
+    pub(super) async fn load_last_good(&self, load: &FileLoad) -> Option<Version> {
         let name = &load.name;
         let copies = self.last_good.clone();
         let own_name = name.clone();
@@ -134,10 +198,13 @@ impl Handlers {
             .await
             .ok()?;
 
-        // After a restore, the copy can be newer than the tables.
-        if !version.grants().databases.is_empty() && !self.was_accepted(name, &version) {
-            return None;
-        }
+        // After a restore by an earlier release, the copy can be newer than the tables.
+        (version.grants().databases.is_empty() || self.was_accepted(name, &version)).then_some(version)
+    }
+
+    /// Prepares the databases for a last good version, and returns it if it can serve.
+    pub(super) async fn resume(&self, name: &HandlerName, last_good: Option<Version>) -> Option<Version> {
+        let version = last_good?;
         self.prepare_databases(name, &version, Cause::Return).await.ok()?;
         Some(version)
     }
@@ -208,13 +275,7 @@ impl Handlers {
         };
         let locate =
             |refusal: Rejection| Rejection::new(refusal.reason, self.config.locate_hint(&refusal.remedy));
-        let mut accepted = compiled.ok_or_else(unexpected_failure)?.map_err(locate)?;
-        // The check of an upload compiles the component, so the load of its file always finds the code in the cache.
-        if accepted.compile_ms == 0
-            && let Some(compile_ms) = self.upload_compile_ms(name, &accepted.artifact.hash)
-        {
-            accepted.compile_ms = compile_ms;
-        }
+        let accepted = compiled.ok_or_else(unexpected_failure)?.map_err(locate)?;
         let artifact = &accepted.artifact;
         let settings = section.changed_settings(name);
         let started = self.runtime.try_start_with(name, artifact, terms, settings).await;
@@ -238,14 +299,18 @@ impl Handlers {
         let name = name.clone();
         let config = Arc::clone(&section.config);
         let is_given_as_parts = self.config.given_as_parts.contains(&name);
-        // An upload replaces the link to a file of the command line, and makes its own choice.
+        let runtime = Arc::clone(&self.runtime);
+        let cancelled = CancellationToken::new();
+        let _cancel = cancelled.clone().drop_guard();
         let read = move || {
-            Layout::new(
-                read_file(&path)?,
-                is_given_as_parts && path.is_symlink(),
-                &name,
-                &config,
-            )
+            let file = read_file(&path)?;
+            // An upload replaces the link to a file of the command line, and makes its own choice.
+            let as_parts = is_given_as_parts && path.is_symlink();
+            // A file with compiled code was screened before.
+            if as_parts || !runtime.has_compiled(&blake3::hash(&file).to_hex()) {
+                screen(&file, as_parts, &cancelled)?;
+            }
+            Layout::new(file, as_parts, &name, &config)
         };
         spawn_blocking(read)
             .await
@@ -299,61 +364,31 @@ impl Handlers {
     }
 
     fn set_compiling(&self, load: &FileLoad, progress: &Arc<CompileProgress>) {
-        let mut table = self.table.write();
-        let entry = table.entries.get_mut(&load.name);
-        let loading = entry.and_then(|entry| entry.loading.as_mut());
-        if let Some(loading) = loading.filter(|_| !load.replaced.is_cancelled()) {
+        if let Some(loading) = self.table.write().loading_mut(load) {
             loading.compiling = Some(Arc::clone(progress));
         }
     }
 
     /// Records the result of a load, unless another load has replaced it.
-    fn record_load_result(
-        &self,
-        load: &FileLoad,
-        outcome: Result<(Version, MigrationState), Rejection>,
-        last_good: Option<Version>,
-    ) {
+    pub(super) fn record_load_result(&self, table: &mut HandlerTable, load: &FileLoad, result: LoadResult) {
         let name = &load.name;
-        let mut table = self.table.write();
         let entry = table.entries.get_mut(name);
-        // Loads are cancelled while the table is locked.
         let Some(entry) = entry.filter(|_| !load.replaced.is_cancelled()) else {
             return;
         };
-        entry.loading = None;
-        entry.pending_version = None;
-        entry.rejection = None;
-        entry.migration = MigrationState::Done;
-        if entry.version.is_none() && last_good.is_some() {
-            tracing::warn!(handler = %name, "`{name}` serves its last good version instead of `{}`", entry.file);
-            entry.version = last_good;
-        }
 
-        match (outcome, &mut entry.version) {
-            // The file is the active version again.
-            (Ok((version, _)), Some(serving)) if serving.artifact().hash == version.artifact().hash => {
-                serving.renew(version);
-            }
-            (Ok((version, migration)), Some(_)) => {
-                entry.migration = migration;
-                entry.pending_version = Some(version);
-            }
-            (Ok((version, _)), None) => {
-                let text = format!("version {} deployed", version.short_hash());
-                self.event_log
-                    .record_handler(name, EventKind::HandlerServes, text);
-                entry.version = Some(version);
-            }
-            (Err(rejection), _) => {
+        entry.end_load();
+        if entry.version.is_none() && result.last_good.is_some() {
+            tracing::warn!(handler = %name, "`{name}` serves its last good version instead of `{}`", entry.file);
+            entry.version = result.last_good;
+        }
+        match result.outcome {
+            Ok((version, migration)) => entry.add_version(name, version, migration, &self.event_log),
+            Err(rejection) => {
                 self.log_rejection(name, &entry.file, &rejection);
                 entry.rejection = Some(rejection);
             }
         }
-        // Under the same lock, so that nobody sees a loaded handler without its routes.
-        self.resolve_table(&mut table);
-        drop(table);
-        self.notify_changed();
     }
 
     pub(super) fn log_rejection(&self, name: &HandlerName, file: &str, rejection: &Rejection) {
@@ -369,15 +404,19 @@ impl Handlers {
         loading.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Waits until each file is loaded, or is being compiled and `may_remain`.
+    /// Waits until each file is loaded, or is being compiled and `may_remain`, or waits for such a file.
     pub(crate) async fn wait_for_loads(&self, may_remain: impl Fn(&CompileProgress) -> bool) {
         let mut changes = self.changes();
         let is_awaited = |loading: &Loading| !loading.compiling.as_deref().is_some_and(&may_remain);
         loop {
             let is_done = {
                 let table = self.table.read();
-                let mut loading = table.entries.values().filter_map(|entry| entry.loading.as_ref());
-                !loading.any(is_awaited)
+                let (held, others): (Vec<_>, Vec<_>) = table.loads().partition(|loading| loading.is_held);
+                if others.is_empty() {
+                    held.is_empty()
+                } else {
+                    !others.into_iter().any(is_awaited)
+                }
             };
             if is_done || changes.changed().await.is_err() {
                 return;

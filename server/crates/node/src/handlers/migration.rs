@@ -22,18 +22,38 @@ impl Handlers {
         version: &Version,
         is_requested: bool,
     ) -> Result<Migrated, Rejection> {
-        let cause = match self.status(name, version) {
+        let cause = self.cause(name, version, is_requested);
+        if cause == Cause::Return {
+            // A script may repeat its rollback.
+            Box::pin(self.databases.note_refusal(&version.grants().databases)).await;
+        }
+        self.prepare_databases(name, version, cause).await
+    }
+
+    /// Fails if a database would refuse [`Self::migrate`] before its first file. Changes nothing.
+    pub(super) async fn check_databases(
+        &self,
+        name: &HandlerName,
+        version: &Version,
+        is_requested: bool,
+    ) -> Result<(), Rejection> {
+        let cause = self.cause(name, version, is_requested);
+        let is_replacement = self.version(name).is_some();
+        Box::pin(
+            self.databases
+                .check(&version.grants().databases, cause, is_replacement),
+        )
+        .await
+    }
+
+    fn cause(&self, name: &HandlerName, version: &Version, is_requested: bool) -> Cause {
+        match self.status(name, version) {
             // Undoing an edit is no rollback.
             _ if is_requested || self.config.is_dev => Cause::Migration,
             ComponentStatus::Current => Cause::Repetition,
-            ComponentStatus::Earlier => {
-                // A script may repeat its rollback.
-                Box::pin(self.databases.note_refusal(&version.grants().databases)).await;
-                Cause::Return
-            }
+            ComponentStatus::Earlier => Cause::Return,
             ComponentStatus::Unrecorded | ComponentStatus::Refused | ComponentStatus::New => Cause::Migration,
-        };
-        self.prepare_databases(name, version, cause).await
+        }
     }
 
     pub(super) async fn prepare_databases(
@@ -68,10 +88,8 @@ impl Handlers {
         let is_at_start = !self.is_initial_scan_done();
         let is_known =
             self.was_accepted(name, version) || status == ComponentStatus::Unrecorded && is_at_start;
-        // An upload has migrated already. Files that appeared since then are not its migrations.
-        let is_uploaded = status == ComponentStatus::Current && self.is_uploaded(name, path).await;
         match self.version(name) {
-            _ if version.grants().databases.is_empty() || is_uploaded => {}
+            _ if version.grants().databases.is_empty() => {}
             None if status == ComponentStatus::Earlier && !self.config.is_dev => {
                 drop(self.migrate(name, version, false).await?)
             }
@@ -93,7 +111,7 @@ impl Handlers {
             }
             Some(active) if active.artifact().hash != version.artifact().hash => {
                 // The table reports the refusal, and checks again when a caller changes.
-                if self.check_replaces(name, version).is_err() {
+                if self.check_with_pending(name, version).is_err() {
                     self.databases.set_refused_file(name, &version.file_hash);
                     self.note_refusal(name, &version.file_hash).await;
                 }

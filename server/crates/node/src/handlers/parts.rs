@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use cleave_call::rejection::Rejection;
 use cleave_composition::Wire;
 use cleave_config::Config;
+use cleave_protocol::parts::{FileRoute, PartRoute};
 use cleave_protocol::{EdgeName, HandlerName, InterfaceName};
 use cleave_runtime::HandlerPolicy;
 use cleave_runtime::artifact::routed_interface;
@@ -49,6 +50,32 @@ pub(super) fn terms_with(mut terms: HandlerPolicy, imports: &[InnerImport]) -> H
 }
 
 impl Version {
+    /// Describes it as a composed file whose parts have these names.
+    fn file_route(&self, names: &[HandlerName]) -> FileRoute {
+        // The hash of the first part changes with every other part.
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(self.artifact().hash.as_bytes());
+        for name in names {
+            hasher.update(b" ").update(name.as_str().as_bytes());
+        }
+        let mut version = [0; 8];
+        hasher.finalize_xof().fill(&mut version);
+
+        let versions = std::iter::once(self).chain(self.parts.iter().map(|part| &part.version));
+        let parts = names.iter().zip(versions).map(|(name, part)| PartRoute {
+            handler: name.clone(),
+            wires: part
+                .inner_imports
+                .iter()
+                .map(|import| (import.interface.clone(), import.provider))
+                .collect(),
+        });
+        FileRoute {
+            version: u64::from_le_bytes(version),
+            parts: parts.collect(),
+        }
+    }
+
     /// Returns the edges to inner parts that it has as the version of a handler.
     pub(super) fn inner_edges(&self, name: &HandlerName) -> impl Iterator<Item = EdgeName> {
         self.inner_imports.iter().map(|import| EdgeName {
@@ -68,6 +95,7 @@ impl HandlerTable {
         let stopped = BTreeSet::from_iter(stopped.map(|(name, _)| name.clone()));
         self.entries.retain(|_, entry| entry.part_of.is_none());
         self.inner_providers.clear();
+        self.files.clear();
 
         let composed = self.entries.iter().filter_map(|(name, entry)| {
             let version = entry
@@ -91,6 +119,7 @@ impl HandlerTable {
                 names.push(name);
             }
 
+            self.files.push(version.file_route(&names));
             let versions = std::iter::once(&version).chain(version.parts.iter().map(|part| &part.version));
             for (name, version) in names.iter().zip(versions) {
                 let providers = version
@@ -118,16 +147,16 @@ impl HandlerTable {
         let mut wiring = Wiring {
             interfaces: config.interfaces.clone(),
             inner_edges: self.inner_providers.keys().cloned().collect(),
+            incumbents: self.incumbents.clone(),
             ..Wiring::default()
         };
         for (name, entry) in &self.entries {
+            if entry.serving().is_none() {
+                wiring.absent.insert(name.clone());
+            }
             wiring
                 .parts
                 .extend(entry.part_of.clone().map(|whole| (name.clone(), whole)));
-            let pending = entry.pending_version.iter();
-            wiring
-                .inner_edges
-                .extend(pending.flat_map(|pending| pending.inner_edges(name)));
 
             // The choices for a file hold for all its parts.
             let chosen = entry

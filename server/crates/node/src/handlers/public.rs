@@ -55,11 +55,17 @@ impl PublicInterfaces {
         let mut exported = Vec::new();
         for (name, entry, version) in versions {
             for wit in &version.accepted.exports {
-                let is_shadowed = table
+                let provider = table
                     .resolution
                     .shadowed_by
-                    .contains_key(&(name.clone(), wit.name.clone()));
-                exported.push(((entry.is_stopped, is_shadowed), (name, wit)));
+                    .get(&(name.clone(), wit.name.clone()));
+                // No other handler takes the place of one that is loading or rejected.
+                let provider_entry = provider.and_then(|provider| table.entries.get(provider));
+                if provider_entry.is_none_or(|provider| provider.version.is_some()) {
+                    let incumbent = table.incumbents.of_interface(&wit.name);
+                    let is_replaced = entry.is_stopped && incumbent != Some(name);
+                    exported.push(((provider.is_some(), is_replaced), (name, wit)));
+                }
             }
         }
         exported.sort_by_key(|(rank, _)| *rank);

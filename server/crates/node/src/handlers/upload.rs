@@ -1,29 +1,68 @@
-//! Writes uploaded components to the handlers directory, if they are valid. From there they are loaded like other files.
+//! Deploys uploaded components: all of them, or none.
+//!
+//! All files are loaded and checked first, and then their databases migrate. The last step replaces the files in the
+//! handlers folder (`file_swap.rs`) and the versions in the table. It cannot be cancelled.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use cleave_api::{DeployError, Deployment, HandlerFile};
 use cleave_call::rejection::Rejection;
 use cleave_protocol::HandlerName;
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::MutexGuard;
+use tokio::task::spawn_blocking;
 
-use super::{Handlers, Section, Version};
+use super::checks::Versions;
+use super::file_names::file_name;
+use super::loading::unexpected_failure;
+use super::{Handlers, MigrationState, Section, Version};
 use crate::databases::Migrated;
+use crate::file_swap::{self, Replacement};
 
-/// An accepted upload.
+/// An accepted file of a deployment.
 pub(crate) struct Uploaded {
+    pub(crate) name: HandlerName,
     pub(crate) version: String,
     pub(crate) migrated: Migrated,
 }
 
-/// What the load of an uploaded file needs to know about its upload.
-pub(super) struct Upload {
-    /// Modification time of the file.
+/// A file of a deployment that is loaded, and not active yet.
+struct Upload {
+    name: HandlerName,
+    version: Version,
+    file: TemporaryFile,
+    /// A canary keeps the grants, the limits and the migrations with which it was tried.
+    is_promotion: bool,
+}
+
+/// When the versions of a deployment can become active.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Activation {
+    Now,
+    /// Together with files that wait in the handlers folder, after their migrations.
+    WithPending,
+}
+
+/// Tells a file from all that replace it. It stays the same when the file is renamed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct FileIdentity {
+    inode: u64,
+    size_bytes: u64,
     modified: SystemTime,
-    /// Content hash of the artifact.
-    hash: String,
-    compile_ms: u64,
-    section: Arc<Section>,
+}
+
+impl FileIdentity {
+    pub(super) fn read(path: &Path) -> Option<Self> {
+        let metadata = path.metadata().ok()?;
+        Some(Self {
+            inode: metadata.ino(),
+            size_bytes: metadata.len(),
+            modified: metadata.modified().ok()?,
+        })
+    }
 }
 
 /// A file that is deleted on drop, unless it was renamed.
@@ -37,111 +76,73 @@ impl Drop for TemporaryFile {
 }
 
 impl Handlers {
-    /// Checks that a component could replace the handler's current version, migrates its databases, and writes it
-    /// to `folder`. A rejected upload changes nothing there. With `migrates`, a known component migrates too.
+    /// Activates the files of a deployment. If one is rejected, the handlers and `folder` stay as they are.
     pub(crate) async fn upload(
-        &self,
+        self: &Arc<Self>,
         folder: &Path,
-        name: &HandlerName,
-        bytes: &[u8],
-        migrates: bool,
-    ) -> Result<Uploaded, Rejection> {
-        self.check_is_no_part(name, "deploy")?;
-        let uploaded = Box::pin(self.try_upload(folder, name, bytes, migrates)).await;
+        deployment: &Deployment,
+    ) -> Result<Vec<Uploaded>, DeployError> {
+        for HandlerFile { name, .. } in &deployment.files {
+            self.check_is_no_part(name, "deploy")
+                .map_err(DeployError::of(name))?;
+        }
+
+        let uploaded = Box::pin(self.try_upload(folder, deployment)).await;
         if uploaded.is_err() {
-            self.note_refusal(name, &blake3::hash(bytes).to_hex()).await;
+            for HandlerFile { name, bytes, .. } in &deployment.files {
+                self.note_refusal(name, &blake3::hash(bytes).to_hex()).await;
+            }
         }
         uploaded
     }
 
+    /// Waits until no deployment is between its first file and its activation, and keeps the next one from that step.
+    pub(crate) async fn between_deployments(&self) -> MutexGuard<'_, ()> {
+        self.committing.lock().await
+    }
+
     async fn try_upload(
-        &self,
+        self: &Arc<Self>,
         folder: &Path,
-        name: &HandlerName,
-        bytes: &[u8],
-        migrates: bool,
-    ) -> Result<Uploaded, Rejection> {
-        // A canary keeps the grants, the limits and the migrations with which it was tried.
+        deployment: &Deployment,
+    ) -> Result<Vec<Uploaded>, DeployError> {
+        let mut uploads = Vec::new();
+        for file in &deployment.files {
+            let upload = Box::pin(self.load_upload(folder, file)).await;
+            uploads.push(upload.map_err(DeployError::of(&file.name))?);
+        }
+        self.check_uploads(&uploads)?;
+        let uploaded = self.migrate_uploads(&uploads, deployment.migrates).await?;
+
+        for upload in &mut uploads {
+            let modified = modified_time(&upload.file.0).await;
+            upload.version.copy = self.prepare_copy(&upload.name, &upload.file.0, modified).await;
+        }
+
+        // A blocking task goes on if the client leaves.
+        let handlers = Arc::clone(self);
+        let folder = folder.to_owned();
+        let committed = spawn_blocking(move || handlers.commit(&folder, uploads)).await;
+        committed.map_err(|_| unexpected_failure())??;
+        Ok(uploaded)
+    }
+
+    async fn load_upload(&self, folder: &Path, file: &HandlerFile) -> Result<Upload, Rejection> {
+        let HandlerFile { name, bytes, .. } = file;
         let is_promotion = self.is_promotion(name, bytes);
         let section = if is_promotion {
             self.section(name)
         } else {
             Box::pin(self.read_section(name)).await?
         };
-        let (version, temporary) = self.load_bytes(folder, name, section, bytes).await?;
-        self.check_replaces(name, &version)?;
-        let migrated = if is_promotion {
-            Migrated::default()
-        } else {
-            self.migrate(name, &version, migrates).await?
-        };
 
-        if let Some(modified) = modified_time(&temporary.0).await {
-            let upload = Upload {
-                modified,
-                hash: version.artifact().hash.clone(),
-                compile_ms: version.accepted.compile_ms,
-                section: Arc::clone(&version.section),
-            };
-            self.table.write().uploaded.insert(name.clone(), upload);
-        }
-        // Without an await, so that a cancelled upload cannot end between these two steps.
-        self.replace_file(name, &temporary)?;
-        self.databases.accept(name, &version.file_hash);
-        self.renew_if_active(name, &version);
-        Ok(Uploaded {
-            version: version.short_hash().to_owned(),
-            migrated,
+        let (version, file) = self.load_bytes(folder, name, section, bytes).await?;
+        Ok(Upload {
+            name: name.clone(),
+            version,
+            file,
+            is_promotion,
         })
-    }
-
-    /// Applies the section of an unchanged component now, because its upload does not wait for the load of its file.
-    fn renew_if_active(&self, name: &HandlerName, version: &Version) {
-        let mut table = self.table.write();
-        let active = table
-            .entries
-            .get_mut(name)
-            .and_then(|entry| entry.version.as_mut());
-        let Some(active) = active.filter(|active| active.artifact().hash == version.artifact().hash) else {
-            return;
-        };
-
-        active.renew(version.clone());
-        self.resolve_table(&mut table);
-        drop(table);
-        self.notify_changed();
-        self.notify_switched();
-    }
-
-    /// Returns the section with which the last upload was checked, if its file has this modification time.
-    pub(super) fn uploaded_section(
-        &self,
-        name: &HandlerName,
-        modified: Option<SystemTime>,
-    ) -> Option<Arc<Section>> {
-        let table = self.table.read();
-        let upload = table.uploaded.get(name)?;
-        (Some(upload.modified) == modified).then(|| Arc::clone(&upload.section))
-    }
-
-    /// Replaces the handler's file, whatever its name is. Meanwhile, no other file can get the handler name.
-    fn replace_file(&self, name: &HandlerName, temporary: &TemporaryFile) -> Result<(), Rejection> {
-        let files = self.files.lock();
-        let target = files.path(name);
-        std::fs::rename(&temporary.0, &target).map_err(|error| write_rejection(&target, &error))
-    }
-
-    /// Returns true if a handler's file is that of its last upload.
-    pub(super) async fn is_uploaded(&self, name: &HandlerName, path: &Path) -> bool {
-        let uploaded = self.table.read().uploaded.get(name).map(|upload| upload.modified);
-        uploaded.is_some() && uploaded == modified_time(path).await
-    }
-
-    /// Returns the time for which the last upload of a handler compiled, if it had the artifact with this hash.
-    pub(super) fn upload_compile_ms(&self, name: &HandlerName, hash: &str) -> Option<u64> {
-        let table = self.table.read();
-        let upload = table.uploaded.get(name)?;
-        (upload.hash == hash).then_some(upload.compile_ms)
     }
 
     /// Loads a component from a hidden file in `folder`, without activating it.
@@ -152,49 +153,134 @@ impl Handlers {
         section: Arc<Section>,
         bytes: &[u8],
     ) -> Result<(Version, TemporaryFile), Rejection> {
-        let failed = |error| write_rejection(&self.files.lock().path(name), &error);
-        let temporary = TemporaryFile(folder.join(temporary_name(name)));
-        tokio::fs::create_dir_all(folder).await.map_err(failed)?;
-        tokio::fs::write(&temporary.0, bytes).await.map_err(failed)?;
+        let temporary = TemporaryFile(folder.join(file_swap::temporary_name(name)));
+        if let Err(error) = write_durably(folder, &temporary.0, bytes).await {
+            return Err(write_rejection(&self.files.lock().path(name), &error));
+        }
         Ok((self.load(&temporary.0, name, section, None).await?, temporary))
     }
 
-    pub(super) fn check_replaces(&self, name: &HandlerName, version: &Version) -> Result<(), Rejection> {
-        let table = self.table.read();
-        let mut newer = table.pending_versions();
-        let entry = table.entries.get(name);
-        if entry.is_some_and(|entry| entry.version.is_some()) {
-            newer.insert(name.clone(), Arc::clone(version.artifact()));
+    fn check_uploads(&self, uploads: &[Upload]) -> Result<Activation, DeployError> {
+        let newer: Versions = uploads
+            .iter()
+            .map(|upload| (upload.name.clone(), upload.version.clone()))
+            .collect();
+        for name in newer.keys() {
+            self.check_is_no_part(name, "deploy")
+                .map_err(DeployError::of(name))?;
         }
-        let mut wiring = table.wiring(&self.config);
-        wiring.inner_edges.extend(version.inner_edges(name));
-        let mut refused = table.incompatible_with(&newer, &wiring, &self.config);
-        refused.remove(name).map_or(Ok(()), Err)
+        self.check_room(&newer)?;
+
+        let refusal = self.table.read().refusals(newer, &self.config).pop_first();
+        match (refusal, uploads) {
+            (None, _) => Ok(Activation::Now),
+            // Of several files, some could become active while others wait.
+            (Some(_), [Upload { name, version, .. }]) => self
+                .check_with_pending(name, version)
+                .map(|()| Activation::WithPending)
+                .map_err(DeployError::of(name)),
+            (Some((name, rejection)), _) => Err(DeployError::of(&name)(rejection)),
+        }
+    }
+
+    /// With `is_requested`, known components migrate too.
+    async fn migrate_uploads(
+        &self,
+        uploads: &[Upload],
+        is_requested: bool,
+    ) -> Result<Vec<Uploaded>, DeployError> {
+        // No file runs before all databases are checked. Those of the first upload are checked as they migrate.
+        for Upload { name, version, .. } in uploads.iter().skip(1) {
+            self.check_databases(name, version, is_requested)
+                .await
+                .map_err(DeployError::of(name))?;
+        }
+
+        let mut uploaded = Vec::new();
+        for upload in uploads {
+            let name = &upload.name;
+            let migrated = if upload.is_promotion {
+                Ok(Migrated::default())
+            } else {
+                self.migrate(name, &upload.version, is_requested).await
+            };
+            let migrated = migrated.map_err(|rejection| with_applied(rejection, &uploaded));
+            uploaded.push(Uploaded {
+                name: name.clone(),
+                version: upload.version.short_hash().to_owned(),
+                migrated: migrated.map_err(DeployError::of(name))?,
+            });
+        }
+        Ok(uploaded)
+    }
+
+    /// Replaces the files, whatever their names are, and then the versions. Blocks.
+    fn commit(&self, folder: &Path, uploads: Vec<Upload>) -> Result<(), DeployError> {
+        let _committing = self.committing.blocking_lock();
+        // Other deployments can have ended during the migrations.
+        let activation = self.check_uploads(&uploads)?;
+
+        let identities: Vec<_> = uploads
+            .iter()
+            .map(|upload| FileIdentity::read(&upload.file.0))
+            .collect();
+        let replacement = |upload: &Upload| Replacement {
+            source: upload.file.0.clone(),
+            target: self.files.lock().path(&upload.name),
+        };
+        let replacements: Vec<_> = uploads.iter().map(replacement).collect();
+        file_swap::replace_all(folder, &replacements)
+            .map_err(|error| write_rejection(&error.path, &error.cause))?;
+        for Upload { name, version, .. } in &uploads {
+            self.databases.accept(name, &version.file_hash);
+        }
+
+        let mut table = self.table.write();
+        for ((upload, replacement), identity) in uploads.into_iter().zip(replacements).zip(identities) {
+            let entry = table.entries.entry(upload.name.clone()).or_default();
+            entry.file = file_name(&replacement.target);
+            entry.uploaded = identity;
+            entry.end_load();
+            entry.add_version(
+                &upload.name,
+                upload.version,
+                MigrationState::Done,
+                &self.event_log,
+            );
+            if activation == Activation::Now {
+                entry.activate_pending(&upload.name, &self.event_log);
+            }
+        }
+        self.resolve_table(&mut table);
+        drop(table);
+        self.notify_changed();
+        self.notify_switched();
+        Ok(())
     }
 }
 
-/// Deletes the uploads that a killed node has left in the handlers directory. Call it before uploads are accepted.
-pub(super) fn remove_unfinished(folder: &Path) {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-        if entry.file_name().to_str().is_some_and(is_temporary_name) {
-            // After a failure, the next start tries again.
-            let _ = std::fs::remove_file(entry.path());
-        }
-    }
-}
-
-fn temporary_name(name: &HandlerName) -> String {
-    format!(".{name}.{:08x}.upload", rand::random::<u32>())
-}
-
-/// Is strict, because the directory also has files of the user.
-fn is_temporary_name(file: &str) -> bool {
-    let parts = Vec::from_iter(file.split('.'));
-    matches!(parts[..], ["", _, number, "upload"] if number.len() == 8 && u32::from_str_radix(number, 16).is_ok())
+async fn write_durably(folder: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+    tokio::fs::create_dir_all(folder).await?;
+    let mut file = tokio::fs::File::create(path).await?;
+    file.write_all(bytes).await?;
+    // Only this reports the failure of the last write.
+    file.flush().await?;
+    file.sync_all().await
 }
 
 pub(super) async fn modified_time(path: &Path) -> Option<SystemTime> {
     tokio::fs::metadata(path).await.ok()?.modified().ok()
+}
+
+/// Names the migrations of the earlier files of a deployment, which stay applied.
+fn with_applied(mut rejection: Rejection, earlier: &[Uploaded]) -> Rejection {
+    for Uploaded { name, migrated, .. } in earlier {
+        if !migrated.applied.is_empty() {
+            let files = migrated.applied.join("`, `");
+            rejection.reason += &format!("; `{files}` for `{name}` stays applied");
+        }
+    }
+    rejection
 }
 
 fn write_rejection(target: &Path, error: &std::io::Error) -> Rejection {
@@ -202,16 +288,4 @@ fn write_rejection(target: &Path, error: &std::io::Error) -> Rejection {
         format!("`{}` cannot be written: {error}", target.display()),
         "check the free space and the permissions of the directory",
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unfinished_upload_is_recognized_by_its_name() {
-        let name = "cart-2".parse().unwrap();
-        assert!(is_temporary_name(&temporary_name(&name)));
-        assert!(!is_temporary_name(&name.default_file_name()));
-    }
 }

@@ -98,7 +98,9 @@ impl Home {
 
     /// Prints the next steps of the handler in a file, once calls reach it. Returns false if it was rejected.
     pub(super) async fn announce(&self, name: &HandlerName, file: &Path) -> bool {
-        if let Some(handler) = self.wait_until_served(name).await {
+        // The log says so if the last good version serves instead.
+        let served = self.wait_until_served(name).await;
+        if let Some(handler) = served.filter(|handler| handler.refused.is_none()) {
             let Handler {
                 version,
                 mut next_steps,

@@ -1,26 +1,23 @@
 //! Home's state for the HTTP API, collected for each request, and the changes that the API asks for.
 
 mod canaries;
+mod deploy;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use anyhow::Context as _;
-use bytes::Bytes;
 use cleave_api::ApiError;
-use cleave_api::{CanaryCommand, FaultFilter, HomeApi};
+use cleave_api::{CanaryCommand, DeployError, Deployment, FaultFilter, HomeApi};
 use cleave_call::rejection::Rejection;
 use cleave_common::error_chain;
-use cleave_composition::{request_parts, without_request};
 use cleave_grpc::public::PublicApi;
 use cleave_ingress::{CallableFunction, HomeState};
 use cleave_placement::Inventory;
 use cleave_protocol::api::Build;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::canaries::{Canary, CanaryState};
-use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::edges::Delivery;
 use cleave_protocol::api::event_log::{EventKind, EventLogQuery, LifecycleEvent};
 use cleave_protocol::api::faults::HandlerFault;
@@ -29,8 +26,6 @@ use cleave_protocol::api::nodes::{Node, NodeState, UsageHistory};
 use cleave_protocol::api::{Page, Status};
 use cleave_protocol::control::RejectionCounters;
 use cleave_protocol::{EdgePattern, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
-use cleave_runtime::HandlerPolicy;
-use cleave_runtime::load_component::check_size;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
@@ -131,85 +126,9 @@ impl Home {
 
     /// Replaces the instances of a handler on the home node. Active calls finish in the old ones.
     fn redeploy(&self, name: &HandlerName) -> anyhow::Result<()> {
-        let runtime = &self.local_node.runtime;
-        let deployed = runtime.deployed().into_iter().find(|(known, ..)| known == name);
-        let (_, artifact, policy) = deployed.with_context(|| format!("`{name}` is being moved"))?;
-        Ok(runtime.deploy(name, &artifact, policy)?)
-    }
-
-    /// Deploys a component, waits until it serves, and makes sure that the next home node has it too.
-    async fn deploy(&self, name: HandlerName, bytes: Bytes, migrates: bool) -> Result<Handler, Rejection> {
-        if name.is_reserved() {
-            return Err(Rejection::new(
-                format!("`{name}` is a reserved name"),
-                "choose another name",
-            ));
-        }
-        check_size(bytes.len() as u64)?;
-        let mut changes = self.handlers.changes();
-        let mut routed = self.placement.routed();
-        let folder = self.handlers_folder();
-        let uploaded = self.handlers.upload(&folder, &name, &bytes, migrates).await?;
-        let version = uploaded.version;
-        let outcome = tokio::time::timeout(DEPLOY_TIMEOUT, async {
-            loop {
-                changes.borrow_and_update();
-                let terms = self.handlers.terms(&name);
-                let providers = self.handlers.edge_providers();
-                let is_routed = {
-                    let inventory = routed.borrow_and_update();
-                    has_version(&inventory, &name, &version)
-                        && has_terms(&inventory, &name, &terms)
-                        && inventory.edge_providers == providers
-                };
-                let mut listed = self.handlers().into_iter();
-                let found = listed.find(|handler| handler.name == name && handler.file.is_none());
-                // A rejection with another version belongs to an earlier file. This file was validated already, but it
-                // is still rejected if it cannot replace a version that was deployed in the meantime.
-                match found {
-                    Some(Handler {
-                        refused: Some(refused),
-                        ..
-                    }) if refused.version.as_ref() == Some(&version) => {
-                        return Err(Rejection::new(refused.reason, refused.remedy));
-                    }
-                    Some(handler)
-                        if handler.version == version
-                            && handler.refused.is_none()
-                            && (handler.stopped || is_routed && is_serving(&handler)) =>
-                    {
-                        return Ok(handler);
-                    }
-                    _ => {}
-                }
-                let changed = tokio::select! {
-                    biased;
-                    changed = changes.changed() => changed,
-                    changed = routed.changed() => changed,
-                };
-                if changed.is_err() {
-                    return Err(Rejection::new(
-                        "the node is shutting down",
-                        "try again after its restart",
-                    ));
-                }
-            }
-        });
-        let deployed = outcome.await.map_err(|_| not_ready())??;
-        if let Some(cluster) = &self.cluster {
-            cluster.files.store(&cluster.lease).await.map_err(|error| {
-                let reason = format!(
-                    "the handler runs, but the next home node would not have it yet: {}",
-                    error_chain::describe(&*error)
-                );
-                Rejection::new(reason, "check the database of [store] and try again")
-            })?;
-        }
-        Ok(Handler {
-            applied_migrations: uploaded.migrated.applied,
-            pending_migrations: uploaded.migrated.pending,
-            ..self.with_next_steps(deployed)
-        })
+        let is_deployed = self.local_node.runtime.redeploy(name)?;
+        anyhow::ensure!(is_deployed, "`{name}` is being moved");
+        Ok(())
     }
 }
 
@@ -221,11 +140,6 @@ fn not_ready() -> Rejection {
 pub(super) fn has_version(inventory: &Inventory, name: &HandlerName, version: &str) -> bool {
     let mut handlers = inventory.handlers.iter();
     handlers.any(|handler| handler.name == *name && handler.artifact.starts_with(version))
-}
-
-fn has_terms(inventory: &Inventory, name: &HandlerName, terms: &HandlerPolicy) -> bool {
-    let found = inventory.handlers.iter().find(|handler| handler.name == *name);
-    found.is_some_and(|handler| handler.limits == terms.limits && handler.grants == terms.grants)
 }
 
 pub(super) fn is_serving(handler: &Handler) -> bool {
@@ -245,7 +159,9 @@ impl HomeState for Home {
             Some(name) => vec![name.clone()],
             None => routes.iter().flat_map(|route| route.providers.clone()).collect(),
         };
-        candidates.into_iter().find_map(|name| {
+        // No other handler takes the place of one that is loading or rejected.
+        let is_loaded = |name: &HandlerName| name.is_external() || self.handlers.version(name).is_some();
+        candidates.into_iter().take_while(is_loaded).find_map(|name| {
             if name.is_external() {
                 let route = routes.iter().find(|route| route.providers.contains(&name))?;
                 let path = Arc::new(FunctionPath::new(route.interface.clone(), function));
@@ -384,18 +300,12 @@ impl HomeApi for Home {
         async move { self.nodes.kill_handler(&name).await }.boxed()
     }
 
-    fn put_handler(
-        &self,
-        name: HandlerName,
-        file: Bytes,
-        query: DeployQuery,
-    ) -> BoxFuture<'_, Result<Handler, Rejection>> {
-        let file = if query.parts == Some(true) {
-            request_parts(&file).into()
-        } else {
-            file.slice_ref(without_request(&file).0)
-        };
-        self.deploy(name, file, query.migrate == Some(true)).boxed()
+    fn put_handlers(&self, mut deployment: Deployment) -> BoxFuture<'_, Result<Vec<Handler>, DeployError>> {
+        deployment
+            .files
+            .iter_mut()
+            .for_each(deploy::record_choice_of_parts);
+        async move { self.deploy(&deployment).await }.boxed()
     }
 
     fn labs(&self) -> Vec<Lab> {

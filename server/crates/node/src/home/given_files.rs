@@ -18,6 +18,7 @@ use cleave_inspect::inspect;
 use cleave_protocol::HandlerName;
 use cleave_runtime::load_component::read_file;
 use futures_util::future::join_all;
+use tokio_util::sync::CancellationToken;
 
 use super::args::UpArgs;
 use super::up::start;
@@ -27,6 +28,7 @@ use crate::demo::DataDirectory;
 use crate::file_swap::{self, Replacement};
 use crate::folder::handler_name;
 use crate::handler_files::HandlerFiles;
+use crate::screening::screen;
 use crate::temporary::Addresses;
 use crate::{former_names, origin};
 
@@ -144,7 +146,10 @@ fn read_all(paths: &[PathBuf]) -> Result<Vec<GivenFile<'_>>> {
     for path in paths {
         let name = handler_name(path);
         let shown = path.display().to_string();
-        let wit = read_file(path).and_then(|bytes| Ok(inspect(&bytes)?.wit));
+        let wit = read_file(path).and_then(|bytes| {
+            screen(&bytes, false, &CancellationToken::new())?;
+            Ok(inspect(&bytes)?.wit)
+        });
         let wit = wit.map_err(|rejection| {
             let text = format!("`{shown}`: {rejection}");
             anyhow!(if shown.contains("://") {

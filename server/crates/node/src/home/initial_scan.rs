@@ -21,7 +21,13 @@ impl Home {
     /// Loads the files that exist at the start. Returns while large components still compile. Fails if the
     /// configuration does not fit the loaded handlers; problems with the large ones are only logged later.
     pub(super) async fn load_existing(self: &Arc<Self>, files: Vec<PathBuf>) -> anyhow::Result<()> {
-        self.load_files(files, true);
+        self.adopt_default_root();
+        self.load_files(files, true).await;
+        let handlers = Arc::clone(&self.handlers);
+        let checking = async move { Box::pin(handlers.check_changed_files()).await };
+        let checking = self.listener_tasks.token().run_until_cancelled_owned(checking);
+        self.listener_tasks.spawn("check-handlers", checking);
+
         self.handlers.wait_for_loads(|_| true).await;
         // Problems are reported when all but the large components are loaded, so that the list is complete.
         if !self.handlers.loading().is_empty() && self.check_config().is_ok() {
@@ -42,7 +48,9 @@ impl Home {
     }
 
     /// Loads each file in a task of its own. After the start, it also announces new handlers.
-    fn load_files(self: &Arc<Self>, files: Vec<PathBuf>, is_start: bool) {
+    async fn load_files(self: &Arc<Self>, files: Vec<PathBuf>, is_start: bool) {
+        // Otherwise one file of a deployment could serve without the others.
+        let _idle = self.handlers.between_deployments().await;
         for file in files {
             let is_deleted = file.symlink_metadata().is_err();
             let load = self.handlers.begin_load(file);
@@ -83,7 +91,7 @@ impl Home {
                     self.start_migrations();
                     self.publish_loaded();
                 }
-                changed = folder.changed() => self.load_files(changed, false),
+                changed = folder.changed() => self.load_files(changed, false).await,
             }
         }
     }

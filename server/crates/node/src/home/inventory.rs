@@ -12,6 +12,8 @@ use super::Home;
 use super::canaries::add_canaries;
 use crate::affinity::resolve_affinities;
 use crate::former_names;
+use crate::handler_files::HandlerFiles;
+use crate::handlers::PROVIDERS;
 use crate::queue_consumers::{handler_problems, receivers};
 use crate::queued_edges::{edge_timeouts, resolve_queued_edges};
 use crate::services::built_in_exports;
@@ -70,21 +72,30 @@ impl Home {
         self.background_tasks.spawn("decisions", following);
     }
 
-    /// Gives `/` to a lone web handler. It keeps that address when others follow, also after a restart.
+    /// Earlier releases gave `/` to the default handler without a record of that. They had no record of providers either.
+    pub(super) fn adopt_default_root(&self) {
+        let root = &self.config.ingress.root;
+        if !PROVIDERS.path(&self.data).exists() && HandlerFiles::read(&self.data).owner(root).is_some() {
+            ROOT_HANDLER.write_or_warn(&self.data, &BTreeSet::from([root.clone()]));
+        }
+    }
+
+    /// Gives `/` to the default or a lone web handler. It keeps that address when others follow, also after a restart.
     fn update_root(&self) {
         // At the start, the first web handler that is loaded may not be the only one.
-        if !self.handlers.is_initial_scan_done() && !self.handlers.loading().is_empty() {
-            return;
-        }
-
+        let is_complete = self.handlers.is_initial_scan_done() || self.handlers.loading().is_empty();
         let mut web = self.handlers.artifacts();
-        web.retain(|_, artifact| artifact.http);
+        web.retain(|_, artifact| is_complete && artifact.http);
         let web = Vec::from_iter(web.into_keys());
 
         let former = ROOT_HANDLER.read(&self.data).unwrap_or_default().pop_first();
-        let implicit = self
-            .config
-            .implicit_root(&self.handlers.names(), &web, former.as_ref());
+        let may_serve_http = |name: &&HandlerName| {
+            self.handlers
+                .version(name)
+                .is_none_or(|version| version.artifact().http)
+        };
+        let incumbent = former.as_ref().filter(may_serve_http);
+        let implicit = self.config.implicit_root(&self.handlers.names(), &web, incumbent);
         if let Some(name) = implicit.as_ref().filter(|_| implicit != former) {
             ROOT_HANDLER.write_or_warn(&self.data, &BTreeSet::from([name.clone()]));
         }

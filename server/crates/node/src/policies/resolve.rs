@@ -13,7 +13,7 @@ use cleave_protocol::policy::{ALL_FUNCTIONS, ConstantResult, EdgePolicy, EdgePol
 use cleave_protocol::{
     FunctionPath, HandlerName, InterfaceName, InvalidInput, TypeHash, http_call, invalid, suggest,
 };
-use cleave_runtime::catalog::{self, Artifacts};
+use cleave_runtime::catalog::{self, Artifacts, Wiring};
 
 use super::constants;
 
@@ -44,6 +44,7 @@ pub fn resolve_policies(
     config: &Config,
     rules: &BTreeMap<EdgeName, EdgeRule>,
     artifacts: &Artifacts,
+    wiring: &Wiring,
 ) -> ResolvedPolicies {
     let mut resolved = ResolvedPolicies::default();
     for (edge, EdgeRule { policy, .. }) in rules.iter().filter(|(_, rule)| !rule.policy.is_empty()) {
@@ -58,7 +59,7 @@ pub fn resolve_policies(
             .iter()
             .filter(|called| edge.is_applied(rules, called.interface))
         {
-            let results = called.check_fallback(config, &edge.caller, policy, artifacts);
+            let results = called.check_fallback(wiring, &edge.caller, policy, artifacts);
             let problem = called
                 .check_idempotent(policy)
                 .err()
@@ -106,11 +107,12 @@ pub(super) fn check(
     edge: &EdgeName,
     policy: &EdgePolicy,
     artifacts: &Artifacts,
+    wiring: &Wiring,
 ) -> Result<(), InvalidInput> {
     called_interface(config, edge, artifacts)?;
     for called in called(config, edge, artifacts)? {
         called.check_idempotent(policy)?;
-        called.check_fallback(config, &edge.caller, policy, artifacts)?;
+        called.check_fallback(wiring, &edge.caller, policy, artifacts)?;
     }
     Ok(())
 }
@@ -219,7 +221,7 @@ impl Called<'_> {
     /// Returns the encoded constants, if the fallback has some.
     fn check_fallback(
         &self,
-        config: &Config,
+        wiring: &Wiring,
         caller: &HandlerName,
         policy: &EdgePolicy,
         artifacts: &Artifacts,
@@ -228,7 +230,7 @@ impl Called<'_> {
             None => return Ok(Vec::new()),
             Some(Fallback::Values(values)) => values,
             Some(Fallback::Handler(handler)) => {
-                let checked = self.check_handler(config, caller, handler, artifacts);
+                let checked = self.check_handler(wiring, caller, handler, artifacts);
                 return checked
                     .map(|()| Vec::new())
                     .map_err(|reason| invalid!("`fallback`: {reason}"));
@@ -254,7 +256,7 @@ impl Called<'_> {
     /// Fails if a handler cannot answer instead of the callee. A missing one may be deployed later.
     fn check_handler(
         &self,
-        config: &Config,
+        wiring: &Wiring,
         caller: &HandlerName,
         handler: &HandlerName,
         artifacts: &Artifacts,
@@ -284,7 +286,7 @@ impl Called<'_> {
                 }
             }
         }
-        let resolution = catalog::resolve(artifacts, &config.wiring());
+        let resolution = catalog::resolve(artifacts, wiring);
         let mut routes = resolution.interfaces.iter();
         let route = routes.find(|route| route.interface.is_compatible_with(self.interface));
         let providers = route.iter().flat_map(|route| &route.providers);

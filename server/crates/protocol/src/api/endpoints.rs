@@ -86,6 +86,9 @@ endpoints! {
     HANDLER: GET "/handlers/{name}", View => handlers::HandlerDetail;
     /// Deploys a component, and responds when it serves or is rejected.
     DEPLOY_HANDLER: PUT "/handlers/{name}", Admin, query composition::DeployQuery, body Wasm => handlers::Handler;
+    /// Deploys several components in one step: all of them, or none. The `pointer` of a rejection names its field.
+    DEPLOY_HANDLERS: PATCH "/handlers", Admin, query deployment::DeploymentQuery, body deployment::WasmForm
+        => Page<handlers::Handler>;
     /// Removes a handler and its file.
     DELETE_HANDLER: DELETE "/handlers/{name}", Admin => ();
     /// Searches the log lines of a handler.
@@ -123,6 +126,8 @@ endpoints! {
     /// Calls a function. The slash in its interface is not encoded.
     CALL_IN_PACKAGE: POST "/call/{package}/{interface}/{function}", Operate, body calls::CallRequest
         => calls::CallReply;
+    /// Runs a program, and streams its output. Its arguments are `arguments` and `stdin`.
+    RUN_PROGRAM: POST "/handlers/{name}/runs", Operate, body calls::CallRequest => JsonLines<calls::RunEvent>;
     /// Lists recent calls of a function with their recorded arguments.
     RECORDED_CALLS: GET "/call/{interface}/{function}/recorded", View => Page<calls::RecordedCall>;
     /// Lists recorded calls. The slash in the interface is not encoded.

@@ -96,6 +96,11 @@ impl Row {
                 json!({ "application/json": { "schema": { "type": "object", "maxProperties": 0 } } })
             }
             Content::Wasm => json!({ "application/wasm": {} }),
+            Content::WasmForm => {
+                let component = json!({ "type": "string", "contentMediaType": "application/wasm" });
+                let form = json!({ "type": "object", "additionalProperties": component });
+                json!({ "multipart/form-data": { "schema": form } })
+            }
             Content::Json(one) if self.accepts_list() => {
                 let list = json!({ "type": "array", "items": one, "maxItems": queues::SEND_MAX });
                 json!({ "application/json": { "schema": { "anyOf": [one, list] } } })
@@ -129,7 +134,7 @@ impl Row {
                 json!({ "anyOf": [one, schema::<Vec<queues::SendResult>>(generator)] }),
             ),
             Content::Json(body) => ("Success.", "application/json", body),
-            Content::Wasm => panic!("`{}` has the response of a request", self.name),
+            Content::Wasm | Content::WasmForm => panic!("`{}` has the response of a request", self.name),
         };
         let response = json!({ "description": description, "content": { media_type: { "schema": schema } } });
         (status("200"), response)
@@ -180,7 +185,7 @@ fn openapi() -> String {
         "info": {
             "title": "Cleave",
             "version": "1",
-            "description": "Programs on the node's machine need no token. Others need one with the role in `x-role`.",
+            "description": "The node's own user and root need no token on its machine. Others need one with the role in `x-role`.",
         },
         "servers": [{ "url": "/" }],
         "security": [{}, { "token": [] }],

@@ -241,8 +241,7 @@ fn into_rejection(incompatibilities: Incompatibilities) -> Rejection {
     let mut remedies = Vec::new();
     if !users.is_empty() {
         remedies.push(format!(
-            "keep these functions and add new ones, or also put newer files of {} into the folder: they are then \
-             deployed together",
+            "keep these functions and add new ones, or deploy it together with newer files of {}",
             join_names(users)
         ));
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::{EdgeName, HandlerName, InterfaceName};
 
-use super::Resolution;
+use super::{Incumbents, Resolution};
 
 #[derive(Debug, Clone, Default)]
 pub struct Wiring {
@@ -14,8 +14,11 @@ pub struct Wiring {
     pub edges: BTreeMap<EdgeName, HandlerName>,
     /// The inner parts of composed files, each with the handler of its file. They serve only the edges that name them.
     pub parts: BTreeMap<HandlerName, HandlerName>,
-    /// The edges within composed files, also those of newer versions. Both of their ends are always deployed together.
+    /// The edges within composed files. Both of their ends are always deployed together.
     pub inner_edges: BTreeSet<EdgeName>,
+    pub incumbents: Incumbents,
+    /// The handlers that have a file and do not serve: they are stopped, loading or rejected.
+    pub absent: BTreeSet<HandlerName>,
 }
 
 impl Wiring {
@@ -29,11 +32,11 @@ impl Wiring {
     }
 }
 
-/// Says that only the order of names gives `provider` the calls of an edge.
-pub(super) fn chosen_by_name(edge: &EdgeName, provider: &HandlerName, others: &[&HandlerName]) -> String {
+/// Says that `provider` has the calls of an edge, although nobody has chosen it.
+pub(super) fn not_chosen(edge: &EdgeName, provider: &HandlerName, others: &[&HandlerName]) -> String {
     let others = Vec::from_iter(others.iter().map(|name| format!("`{name}`"))).join(", ");
     format!(
-        "`{provider}` gets its calls of `{}` instead of {others} only because of its name; {}",
+        "`{provider}` gets its calls of `{}`, which {others} could serve too; {}",
         edge.interface,
         remedy(edge, provider.as_str())
     )

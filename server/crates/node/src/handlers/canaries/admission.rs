@@ -14,7 +14,7 @@ use cleave_protocol::api::canaries::{CanarySettings, CanaryState};
 use cleave_protocol::canary::{CanaryRoute, StickyKey};
 use cleave_runtime::artifact::Artifact;
 use cleave_runtime::catalog::changes::{Changes, Contract};
-use cleave_runtime::catalog::{self, Artifacts};
+use cleave_runtime::catalog::{self, Artifacts, compat};
 use cleave_runtime::grants;
 
 use super::{Candidate, Release};
@@ -171,12 +171,15 @@ impl Handlers {
         canary: &Arc<Artifact>,
     ) -> Result<(), Rejection> {
         let newer = Artifacts::from([(name.clone(), Arc::clone(canary))]);
-        if let Some(rejection) = table.incompatible_versions(&newer, &self.config).remove(name) {
+        let mut artifacts = table.serving();
+        let wiring = table.wiring(&self.config);
+        let mut refused =
+            compat::incompatible_versions(&artifacts, &newer, &wiring, &self.config.ingress.root);
+        if let Some(rejection) = refused.remove(name) {
             return Err(rejection);
         }
-        let mut artifacts = table.serving();
         artifacts.extend(newer);
-        let promoted = catalog::resolve(&artifacts, &table.wiring(&self.config)).served_by;
+        let promoted = catalog::resolve(&artifacts, &wiring).served_by;
         for (edge, provider) in promoted.iter().filter(|((importer, _), _)| importer == name) {
             let mut routes = table.resolution.interfaces.iter();
             let route = routes.find(|route| route.interface.is_compatible_with(&edge.1));

@@ -4,7 +4,7 @@
 //! promotion is an ordinary deployment of its file, during which it keeps serving.
 
 use bytes::Bytes;
-use cleave_api::CanaryCommand;
+use cleave_api::{CanaryCommand, Deployment, HandlerFile};
 use cleave_call::rejection::Rejection;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::canaries::CanarySettings;
@@ -26,8 +26,17 @@ impl Home {
                 .handlers
                 .roll_back_canary(&name, "a user asked for it".to_owned())?,
             CanaryCommand::Promote => {
-                let (file, _promotion) = self.handlers.begin_promotion(&name)?;
-                self.deploy(name.clone(), file, false).await?;
+                let (bytes, _promotion) = self.handlers.begin_promotion(&name)?;
+                let file = HandlerFile {
+                    name: name.clone(),
+                    bytes,
+                    as_parts: false,
+                };
+                let deployment = Deployment {
+                    files: vec![file],
+                    migrates: false,
+                };
+                self.deploy(&deployment).await.map_err(|error| error.rejection)?;
             }
         }
         self.canary_published(&name).await
@@ -84,7 +93,7 @@ impl Home {
             .collect();
         (!missing.is_empty()).then(|| {
             format!(
-                "the canary does not run on `{}`: the node is down, has an older release of Cleave, or logs another reason",
+                "the canary does not run on `{}`: the node is down, or logs another reason",
                 missing.join("`, `")
             )
         })

@@ -5,6 +5,7 @@ use schemars::transform::{RecursiveTransform, ReplaceBoolSchemas, Transform as _
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
+use crate::api::deployment::WasmForm;
 use crate::api::endpoint::{EventStream, Html, JsonLines, Wasm};
 use crate::api::{
     event_log, faults, heatmap, load_tests, logs, placement, policies, queues, rows, search, traces,
@@ -15,6 +16,7 @@ use crate::{log_record, span};
 pub(in crate::api) enum Content {
     None,
     Wasm,
+    WasmForm,
     Html,
     Json(Value),
     Events(Value),
@@ -39,6 +41,12 @@ impl<T: JsonSchema> Body for T {
 impl Body for Wasm {
     fn content(_: &mut SchemaGenerator) -> Content {
         Content::Wasm
+    }
+}
+
+impl Body for WasmForm {
+    fn content(_: &mut SchemaGenerator) -> Content {
+        Content::WasmForm
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{CurrentHome, HomeDatabase, HomeFiles, HomeStore, StoredFile};
 use crate::postgres::connections::Connections;
 use crate::postgres::failure::Failure;
-use crate::postgres::store;
+use crate::postgres::{OPERATION_TIMEOUT, store};
 use crate::{EngineOptions, Result};
 
 /// Number of confirmations within the time after which another node takes over.
@@ -127,20 +127,18 @@ impl HomeLease {
         HomeFiles(Arc::clone(&self.own))
     }
 
-    /// Creates or replaces a file.
-    pub fn put_file<'a>(&'a self, file: &'a StoredFile, content: &'a [u8]) -> BoxFuture<'a, Result<()>> {
-        Box::pin(
-            self.own
-                .query(async move |connection| store::home::put_file(connection, file, content).await),
-        )
-    }
-
-    /// Deletes a file if it exists.
-    pub fn delete_file<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<()>> {
-        Box::pin(
-            self.own
-                .query(async move |connection| store::home::delete_file(connection, name).await),
-        )
+    /// Creates or replaces some files and deletes others, in one transaction.
+    pub fn change_files<'a>(
+        &'a self,
+        written: &'a [(StoredFile, Vec<u8>)],
+        deleted: &'a [String],
+    ) -> BoxFuture<'a, Result<()>> {
+        let changing = self
+            .own
+            .lend(async move |connection| store::home::change_files(connection, written, deleted).await);
+        // Each file can be large.
+        let limit = OPERATION_TIMEOUT * written.len().max(1) as u32;
+        Box::pin(async move { Ok(self.own.within(limit, changing).await?) })
     }
 
     /// Returns the document of the cluster with its revision, or `None` if there is none yet.

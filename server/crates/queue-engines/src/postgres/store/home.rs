@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use sqlx::Row;
 use sqlx::postgres::{PgConnection, PgRow};
+use sqlx::{Connection as _, Row};
 
 use super::{Result, to_ms};
 use crate::postgres::home::{CurrentHome, StoredFile};
@@ -168,31 +168,30 @@ pub(in crate::postgres) async fn file(connection: &mut PgConnection, name: &str)
         .await
 }
 
-/// Creates or replaces a file.
-pub(in crate::postgres) async fn put_file(
+/// Creates or replaces some files and deletes others, in one transaction.
+pub(in crate::postgres) async fn change_files(
     connection: &mut PgConnection,
-    file: &StoredFile,
-    content: &[u8],
+    written: &[(StoredFile, Vec<u8>)],
+    deleted: &[String],
 ) -> Result<()> {
-    sqlx::query(
-        "INSERT INTO cleave.home_files (name, hash, content) VALUES ($1, $2, $3) \
-         ON CONFLICT (name) DO UPDATE SET hash = excluded.hash, content = excluded.content",
-    )
-    .bind(&file.name)
-    .bind(&file.hash)
-    .bind(content)
-    .execute(connection)
-    .await
-    .map(drop)
-}
+    let mut transaction = connection.begin().await?;
+    for (file, content) in written {
+        sqlx::query(
+            "INSERT INTO cleave.home_files (name, hash, content) VALUES ($1, $2, $3) \
+             ON CONFLICT (name) DO UPDATE SET hash = excluded.hash, content = excluded.content",
+        )
+        .bind(&file.name)
+        .bind(&file.hash)
+        .bind(content)
+        .execute(&mut *transaction)
+        .await?;
+    }
 
-/// Deletes a file if it exists.
-pub(in crate::postgres) async fn delete_file(connection: &mut PgConnection, name: &str) -> Result<()> {
-    sqlx::query("DELETE FROM cleave.home_files WHERE name = $1")
-        .bind(name)
-        .execute(connection)
-        .await
-        .map(drop)
+    sqlx::query("DELETE FROM cleave.home_files WHERE name = ANY($1)")
+        .bind(deleted)
+        .execute(&mut *transaction)
+        .await?;
+    transaction.commit().await
 }
 
 fn to_epoch(number: i64) -> Result<u32> {
