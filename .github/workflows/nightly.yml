@@ -25,8 +25,6 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-          # `soak` builds the previous release from the history.
-          fetch-depth: 0
       - uses: actions/setup-node@v6
         with:
           node-version: 26

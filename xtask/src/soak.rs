@@ -1,5 +1,5 @@
 //! `cargo xtask soak`: runs the fault tests of queues and clusters much longer than `cargo xtask test` does. It also runs
-//! the tests that are too slow for each change: upgrades from previous releases, all labs and the tutorial.
+//! the tests that are too slow for each change: all labs and the tutorial.
 //!
 //! Not here: the tests. They read the number of their faults from an environment variable.
 
@@ -12,17 +12,14 @@ use clap::builder::PossibleValuesParser;
 
 use crate::needs::Needs;
 use crate::progress::{Progress, format_duration};
-use crate::project::{Profile, Project, empty_folder};
+use crate::project::{Profile, Project};
+use crate::server;
 use crate::test::WITH_ALL_FEATURES;
 use crate::test::binary::{self, SOAK};
 use crate::test::summary::Summary;
-use crate::{command, server};
 
 /// Arguments of `cargo test` for the integration tests, which start nodes with handlers.
 const INTEGRATION: &[&str] = &["--test", "it"];
-
-/// Commits of the releases from which clusters must be able to upgrade.
-const PREVIOUS_RELEASES: [&str; 4] = ["1e2c78ae", "b28dd7ae", "f3e7f576", "185d855f"];
 
 /// Time after which a soak test counts as hanging, unless `--count` is set.
 const TIMEOUT: Duration = Duration::from_secs(3 * 3600);
@@ -110,14 +107,6 @@ const OPERATORS: SoakTest = SoakTest {
     count: 20,
 };
 
-const UPGRADE: SoakTest = SoakTest {
-    name: "upgrade",
-    binary: INTEGRATION,
-    test: "upgrade::",
-    variable: "CLEAVE_UPGRADES",
-    count: 2,
-};
-
 const QUERIES: SoakTest = SoakTest {
     name: "queries",
     binary: INTEGRATION,
@@ -166,7 +155,7 @@ const TUTORIAL: SoakTest = SoakTest {
     count: 1,
 };
 
-const TESTS: [&SoakTest; 16] = [
+const TESTS: [&SoakTest; 15] = [
     &POWER_CUTS,
     &KILLS,
     &SERVERS,
@@ -176,7 +165,6 @@ const TESTS: [&SoakTest; 16] = [
     &FAILOVERS,
     &BACKUPS,
     &OPERATORS,
-    &UPGRADE,
     &QUERIES,
     &VERDICTS,
     &WEBSOCKETS,
@@ -207,8 +195,6 @@ Names (default: all):
   backups     20 backups under write load, each restored and checked. Prints the longest write
               during and between them
   operators   20 random sequences of deletions, retries, moves, backups and restarts, on all queue engines
-  upgrade     2 upgrades of a cluster, machine by machine, with the home node first and last.
-              Builds the previous releases once, below target/soak, unless --previous is set
   queries     3 comparisons of two placements, whose numbers of queries must be exact
   verdicts    20 comparisons of equal placements, of which at most 2 may have a winner (seven minutes)
   websockets  4,000 idle WebSocket connections in 20 placement changes, 5 restarts and 5 new
@@ -234,10 +220,6 @@ pub struct Options {
     /// With tests that start nodes, except `tutorial`: a finished, optimized `cleave` to test, instead of building one
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-
-    /// With `upgrade`: a `cleave` of the previous release, instead of building one
-    #[arg(long, value_name = "FILE")]
-    previous: Option<PathBuf>,
 }
 
 pub fn run(project: &Project, options: &Options) -> Result<()> {
@@ -252,20 +234,6 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         ensure!(starts_nodes, "--binary has no effect: no `cleave` is started");
         let copy = copy_binary(project, file)?;
         needs.variables.insert("CLEAVE_BINARY", copy.into());
-    }
-    if tests.iter().any(|test| test.name == UPGRADE.name) {
-        let previous = match &options.previous {
-            Some(file) => vec![std::fs::canonicalize(file).context("find the file of --previous")?],
-            None => steps.run("Build the previous releases", || {
-                PREVIOUS_RELEASES
-                    .iter()
-                    .map(|commit| build_previous(project, commit))
-                    .collect()
-            })?,
-        };
-        needs
-            .variables
-            .insert("CLEAVE_PREVIOUS_BINARY", std::env::join_paths(previous)?);
     }
     let timeout = options.count.map_or(TIMEOUT, |_| Duration::MAX);
     let mut summary = Summary::default();
@@ -298,27 +266,6 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         ensure!(has_run, "`{}` selects no test with `{}`", test.name, test.test);
     }
     summary.report(&format_duration(steps.elapsed()))
-}
-
-/// Builds a release from the history of the repository, unless that was done before.
-fn build_previous(project: &Project, commit: &str) -> Result<PathBuf> {
-    let folder = project.target.join("soak").join(commit);
-    let binary = folder.join("target/release/cleave");
-    if !binary.is_file() {
-        empty_folder(&folder)?;
-        let mut git = command::program("git");
-        let mut tar = command::program("tar");
-        git.args(["archive", commit, "--output"]);
-        command::run(git.arg(folder.join("source.tar")).current_dir(&project.root))
-            .context("read the previous release, which a shallow clone lacks")?;
-        command::run(tar.args(["-xf", "source.tar"]).current_dir(&folder))?;
-        let mut cargo = project.cargo();
-        cargo
-            .current_dir(&folder)
-            .env("CARGO_TARGET_DIR", folder.join("target"));
-        command::run(cargo.args(["build", "--release", "--locked", "--bin", "cleave"]))?;
-    }
-    Ok(binary)
 }
 
 /// Copies the binary to test, because cargo replaces `target/release/cleave` when it builds the tests.

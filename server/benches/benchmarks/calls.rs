@@ -196,6 +196,7 @@ pub fn unsampled_call(
         propagated: Propagated::default(),
         hop: 0,
         lift_ns: 0,
+        part: None,
         body: None,
     }
 }

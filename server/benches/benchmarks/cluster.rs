@@ -14,7 +14,6 @@ use cleave_common::shutdown::Tasks;
 use cleave_protocol::control::{
     Control, HandlerRoute, InterfaceRoute, Limits, NodeRoute, Permission, Routes,
 };
-use cleave_protocol::frame::Version;
 use cleave_protocol::{
     CallError, ErrorCode, FunctionPath, Grants, HandlerName, InterfaceName, MachineName, NodeName,
 };
@@ -65,7 +64,7 @@ let mut sent = 0;
             sent = cluster.home.transferred_bytes().0 - before;
         }
         let message = ControlMessage::new(&Control::Routes(Box::new(cluster.routes(1)))).expect("it fits");
-        let kilobytes = |is_remote| message.frame_for(Version::V6 as u32, is_remote).len() as f64 / 1e3;
+        let kilobytes = |is_remote| message.frame_for(is_remote).len() as f64 / 1e3;
         cluster.tasks.cancel();
         let row = |name, value, detail: String| Row {
             name,

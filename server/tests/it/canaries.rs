@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use cleave_protocol::api::canaries::{Canary, CanaryState, VersionStats};
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::event_log::EventKind;
-use cleave_protocol::frame::VERSION;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -349,30 +348,19 @@ fn cookies_and_headers_select_the_version_of_requests() {
 }
 
 #[test]
-fn other_machines_run_a_canary_unless_their_release_is_older() {
+fn other_machines_run_a_canary() {
     let files = Files::new();
-    let rules = "[handler.price]\nmachines = [\"b\"]\n[handler.rates]\nmachines = [\"c\"]\n";
+    let rules = "[handler.price]\nmachines = [\"b\"]\n";
     let home = files
         .home()
         .rules(rules)
         .before_its_machines()
         .cluster(cluster_address(1, 11_343))
         .start();
-    let _machines = [("b", 2, VERSION as u32), ("c", 3, 5)].map(|(name, host, version)| {
-        JoinedMachine::join_with_wire_version(&home, name, cluster_address(host, 11_343), version)
-    });
+    let _machine = JoinedMachine::join(&home, "b", cluster_address(2, 11_343));
     home.wait_serving("price");
     home.wait_serving("rates");
     canary(&home, &["start", "price", &files.path("two"), "--share", "100%"]).ok();
-    assert_eq!(ask(&home, 1), 2);
-    let newer = build(
-        r#"(func (export "test:canary/rates@0.1.0#two") (result i32) (i32.const 7))"#,
-        "export rates;",
-        "u32",
-    );
-    std::fs::write(files.path("seven"), newer).unwrap();
-    let refused = canary(&home, &["start", "rates", &files.path("seven")]).failed(1);
-    assert!(refused.stderr.contains("older release"), "{refused:?}");
     assert_eq!(ask(&home, 1), 2);
 }
 

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use cleave_protocol::NodeName;
 use cleave_protocol::api::event_log::{EventKind, LifecycleEvent};
-use cleave_protocol::api::machines::{Machine, MachineState};
-use cleave_protocol::frame::VERSION;
+use cleave_protocol::api::machines::MachineState;
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -103,29 +102,6 @@ fn list_products(home: &Home) {
     );
     let is_answered = reply.expect::<Value>()["result"]["ok"].is_array();
     assert!(is_answered, "{}", reply.text());
-}
-
-/// So machines can be updated one after the other, home's first or last.
-#[test]
-fn machines_with_neighbouring_wire_protocols_work_together() {
-    let current = VERSION as u32;
-    let previous = VERSION as u32 - 1;
-    for (of_home, of_machine, port) in [(current, previous, 7_743), (previous, current, 7_843)] {
-        let home = Home::with(&["catalog"])
-            .more_rules("[handler.catalog]\nmachines = [\"b\"]\n")
-            .before_its_machines()
-            .cluster(cluster_address(1, port))
-            .with_wire_version(of_home)
-            .start();
-        let joined = JoinedMachine::join_with_wire_version(&home, "b", cluster_address(2, port), of_machine);
-        joined.wait(&home, "running the handler", |machine| !machine.nodes.is_empty());
-        let machines: Vec<Machine> = home.api.list("/api/v1/machines");
-        let statuses = machines.iter().filter_map(|machine| machine.status.as_ref());
-        let highest: Vec<u32> = statuses.map(|status| status.wire.1).collect();
-        assert_eq!(highest, [of_home, of_machine]);
-        home.wait_placed(1);
-        list_products(&home);
-    }
 }
 
 #[test]

@@ -9,6 +9,7 @@
     reason = "a failed test prints the log of its home node"
 )]
 
+mod access;
 mod addresses;
 mod apart;
 mod api;
@@ -29,6 +30,7 @@ mod demo;
 mod deploy;
 mod dev;
 mod documents;
+mod durable_state;
 mod edge_costs;
 mod edge_spellings;
 mod empty_selectors;
@@ -59,6 +61,7 @@ mod mcp;
 mod message_consumers;
 mod migrations;
 mod names;
+mod node_choice;
 mod openapi;
 mod otlp;
 mod packages;
@@ -80,9 +83,11 @@ mod queue_faults;
 mod queue_moves;
 mod queue_operator;
 mod record;
+mod reuse;
 mod same_numbers;
 mod scale;
 mod scenarios;
+mod secret_paths;
 mod silent_engines;
 mod sockets;
 mod spin;
@@ -98,7 +103,7 @@ mod trace_causes;
 mod trace_context;
 mod traces;
 mod transports;
-mod upgrade;
+mod trials;
 mod watching;
 mod websocket;
 mod wiring;

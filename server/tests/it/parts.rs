@@ -1,5 +1,6 @@
 //! Composed files that are deployed as their parts.
 
+mod instances;
 mod random;
 
 use std::fs;
@@ -54,10 +55,7 @@ fn printed_command_takes_a_file_apart_and_its_parts_change_together() {
     assert!(checked.contains("cleave deploy shop.wasm --parts"), "{checked}");
 
     let said = command(&home, "deploy shop.wasm --parts").ok().stdout;
-    assert!(
-        said.contains("keep no state") && said.contains("give it shop.wasm and a request"),
-        "{said}"
-    );
+    assert!(said.contains("its 2 parts run as handlers"), "{said}");
     assert_eq!(names(&home), ["shop", "shop-prices"]);
     home.place_apart();
     assert_eq!(result(&home, "shop", 0), 11);

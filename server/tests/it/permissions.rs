@@ -140,6 +140,7 @@ impl Impostor {
             propagated: Propagated::default(),
             hop: 0,
             lift_ns: 0,
+            part: None,
             body: None,
         };
         client.dispatch(call).await.map_err(|error| error.code)

@@ -7,6 +7,7 @@
 //! A caller that calls one function repeatedly binds it once, see [`Dispatch::bind`].
 
 mod body_stream;
+mod part;
 mod progress;
 mod server_span;
 mod settings;
@@ -27,11 +28,13 @@ use cleave_protocol::{
 use crate::telemetry::{OpenSpan, Propagated};
 
 pub use body_stream::{BodyError, BodyStream, BoxedBody};
+pub use part::{FileInstance, PartAddress};
 pub use progress::{EXCHANGE_MAX, PROGRESS_BYTES, Progress};
 pub use server_span::ServerSpan;
 pub use settings::load_settings;
 
 /// The maximum number of hops in a chain of calls. It ends a cycle before the cycle exhausts the instance pools.
+/// Calls between the parts of a composed file do not count, because they have no cycle.
 pub const HOPS_MAX: u8 = 32;
 
 /// One invocation of a function.
@@ -58,12 +61,19 @@ pub struct Call {
     pub hop: u8,
     /// The duration of step 1 in ns: the caller's arguments are lifted from its memory.
     pub lift_ns: u64,
+    /// The instance to reach, if one part of a composed file calls another. `handler` then names that part.
+    pub part: Option<PartAddress>,
     /// The body that follows the arguments. `deadline` is then only the first deadline; the body's [`Progress`] has the
     /// current one.
     pub body: Option<BodyStream>,
 }
 
 impl Call {
+    /// Returns the file instance of a callee that is a part.
+    pub fn file_instance(&self) -> Option<Arc<FileInstance>> {
+        self.part.as_ref().map(|part| Arc::clone(&part.file))
+    }
+
     /// Returns the time left until the deadline, or zero if it has passed.
     pub fn remaining(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())

@@ -127,6 +127,7 @@ fn call(handler: &str, interface: &str, function: &str, x: u64) -> Call {
         propagated: Propagated::default(),
         hop: 0,
         lift_ns: 0,
+        part: None,
         body: None,
     }
 }

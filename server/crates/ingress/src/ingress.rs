@@ -30,6 +30,7 @@ use cleave_call::dispatch::{Call, Dispatch, Reply, boxed_in_place};
 use cleave_call::telemetry::http_status;
 use cleave_call::telemetry::propagation::TRACESTATE;
 use cleave_common::shutdown::Tasks;
+use cleave_os::{UserLookup, system};
 use cleave_protocol::api::START_ID_HEADER;
 use cleave_protocol::http_call::{self, FORWARDED_PREFIX, HEADERS_MAX, KEPT_PREFIX};
 use cleave_protocol::{CallError, ErrorCode, HandlerName, SpanStatus, TraceContext, TraceId};
@@ -118,7 +119,7 @@ pub(super) async fn respond(
         RequestOutcome::File(response) => (response, None),
         RequestOutcome::Function((response, status)) => (response, Some(status)),
         RequestOutcome::Redirected(to) => (redirect(StatusCode::PERMANENT_REDIRECT, &to), None),
-        RequestOutcome::Trace(id) => (redirect_to_trace(context, is_local(&request), id), None),
+        RequestOutcome::Trace(id) => (redirect_to_trace(context, is_owner(&request), id), None),
         RequestOutcome::Failed(failure, error) => {
             let stack = error.as_ref().and_then(CallError::stack);
             let response = error_response(context, &request, &failure, stack, trace);
@@ -157,17 +158,17 @@ fn note_outcome(context: &Context, request: &Request<()>, status: StatusCode, tr
     {
         context.served_pages.note(
             path.as_str(),
-            is_local(request),
+            is_owner(request),
             trace.trace_id,
             context.recorder.secrets(),
         );
     }
 }
 
-/// Local cookies do not count, because a browser sends those of every port of `localhost`.
+/// The owner's cookies do not count, because a browser sends those of every port of `localhost`.
 fn has_credentials(request: &Request<()>) -> bool {
     let headers = request.headers();
-    headers.contains_key(AUTHORIZATION) || (headers.contains_key(COOKIE) && !is_local(request))
+    headers.contains_key(AUTHORIZATION) || (headers.contains_key(COOKIE) && !is_owner(request))
 }
 
 /// Returns the status of a request without a response of its handler.
@@ -249,6 +250,7 @@ async fn forward_to_handler(exchange: Exchange<'_>, incoming: Incoming) -> Reque
         propagated: propagated.clone(),
         hop: 0,
         lift_ns: 0,
+        part: None,
         body: stream,
     };
     if let Err(error) = context.admission.check(&context.router, request, &call, began) {
@@ -347,9 +349,9 @@ fn redirect(status: StatusCode, to: &str) -> Response<ResponseBody> {
     response
 }
 
-fn redirect_to_trace(context: &Context, is_local: bool, id: TraceId) -> Response<ResponseBody> {
+fn redirect_to_trace(context: &Context, is_owner: bool, id: TraceId) -> Response<ResponseBody> {
     // The address of the web UI can change.
-    let mut response = redirect(StatusCode::TEMPORARY_REDIRECT, &trace_url(context, is_local, id));
+    let mut response = redirect(StatusCode::TEMPORARY_REDIRECT, &trace_url(context, is_owner, id));
     if let Ok(start_id) = HeaderValue::try_from(context.home.status().start_id) {
         response.headers_mut().insert(START_ID_HEADER, start_id);
     }
@@ -364,18 +366,27 @@ fn error_response(
     trace: TraceContext,
 ) -> Response<ResponseBody> {
     let failure = failure.clone().with_trace_id(trace.trace_id);
-    let is_local = is_local(request);
-    let failure = if is_local { failure } else { failure.without_exception() };
+    // A developer must see exceptions, also on a system that does not name the user of a connection at once.
+    let is_developer =
+        context.shows_stacks && system().user_lookup() != UserLookup::Direct && is_local(request);
+    let is_owner = is_owner(request) || is_developer;
+    let failure = if is_owner { failure } else { failure.without_exception() };
     let response = if error_page::wants_page(request.headers()) {
-        let stack = stack.filter(|_| context.shows_stacks && is_local);
-        error_page::html_response(&failure, stack, &trace_url(context, is_local, trace.trace_id))
+        let stack = stack.filter(|_| context.shows_stacks && is_owner);
+        error_page::html_response(&failure, stack, &trace_url(context, is_owner, trace.trace_id))
     } else {
         error_page::problem_response(&failure)
     };
     response.map(ResponseBody::from)
 }
 
-/// Returns true if a program on this machine sent the request, and not a reverse proxy on this machine.
+/// Returns true if a program of the node's owner sent the request.
+fn is_owner<B>(request: &Request<B>) -> bool {
+    let peer = request.extensions().get::<Peer>();
+    peer.is_some_and(|peer| peer.is_owner) && is_local(request)
+}
+
+/// Returns true if a program on this machine sent the request, and nothing shows that it is a reverse proxy.
 fn is_local<B>(request: &Request<B>) -> bool {
     let is_loopback = |authority: &str| headers::loopback_port(authority).is_some();
     let peer = request.extensions().get::<Peer>();
@@ -384,10 +395,10 @@ fn is_local<B>(request: &Request<B>) -> bool {
         && request_authority(request).is_ok_and(|authority| authority.is_none_or(is_loopback))
 }
 
-/// Returns the URL of a trace in the UI. Programs on this machine get the local one, which needs no login.
-fn trace_url(context: &Context, is_local: bool, trace_id: TraceId) -> String {
+/// Returns the URL of a trace in the UI. The owner gets the local one, which needs no login.
+fn trace_url(context: &Context, is_owner: bool, trace_id: TraceId) -> String {
     let status = context.home.status();
-    let public = status.ui_url.filter(|_| !is_local);
+    let public = status.ui_url.filter(|_| !is_owner);
     let ui = public.unwrap_or_else(|| format!("http://{}", status.ui));
     format!("{ui}/traces/{trace_id}")
 }

@@ -27,7 +27,7 @@ use cleave_transport as transport;
 use cleave_transport::{Identity, PeerTransport};
 use tokio::sync::mpsc;
 
-use super::local_node::LocalNode;
+use super::local_node::{LocalNode, RELEASE_INTERVAL};
 use crate::cluster::CONNECTIONS_MAX;
 use metrics_timer::MetricsTimer;
 use outbox::Outbox;
@@ -121,6 +121,7 @@ impl ChildContext {
         home_gone: impl Future<Output = ()>,
     ) {
         let mut metrics_timer = MetricsTimer::new();
+        let mut next_release = tokio::time::Instant::now();
         tokio::pin!(home_gone);
         loop {
             tokio::select! {
@@ -132,6 +133,10 @@ impl ChildContext {
                     None => return,
                 },
                 () = metrics_timer.due(cleave_runtime::next_cold_start()) => self.send_metrics().await,
+                () = self.release_after(next_release) => {
+                    self.send_owned_instances().await;
+                    next_release = tokio::time::Instant::now() + RELEASE_INTERVAL;
+                }
                 batches = finished.due_batches() => {
                     for batch in batches {
                         self.send(batch).await;
@@ -175,6 +180,7 @@ impl ChildContext {
                 self.local_node.apply(&Arc::new(*routes));
                 // So home knows which canaries run here, and which calls were made by the previous routes.
                 self.send_metrics().await;
+                self.send_owned_instances().await;
                 self.send(Control::Ready { generation, failed }).await;
             }
             Control::Credentials(credentials) => {
@@ -191,6 +197,7 @@ impl ChildContext {
                 self.send(Control::FaultsApplied { generation }).await;
             }
             Control::Kill { handler } => tokio::task::block_in_place(|| self.local_node.kill(&handler)),
+            Control::OwnedInstances(owned) => self.local_node.runtime.release_members(owned),
             Control::PeerDown { node, incarnation } => self.local_node.peer_down(&node, incarnation),
             _ => {}
         }
@@ -198,6 +205,19 @@ impl ChildContext {
 
     fn prepare(&self, routes: &Routes) -> Vec<(cleave_protocol::HandlerName, String)> {
         tokio::task::block_in_place(|| self.local_node.prepare(routes))
+    }
+
+    /// Waits for the end of a file instance with parts in other processes, at least until a time. Cancel-safe.
+    async fn release_after(&self, earliest: tokio::time::Instant) {
+        if earliest > tokio::time::Instant::now() {
+            tokio::time::sleep_until(earliest).await;
+        }
+        self.local_node.runtime.next_release().await;
+    }
+
+    async fn send_owned_instances(&self) {
+        self.send(Control::OwnedInstances(self.local_node.runtime.owned_instances()))
+            .await;
     }
 
     async fn send_metrics(&self) {

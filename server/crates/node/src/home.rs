@@ -18,8 +18,8 @@ mod overlay;
 pub(crate) mod up;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -27,7 +27,6 @@ use cleave_api::serve_ui;
 use cleave_broker::queue::{ConsumerConfig, Consumers, QueueEdge, ScheduleRunner};
 use cleave_call::dispatch::Dispatcher;
 use cleave_call::telemetry::Sampler;
-use cleave_call::telemetry::http_status;
 use cleave_common::clock::Clock;
 use cleave_common::console::print_line;
 use cleave_common::shutdown::Tasks;
@@ -46,6 +45,7 @@ use tokio::sync::mpsc;
 
 pub(crate) use self::given_files::LINKED_PARTS;
 pub(crate) use self::inventory::ROOT_HANDLER;
+use self::listeners::start_access;
 use super::databases::Databases;
 use super::handlers::public::PublicInterfaces;
 use super::handlers::{Handlers, SectionReader};
@@ -64,6 +64,7 @@ use crate::cluster::machines::MachineRegistry;
 use crate::cluster::{ClusterConfig, open_cluster_store};
 use crate::folder::Folder;
 use crate::policies::HomePolicies;
+use crate::running_nodes::Scope;
 use cleave_config::{self, Config};
 
 /// Maximum time for listeners to finish requests in progress.
@@ -96,6 +97,7 @@ pub(super) struct HomeConfig {
     pub(super) placement: Placement,
     pub(super) ui: Sockets,
     pub(super) ingress: Sockets,
+    pub(super) scope: Scope,
     /// Set if another node can replace this one.
     pub(super) cluster: Option<Arc<ClusterHome>>,
 }
@@ -126,7 +128,7 @@ impl HomeConfig {
         )
         .await?;
         let opening = async {
-            home.start_access().await?;
+            home.list_as_running(&self.scope, &self.ui);
             let ui = Listener {
                 proxy_socket,
                 ..home.ui_listener(self.ui, ui_certificate)?
@@ -154,6 +156,7 @@ pub(super) struct Home {
     edges: Arc<Edges>,
     queue_edge: Arc<QueueEdge>,
     websockets: Arc<WebsocketService>,
+    program_outputs: Arc<cleave_api::ProgramOutputs>,
     ingress_routes: IngressRoutes,
     local_node: Arc<LocalNode>,
     handlers: Arc<Handlers>,
@@ -168,8 +171,7 @@ pub(super) struct Home {
     machines: Option<Arc<MachineRegistry>>,
     consumers: Consumers,
     pub(super) addresses: Addresses,
-    /// Users on other machines, if they can reach the UI. Set before the listeners start.
-    access: OnceLock<Arc<Access>>,
+    access: Arc<Access>,
     otlp: OtlpEndpoints,
     /// See [`cleave_protocol::api::Status::start_id`].
     start_id: String,
@@ -196,6 +198,8 @@ impl Home {
             .map_or(Directory::Unknown, |last| last.directory(data));
         let cluster_store =
             open_cluster_store(data, &config, &authority, directory, cluster_home.as_ref()).await?;
+        let background_tasks = Tasks::new();
+        let access = start_access(data, cluster_store.clone(), &authority, &clock, &background_tasks).await?;
         let origin = Origin::record(last.as_ref(), data, &config);
         let placement = failover::placement_to_start(cluster_store.as_ref(), placement, &config);
         let stores = Stores::open(
@@ -208,12 +212,12 @@ impl Home {
         )
         .await?;
         stores.recorder.hide_secrets(settings.secrets());
-        let background_tasks = Tasks::new();
         let listener_tasks = Tasks::new();
         let edges = Arc::new(Edges::new(clock.clone()));
         let services = Services::new(data, &config, &stores, settings);
         let queue_edge = Arc::clone(&services.queued_edges);
         let websockets = Arc::clone(&services.websockets);
+        let program_outputs = Arc::clone(&services.program_outputs);
         let sections = SectionReader::new(data, &config, &services, &stores.recorder);
         let cluster_config = ClusterConfig {
             data,
@@ -262,6 +266,7 @@ impl Home {
             edges,
             queue_edge,
             websockets,
+            program_outputs,
             local_node: cluster.local_node,
             nodes: cluster.nodes,
             placement: cluster.placement,
@@ -269,7 +274,7 @@ impl Home {
             cluster_store,
             machines: cluster.machines,
             addresses,
-            access: OnceLock::new(),
+            access,
             start_id: format!("{:032x}", rand::random::<u128>()),
             is_ready: AtomicBool::new(false),
         });
@@ -324,7 +329,6 @@ impl Home {
             Control::Spans(mut spans) => {
                 let recorder = &self.stores.recorder;
                 for span in &mut spans {
-                    http_status::from_wire(span);
                     recorder.redact_span(span);
                 }
                 self.stores.traces.ingest(spans);
@@ -377,7 +381,7 @@ impl Home {
         );
         self.listener_tasks
             .spawn("ui", serve_ui(ui, context, self.listener_tasks.clone()));
-        otlp.serve(&self.otlp.receiver, &self.listener_tasks);
+        otlp.serve(&self.otlp.receiver, &self.access, &self.listener_tasks);
         // Before the first handlers are placed.
         self.start_machine_placement();
         self.load_existing(folder.files()).await?;

@@ -4,13 +4,16 @@
 //! node, beside the current ones. *Apply* switches to the new routes. Handlers that are no longer assigned are unloaded
 //! later, because calls by the old routes may still arrive.
 
+mod file_instances;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_call::dispatch::Dispatcher;
 use cleave_common::shutdown::Tasks;
-use cleave_protocol::control::Routes;
+use cleave_protocol::control::{NodeRoute, Routes};
+use cleave_protocol::parts::ProcessId;
 use cleave_protocol::transport::TransportConfig;
 use cleave_protocol::{HandlerName, NodeName, TransportChoice, TypeHash, http_call};
 use cleave_router::{RouteTable, Router, Target};
@@ -18,6 +21,7 @@ use cleave_runtime::{HandlerPolicy, Runtime};
 use cleave_transport::{CodecLoopback, ExportEntry, PeerTransport};
 use parking_lot::Mutex;
 
+pub(crate) use self::file_instances::RELEASE_INTERVAL;
 use super::access_control::{ACCESS_GRACE, AccessControl};
 use super::affinity::exported_functions;
 use super::grpc_services::GrpcServices;
@@ -45,6 +49,7 @@ pub(super) struct LocalNode {
     /// Handlers that the last prepared routes assign to this node, applied or not. They must not be unloaded. The lock
     /// is held while handlers are loaded or unloaded.
     assigned: Mutex<Vec<HandlerName>>,
+    nodes_with_parts: Mutex<file_instances::NodesWithParts>,
 }
 
 impl LocalNode {
@@ -69,6 +74,7 @@ impl LocalNode {
             routes: Mutex::default(),
             access: Mutex::default(),
             assigned: Mutex::default(),
+            nodes_with_parts: Mutex::default(),
         })
     }
 
@@ -114,13 +120,18 @@ impl LocalNode {
                 grants: handler.grants.clone(),
             };
             let wanted = (handler.artifact.clone(), policy);
-            if deployed.get(&handler.name) == Some(&wanted) {
+            let file = routes
+                .files
+                .iter()
+                .find(|file| file.position(&handler.name).is_some());
+            let is_same_file = self.runtime.file_version(&handler.name) == file.map(|file| file.version);
+            if is_same_file && deployed.get(&handler.name) == Some(&wanted) {
                 continue;
             }
             let outcome = match self.runtime.cached_artifact(&handler.artifact) {
                 Some(artifact) => self
                     .runtime
-                    .deploy(&handler.name, &artifact, wanted.1)
+                    .deploy_part(&handler.name, &artifact, wanted.1, file)
                     .map_err(|error| error.to_string()),
                 None => Err(NO_CODE.to_owned()),
             };
@@ -162,7 +173,10 @@ impl LocalNode {
         self.access.lock().apply(&self.quic, routes);
         let table = RouteTable::build(routes, |node, config| self.dispatch_target(routes, node, config));
         let services = self.grpc_services.apply(&routes.services);
-        self.router.swap(table.with_services(services));
+        let processes = self.processes_with_parts(routes);
+        self.router
+            .swap(table.with_services(services).with_processes(processes));
+        self.apply_files();
         self.router.edges().set_routes(routes);
         self.schedule_unload(routes.generation);
     }
@@ -171,6 +185,8 @@ impl LocalNode {
     pub(super) fn peer_down(&self, node: &NodeName, incarnation: u64) {
         self.quic.peer_down(node, incarnation);
         self.access.lock().withdraw_ended(&self.quic);
+        self.runtime.release_members_of(ProcessId::new(node, incarnation));
+        self.apply_files();
     }
 
     /// Returns true if the current routes assign a handler to this node.
@@ -195,16 +211,28 @@ impl LocalNode {
     /// Returns the dispatcher for calls to a node: within this process, or over the network.
     fn dispatch_target(&self, routes: &Routes, node: &NodeName, config: &TransportConfig) -> Option<Target> {
         if *node == self.node {
-            let dispatcher = match config.in_process {
-                TransportChoice::Codec => &self.codec_loopback,
-                _ => &self.local,
-            };
-            return Some(Target {
-                dispatcher: Arc::clone(dispatcher),
-                transport: config.in_process.transport(),
-            });
+            return Some(self.local_target(config));
         }
         let route = routes.nodes.iter().find(|route| route.name == *node)?;
+        Some(self.target_of(route, config))
+    }
+
+    fn local_target(&self, config: &TransportConfig) -> Target {
+        let dispatcher = match config.in_process {
+            TransportChoice::Codec => &self.codec_loopback,
+            _ => &self.local,
+        };
+        Target {
+            dispatcher: Arc::clone(dispatcher),
+            transport: config.in_process.transport(),
+        }
+    }
+
+    fn target_of(&self, route: &NodeRoute, config: &TransportConfig) -> Target {
+        if route.name == self.node {
+            return self.local_target(config);
+        }
+
         let client = self.quic.client_with_transport(
             config.between_nodes,
             config.emulation,
@@ -213,10 +241,10 @@ impl LocalNode {
             route.incarnation,
         );
         let transport = self.quic.transport_to(route.address, config.between_nodes);
-        Some(Target {
+        Target {
             dispatcher: client,
             transport: transport.transport(),
-        })
+        }
     }
 
     fn schedule_unload(self: &Arc<Self>, generation: u64) {
@@ -258,7 +286,12 @@ impl LocalNode {
     /// Sends the list of functions on this node to the peers.
     pub(super) fn publish_exports(&self) {
         let mut exports = self.built_in_exports.lock().clone();
-        for (handler, artifact, _) in self.runtime.deployed() {
+        let current = self
+            .runtime
+            .deployed()
+            .into_iter()
+            .map(|(name, artifact, _)| (name, artifact));
+        for (handler, artifact) in self.runtime.former_parts().into_iter().chain(current) {
             for function in exported_functions(&artifact) {
                 exports.push(ExportEntry {
                     handler: handler.clone(),

@@ -3,6 +3,7 @@
 mod certificates;
 mod encoded_routes;
 mod faults;
+mod file_owners;
 mod instance_totals;
 mod replies;
 mod usage;
@@ -24,6 +25,7 @@ use cleave_protocol::api::nodes::{Node, NodeState};
 use cleave_protocol::control::{
     Control, NodeBootstrap, NodeMetrics, NodeRoute, RejectionCounters, Routes, start_of,
 };
+use cleave_protocol::parts::ProcessId;
 use cleave_protocol::{HandlerName, NodeName};
 use cleave_transport::{CertificateAuthority, ControlMessage, PeerTransport};
 use parking_lot::Mutex;
@@ -87,6 +89,7 @@ pub(super) struct NodeRegistry {
     changes: watch::Sender<u64>,
     /// The last routes that all running nodes were asked to apply, after their replies.
     pub(super) published: watch::Sender<Arc<Routes>>,
+    needed_processes: watch::Sender<file_owners::NeededProcesses>,
     usage: usage::UsageHistory,
     monitor: Arc<ProcessMonitor>,
 }
@@ -127,6 +130,7 @@ impl NodeRegistry {
             events,
             changes: watch::Sender::new(0),
             published: watch::Sender::default(),
+            needed_processes: watch::Sender::default(),
             usage: usage::UsageHistory::default(),
             monitor: Arc::default(),
         };
@@ -134,6 +138,11 @@ impl NodeRegistry {
         let tasks = &nodes.local_node.tasks;
         let expiry = Arc::clone(&nodes).expire_faults();
         tasks.spawn("fault expiry", tasks.token().run_until_cancelled_owned(expiry));
+        let releases = Arc::clone(&nodes).report_own_releases();
+        tasks.spawn(
+            "file instances",
+            tasks.token().run_until_cancelled_owned(releases),
+        );
         (nodes, receiver)
     }
 
@@ -161,6 +170,7 @@ impl NodeRegistry {
                     entry.stats = *metrics;
                 }
             }),
+            Control::OwnedInstances(owned) => self.pass_on(owned),
             reply => self.pending_replies.handle(node, reply),
         }
     }
@@ -203,6 +213,7 @@ impl NodeRegistry {
                 again_in,
             } => {
                 self.local_node.peer_down(&node, incarnation);
+                self.forget_owner(ProcessId::new(&node, incarnation));
                 self.pending_replies.abandon(&node, incarnation);
                 let kind = match again_in {
                     Some(_) => EventKind::NodeDied,
@@ -426,7 +437,7 @@ impl NodeRegistry {
         let drains = self
             .running_children()
             .into_iter()
-            .map(|child| self.drain(child.name));
+            .map(|child| self.drain_now(child.name));
         futures_util::future::join_all(drains).await;
     }
 }
@@ -492,6 +503,7 @@ impl NodeManager for NodeRegistry {
         // The counts of the handlers that leave home are added before, and forgotten afterwards.
         self.count_instances();
         self.local_node.apply(&routes);
+        self.pass_on_own();
         self.count_instances();
         let message = match self.encoded_routes.current(&routes) {
             Ok(message) => message,
@@ -518,6 +530,13 @@ impl NodeManager for NodeRegistry {
     }
 
     async fn drain(&self, node: NodeName) {
+        self.wait_until_unneeded(&node).await;
+        self.drain_now(node).await;
+    }
+}
+
+impl NodeRegistry {
+    async fn drain_now(&self, node: NodeName) {
         let child = self.update_children(|children| {
             let entry = children.get_mut(&node)?;
             entry.state = NodeState::Draining;

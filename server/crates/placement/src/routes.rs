@@ -7,6 +7,7 @@ use cleave_protocol::control::{
     Affinity, EdgeProvider, EdgeTimeout, EdgeTransport, HandlerRoute, InterfaceRoute, Limits, NodeRoute,
     Permission, QueuedEdge, Routes, ServiceRoute, WithNames,
 };
+use cleave_protocol::parts::FileRoute;
 use cleave_protocol::policy::Policies;
 use cleave_protocol::{
     EdgeName, FunctionPath, Grants, HandlerName, InterfaceName, KnownEdge, NodeName, TransportOptions,
@@ -19,6 +20,8 @@ use super::plan::{LocalEdge, Member, NodeSpec};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Inventory {
     pub handlers: Vec<DeployedHandler>,
+    /// Composed files that run as their parts.
+    pub files: Vec<FileRoute>,
     /// Handlers that the user stopped. A placement can name them.
     pub stopped: Vec<HandlerName>,
     /// Providers of each interface.
@@ -143,6 +146,7 @@ pub fn build_routes(
         placement: placement.mode.as_str().to_owned(),
         nodes,
         handlers,
+        files: inventory.files.clone(),
         interfaces,
         // While such a provider does not run, no other one may get its calls.
         edge_providers: inventory.edge_providers.clone(),

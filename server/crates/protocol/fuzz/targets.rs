@@ -129,8 +129,11 @@ pub fn decode_frames(bytes: &[u8]) {
     if let Ok(table) = frame::decode_callers(bytes) {
         let _ = table.append_to(&mut callers);
     }
-    let messages = [frame::decode_control(bytes), frame::v5::decode_control(bytes)];
-    for control in messages.into_iter().flatten() {
+    if let Ok((file, position)) = frame::decode_part(bytes) {
+        let encoded = frame::encode_part(&file, position);
+        assert_eq!(frame::decode_part(&encoded), Ok((file, position)));
+    }
+    if let Ok(control) = frame::decode_control(bytes) {
         let encoded = frame::encode_control(&control).expect("a decoded message can be encoded");
         let (envelope, length) = frame::decode_envelope(&encoded)
             .expect("our own frame")

@@ -13,6 +13,7 @@ use crate::encoding_layout::EncodingLayout;
 use crate::grants::Grants;
 use crate::log_record::LogRecord;
 use crate::name::{FunctionPath, HandlerName, InterfaceName, NodeName, QueueName};
+use crate::parts::{FileRoute, OwnedInstances, ProcessId};
 use crate::policy::{Policies, PolicyMetrics};
 use crate::span::Span;
 use crate::transport::{Transport, TransportConfig};
@@ -71,6 +72,8 @@ pub enum Control {
     },
     /// Home → child: end all instances of a handler, as a crash would.
     Kill { handler: HandlerName },
+    /// Child → home → child: the instances of composed files that a process owns.
+    OwnedInstances(OwnedInstances),
 }
 
 /// An injected fault with its number. A fault that replaces another one has a new number. It names no replica, because a
@@ -102,17 +105,17 @@ impl std::fmt::Debug for Credentials {
 }
 
 /// Routes of all calls. A call goes to the first provider of the interface that is not the caller itself.
-///
-/// `H`, `S` and `P` are other types only for nodes of wire version 5.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Routes<H = HandlerRoute, S = Vec<ServiceRoute>, P = WithNames<Policies>> {
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Routes {
     /// Number of the snapshot.
     pub generation: u64,
     /// Active mode, for spans: `together`, `apart` or `groups`.
     pub placement: String,
     pub nodes: Vec<NodeRoute>,
     /// Handlers, with one entry per replica.
-    pub handlers: Vec<H>,
+    pub handlers: Vec<HandlerRoute>,
+    /// Composed files that run as their parts.
+    pub files: Vec<FileRoute>,
     /// Providers by interface.
     pub interfaces: Vec<InterfaceRoute>,
     /// Edges whose provider is not the first one of the interface.
@@ -130,29 +133,8 @@ pub struct Routes<H = HandlerRoute, S = Vec<ServiceRoute>, P = WithNames<Policie
     /// Functions that handlers may call on other nodes. A handler without an entry may call none.
     pub permissions: Vec<Permission>,
     /// gRPC services that provide interfaces. Every node calls them itself.
-    pub services: S,
-    pub policies: P,
-}
-
-impl Default for Routes {
-    fn default() -> Self {
-        Self {
-            generation: 0,
-            placement: String::new(),
-            nodes: Vec::new(),
-            handlers: Vec::new(),
-            interfaces: Vec::new(),
-            edge_providers: Vec::new(),
-            queued_edges: Vec::new(),
-            edge_timeouts: Vec::new(),
-            affinities: Vec::new(),
-            transport: TransportConfig::default(),
-            edge_transports: Vec::new(),
-            permissions: Vec::new(),
-            services: Vec::new(),
-            policies: WithNames::default(),
-        }
-    }
+    pub services: Vec<ServiceRoute>,
+    pub policies: WithNames<Policies>,
 }
 
 /// A gRPC service outside of Cleave. Only `cleave-grpc` reads the details. They contain no secrets.
@@ -160,7 +142,7 @@ impl Default for Routes {
 pub struct ServiceRoute {
     /// `grpc:NAME`.
     pub name: HandlerName,
-    /// Address, trusted authorities and rules, in JSON. So nodes of different releases can exchange them.
+    /// Address, trusted authorities and rules, in JSON.
     pub settings: String,
     /// A `FileDescriptorSet` of protobuf. Empty if the node gets it by reflection.
     pub descriptors: Vec<u8>,
@@ -182,6 +164,12 @@ pub struct NodeRoute {
     pub address: SocketAddr,
     /// Number of the process start, as [`incarnation`] returns it.
     pub incarnation: u64,
+}
+
+impl NodeRoute {
+    pub fn process(&self) -> ProcessId {
+        ProcessId::new(&self.name, self.incarnation)
+    }
 }
 
 /// Returns the number of a process start: the epoch of its cluster in the upper half, the starts within that epoch in
@@ -221,8 +209,8 @@ pub struct HandlerRoute {
 #[serde(bound = "T: Serialize + serde::de::DeserializeOwned")]
 pub struct WithNames<T>(#[serde(with = "with_names")] pub T);
 
-/// Encodes a value as JSON within postcard, which has no field names itself. So nodes of different releases can exchange
-/// it: a field that is missing gets its default, and an unknown one is skipped.
+/// Encodes a value as JSON within postcard, which has no field names itself. The API has the same types, and
+/// leaves out their empty fields.
 mod with_names {
     use serde::de::{DeserializeOwned, Error as _};
     use serde::ser::Error as _;
@@ -360,9 +348,9 @@ pub struct Affinity {
     pub parameter: EncodingLayout,
 }
 
-/// Metrics of a child node, as totals since its start. `P` is another type only for nodes of wire version 5.
+/// Metrics of a child node, as totals since its start.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct NodeMetrics<P = WithNames<PolicyMetrics>> {
+pub struct NodeMetrics {
     /// The process that has counted. It is not encoded: the receiver takes it from the connection.
     #[serde(skip)]
     pub incarnation: u64,
@@ -379,7 +367,7 @@ pub struct NodeMetrics<P = WithNames<PolicyMetrics>> {
     /// Calls made by its handlers.
     pub edges: Vec<EdgeMetrics>,
     pub instances: Vec<(HandlerName, InstanceMetrics)>,
-    pub policies: P,
+    pub policies: WithNames<PolicyMetrics>,
 }
 
 /// Connections and calls that a node has rejected, as totals since its start.

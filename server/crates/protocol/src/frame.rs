@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! call     flags u8 · caller LEB · function LEB · remaining_us LEB · hop u8 · traceparent 26 B · len LEB ·
-//!          propagated fields, as LEB and bytes (if flagged) · args
+//!          propagated fields, as LEB and bytes (if flagged) · address of a part, likewise · args
 //! reply    status u8 · stages {total, decode, wait, run, outgoing, encode} ns LEB (if asked) · len LEB · value | error
 //! body     len LEB · data, or 0 · end u8; only if the call or the reply announces it
 //! error    code LEB · message text · detail option<text>
@@ -28,12 +28,12 @@ mod reply;
 mod table;
 #[cfg(test)]
 mod tests;
-pub mod v5;
 
 pub use body::Body;
 pub use body_frame::{BodyFrame, decode_body_frame, encode_body_frame};
 pub use call::{
-    CALL_HEAD_BYTES_MAX, CallHead, PROPAGATED_BYTES_MAX, SHARED_STREAM, decode_call, encode_call,
+    CALL_HEAD_BYTES_MAX, CallHead, PROPAGATED_BYTES_MAX, SHARED_STREAM, decode_call, decode_part,
+    encode_call, encode_part,
 };
 pub use control::{
     ControlKind, Envelope, Hello, SOCKET_PATH_BYTES_MAX, decode_control, decode_envelope, decode_hello,
@@ -52,44 +52,13 @@ pub use table::{
     decode_exports, encode_callers, encode_exports,
 };
 
-/// Versions of the frame format. The golden bytes of the tests may change only together with a new entry here.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u32)]
-pub enum Version {
-    /// The limits and grants of a handler have fixed positions in the routes.
-    V5 = 5,
-    /// They have names, so new ones need no new version.
-    V6 = 6,
-    /// A call can have the `tracestate` and `baggage` of its request.
-    V7 = 7,
-}
+/// Version of the wire protocol. All nodes must have the same. The golden bytes of the tests change only with it.
+pub const VERSION: u32 = 8;
 
-impl Version {
-    /// Versions that this build can use, highest first. Two nodes use the highest one that both know.
-    pub const SUPPORTED: [Self; 3] = [Self::V7, Self::V6, Self::V5];
+/// ALPN protocol of the connection between two nodes. It ends with [`VERSION`].
+pub const PEER_ALPN: &[u8] = b"cleave/8";
 
-    /// Returns the ALPN protocol of TLS, by which two nodes agree on the version of their connection.
-    pub fn alpn(self) -> &'static [u8] {
-        match self {
-            Self::V5 => b"cleave/5",
-            Self::V6 => b"cleave/6",
-            Self::V7 => b"cleave/7",
-        }
-    }
-
-    /// Returns the version that an ALPN protocol selects.
-    pub fn from_alpn(protocol: &[u8]) -> Option<Self> {
-        Self::SUPPORTED
-            .into_iter()
-            .find(|version| version.alpn() == protocol)
-    }
-}
-
-/// Highest version of this build.
-pub const VERSION: Version = Version::V7;
-
-/// ALPN protocol of additional connections that carry only calls. Their version is that of the peer connection, which
-/// their first bytes repeat.
+/// ALPN protocol of additional connections that carry only calls. Their first bytes have the [`VERSION`].
 pub const MUX_ALPN: &[u8] = b"cleave-lane/2";
 
 /// ALPN protocol of connections that only measure a round trip. The listener closes them at once.

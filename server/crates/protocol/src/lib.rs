@@ -25,6 +25,7 @@ pub mod limits;
 pub mod log_record;
 pub mod machine;
 pub mod name;
+pub mod parts;
 pub mod policy;
 pub mod profile;
 pub mod readable;

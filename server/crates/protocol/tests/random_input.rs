@@ -27,6 +27,7 @@ fn frame_of(kind: u8) -> Vec<u8> {
                 stages: None,
                 len: 3,
                 has_body: false,
+                ends_file_instance: false,
             },
             &mut out,
         ),

@@ -155,6 +155,7 @@ impl Router {
         let outcome = match (step, constant_result(edge, &call)) {
             (NextStep::Handler(handler), _) => {
                 call.handler = Some(handler.clone());
+                call.part = None;
                 return Box::pin(self.route(call, None, PolicyStage::Applied(decision)));
             }
             (NextStep::Constant, Some(constant)) => {

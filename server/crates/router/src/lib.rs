@@ -244,10 +244,10 @@ impl Router {
         if history.refused_by.1 != route.version {
             history.refused_by = (0, route.version);
         }
-        let Some((target, replica)) = route.replicas.choose(call, history.refused_by.0) else {
+        let (target, replica) = route.choose(call, history.refused_by.0).map_err(|error| {
             route.count_unsent();
-            return Err(self.unrouted(call, entered, table::node_down_error(&route.callee)));
-        };
+            self.unrouted(call, entered, error)
+        })?;
         if let Some(probed) = replica.filter(|replica| replica.is_probe() && history.decision.is_none()) {
             history.decision = Some(format!("probe of {}", probed.node()).into());
         }
@@ -324,6 +324,7 @@ impl Router {
                 .filter(|_| !is_queued)
                 .cloned(),
             placement: Arc::clone(table.placement()),
+            processes: Arc::clone(&table.processes),
             version,
         });
         match bound_route {

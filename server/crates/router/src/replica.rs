@@ -15,6 +15,7 @@ use cleave_call::policy::{Admission, Balancer, Choice, Outcome, counts_against_c
 use cleave_common::splitmix64;
 use cleave_protocol::api::placement::REPLICAS_MAX;
 use cleave_protocol::control::Affinity;
+use cleave_protocol::parts::ProcessId;
 use cleave_protocol::policy::DefaultPolicies;
 use cleave_protocol::{CallError, InterfaceName, NodeName, Transport, encoding_layout};
 use parking_lot::Mutex;
@@ -47,6 +48,7 @@ pub(super) type Process = (Option<u64>, String);
 struct Replica {
     node: NodeName,
     process: Process,
+    process_id: Option<ProcessId>,
     /// Position in the balancer.
     position: usize,
     /// Hash of the node's name, for the ranking.
@@ -91,6 +93,7 @@ impl Replicas {
         if self.replicas.len() < REPLICAS_MAX as usize {
             self.replicas.push(Replica {
                 node: node.clone(),
+                process_id: process.0.map(|incarnation| ProcessId::new(node, incarnation)),
                 process,
                 position: self.balancer.lock().push(),
                 rank: stable_hash(node.as_str().as_bytes()),
@@ -115,6 +118,7 @@ impl Replicas {
             Some(Replica {
                 node: replica.node.clone(),
                 process: replica.process.clone(),
+                process_id: replica.process_id,
                 position: replica.position,
                 rank: replica.rank,
                 target: target(&replica.node)?,
@@ -208,6 +212,13 @@ impl Replicas {
             .iter()
             .filter(|replica| balancer.is_ejected(replica.position));
         ejected.map(|replica| replica.node.clone()).collect()
+    }
+
+    /// Returns the target of the replica in a process.
+    pub(super) fn in_process(&self, process: ProcessId) -> Option<&Target> {
+        let mut replicas = self.replicas.iter();
+        let replica = replicas.find(|replica| replica.process_id == Some(process))?;
+        Some(&replica.target)
     }
 
     /// Returns the transport to the first node.

@@ -12,6 +12,7 @@ use cleave_call::dispatch::{Call, Dispatcher};
 use cleave_call::faults::ActiveFault;
 use cleave_protocol::control::Routes;
 use cleave_protocol::http_call::IngressRoute;
+use cleave_protocol::parts::ProcessId;
 use cleave_protocol::policy::{DefaultPolicies, EdgePolicyRoute};
 use cleave_protocol::transport::TransportConfig;
 use cleave_protocol::{
@@ -20,7 +21,7 @@ use cleave_protocol::{
 use parking_lot::Mutex;
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::replica::{Replicas, Target, lookup_keys};
+use super::replica::{ChosenReplica, Replicas, Target, lookup_keys};
 use super::unbound_routes::UnboundRoutes;
 use crate::edges::{EdgeCounters, EdgeKey};
 
@@ -65,6 +66,34 @@ pub(super) struct Route {
     pub(super) version: u64,
     /// The edge's name in spans, as `checkout -> shop:email/email`.
     pub(super) edge: Arc<str>,
+    pub(super) processes: Arc<Processes>,
+}
+
+/// The processes that can have instances of parts, also of former versions and placements.
+pub type Processes = FxHashMap<ProcessId, Target>;
+
+impl Route {
+    /// Chooses the target of a call, see [`Replicas::choose`]. A call between parts has only one: the process with the
+    /// instance of its callee.
+    pub(super) fn choose(
+        &self,
+        call: &Call,
+        refused_by: u32,
+    ) -> Result<(&Target, Option<ChosenReplica<'_>>), CallError> {
+        let is_queued = self.handler != self.callee;
+        let Some(part) = call.part.as_ref().filter(|_| !is_queued) else {
+            let chosen = self.replicas.choose(call, refused_by);
+            return chosen.ok_or_else(|| node_down_error(&self.callee));
+        };
+
+        let process = part.process().ok_or_else(|| handler_down_error(&self.callee))?;
+        let target = self
+            .replicas
+            .in_process(process)
+            .or_else(|| self.processes.get(&process));
+        let target = target.ok_or_else(|| node_down_error(&self.callee))?;
+        Ok((target, None))
+    }
 }
 
 /// A handler and the nodes that serve it.
@@ -97,6 +126,9 @@ pub struct RouteTable {
     version: AtomicU64,
     placement: Arc<str>,
     handlers: FxHashMap<HandlerName, ServedHandler>,
+    /// Stands for a part that only a former version of its file has.
+    former_part: ServedHandler,
+    pub(super) processes: Arc<Processes>,
     /// Providers by exact name of every exported version, and by semver range.
     interfaces: FxHashMap<String, Arc<[HandlerName]>>,
     /// Handlers that serve HTTP. A request always names one, so none is the provider of its interface.
@@ -261,6 +293,13 @@ impl RouteTable {
         self
     }
 
+    /// Adds the processes that calls between parts can name.
+    #[must_use]
+    pub fn with_processes(mut self, processes: Processes) -> Self {
+        self.processes = Arc::new(processes);
+        self
+    }
+
     /// Creates the dispatchers of edges with their own transport settings.
     fn apply_transport_overrides(
         &mut self,
@@ -387,9 +426,9 @@ impl RouteTable {
         providers.map_or(&[], AsRef::as_ref)
     }
 
-    pub(super) fn resolve(&self, call: &Call) -> Result<Resolved<'_>, CallError> {
+    pub(super) fn resolve<'t>(&'t self, call: &'t Call) -> Result<Resolved<'t>, CallError> {
         let interface = &call.function.interface;
-        if let Some(name) = &call.handler {
+        if let Some(name) = call.handler.as_ref().filter(|_| call.part.is_none()) {
             let (handler, served) = self.handlers.get_key_value(name).ok_or_else(|| {
                 let message = format!("handler `{name}` is not running; see `cleave handler ls`");
                 CallError::new(ErrorCode::NotFound, message)
@@ -405,6 +444,10 @@ impl RouteTable {
                 timeout_section: None,
             });
         }
+        if let Some(part) = &call.handler {
+            let served = self.handlers.get(part).unwrap_or(&self.former_part);
+            return Ok(self.resolve_callee(call, part, served));
+        }
         let callee = self.provider(&call.caller, interface).ok_or_else(|| {
             let message = format!("no handler provides `{interface}`; add a component that exports it");
             CallError::new(ErrorCode::NotFound, message)
@@ -414,8 +457,7 @@ impl RouteTable {
                 return node_down_error(callee);
             }
             // The provider of an edge stays its only one while it is stopped.
-            let message = format!("`{callee}` is down; see `cleave handler ls`");
-            CallError::new(ErrorCode::Unreachable, message)
+            handler_down_error(callee)
         })?;
         Ok(self.resolve_callee(call, callee, served))
     }
@@ -451,6 +493,11 @@ impl ServedHandler {
 fn new_version() -> u64 {
     static LAST: AtomicU64 = AtomicU64::new(0);
     LAST.fetch_add(1, Ordering::Relaxed) + 1
+}
+
+fn handler_down_error(callee: &HandlerName) -> CallError {
+    let message = format!("`{callee}` is down; see `cleave handler ls`");
+    CallError::new(ErrorCode::Unreachable, message)
 }
 
 pub(super) fn node_down_error(callee: &HandlerName) -> CallError {
@@ -510,6 +557,7 @@ mod tests {
             propagated: Default::default(),
             hop: 0,
             lift_ns: 0,
+            part: None,
             body: None,
         }
     }
@@ -557,13 +605,11 @@ mod tests {
     #[test]
     fn a_handler_never_resolves_to_itself() {
         let table = table();
-        let resolved = table
-            .resolve(&call("cli", None, "shop:email/email@0.1.3"))
-            .unwrap();
+        let asked = call("cli", None, "shop:email/email@0.1.3");
+        let resolved = table.resolve(&asked).unwrap();
         assert_eq!(resolved.callee.as_str(), "audit");
-        let resolved = table
-            .resolve(&call("audit", None, "shop:email/email@0.1.3"))
-            .unwrap();
+        let asked = call("audit", None, "shop:email/email@0.1.3");
+        let resolved = table.resolve(&asked).unwrap();
         assert_eq!(resolved.callee.as_str(), "email");
     }
 
@@ -585,9 +631,8 @@ mod tests {
     #[test]
     fn routes_queued_edge_to_queue() {
         let table = table();
-        let resolved = table
-            .resolve(&call("checkout", None, "shop:email/email@0.1.3"))
-            .unwrap();
+        let asked = call("checkout", None, "shop:email/email@0.1.3");
+        let resolved = table.resolve(&asked).unwrap();
         assert_eq!(
             (resolved.callee.as_str(), resolved.handler.as_str()),
             ("audit", "queue")
@@ -600,9 +645,8 @@ mod tests {
     #[test]
     fn named_handler_overrides_resolution() {
         let table = table();
-        let resolved = table
-            .resolve(&call("cli", Some("email"), "shop:email/email"))
-            .unwrap();
+        let asked = call("cli", Some("email"), "shop:email/email");
+        let resolved = table.resolve(&asked).unwrap();
         assert_eq!(resolved.callee.as_str(), "email");
         let code = |call: &Call| table.resolve(call).err().map(|error| error.code);
         assert_eq!(

@@ -147,6 +147,7 @@ fn call(sampled: bool) -> Call {
         propagated: Propagated::default(),
         hop: 0,
         lift_ns: 1_000,
+        part: None,
         body: None,
     }
 }

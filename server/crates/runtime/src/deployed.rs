@@ -24,10 +24,12 @@ use super::engine::{EngineKind, Executor};
 use super::grants::HandlerPolicy;
 use super::host::Denials;
 use super::host::filesystem::FolderSource;
+use super::idle_instances::IdleInstances;
 use super::imports;
 use super::instance_stats::InstanceStats;
 use super::kill_switch::KillSwitch;
 use super::markers::{Marker, Markers};
+use super::parts::Part;
 use super::pool::InstancePool;
 use super::scheduling::{LoadScore, Turns};
 use super::settings::SettingsSource;
@@ -39,6 +41,9 @@ pub(super) struct Deployed {
     pub(super) name: HandlerName,
     pub(super) artifact: Arc<Artifact>,
     pub(super) role: Role,
+    /// Set if it is a part of a composed file.
+    pub(super) part: Option<Arc<Part>>,
+    pub(super) idle_instances: IdleInstances,
     pub(super) policy: Arc<HandlerPolicy>,
     /// What the handler was denied.
     pub(super) denials: Arc<Denials>,
@@ -61,13 +66,10 @@ pub(super) struct Deployed {
     pub(super) faults: Arc<Faults>,
     pub(super) kill_switch: Arc<KillSwitch>,
     pub(super) tasks: Tasks,
-    markers: Arc<Markers>,
     /// True if the application starts with the first call of an instance, which is then a cold start.
     pub(super) starts_late: bool,
     /// True if requests get the headers of Spin.
     pub(super) is_for_spin: bool,
-    /// True if an instance has answered more than one HTTP request.
-    is_reused: AtomicBool,
     functions: FxHashMap<Arc<FunctionPath>, ExportedEntry>,
     /// True if another version has replaced this one or the handler was undeployed.
     is_replaced: AtomicBool,
@@ -84,6 +86,7 @@ pub(super) struct HandlerContext<'d> {
     pub(super) stats: &'d Arc<InstanceStats>,
     pub(super) kill_switch: &'d Arc<KillSwitch>,
     pub(super) tasks: &'d Tasks,
+    pub(super) part: Option<&'d Arc<Part>>,
 }
 
 /// The position of an exported function in its artifact.
@@ -101,10 +104,12 @@ pub(super) struct LinkContext<'r> {
     pub(super) recorder: &'r Arc<Recorder>,
     pub(super) tasks: &'r Tasks,
     pub(super) prewarm_needed: &'r Arc<Notify>,
-    pub(super) markers: &'r Arc<Markers>,
+    pub(super) markers: &'r Markers,
     pub(super) faults: &'r Arc<Faults>,
     pub(super) shedding: &'r Arc<Shedding>,
     pub(super) pools: &'r Arc<Pools>,
+    pub(super) part: Option<Arc<Part>>,
+    pub(super) idle_instances: IdleInstances,
     /// The directory of compiled code.
     pub(super) code: &'r Path,
 }
@@ -127,9 +132,10 @@ impl LinkContext<'_> {
             settings: Arc::clone(settings),
             folders: Arc::clone(folders),
             pre: pre.clone(),
+            part: self.part.clone(),
+            idle_instances: self.idle_instances.clone(),
             http: HttpExport::find(artifact, pre)?,
-            is_only_program: artifact.is_only_program(),
-            default_policy: artifact.default_policy(),
+            instance_policy: artifact.policy(handler_context.policy.limits),
             has_blocking_calls: artifact.has_blocking_calls(),
             executor: Arc::clone(self.executor),
             router: Arc::clone(self.router),
@@ -156,6 +162,7 @@ impl Deployed {
             stats: self.stats(),
             kill_switch: &self.kill_switch,
             tasks: &self.tasks,
+            part: self.part.as_ref(),
         }
     }
 
@@ -171,9 +178,14 @@ impl Deployed {
         let tasks = link_context.tasks;
         let shedding = link_context.shedding;
         let mut linker = crate::host::linker_for(link_context.base, &artifact)?;
+        let importer = imports::Importer {
+            name: &name,
+            part: link_context.part.as_deref(),
+            router,
+        };
         match artifact.engine {
-            EngineKind::Sync => imports::define(&mut linker, &artifact, &name, router)?,
-            EngineKind::Concurrent => shared::define(&mut linker, &artifact, &name, router, tasks)?,
+            EngineKind::Sync => imports::define(&mut linker, &artifact, importer)?,
+            EngineKind::Concurrent => shared::define(&mut linker, &artifact, importer, tasks)?,
         }
         let pre = linker.instantiate_pre(&artifact.component)?;
         let is_shared = artifact.engine == EngineKind::Concurrent;
@@ -183,14 +195,12 @@ impl Deployed {
         let pool = InstancePool::new(
             name.clone(),
             &policy,
+            artifact.policy(policy.limits),
             starts_late,
             Arc::clone(&stats),
             Arc::clone(link_context.prewarm_needed),
             shedding,
         );
-        if link_context.markers.has(&artifact.hash, Marker::SingleUse) {
-            pool.set_single_use();
-        }
         let settings = SettingsSource::new(
             &name,
             &policy.grants,
@@ -209,6 +219,7 @@ impl Deployed {
             stats: &stats,
             kill_switch: &kill_switch,
             tasks: link_context.tasks,
+            part: link_context.part.as_ref(),
         };
         let shared = if is_shared {
             let spec = link_context.instance_spec(handler_context, &settings, &folders, &pre, &artifact)?;
@@ -223,6 +234,8 @@ impl Deployed {
             is_for_spin: link_context.markers.has(&artifact.hash, Marker::SpinHeaders),
             artifact,
             role: Role::stable(),
+            part: link_context.part.clone(),
+            idle_instances: link_context.idle_instances.clone(),
             policy,
             denials,
             settings,
@@ -239,9 +252,7 @@ impl Deployed {
             faults: Arc::clone(link_context.faults),
             kill_switch,
             tasks: link_context.tasks.clone(),
-            markers: Arc::clone(link_context.markers),
             starts_late,
-            is_reused: AtomicBool::new(false),
             is_replaced: AtomicBool::new(false),
         })
     }
@@ -270,6 +281,14 @@ impl Deployed {
         }
     }
 
+    /// Ends the idle instances at once, and those that serve many calls after their present ones.
+    pub(super) fn retire_instances(&self) {
+        match &self.shared {
+            Some(shared) => shared.retire_all(),
+            None => self.pool.drop_all_idle(),
+        }
+    }
+
     /// Returns the index of a function, by its exact path or else by its semver range.
     pub(super) fn function_index(&self, path: &FunctionPath) -> Option<FunctionIndex> {
         if let Some(entry) = self.functions.get(path) {
@@ -283,32 +302,6 @@ impl Deployed {
     pub(super) fn function(&self, index: FunctionIndex) -> Option<&ExportedFunction> {
         let interface = self.artifact.exports.get(index.interface)?;
         interface.functions.get(index.function)
-    }
-
-    /// Returns true if an instance has answered more than one HTTP request.
-    pub(super) fn is_reused(&self) -> bool {
-        self.is_reused.load(Ordering::Relaxed)
-    }
-
-    /// Records that an instance answered a further HTTP request after its first.
-    pub(super) fn record_reuse(&self) {
-        // Storing an unchanged value would still invalidate the cache line on other cores.
-        if !self.is_reused() {
-            self.is_reused.store(true, Ordering::Relaxed);
-        }
-    }
-
-    /// Records that an instance could not answer its second request. If no instance has ever answered two, each request
-    /// gets its own instance from now on.
-    pub(super) fn record_single_use(&self) {
-        // Python is known to be reusable, and would have to start for each request.
-        if self.is_reused() || self.starts_late || self.pool.is_single_use() {
-            return;
-        }
-        let name = &self.name;
-        tracing::info!(handler = %name, "an instance of `{name}` can serve only one request; using a new one for each");
-        self.markers.set(&self.artifact.hash, Marker::SingleUse);
-        self.pool.set_single_use();
     }
 
     /// Marks this version as replaced. Active calls finish.

@@ -11,7 +11,7 @@ use cleave_protocol::format::duration;
 use cleave_protocol::http_call::HEADERS_MAX;
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
 use cleave_stacks::GuestException;
-use wasmtime::{PoolConcurrencyLimitError, Trap};
+use wasmtime::Trap;
 use wasmtime_wasi::I32Exit;
 
 use super::codec::TypeMismatch;
@@ -19,6 +19,7 @@ use super::deployed::HandlerContext;
 use super::engine::STACK_BYTES;
 use super::guest_stack;
 use super::host::filesystem::FolderTaken;
+use super::idle_instances::is_engine_full;
 use super::imports::FailedCall;
 use super::instance_stats::TerminationReason;
 use super::memory_limiter::DeniedGrowth;
@@ -62,8 +63,6 @@ fn explain_call_error(
         return callee_error(handler, what, guest, failed);
     }
     if error.is::<FolderTaken>() {
-        // A repetition would take the folder back.
-        guest.call.has_called = true;
         return CallError::new(
             ErrorCode::Unreachable,
             format!("`{handler}` did not finish `{what}`: {error}"),
@@ -230,7 +229,7 @@ pub(super) fn start_error(
             format!("`{handler}` could not start: {exceeded}"),
         );
     }
-    if error.downcast_ref::<PoolConcurrencyLimitError>().is_some() {
+    if is_engine_full(error) {
         return CallError::new(
             ErrorCode::Overloaded,
             format!(

@@ -3,14 +3,15 @@
 //! If the function's error type has the case `call-failed`, a failed call is returned there. Otherwise it traps the
 //! caller with the reason. For sampled calls, the time spent here counts as the caller's outgoing time. Each function
 //! has its own bound dispatcher, so that a call does not look up its route. A call whose callee the guest has selected by
-//! name goes to the router.
+//! name goes to the router, and so does one to another part of the same file.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use cleave_call::dispatch::{Call, Dispatcher, Reply};
+use cleave_call::dispatch::{Call, Dispatcher, FileInstance, PartAddress, Reply};
+use cleave_call::policy::did_not_run;
 use cleave_call::wit_type::CallFailed;
 use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::value::{put_bytes, put_leb};
@@ -20,6 +21,7 @@ use wasmtime::component::{Accessor, Linker, LinkerInstance};
 
 use super::artifact::{Artifact, ImportedFunction};
 use super::codec::{Lifted, Lowered};
+use super::parts::{Part, ended_error};
 use super::store_state::StoreState;
 
 /// A failed call that the function's type cannot report. It traps the caller.
@@ -39,6 +41,27 @@ pub(super) struct RemoteImport {
     call_failed: Option<CallFailed>,
     /// What to use instead, if the interface is one of a platform.
     alternative: Option<&'static str>,
+    /// The position and the name of the provider, if it is another part of the same file.
+    part: Option<(usize, HandlerName)>,
+}
+
+/// The handler whose imports are defined.
+#[derive(Clone, Copy)]
+pub(super) struct Importer<'i> {
+    pub(super) name: &'i HandlerName,
+    pub(super) part: Option<&'i Part>,
+    pub(super) router: &'i Dispatcher,
+}
+
+/// Ends a file instance after its request unless a call between its parts has left the callee in a known state.
+struct EndUnlessReturned(Option<Arc<FileInstance>>);
+
+impl Drop for EndUnlessReturned {
+    fn drop(&mut self) {
+        if let Some(file) = &self.0 {
+            file.end_after_request();
+        }
+    }
 }
 
 impl RemoteImport {
@@ -61,6 +84,16 @@ impl RemoteImport {
         }
 
         let mut call = guest.outgoing_call(&self.function, self.hash, args, began);
+        if let Some((position, name)) = &self.part {
+            call.handler = Some(name.clone());
+            call.hop = guest.call.hop;
+            call.part = Some(PartAddress {
+                file: guest.file_instance().ok_or_else(|| ended_error(name))?,
+                position: *position,
+            });
+            return Ok((call, Some(Arc::clone(&guest.router))));
+        }
+
         // Built-in services are no handlers, so a selection stays for the next call of one.
         let selected = self.hash.and_then(|_| guest.call.callee.take());
         let Some(callee) = selected else {
@@ -97,6 +130,19 @@ impl RemoteImport {
     }
 }
 
+/// Dispatches a call that may go to another part of the same file.
+pub(super) async fn dispatch_watched(route: &Dispatcher, call: Call) -> Result<Reply, CallError> {
+    let mut guard = EndUnlessReturned(call.file_instance());
+    let callee = call.handler.clone();
+    let outcome = route.dispatch(call).await;
+
+    let has_failed = |error| callee.is_some_and(|callee| !did_not_run(error, &callee));
+    if !outcome.as_ref().is_err_and(has_failed) {
+        guard.0 = None;
+    }
+    outcome
+}
+
 /// The result of a call in `R` flat slots.
 type CallFuture<'a, const R: usize> = Box<dyn Future<Output = wasmtime::Result<Lowered<R>>> + Send + 'a>;
 type BlockingCall<const R: usize> =
@@ -123,33 +169,35 @@ pub(super) trait Import {
 pub(super) fn define(
     linker: &mut Linker<StoreState>,
     artifact: &Artifact,
-    importer: &HandlerName,
-    router: &Dispatcher,
+    importer: Importer<'_>,
 ) -> wasmtime::Result<()> {
-    define_each(linker, artifact, importer, router, |import, _| import)
+    define_each(linker, artifact, importer, |import, _| import)
 }
 
 /// Defines every import that is not a host capability. `implement` creates the implementation of a function.
 pub(super) fn define_each<I: Import>(
     linker: &mut Linker<StoreState>,
     artifact: &Artifact,
-    importer: &HandlerName,
-    router: &Dispatcher,
+    importer: Importer<'_>,
     implement: impl Fn(RemoteImport, &ImportedFunction) -> I,
 ) -> wasmtime::Result<()> {
+    let router = importer.router;
     for interface in &artifact.imports {
         if !matches!(interface.kind, ImportKind::Handler | ImportKind::BuiltIn) {
             continue;
         }
         let mut instance = interface.place_in(linker)?;
         for function in &interface.functions {
-            let route = Arc::clone(router).bind(importer, None, &function.path);
+            let route = Arc::clone(router).bind(importer.name, None, &function.path);
             let import = RemoteImport {
                 route: route.unwrap_or_else(|| Arc::clone(router)),
                 function: Arc::clone(&function.path),
                 hash: (interface.kind == ImportKind::Handler).then_some(function.hash),
                 call_failed: function.ty.call_failed(),
                 alternative: interface.alternative,
+                part: importer
+                    .part
+                    .and_then(|part| part.provider(&function.path.interface)),
             };
             define_function(&mut instance, function, implement(import, function))?;
         }
@@ -226,7 +274,7 @@ async fn call<const R: usize>(
     let _waiting = store.data().call.outgoing_time.begin(began);
     let outcome = match outgoing.outgoing_call(store.data_mut(), args, began) {
         Ok((call, None)) => outgoing.route.dispatch(call).await,
-        Ok((call, Some(router))) => router.dispatch(call).await,
+        Ok((call, Some(router))) => Box::pin(dispatch_watched(&router, call)).await,
         Err(error) => Err(error),
     };
     // A callee in this process runs on the same thread, perhaps without any wait.

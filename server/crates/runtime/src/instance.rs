@@ -23,9 +23,11 @@ use super::deployed::Deployed;
 use super::engine::Executor;
 use super::failure;
 use super::guest_response::{ActiveRequest, HandledRequest};
-use super::incoming_http::{self, Abandoned, IncomingRequest, Unanswered};
+use super::idle_instances::is_engine_full;
+use super::incoming_http::{self, Abandoned, IncomingRequest};
 use super::instance_stats::TerminationReason;
 use super::line_recorder::SpanLogs;
+use super::parts::Ownership;
 use super::program;
 use super::scheduling::{self, CpuPermit, FIRST_TICKS};
 use super::span_details;
@@ -61,6 +63,8 @@ pub(super) struct FailedStart {
     pub(super) has_exceeded_limit: bool,
     /// True if the guest has asked for its folders.
     pub(super) has_used_folders: bool,
+    /// The call, if the engine was full and the start had no effect.
+    repeatable: Option<Box<CallContext>>,
 }
 
 impl From<CallError> for FailedStart {
@@ -71,6 +75,7 @@ impl From<CallError> for FailedStart {
             may_be_external: true,
             has_exceeded_limit: false,
             has_used_folders: false,
+            repeatable: None,
         }
     }
 }
@@ -122,8 +127,30 @@ impl FinishedCall {
 }
 
 impl Instance {
-    /// Creates an instance for a call that is about to start.
-    pub(super) async fn create(deployed: &Deployed, call: CallContext) -> Result<Self, FailedStart> {
+    /// Creates an instance for a call that is about to start. If the engine is full, idle instances give way.
+    pub(super) async fn create(deployed: &Deployed, mut call: CallContext) -> Result<Self, FailedStart> {
+        loop {
+            let mut failed = match Self::create_if_room(deployed, call).await {
+                Ok(instance) => return Ok(instance),
+                Err(failed) => failed,
+            };
+            let Some(repeatable) = failed.repeatable.take() else {
+                return Err(failed);
+            };
+
+            call = *repeatable;
+            if !deployed
+                .idle_instances
+                .give_way(deployed.artifact.engine, call.current_deadline())
+                .await
+            {
+                return Err(failed);
+            }
+        }
+    }
+
+    /// Creates an instance without taking the place of another.
+    pub(super) async fn create_if_room(deployed: &Deployed, call: CallContext) -> Result<Self, FailedStart> {
         let deadline = call.moving_deadline();
         let Deployed {
             executor,
@@ -160,6 +187,7 @@ impl Instance {
             let made = pin!(deployed.pre.instantiate_async(&mut store));
             run_until_deadline(executor, &deadline, false, &cpu_permit, deployed, made).await
         };
+        let is_full = matches!(&made, Some(Err(error)) if is_engine_full(error));
         let error = match made {
             Some(Ok(instance)) => {
                 cpu_permit.release();
@@ -176,17 +204,38 @@ impl Instance {
             Some(Err(error)) => failure::start_error(deployed.context(), store.data_mut(), &error),
             None => failure::interrupted(deployed.context(), "its start"),
         };
+        let is_repeatable = is_full && !store.data().has_called();
         Err(FailedStart {
             error,
             may_be_external: store.data().has_called(),
             has_exceeded_limit: store.data().call.has_exceeded_limit,
             has_used_folders: store.data().folders.are_used(),
+            repeatable: is_repeatable.then(|| {
+                let unused = CallContext::without_caller(deadline.time());
+                Box::new(std::mem::replace(&mut store.data_mut().call, unused))
+            }),
         })
     }
 
     /// Returns the number of calls that the instance has served.
     pub(super) fn uses(&self) -> u64 {
         self.uses
+    }
+
+    /// Returns true if it has had no call, and has made none to another part of its file.
+    pub(super) fn is_unused(&self) -> bool {
+        self.uses == 0
+            && !self
+                .store
+                .data()
+                .ownership
+                .as_ref()
+                .is_some_and(Ownership::has_started)
+    }
+
+    /// Returns the reason if the instance must end with the other parts of its file.
+    pub(super) fn end_of_file_instance(&self) -> Option<TerminationReason> {
+        self.store.data().end_of_file_instance()
     }
 
     pub(super) fn cpu_permit(&self) -> &Arc<CpuPermit> {
@@ -235,6 +284,8 @@ impl Instance {
     fn count_use(&mut self, deployed: &Deployed) {
         self.uses += 1;
         self.is_serving = true;
+        // From now on, the processes of its other parts must stay.
+        self.store.data_mut().file_instance();
         self.note_first_call(deployed);
     }
 
@@ -352,17 +403,6 @@ impl Instance {
         guest.call.details.set_error(error);
     }
 
-    /// Explains in the log, and in the span of the active request, why that runs for the second time.
-    pub(super) fn log_repetition(&mut self) {
-        let message = "Cleave repeats this request in a new instance, because it has failed in a used one before any side effect";
-        self.store.data_mut().log("info", message);
-    }
-
-    /// Returns true if the active call has called a handler, the queue or the state, or has sent a request.
-    pub(super) fn has_called(&self) -> bool {
-        self.store.data().has_called()
-    }
-
     /// Handles an HTTP request and returns the response or the guest's own error. `answer` receives the response if
     /// there is one before the guest has returned. After any other error the caller must drop the instance.
     pub(super) async fn handle_http(
@@ -429,7 +469,6 @@ impl Instance {
             }
             Some(Err(error)) => {
                 let guest = self.store.data_mut();
-                guest.call.is_unanswered = error.is::<Unanswered>();
                 Err(failure::call_error(
                     deployed.context(),
                     &active.name,
@@ -474,10 +513,7 @@ impl Instance {
     /// Removes and returns the context of the call that ended, with the log lines for its span.
     pub(super) fn take_call(&mut self) -> CallContext {
         let call = &mut self.store.data_mut().call;
-        let next = CallContext {
-            has_called: call.has_called,
-            ..CallContext::new(call.name.clone(), call.deadline, call.trace, call.hop)
-        };
+        let next = CallContext::new(call.name.clone(), call.deadline, call.trace, call.hop);
         std::mem::replace(call, next)
     }
 }

@@ -4,8 +4,10 @@
 //! - Each call gets exactly one reply by its deadline.
 //! - A trap, an endless loop or an exceeded limit ends only that call and affects no other store.
 //! - A store serves one handler. It serves one call at a time, unless it is shared. It is dropped after a trap.
+//! - A component for a platform that gives each request a new instance gets one here too, unless it allows reuse.
 //! - A deployment replaces a version atomically. Active calls finish on the old version.
 //! - Guests reach queues, state, objects and settings only through calls, so they work the same on every node.
+//! - A compilation runs in a process of its own, with limits of memory and time, and ends when nobody waits for it.
 //! - No other crate uses wasmtime.
 //!
 //! Not here: reading the WIT of a file (`cleave-inspect`), routing between nodes (`cleave-router`), and the choice of files
@@ -38,6 +40,7 @@ mod incoming_http;
 mod instance;
 mod instance_stats;
 mod invocation;
+pub mod job;
 mod kill_switch;
 mod line_recorder;
 pub mod load_component;
@@ -63,7 +66,6 @@ mod spin_headers;
 mod start_gate;
 mod store_state;
 mod ticker;
-mod toolchain;
 mod trial_start;
 mod wait_queue;
 
@@ -79,6 +81,7 @@ use cleave_call::telemetry::Recorder;
 use cleave_call::wit_type::FunctionType;
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
+use cleave_inspect::marks::Marks;
 use cleave_inspect::required_engine;
 use cleave_protocol::control::{InstanceMetrics, InstancePolicy};
 use cleave_protocol::parts::FileRoute;
@@ -86,6 +89,7 @@ use cleave_protocol::{FunctionPath, HandlerName, TypeHash};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 use wasmtime::component::Linker;
 
 use artifact::Artifact;
@@ -114,8 +118,11 @@ pub enum Error {
     #[error(transparent)]
     Cache(#[from] cache::CacheError),
     /// The component does not compile.
-    #[error("cannot compile the component: {0:#}")]
-    Compile(wasmtime::Error),
+    #[error("cannot compile the component: {0}")]
+    Compile(job::Error),
+    /// The component compiles, but its instances are beyond a limit of the engine.
+    #[error("no instance of the component can be created: {0:#}")]
+    TooLarge(wasmtime::Error),
     /// The read-only folders of the component are invalid, or cannot be written.
     #[error("cannot unpack the folders in the component: {0}")]
     Folders(Box<dyn std::error::Error + Send + Sync>),
@@ -155,7 +162,7 @@ pub struct Runtime {
     deployed: Arc<ArcSwap<DeployedHandlers>>,
     parts: Arc<Parts>,
     link_rarely_used: host::Link,
-    markers: Arc<Markers>,
+    markers: Markers,
     faults: Arc<Faults>,
     shedding: Arc<Shedding>,
     /// The connections to the databases of handlers.
@@ -178,7 +185,7 @@ impl Runtime {
         // Fails if no instance has ever had a folder.
         let _ = host::filesystem::remove_abandoned(cache.directory());
         let clock = recorder.clock().clone();
-        let markers = Arc::new(Markers::new(cache.directory()));
+        let markers = Markers::new(cache.directory());
         Ok(Self {
             executor,
             cache,
@@ -242,6 +249,15 @@ impl Runtime {
     /// Compiles a component or loads it from the cache. The returned flag is true if it was compiled. Blocks until the
     /// compilation ends, so do not call it on async threads.
     pub fn compile(&self, wasm: &[u8]) -> Result<(Arc<Artifact>, bool), Error> {
+        self.compile_until(wasm, &CancellationToken::new())
+    }
+
+    /// Like [`Self::compile`], but ends the compilation when it is cancelled.
+    pub fn compile_until(
+        &self,
+        wasm: &[u8],
+        cancelled: &CancellationToken,
+    ) -> Result<(Arc<Artifact>, bool), Error> {
         let hash = self.register_component(wasm);
         if let Some(artifact) = self.usable_artifact(&hash, wasm) {
             return Ok((artifact, false));
@@ -259,7 +275,7 @@ impl Runtime {
             EngineKind::Concurrent => (&self.concurrent_engine()?.executor, self.cache.concurrent()),
         };
         let engine = executor.engine();
-        let component = executor.compile(wasm).map_err(Error::Compile)?;
+        let component = executor.compile(wasm, cancelled)?;
         let in_memory = cache.store_or_keep_in_memory(&hash, &component);
         // Map the code from the cache if possible, so that home and its children share the pages.
         let component = cache.load(engine, &hash).unwrap_or(component);
@@ -274,11 +290,15 @@ impl Runtime {
         self.usable_artifact(&self.register_component(wasm), wasm)
     }
 
-    /// Stores a component and the markers of its toolchain. Returns its hash.
+    /// Stores a component and its markers. Returns its hash.
     fn register_component(&self, wasm: &[u8]) -> String {
         let hash = blake3::hash(wasm).to_hex().to_string();
-        if let Some(marker) = toolchain::marker(wasm) {
-            self.markers.set(&hash, marker);
+        let marks = Marks::of(wasm);
+        if marks.allows_reuse {
+            self.markers.set(&hash, Marker::Reuse);
+        }
+        if marks.starts_late {
+            self.markers.set(&hash, Marker::LateStart);
         }
         if spin_headers::are_expected_by(wasm) {
             self.markers.set(&hash, Marker::SpinHeaders);
@@ -346,6 +366,7 @@ impl Runtime {
         let base = concurrent.map_or(&self.base, |concurrent| &concurrent.base);
         // Linking reports the same error, with the handler's name.
         let _ = host::unsupported::mark_mismatches(base, &mut artifact);
+        artifact.expects_new_instances &= !self.markers.has(&artifact.hash, Marker::Reuse);
         let artifact = Arc::new(artifact);
         let mut in_use = self.artifacts.lock();
         in_use.retain(|_, artifact| artifact.strong_count() > 0);
@@ -540,11 +561,6 @@ impl Runtime {
                 )
             })
             .collect()
-    }
-
-    /// Returns true if each instance of a component can answer only one HTTP request.
-    pub fn is_single_use(&self, artifact: &Artifact) -> bool {
-        artifact.http && self.markers.has(&artifact.hash, Marker::SingleUse)
     }
 
     /// Removes unused compiled code, except that of the `keep` most recently used versions. Blocks.

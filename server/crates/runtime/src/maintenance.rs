@@ -79,6 +79,7 @@ impl Runtime {
         for deployed in self.all_versions() {
             deployed.maintain(now);
         }
+        self.parts.maintain(now);
         self.prewarm_needed.notify_one();
     }
 
@@ -102,6 +103,9 @@ impl Runtime {
         if deployed.policy.grants.data_folder.is_some() {
             return false;
         }
+        if deployed.awaits_routes() {
+            return false;
+        }
         if let Some(shared) = &deployed.shared {
             return shared.prewarm_one();
         }
@@ -111,7 +115,7 @@ impl Runtime {
         let began = Instant::now();
         let context = CallContext::without_caller(began + shared::START_MAX);
         permit.count_started();
-        match Box::pin(Instance::create(deployed, context)).await {
+        match Box::pin(Instance::create_if_room(deployed, context)).await {
             Ok(instance) => {
                 deployed.stats().record_start_time(began.elapsed());
                 permit.release(instance);

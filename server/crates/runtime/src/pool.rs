@@ -6,7 +6,8 @@
 //!   store is dropped. If that takes long, it needs a CPU permit, so that it does not delay short calls.
 //! - An instance is replaced if its memory or its handles keep growing, which limits the effect of leaks in a guest.
 //!   Otherwise it stays, because the start of an interpreter costs as much as hundreds of calls.
-//! - An instance that is idle for [`IDLE_FOR_MAX`] is dropped, which frees its memory after a peak.
+//! - An instance that is idle for [`IDLE_FOR_MAX`] is dropped, which frees its memory after a peak. It is dropped
+//!   earlier if another handler needs its place in the engine.
 //! - The instances of a `fresh` handler never return to the pool.
 //! - If the application starts in the first call of an instance, the [`StartGate`] decides which calls start one. Such
 //!   instances may be idle for longer.
@@ -17,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use cleave_call::dispatch::Call;
 use cleave_call::policy::Shedding;
 use cleave_protocol::control::{InstanceMetrics, InstancePolicy};
 use cleave_protocol::format::plural;
@@ -28,6 +30,7 @@ use super::deployed::Deployed;
 use super::grants::{ConfigSection, HandlerPolicy};
 use super::instance::Instance;
 use super::instance_stats::{InstanceStats, TerminationReason};
+use super::parts::{Member, MemberTurn};
 use super::prewarm::PrewarmTarget;
 use super::start_gate::{Admission, Start, StartGate, Supply};
 use super::wait_queue::{NoPlace, WaitQueue};
@@ -44,8 +47,6 @@ pub(super) struct InstancePool {
     handler: HandlerName,
     section: ConfigSection,
     policy: InstancePolicy,
-    /// True if each instance can answer only one request.
-    is_single_use: AtomicBool,
     /// True if the log has said that instances outgrow their memory.
     has_warned: AtomicBool,
     permits: WaitQueue,
@@ -74,6 +75,7 @@ impl InstancePool {
     pub(super) fn new(
         handler: HandlerName,
         terms: &HandlerPolicy,
+        policy: InstancePolicy,
         starts_late: bool,
         stats: Arc<InstanceStats>,
         prewarm_needed: Arc<Notify>,
@@ -83,7 +85,6 @@ impl InstancePool {
         let limits = terms.limits;
         let limit = limits.instances_max.min(limits.calls_max);
         let waiting_max = (limits.calls_max - limit) as usize;
-        let policy = limits.policy.unwrap_or_default();
         Self {
             start_gate: (starts_late && policy != InstancePolicy::Fresh).then(Box::default),
             permits: WaitQueue::new(&handler, terms, shedding, limit as usize, waiting_max),
@@ -92,7 +93,6 @@ impl InstancePool {
             section: terms.section(&handler),
             handler,
             policy,
-            is_single_use: AtomicBool::new(false),
             has_warned: AtomicBool::new(false),
             limit,
             waiting_max,
@@ -146,6 +146,27 @@ impl InstancePool {
             Err(_) => return Err(pool.still_starting()),
         }
         Ok(checkout)
+    }
+
+    /// Waits for the instance of a member, and for a permit. A member that has not started gets an unused instance.
+    pub(super) async fn check_out_member(member: &Member, call: &Call) -> Result<Checkout, CallError> {
+        let pool = &member.deployed.pool;
+        let mut turn = member.take_turn(call).await?;
+        pool.wait(call.deadline, false).await?;
+
+        let mut checkout = Checkout::new(&member.deployed);
+        if let Some(instance) = turn.take().or_else(|| pool.take_unused()) {
+            checkout.set_instance(instance);
+        }
+        checkout.member = Some(Box::new(turn));
+        Ok(checkout)
+    }
+
+    fn take_unused(&self) -> Option<Instance> {
+        let mut idle = self.idle();
+        let position = idle.iter().position(|idle| idle.instance.is_unused())?;
+        self.prewarm_target.notify_removed();
+        Some(idle.remove(position).instance)
     }
 
     /// Takes an idle instance that has served a call.
@@ -226,7 +247,7 @@ impl InstancePool {
 
     /// Returns an instance to the pool, or the reason why it cannot be reused.
     fn try_reuse(&self, mut instance: Instance, starts_late: bool) -> Option<TerminationReason> {
-        if self.policy == InstancePolicy::Fresh || self.is_single_use() {
+        if self.policy == InstancePolicy::Fresh {
             return Some(TerminationReason::FreshPolicy);
         }
         if let Some(end) = instance.check_leaks(starts_late) {
@@ -241,6 +262,10 @@ impl InstancePool {
             return Some(end);
         }
         let mut idle = self.idle();
+        // With the lock, because the idle instances are dropped right after a change of the parts.
+        if let Some(end) = instance.end_of_file_instance() {
+            return Some(end);
+        }
         if idle.len() >= IDLE_MAX {
             return Some(TerminationReason::Surplus);
         }
@@ -249,21 +274,6 @@ impl InstancePool {
             idle_since: None,
         });
         None
-    }
-
-    pub(super) fn is_single_use(&self) -> bool {
-        self.is_single_use.load(Ordering::Relaxed)
-    }
-
-    /// Gives each call its own instance from now on.
-    pub(super) fn set_single_use(&self) {
-        self.is_single_use.store(true, Ordering::Relaxed);
-        let used: Vec<_> = self
-            .idle()
-            .extract_if(.., |idle| idle.instance.uses() > 0)
-            .collect();
-        self.stats
-            .count_ended(TerminationReason::FreshPolicy, used.len() as u64);
     }
 
     /// Returns a permit to prewarm an instance if there are fewer idle ones than wanted.
@@ -304,6 +314,16 @@ impl InstancePool {
         drop(dropped);
     }
 
+    /// Drops the instances that were idle for the longest time, to make room for those of other handlers.
+    pub(super) fn drop_surplus(&self, count: usize) {
+        let mut idle = self.idle();
+        let count = count.min(idle.len());
+        let dropped: Vec<_> = idle.drain(..count).collect();
+        drop(idle);
+        self.stats
+            .count_ended(TerminationReason::Surplus, dropped.len() as u64);
+    }
+
     /// Drops all idle instances, because another version or node takes over.
     pub(super) fn drop_all_idle(&self) {
         let dropped = std::mem::take(&mut *self.idle());
@@ -339,6 +359,8 @@ pub(super) struct Checkout {
     instance: CheckedOut,
     /// Set if the gate has let this call start an instance.
     start: Option<Arc<Start>>,
+    /// Set if the instance belongs to a file instance, and so does not return to the pool.
+    member: Option<Box<MemberTurn>>,
 }
 
 enum CheckedOut {
@@ -357,6 +379,7 @@ impl Checkout {
             deployed: Arc::clone(deployed),
             instance: CheckedOut::Empty,
             start: None,
+            member: None,
         }
     }
 
@@ -415,6 +438,19 @@ impl Checkout {
 
     /// Returns the instance to the pool after a successful call.
     pub(super) fn check_in(mut self) {
+        if let Some(mut turn) = self.member.take() {
+            let mut instance = match std::mem::replace(&mut self.instance, CheckedOut::Empty) {
+                CheckedOut::Instance(instance) => Some(instance),
+                CheckedOut::Empty | CheckedOut::Starting | CheckedOut::Ended(_) => None,
+            };
+            if let Some(instance) = &mut instance {
+                instance.note_first_call(&self.deployed);
+                if instance.check_leaks(self.deployed.starts_late).is_some() {
+                    turn.file.end_after_request();
+                }
+            }
+            return turn.put_back(instance);
+        }
         if let CheckedOut::Instance(instance) = &self.instance {
             instance.note_first_call(&self.deployed);
             if let (Some(start), Some(gate)) = (&self.start, &self.deployed.pool.start_gate)

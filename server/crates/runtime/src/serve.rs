@@ -24,6 +24,7 @@ use super::instance_stats::TerminationReason;
 use super::invocation::Invocation;
 use super::line_recorder::SpanLogs;
 use super::long_wait::{FOR_CORE, FOR_INSTANCE, LongWait};
+use super::parts::Member;
 use super::pool::{Checkout, InstancePool};
 use super::shared;
 use super::span_details::SpanDetails;
@@ -33,6 +34,9 @@ use exchange::HttpExchange;
 
 impl Dispatch for Runtime {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
+        if call.part.is_some() {
+            return boxed_in_place(|| self.serve_part(call));
+        }
         match self.resolve(&call) {
             Ok(deployed) => match deployed.role.canary() {
                 None => self.serve(deployed, None, call),
@@ -184,8 +188,11 @@ impl Runtime {
         bound: Option<&'a BoundFunction>,
         mut call: Call,
     ) -> ReplyFuture<'a> {
+        if deployed.awaits_routes() {
+            return Box::pin(self.serve_when_routed(deployed, call));
+        }
         if call.trace.sampled {
-            return boxed_in_place(|| self.serve_traced(deployed, bound, call));
+            return boxed_in_place(|| self.serve_traced(deployed, bound, None, call));
         }
         match find_invocation(&deployed, bound, &call, None) {
             Ok(Invocation::Http(request)) => {
@@ -195,7 +202,6 @@ impl Runtime {
                     arrived: None,
                     span: None,
                     details: SpanDetails::default(),
-                    is_repeated: false,
                 };
                 boxed_in_place(|| self.serve_http(exchange, request))
             }
@@ -212,13 +218,27 @@ impl Runtime {
         }
     }
 
+    /// Runs a call in the instance that a part has in its file instance.
+    pub(super) async fn serve_member(&self, member: &Member, call: Call) -> Result<Reply, CallError> {
+        let deployed = &member.deployed;
+        if call.trace.sampled {
+            return Box::pin(self.serve_traced(Arc::clone(deployed), None, Some(member), call)).await;
+        }
+
+        let invocation = Invocation::resolve(deployed, &call, None)?;
+        let completed = self
+            .run(deployed, Some(member), invocation, call, None, None)
+            .await?;
+        Ok(completed.into_reply().0)
+    }
+
     async fn serve_untraced(
         &self,
         deployed: Arc<Deployed>,
         invocation: Invocation,
         call: Call,
     ) -> Result<Reply, CallError> {
-        let completed = self.run(&deployed, invocation, call, None, None).await?;
+        let completed = self.run(&deployed, None, invocation, call, None, None).await?;
         Ok(completed.into_reply().0)
     }
 
@@ -226,6 +246,7 @@ impl Runtime {
         &self,
         deployed: Arc<Deployed>,
         bound: Option<&BoundFunction>,
+        member: Option<&Member>,
         mut call: Call,
     ) -> Result<Reply, CallError> {
         let (arrived, deadline) = (Instant::now(), call.deadline);
@@ -242,12 +263,11 @@ impl Runtime {
                     arrived: Some(arrived),
                     details: SpanDetails::of(span.as_mut(), deadline),
                     span,
-                    is_repeated: false,
                 };
                 return boxed_in_place(|| self.serve_http(exchange, request)).await;
             }
             Ok(invocation) => {
-                self.run(&deployed, invocation, call, Some(arrived), span.as_mut())
+                self.run(&deployed, member, invocation, call, Some(arrived), span.as_mut())
                     .await
             }
             Err(error) => Err(error),
@@ -296,20 +316,21 @@ impl Runtime {
     async fn run(
         &self,
         deployed: &Arc<Deployed>,
+        member: Option<&Member>,
         invocation: Invocation,
         call: Call,
         arrived: Option<Instant>,
         mut span: Option<&mut OpenSpan>,
     ) -> Result<Completed, CallError> {
-        if let Some(pool) = &deployed.shared {
-            return Box::pin(shared::call(pool, deployed, invocation, call, arrived, span)).await;
-        }
         if let Invocation::Program(program) = invocation {
             return Box::pin(self.run_program(deployed, program, call, arrived, span)).await;
         }
+        if let Some(pool) = member.map_or(&deployed.shared, |member| &member.shared) {
+            return Box::pin(shared::call(pool, deployed, invocation, call, arrived, span)).await;
+        }
         let parsed = arrived.map(|arrived| arrived.elapsed());
         let context = CallContext::from_call(&call, SpanDetails::of(span.as_deref_mut(), call.deadline));
-        let (mut checkout, turn) = admit(deployed, &call, span.as_deref_mut()).await?;
+        let (mut checkout, turn) = admit(deployed, member, &call, span.as_deref_mut()).await?;
         let cold = begin_call(&mut checkout, context).await?;
         wait_for_cpu(&mut checkout, turn, &call).await?;
         let (_, Some(instance)) = checkout.parts() else {
@@ -355,11 +376,15 @@ impl Runtime {
 /// Waits until a call may run: for an instance, for an injected fault, and for its turn if the handler's calls are long.
 pub(super) async fn admit(
     deployed: &Arc<Deployed>,
+    member: Option<&Member>,
     call: &Call,
     span: Option<&mut OpenSpan>,
 ) -> Result<(Checkout, Option<Place>), CallError> {
     let wait = LongWait::begin(deployed, call, FOR_INSTANCE);
-    let checkout = wait.end(InstancePool::check_out(deployed, call.deadline).await)?;
+    let checkout = wait.end(match member {
+        None => InstancePool::check_out(deployed, call.deadline).await,
+        Some(member) => Box::pin(InstancePool::check_out_member(member, call)).await,
+    })?;
 
     let turn = match deployed.inject_fault(call, span).await {
         Ok(()) if deployed.load_score.is_long() => {

@@ -42,8 +42,10 @@ use super::engine::Executor;
 use super::grants::HandlerPolicy;
 use super::host::Denials;
 use super::host::filesystem::FolderSource;
+use super::idle_instances::IdleInstances;
 use super::instance_stats::{InstanceStats, TerminationReason};
 use super::kill_switch::KillSwitch;
+use super::parts::{Part, ended_error};
 use super::pool::IDLE_FOR_MAX;
 use super::prewarm::PrewarmTarget;
 use super::settings::SettingsSource;
@@ -72,11 +74,11 @@ pub(super) struct InstanceSpec {
     pub(super) settings: Arc<SettingsSource>,
     pub(super) folders: Arc<FolderSource>,
     pub(super) pre: InstancePre<StoreState>,
+    pub(super) part: Option<Arc<Part>>,
+    pub(super) idle_instances: IdleInstances,
     /// The function for HTTP requests, if the handler serves them.
     pub(super) http: Option<HttpExport>,
-    /// True if each of its calls runs a program.
-    pub(super) is_only_program: bool,
-    pub(super) default_policy: InstancePolicy,
+    pub(super) instance_policy: InstancePolicy,
     pub(super) has_blocking_calls: bool,
     pub(super) executor: Arc<Executor>,
     pub(super) router: Dispatcher,
@@ -94,6 +96,7 @@ impl InstanceSpec {
             stats: &self.stats,
             kill_switch: &self.kill_switch,
             tasks: &self.tasks,
+            part: self.part.as_ref(),
         }
     }
 }
@@ -112,7 +115,10 @@ pub(super) struct SharedPool {
 
 /// The state that the pool shares with its instances' tasks.
 struct PoolState {
-    spec: InstanceSpec,
+    spec: Arc<InstanceSpec>,
+    shedding: Arc<Shedding>,
+    /// True if the pool has the one instance of a part in a file instance, which no other may replace.
+    is_member: bool,
     /// The maximum number of concurrent calls of one instance.
     concurrency: usize,
     /// The maximum number of instances that accept calls.
@@ -173,12 +179,39 @@ impl Drop for CallPermit {
 impl SharedPool {
     /// Creates a pool that counts its instances in `stats`.
     pub(super) fn new(spec: InstanceSpec, stats: Arc<InstanceStats>, shedding: &Arc<Shedding>) -> Self {
-        let limits = spec.policy.limits;
-        let policy = if spec.is_only_program {
-            InstancePolicy::Fresh
-        } else {
-            limits.policy.unwrap_or(spec.default_policy)
-        };
+        Self::with_spec(Arc::new(spec), stats, shedding, false)
+    }
+
+    /// Creates the pool of a member of a file instance.
+    pub(super) fn for_member(&self) -> Self {
+        let inner = &self.inner;
+        Self::with_spec(
+            Arc::clone(&inner.spec),
+            Arc::clone(&inner.stats),
+            &inner.shedding,
+            true,
+        )
+    }
+
+    /// Returns true if this is the pool of a member whose instance has ended.
+    pub(super) fn has_lost_member(&self) -> bool {
+        self.inner.is_member && {
+            let slots = self.inner.slots();
+            slots.next > 0 && slots.serving.is_empty()
+        }
+    }
+
+    fn with_spec(
+        spec: Arc<InstanceSpec>,
+        stats: Arc<InstanceStats>,
+        shedding: &Arc<Shedding>,
+        is_member: bool,
+    ) -> Self {
+        let mut limits = spec.policy.limits;
+        if is_member {
+            limits.instances_max = 1;
+        }
+        let policy = spec.instance_policy;
         let prewarm_target = PrewarmTarget::new(limits, Arc::clone(&spec.prewarm_needed));
         let concurrency = match policy {
             InstancePolicy::Shared => limits.instance_calls_max.min(limits.calls_max),
@@ -198,7 +231,10 @@ impl SharedPool {
             concurrency: concurrency as usize,
             instances_max: instances_max as usize,
             waiting_max,
+            shedding: Arc::clone(shedding),
+            is_member,
             uses_max: match policy {
+                _ if is_member => u32::MAX,
                 InstancePolicy::Fresh => 1,
                 // The next instance would have to wait for the longest call of this one.
                 InstancePolicy::Shared if spec.policy.grants.data_folder.is_some() => u32::MAX,
@@ -258,6 +294,7 @@ impl SharedPool {
             room.as_mut().enable();
             job = match inner.try_assign(job) {
                 Ok(()) => return Ok(()),
+                Err(_) if self.has_lost_member() => return Err(ended_error(handler)),
                 Err(job) => *job,
             };
             if tokio::time::timeout_at(deadline.into(), room).await.is_err() {
@@ -310,15 +347,35 @@ impl SharedPool {
 
     /// Retires all idle instances, because another version or node takes over.
     pub(super) fn drop_all_idle(&self) {
+        self.retire_some(usize::MAX, |slot| slot.load() == 0, TerminationReason::Undeployed);
+    }
+
+    /// Retires idle instances, to make room for those of other handlers.
+    pub(super) fn drop_surplus(&self, count: usize) {
+        self.retire_some(count, |slot| slot.load() == 0, TerminationReason::Surplus);
+    }
+
+    /// Retires all instances. They finish their active calls.
+    pub(super) fn retire_all(&self) {
+        self.retire_some(usize::MAX, |_| true, TerminationReason::Undeployed);
+        self.inner.capacity_freed.notify_waiters();
+    }
+
+    fn retire_some(
+        &self,
+        count_max: usize,
+        is_chosen: impl Fn(&InstanceSlot) -> bool,
+        end: TerminationReason,
+    ) {
         let mut slots = self.inner.slots();
-        while let Some(id) = slots
+        let chosen = slots
             .serving
             .iter()
-            .find(|slot| slot.load() == 0)
-            .map(|slot| slot.id)
-        {
-            self.inner
-                .retire_slot(&mut slots, id, TerminationReason::Undeployed);
+            .filter(|slot| is_chosen(slot))
+            .take(count_max);
+        let ids: Vec<u64> = chosen.map(|slot| slot.id).collect();
+        for id in ids {
+            self.inner.retire_slot(&mut slots, id, end);
         }
     }
 
@@ -459,6 +516,9 @@ impl PoolState {
 
     /// Returns true if another instance may start. Retiring instances may temporarily double the total number.
     fn can_start_instance(&self, slots: &Slots) -> bool {
+        if self.is_member {
+            return slots.next == 0;
+        }
         let max = self.instances_max;
         slots.serving.len() < max && slots.serving.len() + slots.retiring < 2 * max
     }

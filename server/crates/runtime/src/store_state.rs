@@ -9,11 +9,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use cleave_call::dispatch::{Call, Dispatcher, Progress};
+use cleave_call::dispatch::{Call, Dispatcher, FileInstance, Progress};
 use cleave_call::telemetry::outgoing_time::OutgoingTime;
 use cleave_call::telemetry::{OpenSpan, Propagated, Recorder, Secrets, unsampled_context};
 use cleave_common::shutdown::Tasks;
-use cleave_protocol::builtin::program::ProgramInput;
 use cleave_protocol::http_call::Request;
 use cleave_protocol::log_record::REQUEST_NAME_BYTES_MAX;
 use cleave_protocol::span::LOG_BYTES_MAX;
@@ -32,7 +31,8 @@ use super::host::{Denials, OutgoingHttp, Sockets, Stdio, denials};
 use super::instance_stats::TerminationReason;
 use super::line_recorder::{LineRecorder, SpanLogs};
 use super::memory_limiter::MemoryLimiter;
-use super::program;
+use super::parts::Ownership;
+use super::program::{self, ProgramIo};
 use super::scheduling::CpuPermit;
 use super::settings::Settings;
 use super::shared::active_calls::{self, ActiveCalls};
@@ -67,6 +67,8 @@ pub struct StoreState {
     http: WasiHttpCtx,
     /// The active calls of a shared store. `call` is then the current one of them.
     pub(super) active_calls: ActiveCalls,
+    /// Set if the handler calls other parts of its file.
+    pub(super) ownership: Option<Ownership>,
 }
 
 /// The name of a call in its log lines.
@@ -144,6 +146,8 @@ pub(super) struct CallContext {
     pub(super) progress: Option<Arc<Progress>>,
     pub(super) trace: TraceContext,
     pub(super) propagated: Propagated,
+    /// Set if another part of the same file has made the call.
+    pub(super) file: Option<Arc<FileInstance>>,
     pub(super) details: SpanDetails,
     /// The span of an unsampled call that has computed for long, or has failed after it computed, waited or logged.
     pub(super) late_span: Option<Box<OpenSpan>>,
@@ -153,8 +157,7 @@ pub(super) struct CallContext {
     /// The last logged error, and the last lines on stderr. They explain a trap.
     pub(super) last_error: Option<String>,
     pub(super) error_lines: VecDeque<String>,
-    /// True if the guest has called a handler, the queue, the state or another server, or has changed its data folder.
-    /// The call must then not be retried.
+    /// True if the guest has called a handler, the queue, the state or another server.
     pub(super) has_called: bool,
     /// The handler that the guest has selected for its next call, or the reason why there cannot be one.
     pub(super) callee: Option<Box<Result<HandlerName, CallError>>>,
@@ -162,9 +165,7 @@ pub(super) struct CallContext {
     pub(super) termination_reason: Option<TerminationReason>,
     /// True if the start of an instance has needed more than a limit allows.
     pub(super) has_exceeded_limit: bool,
-    /// True if the guest has returned from an HTTP request without a complete response.
-    pub(super) is_unanswered: bool,
-    pub(super) program: Option<Arc<ProgramInput>>,
+    pub(super) program: Option<Arc<ProgramIo>>,
     /// The connections to databases that the call uses.
     pub(super) sessions: Sessions,
 }
@@ -180,6 +181,7 @@ impl CallContext {
         let name = CallName::Function(Arc::clone(&call.function));
         Self {
             propagated: call.propagated.clone(),
+            file: call.file_instance(),
             details,
             ..Self::new(name, call.deadline, call.trace, call.hop)
         }
@@ -193,6 +195,7 @@ impl CallContext {
             progress: None,
             trace,
             propagated: Propagated::default(),
+            file: None,
             details: SpanDetails::default(),
             late_span: None,
             hop,
@@ -204,7 +207,6 @@ impl CallContext {
             callee: None,
             termination_reason: None,
             has_exceeded_limit: false,
-            is_unanswered: false,
             program: None,
             sessions: Sessions::default(),
         }
@@ -290,6 +292,7 @@ impl StoreState {
             wasi,
             http: WasiHttpCtx::new(),
             active_calls: ActiveCalls::default(),
+            ownership: context.part.and_then(Ownership::of),
         }
     }
 
@@ -300,6 +303,17 @@ impl StoreState {
         self.provide_program_input(&call);
         self.call = call;
         self.is_stdio_current = false;
+    }
+
+    /// Returns the file instance of the current call: that of its caller, or else its own.
+    pub(super) fn file_instance(&mut self) -> Option<Arc<FileInstance>> {
+        let of_caller = self.call.file.as_ref();
+        of_caller.or_else(|| self.ownership.as_mut()?.file()).cloned()
+    }
+
+    /// Returns the reason if the instance must end with the other parts of its file.
+    pub(super) fn end_of_file_instance(&self) -> Option<TerminationReason> {
+        self.ownership.as_ref()?.end_reason()
     }
 
     /// Gives the guest its arguments and its standard input, if the call runs a program.
@@ -329,6 +343,7 @@ impl StoreState {
             propagated: self.call.propagated.clone(),
             hop: self.call.hop.saturating_add(1),
             lift_ns: began.map_or(0, |began| began.elapsed().as_nanos() as u64),
+            part: None,
             body: None,
         }
     }
@@ -438,8 +453,8 @@ fn wasi_context(handler: &HandlerName, stdio: &Stdio, settings: &Settings, call:
     let mut wasi = WasiCtx::builder();
     wasi.stdout(stdio.stdout()).stderr(stdio.stderr());
     wasi.envs(settings.environment());
-    if let Some(input) = &call.program {
-        program::set_input(&mut wasi, handler, input);
+    if let Some(io) = &call.program {
+        program::connect(&mut wasi, stdio, handler, io);
     }
     wasi.build()
 }

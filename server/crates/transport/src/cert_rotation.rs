@@ -27,7 +27,7 @@ impl PeerTransport {
         if identity.node != self.node {
             return Err(identity.invalid_identity(format!("this is node `{}`", self.node)));
         }
-        let tls = Tls::new(identity, self.wire_version)?;
+        let tls = Tls::new(identity)?;
         self.endpoint
             .set_server_config(Some(self.quic_config.server(&tls)));
         self.tls.store(Arc::new(tls));

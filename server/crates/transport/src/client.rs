@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use bytes::BytesMut;
-use cleave_call::dispatch::{BodyStream, Call, Dispatch, Reply, ReplyFuture, boxed_in_place};
-use cleave_protocol::frame::{self, CALL_HEAD_BYTES_MAX, CallHead, Version};
+use cleave_call::dispatch::{BodyStream, Call, Dispatch, PartAddress, Reply, ReplyFuture, boxed_in_place};
+use cleave_protocol::frame::{self, CALL_HEAD_BYTES_MAX, CallHead};
 use cleave_protocol::{CallError, ErrorCode, NetworkEmulation, TransportChoice};
 use futures_util::poll;
 use quinn::ConnectionError;
@@ -353,8 +353,8 @@ impl PeerClient {
         let function = peer_connection
             .function_id(handler, &call.function, call.type_hash)
             .await?;
-        let takes_propagated = peer_connection.version >= Version::V7 as u32;
-        let propagated = if takes_propagated { call.propagated.encode() } else { Vec::new() };
+        let propagated = call.propagated.encode();
+        let part = call.part.as_ref().map(PartAddress::encode).unwrap_or_default();
         let head = CallHead {
             stages: call.trace.sampled,
             caller: peer_connection.caller_id(&call.caller)?,
@@ -365,10 +365,12 @@ impl PeerClient {
             len: call.args.len(),
             has_body: call.body.is_some(),
             propagated_len: propagated.len(),
+            part_len: part.len(),
         };
         let mut bytes = BytesMut::with_capacity(CALL_HEAD_BYTES_MAX + call.args.len().min(INLINE_BYTES_MAX));
         frame::encode_call(&head, &mut bytes);
         bytes.extend_from_slice(&propagated);
+        bytes.extend_from_slice(&part);
         Ok(bytes)
     }
 

@@ -9,7 +9,9 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
-use cleave_call::dispatch::{BodyStream, Call, Dispatch, Dispatcher, Reply, ReplyFuture, check_result};
+use cleave_call::dispatch::{
+    BodyStream, Call, Dispatch, Dispatcher, FileInstance, PartAddress, Reply, ReplyFuture, check_result,
+};
 use cleave_call::telemetry::Propagated;
 use cleave_protocol::frame::{self, CALL_HEAD_BYTES_MAX, CallHead, FrameError, Status, TABLE_ENTRIES_MAX};
 use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TypeHash};
@@ -58,13 +60,15 @@ impl CodecLoopback {
         let sampled = call.trace.sampled;
         let sent = self.encode(&call)?;
         let body = call.body.take();
+        let file = call.file_instance();
         drop(call);
         let sent_ns = if sampled { began.elapsed().as_nanos() as u64 } else { 0 };
         let (answer, body) = self
             .serve(sent.freeze(), body)
             .await
             .map_err(|error| frame_error(&error))?;
-        let answered = decode_reply(&answer, sampled).map_err(|error| frame_error(&error))?;
+        let answered =
+            decode_reply(&answer, sampled, file.as_deref()).map_err(|error| frame_error(&error))?;
         answered.map(|reply| Reply {
             sent_ns,
             body,
@@ -84,6 +88,7 @@ impl CodecLoopback {
         };
         let (caller, function) = self.ids(&call.caller, &function)?;
         let propagated = call.propagated.encode();
+        let part = call.part.as_ref().map(PartAddress::encode).unwrap_or_default();
         let head = CallHead {
             stages: call.trace.sampled,
             caller,
@@ -94,10 +99,12 @@ impl CodecLoopback {
             len: call.args.len(),
             has_body: call.body.is_some(),
             propagated_len: propagated.len(),
+            part_len: part.len(),
         };
         let mut bytes = BytesMut::with_capacity(CALL_HEAD_BYTES_MAX + call.args.len());
         frame::encode_call(&head, &mut bytes);
         bytes.extend_from_slice(&propagated);
+        bytes.extend_from_slice(&part);
         bytes.extend_from_slice(&call.args);
         Ok(bytes)
     }
@@ -141,7 +148,11 @@ impl CodecLoopback {
     ) -> Result<(Bytes, Option<BodyStream>), FrameError> {
         let arrived = Instant::now();
         let (head, taken) = frame::decode_call(&bytes)?.ok_or(FrameError::CutShort)?;
-        let args = bytes.split_off(taken + head.propagated_len);
+        let args = bytes.split_off(taken + head.propagated_len + head.part_len);
+        let part = bytes.split_off(taken + head.propagated_len);
+        let part = (head.part_len > 0)
+            .then(|| PartAddress::decode(&part))
+            .transpose()?;
         let propagated = Propagated::decode(bytes.get(taken..).unwrap_or_default());
         let call = {
             let tables = self.tables.load();
@@ -161,10 +172,12 @@ impl CodecLoopback {
                 propagated,
                 hop: head.hop,
                 lift_ns: 0,
+                part,
                 body,
             }
         };
         let function = Arc::clone(&call.function);
+        let file = call.file_instance();
         // The clock is read only if the caller records the stages.
         let dispatched = head.stages.then(Instant::now);
         let outcome = self.local.dispatch(call).await;
@@ -175,18 +188,25 @@ impl CodecLoopback {
             answered: Instant::now(),
         });
         let body = outcome.as_mut().ok().and_then(|reply| reply.body.take());
-        let (mut bytes, value) = encode_reply(outcome, times.as_ref(), body.is_some());
+        let (mut bytes, value) = encode_reply(outcome, times.as_ref(), body.is_some(), file.as_deref());
         bytes.extend_from_slice(&value);
         Ok((bytes.freeze(), body))
     }
 }
 
 /// Decodes a reply, as the caller does.
-fn decode_reply(bytes: &Bytes, staged: bool) -> Result<Result<Reply, CallError>, FrameError> {
+fn decode_reply(
+    bytes: &Bytes,
+    staged: bool,
+    file: Option<&FileInstance>,
+) -> Result<Result<Reply, CallError>, FrameError> {
     let (head, taken) = frame::decode_reply(bytes, staged)?.ok_or(FrameError::CutShort)?;
     let body = bytes.slice(taken..);
     if body.len() != head.len {
         return Err(FrameError::CutShort);
+    }
+    if let Some(file) = file.filter(|_| head.ends_file_instance) {
+        file.end_after_request();
     }
     if head.status == Status::Failed {
         return Ok(Err(frame::decode_error(&body)?));

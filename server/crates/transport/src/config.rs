@@ -4,9 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use cleave_protocol::frame::Version;
-
-use super::{Identity, wire_version};
+use super::Identity;
 
 /// Default maximum number of simultaneous connections, far above the number of nodes on one machine.
 const CONNECTIONS_MAX: usize = 256;
@@ -35,8 +33,6 @@ pub struct Config {
     pub pings_on_demand: bool,
     /// Private directory for the Unix socket. `None` disables Unix sockets.
     pub socket_directory: Option<PathBuf>,
-    /// Highest version of the wire protocol to offer.
-    pub wire_version: Version,
 }
 
 impl Config {
@@ -53,7 +49,6 @@ impl Config {
             silence_max: Duration::from_secs(1),
             pings_on_demand: false,
             socket_directory: None,
-            wire_version: wire_version::offered(),
         }
     }
 }

@@ -58,7 +58,9 @@ pub enum ConnectError {
     ForeignMachine(MachineName),
     #[error("no valid hello: {0}")]
     InvalidHello(String),
-    #[error("it uses version {found} of the wire protocol, the peer connection uses {expected}")]
+    #[error(
+        "it uses version {found} of the wire protocol, and this node version {expected}; install the same release on both"
+    )]
     VersionMismatch { found: u32, expected: u32 },
     #[error("it is incarnation {0}, not the current one")]
     IncarnationMismatch(u64),

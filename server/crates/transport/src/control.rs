@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use cleave_protocol::NodeName;
 use cleave_protocol::control::Control;
-use cleave_protocol::frame::{self, ControlKind, Envelope, FrameError, Hello, Version};
+use cleave_protocol::frame::{self, ControlKind, Envelope, FrameError, Hello};
 use quinn::SendStream;
 use tokio::sync::mpsc;
 
@@ -114,11 +114,7 @@ impl PeerTransport {
     }
 
     async fn handle_message(&self, peer_connection: &PeerConnection, body: &[u8]) -> Result<(), FrameError> {
-        let mut control = if peer_connection.version == Version::V5 as u32 {
-            frame::v5::decode_control(body)?
-        } else {
-            frame::decode_control(body)?
-        };
+        let mut control = frame::decode_control(body)?;
         let node = &peer_connection.peer.node;
         if !is_allowed_from(node, &control) {
             return Err(FrameError::Malformed(
@@ -266,6 +262,7 @@ fn is_allowed_from(node: &NodeName, control: &Control) -> bool {
         | Control::Spans(_)
         | Control::Logs(_)
         | Control::Metrics(_)
+        | Control::OwnedInstances(_)
         | Control::FaultsApplied { .. } => true,
     }
 }

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use bytes::{Bytes, BytesMut};
 use cleave_protocol::control::{CONTROL_BYTES_MAX, Control};
-use cleave_protocol::frame::{self, ControlKind, FrameError, Version};
+use cleave_protocol::frame::{self, ControlKind, FrameError};
 use flate2::Compression;
 use flate2::bufread::DeflateDecoder;
 use flate2::write::DeflateEncoder;
@@ -19,13 +19,6 @@ const PLAIN_BYTES_MAX: usize = 4 << 10;
 /// An encoded control message for any number of nodes. It is compressed at most once.
 #[derive(Debug)]
 pub struct ControlMessage {
-    current: Encoded,
-    /// The message in wire version 5, if it differs.
-    v5: Option<Encoded>,
-}
-
-#[derive(Debug)]
-struct Encoded {
     /// A complete frame of kind `control`.
     plain: Bytes,
     deflated: OnceLock<Bytes>,
@@ -34,20 +27,15 @@ struct Encoded {
 impl ControlMessage {
     /// Encodes a message. Fails if it is too long.
     pub fn new(control: &Control) -> Result<Self, FrameError> {
-        let encoded = |plain| Encoded {
-            plain,
-            deflated: OnceLock::new(),
-        };
         Ok(Self {
-            current: encoded(frame::encode_control(control)?),
-            v5: frame::v5::encode_control(control)?.map(encoded),
+            plain: frame::encode_control(control)?,
+            deflated: OnceLock::new(),
         })
     }
 
-    /// Returns the frame to send over a connection of this version.
-    pub fn frame_for(&self, version: u32, is_remote: bool) -> Bytes {
-        let v5 = self.v5.as_ref().filter(|_| version == Version::V5 as u32);
-        let Encoded { plain, deflated } = v5.unwrap_or(&self.current);
+    /// Returns the frame to send. `is_remote` is true if the receiver is on another machine.
+    pub fn frame_for(&self, is_remote: bool) -> Bytes {
+        let Self { plain, deflated } = self;
         if !is_remote || plain.len() <= PLAIN_BYTES_MAX {
             return plain.clone();
         }
@@ -110,9 +98,9 @@ mod tests {
         }))
     }
 
-    fn frame_for(control: &Control, version: Version, is_remote: bool) -> (ControlKind, Bytes) {
+    fn frame_for(control: &Control, is_remote: bool) -> (ControlKind, Bytes) {
         let message = ControlMessage::new(control).unwrap();
-        let frame = message.frame_for(version as u32, is_remote);
+        let frame = message.frame_for(is_remote);
         let (envelope, head) = frame::decode_envelope(&frame).unwrap().unwrap();
         assert_eq!(frame.len(), head + envelope.len);
         (envelope.kind, frame.slice(head..))
@@ -121,12 +109,12 @@ mod tests {
     #[test]
     fn only_long_messages_to_other_machines_are_compressed() {
         let long = routes(2_000);
-        let (kind, body) = frame_for(&long, Version::V6, true);
+        let (kind, body) = frame_for(&long, true);
         assert_eq!(kind, ControlKind::Deflated);
         assert!(body.len() * 2 < frame::encode_control(&long).unwrap().len());
         assert_eq!(frame::decode_control(&inflate(&body).unwrap()), Ok(long.clone()));
-        for (control, version, is_remote) in [(&long, Version::V6, false), (&routes(2), Version::V6, true)] {
-            let (kind, body) = frame_for(control, version, is_remote);
+        for (control, is_remote) in [(&long, false), (&routes(2), true)] {
+            let (kind, body) = frame_for(control, is_remote);
             assert_eq!(kind, ControlKind::Control);
             assert_eq!(frame::decode_control(&body).as_ref(), Ok(control));
         }
@@ -134,7 +122,7 @@ mod tests {
 
     #[test]
     fn rejects_malformed_and_expanding_input() {
-        let (_, body) = frame_for(&routes(2_000), Version::V6, true);
+        let (_, body) = frame_for(&routes(2_000), true);
         assert!(inflate(&body[..body.len() / 2]).is_err());
         assert_eq!(inflate(&[&body[..], b"!"].concat()), Err(FrameError::Trailing));
         assert!(inflate(b"\xff\xff\xff").is_err());

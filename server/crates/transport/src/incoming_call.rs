@@ -11,7 +11,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use cleave_call::dispatch::{BodyStream, Call, Reply, check_result};
+use cleave_call::dispatch::{BodyStream, Call, FileInstance, PartAddress, Reply, check_result};
 use cleave_call::telemetry::Propagated;
 use cleave_protocol::frame::{
     self, CallHead, FrameError, REPLY_HEAD_BYTES_MAX, ReplyHead, SHARED_STREAM, Status,
@@ -31,7 +31,7 @@ use super::in_flight::InFlightGuard;
 use super::peer_connection::PeerConnection;
 use super::permissions::DenialReason;
 
-/// Timeout for the head of a call. It has at most 53 bytes and is sent as soon as the stream is opened.
+/// Timeout for the head of a call. It has at most 57 bytes and is sent as soon as the stream is opened.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Longest wait for a caller to be announced or allowed. Announcements and permissions arrive separately from the call,
@@ -94,7 +94,7 @@ impl IncomingCall {
         };
         let deadline = arrived + head.remaining;
         let mut permit = None;
-        let is_whole = rest.len() >= head.propagated_len + head.len;
+        let is_whole = rest.len() >= head.propagated_len + head.part_len + head.len;
         let call = {
             let call = pin!(self.read_call(&head, &mut recv, &mut rest, deadline, &mut permit));
             with_deadline(|| deadline, call).await
@@ -114,6 +114,7 @@ impl IncomingCall {
         let dispatched = head.stages.then(Instant::now);
         // A call has arrived when its last byte has. Time before that counts as network time.
         let arrived = dispatched.filter(|_| !is_whole).unwrap_or(arrived);
+        let file = call.as_ref().ok().and_then(Call::file_instance);
         let mut outcome = match call {
             Ok(call) => self.dispatch(call, call_body.as_mut()).await?,
             Err(error) => Err(error),
@@ -124,7 +125,7 @@ impl IncomingCall {
             answered: Instant::now(),
         });
         let body = outcome.as_mut().ok().and_then(|reply| reply.body.take());
-        let (bytes, value) = encode_reply(outcome, times.as_ref(), body.is_some());
+        let (bytes, value) = encode_reply(outcome, times.as_ref(), body.is_some(), file.as_deref());
         let call_body = call_body.filter(|call_body| !call_body.has_ended());
         if body.is_none() && call_body.is_none() {
             let (written, woken) = driver::catch(self.send.write(bytes, value)).await;
@@ -251,6 +252,12 @@ impl IncomingCall {
             0 => Propagated::default(),
             len => Propagated::decode(&Box::pin(read_exact(recv, rest, len)).await?),
         };
+        let part = match head.part_len {
+            0 => None,
+            len => Some(PartAddress::decode(
+                &Box::pin(read_exact(recv, rest, len)).await?,
+            )?),
+        };
         let args = if head.has_body {
             read_exact(recv, rest, head.len).await?
         } else {
@@ -267,6 +274,7 @@ impl IncomingCall {
             propagated,
             hop: head.hop,
             lift_ns: 0,
+            part,
             body: None,
         }))
     }
@@ -351,6 +359,7 @@ pub(super) fn encode_reply(
     outcome: Result<Reply, CallError>,
     times: Option<&CallTimestamps>,
     has_body: bool,
+    file: Option<&FileInstance>,
 ) -> (BytesMut, Bytes) {
     let (status, body, stages) = match outcome {
         Ok(reply) if reply.is_err => (Status::Err, reply.value, reply.stages),
@@ -366,6 +375,7 @@ pub(super) fn encode_reply(
         stages: times.map(|times| callee_stages(stages, times, Instant::now())),
         len: body.len(),
         has_body,
+        ends_file_instance: file.is_some_and(FileInstance::must_end),
     };
     let mut bytes =
         BytesMut::with_capacity(REPLY_HEAD_BYTES_MAX + body.len().min(super::frame_io::INLINE_BYTES_MAX));

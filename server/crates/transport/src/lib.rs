@@ -52,7 +52,6 @@ mod sockets;
 mod tests;
 mod tls;
 mod udp;
-mod wire_version;
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
@@ -64,7 +63,7 @@ use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use cleave_call::dispatch::Dispatcher;
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::control::{Control, RejectionCounters};
-use cleave_protocol::frame::{FUNCTION_BYTES_MAX, Hello, Version};
+use cleave_protocol::frame::{FUNCTION_BYTES_MAX, Hello, VERSION};
 use cleave_protocol::{
     CallError, ErrorCode, FunctionPath, HandlerName, MachineName, NetworkEmulation, NodeName,
     TransportChoice, TypeHash,
@@ -87,7 +86,6 @@ pub use permissions::Permissions;
 pub use tls::certificate_authority::{CERT_ROTATION_INTERVAL, CertificateAuthority, NODE_CERT_VALIDITY};
 pub use tls::identity::Identity;
 pub use tls::signing_request::{generate_key, signing_request};
-pub use wire_version::wire_versions;
 
 use byte_counters::QuicByteCounters;
 use driver::DriverRuntime;
@@ -120,9 +118,8 @@ pub struct PeerTransport {
     node: NodeName,
     incarnation: u64,
     endpoint: Endpoint,
-    /// First frame on the control stream of every connection, which gets the version of the connection.
+    /// First frame on the control stream of every connection.
     hello: Hello,
-    wire_version: Version,
     connections_max: usize,
     streams_max: usize,
     tls: ArcSwap<Tls>,
@@ -193,7 +190,7 @@ impl PeerTransport {
         control: mpsc::Sender<(NodeName, Control)>,
         tasks: Tasks,
     ) -> Result<Arc<Self>, Error> {
-        let tls = Tls::new(&config.identity, config.wire_version)?;
+        let tls = Tls::new(&config.identity)?;
         let quic_config = QuicConfig::new(&config);
         let liveness = Liveness::new(&config);
         let server = quic_config.server(&tls);
@@ -208,12 +205,11 @@ impl PeerTransport {
             incarnation: config.incarnation,
             endpoint,
             hello: Hello {
-                version: config.wire_version as u32,
+                version: VERSION,
                 incarnation: config.incarnation,
                 tcp_port: listeners.tcp_port(),
                 uds_path: listeners.uds_path(),
             },
-            wire_version: config.wire_version,
             connections_max: config.connections_max,
             streams_max: config.streams_max as usize,
             tls: ArcSwap::from_pointee(tls),
@@ -254,6 +250,11 @@ impl PeerTransport {
     /// Returns this node's name.
     pub fn node(&self) -> &NodeName {
         &self.node
+    }
+
+    /// Returns the number of this start of the process.
+    pub fn incarnation(&self) -> u64 {
+        self.hello.incarnation
     }
 
     /// Replaces the functions that this node serves to peers. Connected peers receive additions before this node
@@ -371,7 +372,7 @@ impl PeerTransport {
                     continue;
                 };
                 let is_remote = !self.quic_config.is_local(peer_connection.address.ip());
-                let frame = message.frame_for(peer_connection.version, is_remote);
+                let frame = message.frame_for(is_remote);
                 tokio::select! {
                     biased;
                     // Messages queued on a connection that closes normally are read before this one is sent on the

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cleave_protocol::NodeName;
 use cleave_protocol::control::epoch_of;
-use cleave_protocol::frame::{Hello, MUX_ALPN, PROBE_ALPN, Version};
+use cleave_protocol::frame::{Hello, MUX_ALPN, PROBE_ALPN, VERSION};
 use quinn::{Connection, Incoming, VarInt};
 use rustls::pki_types::CertificateDer;
 use tokio::sync::mpsc;
@@ -166,22 +166,15 @@ impl PeerTransport {
         cert_generation: u64,
     ) -> Result<Arc<PeerConnection>, ConnectError> {
         self.quic_byte_counters.add_connection(&connection);
-        let version = alpn_protocol(&connection).and_then(|protocol| Version::from_alpn(&protocol));
-        // The handshake has selected one of the offered versions.
-        let version = version.unwrap_or(self.wire_version) as u32;
-        let own_hello = Hello {
-            version,
-            ..self.hello.clone()
-        };
         let hellos = async {
             let mut send = connection.open_uni().await?;
-            send.write_chunk(control::encode_hello(&own_hello)).await?;
+            send.write_chunk(control::encode_hello(&self.hello)).await?;
             let recv = connection.accept_uni().await?;
             let mut recv = Receiver::quic(recv);
             let (hello, rest) = control::read_hello(&mut recv)
                 .await
                 .map_err(|fault| ConnectError::InvalidHello(format!("{fault:?}")))?;
-            self.check_hello(&peer, &hello, version, expected)?;
+            self.check_hello(&peer, &hello, expected)?;
             Ok((send, recv, rest, hello))
         };
         let hellos = match timeout(HANDSHAKE_TIMEOUT, hellos).await {
@@ -228,18 +221,12 @@ impl PeerTransport {
     }
 
     /// Checks the peer's hello against the version of the connection and the expected incarnation.
-    fn check_hello(
-        &self,
-        peer: &Peer,
-        hello: &Hello,
-        version: u32,
-        expected: u64,
-    ) -> Result<(), ConnectError> {
+    fn check_hello(&self, peer: &Peer, hello: &Hello, expected: u64) -> Result<(), ConnectError> {
         let incarnation = hello.incarnation;
-        if hello.version != version {
+        if hello.version != VERSION {
             return Err(ConnectError::VersionMismatch {
                 found: hello.version,
-                expected: version,
+                expected: VERSION,
             });
         }
         if peer.is_gone(incarnation) && self.node.is_agent() && peer.node == NodeName::home() {

@@ -96,6 +96,9 @@ impl OpenCall {
                 frames.finish_later(guard);
             }
         }
+        if let Some(part) = call.part.as_ref().filter(|_| head.ends_file_instance) {
+            part.file.end_after_request();
+        }
         if head.status == Status::Failed {
             return Ok(Err(frame::decode_error(&value)?));
         }

@@ -52,8 +52,6 @@ pub(crate) struct PeerConnection {
     pub(super) side_connections: SideConnections,
     pub(super) shared_streams: SharedStreams,
     pub(super) peer: Arc<Peer>,
-    /// Version of the wire protocol on this connection and its side connections.
-    pub(super) version: u32,
     /// The peer's incarnation, from its hello.
     pub(super) incarnation: u64,
     pub(super) address: SocketAddr,
@@ -138,7 +136,6 @@ impl PeerConnection {
             shared_streams: SharedStreams::new(),
             connection,
             peer,
-            version: hello.version,
             incarnation: hello.incarnation,
             cert_generation,
             outgoing_calls: Arc::default(),

@@ -275,6 +275,7 @@ fn call(function: &str, args: impl Into<Bytes>) -> Call {
         propagated: Propagated::default(),
         hop: 3,
         lift_ns: 0,
+        part: None,
         body: None,
     }
 }

@@ -12,7 +12,7 @@ pub(super) mod signing_request;
 use std::sync::Arc;
 
 use cleave_protocol::NodeName;
-use cleave_protocol::frame::{MUX_ALPN, PROBE_ALPN, Version};
+use cleave_protocol::frame::{MUX_ALPN, PEER_ALPN, PROBE_ALPN};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
@@ -41,8 +41,8 @@ pub(super) struct Tls {
 }
 
 impl Tls {
-    /// Creates the configurations of a node that offers the versions of the wire protocol up to `version_max`.
-    pub(super) fn new(identity: &Identity, version_max: Version) -> Result<Self, Error> {
+    /// Creates the configurations of a node.
+    pub(super) fn new(identity: &Identity) -> Result<Self, Error> {
         let provider = Arc::new(cleave_common::connector::crypto_provider());
         let mut roots = RootCertStore::empty();
         roots
@@ -54,12 +54,7 @@ impl Tls {
         // The ALPN protocol distinguishes side connections from peer connections.
         server.alpn_protocols = vec![MUX_ALPN.to_vec()];
         let tcp_server = Arc::new(server.clone());
-        let offered: Vec<Vec<u8>> = Version::SUPPORTED
-            .into_iter()
-            .filter(|version| *version <= version_max)
-            .map(|version| version.alpn().to_vec())
-            .collect();
-        server.alpn_protocols.extend(offered.clone());
+        server.alpn_protocols.push(PEER_ALPN.to_vec());
         server.alpn_protocols.push(PROBE_ALPN.to_vec());
         let server = QuicServerConfig::try_from(server).map_err(|error| identity.invalid_identity(error))?;
         let algorithms = provider.signature_verification_algorithms;
@@ -76,7 +71,7 @@ impl Tls {
             .with_custom_certificate_verifier(Arc::new(reject_all))
             .with_client_auth_cert(vec![identity.certificate()?], identity.key()?)
             .map_err(|error| identity.invalid_identity(error))?;
-        client.alpn_protocols = offered;
+        client.alpn_protocols = vec![PEER_ALPN.to_vec()];
         client.resumption = Resumption::disabled();
         client.enable_early_data = false;
         Ok(Self {

@@ -80,7 +80,7 @@ impl Trial {
         }
     }
 
-    /// Sends two requests to each HTTP handler, because the file does not show if one instance can answer both, or any.
+    /// Sends a request to each HTTP handler, because the file does not show if it can answer any.
     /// All imports are missing, and no host is reachable.
     pub(super) async fn send_requests(
         &self,
@@ -101,25 +101,20 @@ impl Trial {
             }
 
             self.refused.lock().clear();
-            match runtime.dispatch(request(&good.name)).await {
-                Ok(_) => drop(runtime.dispatch(request(&good.name)).await),
-                Err(error) => {
-                    let has_provider = |interface: &InterfaceName| {
-                        let import = (good.name.clone(), interface.clone());
-                        let mut missing = resolution.missing.get(&good.name).into_iter().flatten();
-                        !resolution.unsupported.contains(&import)
-                            && !missing.any(|one| one.interface == *interface)
-                    };
-                    let is_as_deployed = good.terms.grants == Grants::default()
-                        && !self.refused.lock().iter().any(has_provider);
-                    good.crash = (error.code == ErrorCode::Trapped).then_some(Crash {
-                        reason: error.message,
-                        is_certain: is_as_deployed,
-                    });
-                }
+            if let Err(error) = runtime.dispatch(request(&good.name)).await {
+                let has_provider = |interface: &InterfaceName| {
+                    let import = (good.name.clone(), interface.clone());
+                    let mut missing = resolution.missing.get(&good.name).into_iter().flatten();
+                    !resolution.unsupported.contains(&import)
+                        && !missing.any(|one| one.interface == *interface)
+                };
+                let is_as_deployed =
+                    good.terms.grants == Grants::default() && !self.refused.lock().iter().any(has_provider);
+                good.crash = (error.code == ErrorCode::Trapped).then_some(Crash {
+                    reason: error.message,
+                    is_certain: is_as_deployed,
+                });
             }
-
-            good.is_single_use = runtime.is_single_use(&good.accepted.artifact);
             runtime.undeploy(&good.name);
         }
     }
@@ -163,6 +158,7 @@ fn request(handler: &HandlerName) -> Call {
         propagated: Propagated::default(),
         hop: 0,
         lift_ns: 0,
+        part: None,
         body: None,
     }
 }

@@ -120,7 +120,7 @@ fn printed_command_measures_a_function_and_a_baseline_shows_what_a_change_brings
 }
 
 #[test]
-fn composed_file_with_a_callee_that_remembers_is_reported_before_its_cost() {
+fn composed_file_with_a_callee_that_remembers_gives_the_same_answers_as_parts() {
     let workspace = Workspace::new();
     let [caller, callee] = remembering_pair();
     std::fs::write(workspace.work().join("app.wasm"), plug(&caller, &callee)).unwrap();
@@ -128,18 +128,10 @@ fn composed_file_with_a_callee_that_remembers_is_reported_before_its_cost() {
     let ran = finish(&mut compare(
         &workspace,
         "app.wasm --rate 20 --duration 1s --call app f 7",
-    ))
-    .failed(6);
+    ));
     assert!(ran.stderr.contains("app: its 2 parts run as handlers"), "{ran:?}");
-    let text = Vec::from_iter(ran.stdout.split_whitespace()).join(" ");
-    assert!(
-        text.starts_with("The split changes the answers. With app and app-memory in"),
-        "{text}"
-    );
-    assert!(
-        text.contains("than in the whole file: `0` instead of `1`"),
-        "{text}"
-    );
+    assert!(ran.stderr.contains("same answers"), "{ran:?}");
+    assert!(!ran.stdout.contains("The split changes the answers"), "{ran:?}");
 }
 
 #[test]
@@ -273,7 +265,7 @@ fn ctrl_c_leaves_no_process_and_no_file() {
             !is_measuring,
             "{output}"
         );
-        assert_eq!(status.code() == Some(130), !is_measuring, "{output}");
+        assert_eq!(status.code(), Some(130), "{output}");
         assert!(!processes.into_iter().any(is_alive));
         assert_nothing_is_left(&workspace);
     }

@@ -42,8 +42,14 @@ fn mixing(number: u32, imports: &[&str], export: &str) -> Vec<u8> {
     number_module(imports, export, &code)
 }
 
-/// Returns a composed file without imports. Each component but the first calls the one before it.
-fn composition(random: &mut StdRng, export: &'static str, size: usize) -> Vec<u8> {
+/// Returns a composed file without imports. Each component but the first calls the one before it. `build` makes one of a
+/// number, its imports and its export.
+pub(super) fn composition(
+    random: &mut StdRng,
+    build: &impl Fn(u32, &[&str], &str) -> Vec<u8>,
+    export: &'static str,
+    size: usize,
+) -> Vec<u8> {
     let mut graph = CompositionGraph::new();
     let mut components: Vec<Component> = Vec::new();
     let mut providers: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
@@ -67,9 +73,9 @@ fn composition(random: &mut StdRng, export: &'static str, size: usize) -> Vec<u8
                 imports.filter(|name| last.is_some_and(|last| last.0 == *name) || random.random()),
             );
             let bytes = if index == 0 && size > 2 && random.random() {
-                composition(random, export, 2)
+                composition(random, build, export, 2)
             } else {
-                mixing(random.random_range(1..1_000), &imports, export)
+                build(random.random_range(1..1_000), &imports, export)
             };
             let package = Package::from_bytes(&format!("test:number{index}"), None, bytes, graph.types_mut());
             Component {
@@ -139,7 +145,7 @@ fn parts_give_the_results_and_make_the_calls_of_the_whole() {
     let mut expected = BTreeMap::new();
     for (number, seed) in seeds(4).enumerate() {
         let name = format!("app{number}");
-        let file = composition(&mut StdRng::seed_from_u64(seed), "app", 3 + number);
+        let file = composition(&mut StdRng::seed_from_u64(seed), &mixing, "app", 3 + number);
         deploy(&home, &file, &format!("whole.wasm --name whole{number}")).ok();
         let of_whole = result(&home, &format!("whole{number}"), 7).as_u64().unwrap();
         command(&home, &format!("handler rm whole{number}")).ok();

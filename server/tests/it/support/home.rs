@@ -25,6 +25,7 @@ use super::client::{Client, Req, Response};
 use super::components::{SHOP, component};
 use super::hosts::{Host, Hosts};
 use super::logged_process::{LoggedProcess, cleave_command};
+use super::node_entry::owner_key;
 use super::port_forwarder::PortForwarder;
 use super::process::{children_of, is_alive, send_signal};
 use super::slots::Slot;
@@ -77,6 +78,8 @@ struct Options {
     launcher: Vec<String>,
     arguments: Vec<String>,
     variables: Vec<(&'static str, String)>,
+    /// True if the client of the API sends the key of the node's owner.
+    sends_key: bool,
 }
 
 /// A running home node.
@@ -130,6 +133,11 @@ impl Home {
     /// Returns the folder of its stored load tests, which does not exist before the first one.
     pub(crate) fn load_runs(&self) -> PathBuf {
         self.directory.path().join(STATE).join("cleave/runs")
+    }
+
+    /// Returns its `XDG_STATE_HOME`.
+    pub(crate) fn state(&self) -> PathBuf {
+        self.directory.path().join(STATE)
     }
 
     /// Returns the path of `cleave.toml`.
@@ -337,14 +345,6 @@ impl Home {
         self.restart_with(&["--ui".to_owned(), address]);
     }
 
-    /// Stops home in order, and starts the binary under test with its data.
-    pub(crate) fn upgrade(&mut self) {
-        let (status, log) = self.interrupt();
-        assert!(status.success(), "{log:?}");
-        self.options.launcher.clear();
-        self.restart();
-    }
-
     fn restart_with(&mut self, more: &[String]) {
         assert!(self.running.is_none(), "home still runs");
         let mut options = self.options.clone();
@@ -443,11 +443,6 @@ impl HomeBuilder {
         self
     }
 
-    /// Offers no higher version of the wire protocol, like another release of Cleave.
-    pub(crate) fn with_wire_version(self, version: u32) -> Self {
-        self.with_variable("CLEAVE_WIRE_VERSION", &version.to_string())
-    }
-
     /// Sets an environment variable of the node.
     pub(crate) fn with_variable(mut self, name: &'static str, value: &str) -> Self {
         self.options.variables.push((name, value.to_owned()));
@@ -509,6 +504,12 @@ impl HomeBuilder {
     /// Starts the node through another program.
     pub(crate) fn launcher(mut self, launcher: Vec<String>) -> Self {
         self.options.launcher = launcher;
+        self
+    }
+
+    /// Proves the owner as commands do, for a node that cannot find the user of a connection.
+    pub(crate) fn with_owner_key(mut self) -> Self {
+        self.options.sends_key = true;
         self
     }
 
@@ -585,7 +586,11 @@ impl HomeBuilder {
 }
 
 fn start(directory: &Path, options: &Options) -> (LoggedProcess, Client, Client) {
-    wait_started(spawn(directory, options))
+    let (running, mut api, ingress) = wait_started(spawn(directory, options));
+    if options.sends_key {
+        api = api.with_token(&owner_key(&directory.join(STATE)));
+    }
+    (running, api, ingress)
 }
 
 fn spawn(directory: &Path, options: &Options) -> LoggedProcess {
@@ -593,6 +598,7 @@ fn spawn(directory: &Path, options: &Options) -> LoggedProcess {
         launcher,
         arguments,
         variables,
+        ..
     } = options;
     let is_missing = |option: &str| !arguments.iter().any(|argument| argument == option);
     let mut command = cleave_command(launcher);

@@ -45,8 +45,6 @@ pub(crate) struct JoinedMachine {
     launcher: Vec<String>,
     directory: TempDir,
     arguments: Vec<String>,
-    /// Highest version of the wire protocol that it offers. Without it, that is the newest one.
-    wire_version: Option<u32>,
     running: Option<LoggedProcess>,
     /// True while its processes are stopped.
     is_frozen: bool,
@@ -55,22 +53,12 @@ pub(crate) struct JoinedMachine {
 impl JoinedMachine {
     /// Joins the cluster of a home node with a new token.
     pub(crate) fn join(home: &Home, name: &'static str, listen: SocketAddr) -> Self {
-        Self::join_with(Vec::new(), home, name, listen, None)
-    }
-
-    /// Joins like a machine whose release of Cleave has this version of the wire protocol.
-    pub(crate) fn join_with_wire_version(
-        home: &Home,
-        name: &'static str,
-        listen: SocketAddr,
-        version: u32,
-    ) -> Self {
-        Self::join_with(Vec::new(), home, name, listen, Some(version))
+        Self::join_with(Vec::new(), home, name, listen)
     }
 
     /// Joins on a host of a test network, after which the machine is named.
     pub(crate) fn join_on(hosts: &Hosts, host: Host, home: &Home, listen: SocketAddr) -> Self {
-        Self::join_with(hosts.launcher(host), home, host.name(), listen, None)
+        Self::join_with(hosts.launcher(host), home, host.name(), listen)
     }
 
     /// Joins on a host whose disk has space for the certificate, but not for compiled code.
@@ -79,16 +67,10 @@ impl JoinedMachine {
         let mount = "mount -t tmpfs -o size=64k,mode=700 tmpfs data && exec \"$0\" \"$@\"";
         let mut launcher = hosts.launcher(host);
         launcher.extend(["sh", "-c", mount].map(str::to_owned));
-        Self::join_with(launcher, home, host.name(), listen, None)
+        Self::join_with(launcher, home, host.name(), listen)
     }
 
-    pub(crate) fn join_with(
-        launcher: Vec<String>,
-        home: &Home,
-        name: &'static str,
-        listen: SocketAddr,
-        wire_version: Option<u32>,
-    ) -> Self {
+    fn join_with(launcher: Vec<String>, home: &Home, name: &'static str, listen: SocketAddr) -> Self {
         let create = Req::to(&endpoints::CREATE_MACHINE_TOKEN).json(&json!({ "name": name }));
         let created: CreatedMachineToken = home.api.send(create).expect();
         let listen = listen.to_string();
@@ -101,7 +83,6 @@ impl JoinedMachine {
             launcher,
             directory,
             arguments: arguments.map(str::to_owned).into(),
-            wire_version,
             running: None,
             is_frozen: false,
         };
@@ -128,15 +109,6 @@ impl JoinedMachine {
         self.directory.path().join("data")
     }
 
-    /// Stops the agent in order, and starts the binary under test with its data.
-    pub(crate) fn upgrade(&mut self) {
-        self.signal(libc::SIGTERM);
-        let (status, log) = self.wait_end();
-        assert!(status.success(), "{log}");
-        self.launcher.clear();
-        self.restart();
-    }
-
     fn start_with(&mut self, more: &[&str]) {
         assert!(self.running.is_none(), "the agent still runs");
         let mut command = cleave_command(&self.launcher);
@@ -145,10 +117,6 @@ impl JoinedMachine {
             .args(&self.arguments)
             .args(more)
             .args(["--data", "data"])
-            .envs(
-                self.wire_version
-                    .map(|version| ("CLEAVE_WIRE_VERSION", version.to_string())),
-            )
             .current_dir(self.directory.path());
         self.running = Some(LoggedProcess::start(&mut command));
     }

@@ -3,13 +3,19 @@
 use super::componentize;
 
 /// Builds a component with the function `f` in each of its interfaces, which are in the package `test:numbers`. `code` is
-/// the body of the exported one. It has the argument as local 0, and calls an import by the name of its interface.
+/// the body of the exported one. It has the argument as local 0, and calls an import by the name of its interface. It can
+/// keep a number in the global `$kept`.
 pub(crate) fn number_module(imports: &[&str], export: &str, code: &str) -> Vec<u8> {
+    number_module_of("func", imports, export, code)
+}
+
+/// Like [`number_module`]. `kind` is `func` or `async func`.
+pub(crate) fn number_module_of(kind: &str, imports: &[&str], export: &str, code: &str) -> Vec<u8> {
     let mut interfaces = std::collections::BTreeSet::from([export]);
     interfaces.extend(imports);
     let declared = interfaces
         .iter()
-        .map(|name| format!("interface {name} {{ f: func(n: u32) -> u32; }}"));
+        .map(|name| format!("interface {name} {{ f: {kind}(n: u32) -> u32; }}"));
     let imported = imports.iter().map(|name| format!("import {name};"));
     let world = format!(
         "package test:numbers; {} world module {{ {} export {export}; }}",
@@ -21,7 +27,8 @@ pub(crate) fn number_module(imports: &[&str], export: &str, code: &str) -> Vec<u
         .iter()
         .map(|name| format!(r#"(import "test:numbers/{name}" "f" (func ${name} (param i32) (result i32)))"#));
     let module = format!(
-        r#"(module {} (func (export "test:numbers/{export}#f") (param i32) (result i32) {code}))"#,
+        r#"(module {} (global $kept (mut i32) (i32.const 0))
+            (func (export "test:numbers/{export}#f") (param i32) (result i32) {code}))"#,
         String::from_iter(imported)
     );
     componentize(&module, wit_parser::Resolve::default(), &world)
@@ -45,11 +52,10 @@ pub(crate) fn remembering_pair() -> [Vec<u8>; 2] {
     let round =
         "(drop (call $memory (local.get 0))) (i32.and (i32.eq (call $memory (i32.const 0)) (local.get 0)))";
     let caller = number_module(&["memory"], "app", &format!("(i32.const 1) {}", round.repeat(5)));
-    let callee = componentize(
-        r#"(module (global $kept (mut i32) (i32.const 0))
-            (func (export "test:numbers/memory#f") (param i32) (result i32) (global.get $kept) (global.set $kept (local.get 0))))"#,
-        wit_parser::Resolve::default(),
-        "package test:numbers; interface memory { f: func(n: u32) -> u32; } world module { export memory; }",
+    let callee = number_module(
+        &[],
+        "memory",
+        "(global.get $kept) (global.set $kept (local.get 0))",
     );
     [caller, callee]
 }

@@ -59,6 +59,7 @@ impl<M: Multiplexer> EchoTransport for StreamCalls<M> {
             len: body.len(),
             has_body: false,
             propagated_len: 0,
+            part_len: 0,
         };
         let mut head = BytesMut::with_capacity(CALL_HEAD_BYTES_MAX + body.len().min(INLINE_BYTES_MAX));
         encode_call(&call, &mut head);
@@ -78,6 +79,7 @@ pub async fn answer(mut stream: impl CallStream) {
         stages: None,
         len: body.len(),
         has_body: false,
+        ends_file_instance: false,
     };
     let mut head = BytesMut::with_capacity(REPLY_HEAD_BYTES_MAX + body.len().min(INLINE_BYTES_MAX));
     encode_reply(&reply, &mut head);

@@ -127,6 +127,7 @@ async fn repeat_rpc(
             propagated: Propagated::default(),
             hop: 0,
             lift_ns: 0,
+            part: None,
             body: None,
         };
         let began = Instant::now();

@@ -44,17 +44,37 @@ pub(super) async fn call(
     FunctionParam { interface, function }: FunctionParam,
     request: Request,
 ) -> JsonResult<CallReply> {
-    // The arguments stay text, so their number needs no limit.
-    let request: CallRequest<Option<Box<RawValue>>> = parse_json(read_json(request).await?.as_bytes())?;
+    let request = read_request(request).await?;
     let function = find_remotable(&app, &interface, &function)?;
-    let timeout = timeout(&request)?;
+    perform(&app, &visitor, &function, &request).await.map(Json)
+}
+
+/// A request whose arguments stay text, so that their number needs no limit.
+type RawCallRequest = CallRequest<Option<Box<RawValue>>>;
+
+pub(super) async fn read_request(request: Request) -> Result<RawCallRequest, ApiError> {
+    parse_json(read_json(request).await?.as_bytes())
+}
+
+/// Returns the trace that a request has chosen. A call with that of a queue's attempt would write in its transaction.
+pub(super) fn chosen_trace(app: &Context, request: &RawCallRequest) -> Option<TraceId> {
+    let is_free = |trace_id: &TraceId| !app.queues.transactions().contains(*trace_id);
+    request.trace_id.filter(is_free)
+}
+
+/// Makes the call of a request.
+pub(super) async fn perform(
+    app: &Context,
+    visitor: &Visitor,
+    function: &CallableFunction,
+    request: &RawCallRequest,
+) -> Result<CallReply, ApiError> {
+    let timeout = timeout(request)?;
     let args = json::encode_arguments(&function.ty, &request.args)
         .map_err(|error| ApiError::from_json_error(&error, "/args"))?;
     let mut head = app.sampler.sample_manual();
     head.sampled &= request.sampled.unwrap_or(true);
-    // A call with the trace of a queue's attempt would write in the transaction of that attempt.
-    let is_free = |trace_id: &TraceId| !app.queues.transactions().contains(*trace_id);
-    head.trace_id = request.trace_id.filter(is_free).unwrap_or(head.trace_id);
+    head.trace_id = chosen_trace(app, request).unwrap_or(head.trace_id);
     let began = Instant::now();
     let call = Call {
         caller: HandlerName::cli(),
@@ -67,19 +87,20 @@ pub(super) async fn call(
         propagated: Propagated::default(),
         hop: 0,
         lift_ns: 0,
+        part: None,
         body: None,
     };
-    let result = dispatch_call(&app, call, &function).await;
+    let result = dispatch_call(app, call, function).await;
     let duration_ns = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
     let result = result.map_err(|failure| failure.with_trace_id(head.trace_id))?;
     if head.sampled && RecentRequests::has_room_for(args.len()) {
-        offer_to_load_tests(&app, &function, &args, head.trace_id, &visitor);
+        offer_to_load_tests(app, function, &args, head.trace_id, visitor);
     }
-    Ok(Json(CallReply {
+    Ok(CallReply {
         result,
         trace_id: head.trace_id,
         duration_ns,
-    }))
+    })
 }
 
 /// Keeps a call of a handler. Its arguments get their names, by which secret ones are known.

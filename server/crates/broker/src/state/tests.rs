@@ -291,6 +291,7 @@ async fn calls_use_caller_state_and_record_span() {
         propagated: Propagated::default(),
         hop: 1,
         lift_ns: 0,
+        part: None,
         body: None,
     };
     let write = Request {

@@ -32,6 +32,7 @@ fn call(caller: &str, hop: u8) -> Call {
         propagated: Propagated::default(),
         hop,
         lift_ns: 0,
+        part: None,
         body: None,
     }
 }

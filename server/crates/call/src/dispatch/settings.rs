@@ -33,6 +33,7 @@ pub async fn load_settings(
             propagated: Propagated::default(),
             hop: 0,
             lift_ns: 0,
+            part: None,
             body: None,
         };
         match router.dispatch(call).await {

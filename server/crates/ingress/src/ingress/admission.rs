@@ -54,6 +54,7 @@ impl Admission {
             propagated: Propagated::default(),
             hop: 0,
             lift_ns: 0,
+            part: None,
             body: None,
         };
         router.record_refused_request(&call, &error);

@@ -142,6 +142,7 @@ impl Exchange<'_> {
             propagated: self.propagated.clone(),
             hop: 0,
             lift_ns: 0,
+            part: None,
             body: None,
         };
         let Context {

@@ -145,6 +145,7 @@ impl Events {
                 propagated: Propagated::default(),
                 hop: 0,
                 lift_ns: 0,
+                part: None,
                 body: None,
             });
             let error = match reply.await {

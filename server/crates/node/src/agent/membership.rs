@@ -16,11 +16,10 @@ use cleave_common::clock::Clock;
 use cleave_config::CLUSTER_PORT;
 use cleave_placement::cluster::Token;
 use cleave_protocol::control::Credentials;
+use cleave_protocol::frame::VERSION;
 use cleave_protocol::machine::{JoinReply, JoinRequest};
 use cleave_protocol::{MachineName, NodeName};
-use cleave_transport::{
-    self as transport, Identity, JoinConnection, generate_key, signing_request, wire_versions,
-};
+use cleave_transport::{self as transport, Identity, JoinConnection, generate_key, signing_request};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -186,7 +185,7 @@ impl Membership {
             listen,
             csr_pem: self.signing_request()?,
             release: env!("CARGO_PKG_VERSION").to_owned(),
-            wire: wire_versions(),
+            wire: (VERSION, VERSION),
             unix_ms: now_ms.max(0).unsigned_abs(),
         };
         match connection.join(&request).await? {

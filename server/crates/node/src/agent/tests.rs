@@ -107,6 +107,7 @@ async fn ask(client: &PeerClient, request: MachineRequest) -> Result<MachineRepl
         propagated: Propagated::default(),
         hop: 0,
         lift_ns: 0,
+        part: None,
         body: None,
     };
     let reply = client.dispatch(call).await?;

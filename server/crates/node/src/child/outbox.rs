@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use cleave_call::telemetry::http_status;
 use cleave_protocol::Span;
 use cleave_protocol::SpanStatus;
 use cleave_protocol::control::{CONTROL_BYTES_MAX, Control};
@@ -56,16 +55,12 @@ impl Outbox {
 
     /// Returns a message with spans and one with log lines, as far as there are any.
     pub(super) fn next_batches(&mut self) -> Vec<Control> {
-        let mut spans: Vec<Span> = self
+        let spans: Vec<Span> = self
             .spans
             .take(|span| text_bytes(span))
             .into_iter()
             .map(|span| *span)
             .collect();
-        spans
-            .iter_mut()
-            .for_each(|span| http_status::to_wire(&mut span.status));
-
         let log_lines = self.log_lines.take(|line| line.message.len());
         let spans = (!spans.is_empty()).then_some(Control::Spans(spans));
         let log_lines = (!log_lines.is_empty()).then_some(Control::Logs(log_lines));

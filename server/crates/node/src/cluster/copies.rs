@@ -10,11 +10,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use cleave_placement::cluster::{ClusterData, Error, HomeRecord};
+use cleave_protocol::frame::VERSION;
 use cleave_protocol::machine::JoinRequest;
 use cleave_protocol::{MachineName, NodeName};
-use cleave_transport::{
-    CertificateAuthority, JoinAttempt, JoinConnection, PeerTransport, signing_request, wire_versions,
-};
+use cleave_transport::{CertificateAuthority, JoinAttempt, JoinConnection, PeerTransport, signing_request};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -131,7 +130,7 @@ async fn greet_original(
         listen: own,
         csr_pem: signing_request(&NodeName::home(), &identity.key_pem)?,
         release: env!("CARGO_PKG_VERSION").to_owned(),
-        wire: wire_versions(),
+        wire: (VERSION, VERSION),
         unix_ms: 0,
     };
     // Every version refuses this name.

@@ -11,9 +11,10 @@ use std::time::Duration;
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
 use cleave_placement::cluster::{ClusterData, ClusterStore, Error, MachineRecord, NewToken, Role, Token};
+use cleave_protocol::frame::VERSION;
 use cleave_protocol::machine::{JoinReply, JoinRequest};
 use cleave_protocol::{MachineName, NodeName};
-use cleave_transport::{CertificateAuthority, JoinAttempt, JoinService, PeerTransport, wire_versions};
+use cleave_transport::{CertificateAuthority, JoinAttempt, JoinService, PeerTransport};
 use futures_util::future::BoxFuture;
 
 use super::copies::Copies;
@@ -163,29 +164,18 @@ impl MachineJoins {
     }
 }
 
-/// Fails if home and the machine have no version of the wire protocol in common.
+/// Fails if the machine has another version of the wire protocol than home.
 fn check_versions(request: &JoinRequest) -> Result<(), Error> {
-    let own = wire_versions();
-    let theirs = request.wire;
-    if own.0 <= theirs.1 && theirs.0 <= own.1 {
+    let (_, theirs) = request.wire;
+    if theirs == VERSION {
         return Ok(());
     }
-    let range = |(lowest, highest): (u32, u32)| {
-        if lowest == highest {
-            format!("version {lowest}")
-        } else {
-            format!("versions {lowest} to {highest}")
-        }
-    };
-    let release = env!("CARGO_PKG_VERSION");
+
+    let JoinRequest { name, release, .. } = request;
+    let own_release = env!("CARGO_PKG_VERSION");
     Err(Error::Refused(format!(
-        "the home node (Cleave {release}) speaks {} of the wire protocol, and `{}` (Cleave {}) speaks {}; install Cleave \
-         {release} on `{}`",
-        range(own),
-        request.name,
-        request.release,
-        range(theirs),
-        request.name
+        "the home node (Cleave {own_release}) speaks version {VERSION} of the wire protocol, and `{name}` (Cleave \
+         {release}) speaks version {theirs}; install the home node's build of Cleave on `{name}`"
     )))
 }
 
@@ -310,7 +300,7 @@ mod tests {
                 listen: "10.0.0.2:7443".parse().unwrap(),
                 csr_pem: cleave_transport::signing_request(&agent, &key_pem).unwrap(),
                 release: "0.1.0".to_owned(),
-                wire: wire_versions(),
+                wire: (VERSION, VERSION),
                 unix_ms: NOW_MS,
             },
             key_hash: key_hash.to_owned(),

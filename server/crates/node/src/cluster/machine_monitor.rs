@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use cleave_common::clock::Clock;
 use cleave_os::system;
+use cleave_protocol::frame::VERSION;
 use cleave_protocol::machine::MachineStatus;
-use cleave_transport::wire_versions;
 use parking_lot::Mutex;
 
 /// Time over which the CPU usage is averaged.
@@ -50,7 +50,7 @@ impl MachineMonitor {
         let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZeroUsize::get);
         MachineStatus {
             release: env!("CARGO_PKG_VERSION").to_owned(),
-            wire: wire_versions(),
+            wire: (VERSION, VERSION),
             architecture: std::env::consts::ARCH.to_owned(),
             unix_ns: self.clock.unix_ns(),
             cpus: cpus as u32,

@@ -120,16 +120,25 @@ impl NodeRegistry {
     /// Kills the processes that serve only this handler. In others, its instances end.
     async fn kill_instances(&self, handler: &HandlerName) -> bool {
         let mut is_killed = self.local_node.serves(handler);
-        if is_killed {
+        // The other parts of its file end too, wherever they are.
+        let routes = self.local_node.routes();
+        let is_part = routes.files.iter().any(|file| file.position(handler).is_some());
+        if is_killed || is_part {
             self.local_node.kill(handler);
         }
         let mut shared = Vec::new();
         for (node, entry) in self.child_states.lock().iter() {
             let child = entry.child.as_ref();
             let address = child.and_then(|child| child.status().address);
-            match address.filter(|_| entry.handlers.contains(handler)) {
-                Some(_) if entry.handlers.len() == 1 => is_killed |= child.is_some_and(Child::kill),
-                Some(address) => shared.push((node.clone(), address)),
+            let serves_it = entry.handlers.contains(handler);
+            match address.filter(|_| serves_it || is_part) {
+                Some(_) if serves_it && entry.handlers.len() == 1 => {
+                    is_killed |= child.is_some_and(Child::kill)
+                }
+                Some(address) => {
+                    is_killed |= serves_it;
+                    shared.push((node.clone(), address));
+                }
                 None => {}
             }
         }
@@ -141,7 +150,7 @@ impl NodeRegistry {
                 tracing::warn!(node = %node, "cannot kill `{handler}` on node `{node}`: {error}");
             }
         }
-        is_killed || !shared.is_empty()
+        is_killed
     }
 
     /// Ends each fault at its time. Never returns.

@@ -2,9 +2,10 @@
 //!
 //! Handlers that could not be prepared are omitted, unless an older version or the home node can serve them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use cleave_protocol::parts::FileRoute;
 use cleave_protocol::{HandlerName, NodeName};
 use tokio::time::Instant;
 
@@ -123,6 +124,7 @@ impl<F: NodeManager> Reconciler<F> {
             return;
         };
         let mut inventory = Inventory::clone(&transition.desired.inventory);
+        keep_old_files(&mut inventory, &applied.inventory, &transition.failed_updates);
         for handler in &mut inventory.handlers {
             let before = applied
                 .inventory
@@ -223,5 +225,36 @@ impl<F: NodeManager> Reconciler<F> {
             );
         }
         self.routed.send_replace(Arc::clone(&applied.inventory));
+    }
+}
+
+/// Keeps the old version of a composed file, and of its other parts, if one of its parts has failed.
+fn keep_old_files(inventory: &mut Inventory, before: &Inventory, failed: &BTreeMap<HandlerName, String>) {
+    let has_failed = |file: &mut FileRoute| file.parts.iter().any(|part| failed.contains_key(&part.handler));
+    let failed_files: Vec<FileRoute> = inventory.files.extract_if(.., has_failed).collect();
+
+    for file in failed_files {
+        let others = before
+            .handlers
+            .iter()
+            .filter(|old| file.position(&old.name).is_some() && !failed.contains_key(&old.name));
+        for old in others {
+            if let Some(handler) = inventory
+                .handlers
+                .iter_mut()
+                .find(|handler| handler.name == old.name)
+            {
+                handler.clone_from(old);
+            }
+        }
+
+        let is_same_file = |old: &&FileRoute| {
+            old.parts
+                .first()
+                .is_some_and(|first| file.position(&first.handler) == Some(0))
+        };
+        inventory
+            .files
+            .extend(before.files.iter().find(is_same_file).cloned());
     }
 }

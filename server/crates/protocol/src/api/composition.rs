@@ -62,22 +62,11 @@ impl Composition {
         }
     }
 
-    /// Says what can go wrong with the parts of `file`, which is a word for a shell.
-    pub fn caveat(file: &str) -> String {
-        format!(
-            "parts keep no state between calls, because each call can get another instance; `cleave compare` \
-             checks that the answers stay the same, if you give it {file} and a request with `--call` or `--target`"
-        )
-    }
-
-    /// Returns the description, with the command that takes the file apart or the caveat of its parts. `file` is its path as
+    /// Returns the description, with the command that takes the file apart. `file` is its path as
     /// a word for a shell, which only the user's side knows.
     pub fn step(&self, handler: &HandlerName, file: &str) -> NextStep {
-        let mut text = self.describe();
+        let text = self.describe();
         if !self.can_come_apart() {
-            if self.is_apart {
-                text = format!("{text}; {}", Self::caveat(file));
-            }
             return NextStep {
                 kind: NextStepKind::Provide,
                 text,

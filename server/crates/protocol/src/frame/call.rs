@@ -11,24 +11,28 @@ use bytes::{BufMut, BytesMut};
 use super::cursor::{Cursor, none_if_incomplete, put_leb};
 use super::head::put_head;
 use super::{BODY_BYTES_MAX, FrameError};
+use crate::parts::FileInstanceId;
 use crate::trace::TraceContext;
 
-/// Maximum length: flags, two ids, remaining time, hop, trace context, two lengths.
-pub const CALL_HEAD_BYTES_MAX: usize = 1 + 5 + 5 + 10 + 1 + 26 + 5 + 2;
+/// Maximum length: flags, two ids, remaining time, hop, trace context, three lengths.
+pub const CALL_HEAD_BYTES_MAX: usize = 1 + 5 + 5 + 10 + 1 + 26 + 5 + 2 + 2;
 
 /// Maximum length of the propagated fields of a call.
 pub const PROPAGATED_BYTES_MAX: usize = 12 << 10;
+
+/// Maximum length of the address of a part, which has six bytes for each part of its file.
+const PART_BYTES_MAX: usize = 1 << 10;
 
 /// Maximum remaining time, so that a received number cannot overflow a clock.
 pub const REMAINING_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 const FLAG_STAGES: u8 = 1;
 const FLAG_BODY: u8 = 2;
-/// Since version 7.
 const FLAG_PROPAGATED: u8 = 8;
+const FLAG_PART: u8 = 16;
 
 /// First byte of a QUIC stream that calls share, where the stream of a single call has its flags. The frames of a
-/// multiplexed connection follow, without a hello. Since version 5.
+/// multiplexed connection follow, without a hello.
 pub const SHARED_STREAM: u8 = 4;
 
 /// Data that precedes the arguments of a call.
@@ -52,9 +56,11 @@ pub struct CallHead {
     pub has_body: bool,
     /// Length of the propagated fields, such as `baggage`, which come between the head and the arguments. Mostly 0.
     pub propagated_len: usize,
+    /// Length of the address of a part, which follows the propagated fields. 0 unless another part calls it.
+    pub part_len: usize,
 }
 
-/// Writes the head. The propagated fields and the arguments must follow.
+/// Writes the head. The propagated fields, the address of a part and the arguments must follow.
 pub fn encode_call(call: &CallHead, out: &mut BytesMut) {
     let flag = |is_set, flag| if is_set { flag } else { 0 };
     put_head(out, |out| {
@@ -62,7 +68,8 @@ pub fn encode_call(call: &CallHead, out: &mut BytesMut) {
         out.put_u8(
             flag(call.stages, FLAG_STAGES)
                 | flag(call.has_body, FLAG_BODY)
-                | flag(has_propagated, FLAG_PROPAGATED),
+                | flag(has_propagated, FLAG_PROPAGATED)
+                | flag(call.part_len > 0, FLAG_PART),
         );
         put_leb(out, u64::from(call.caller));
         put_leb(out, u64::from(call.function));
@@ -72,6 +79,9 @@ pub fn encode_call(call: &CallHead, out: &mut BytesMut) {
         put_leb(out, call.len as u64);
         if has_propagated {
             put_leb(out, call.propagated_len as u64);
+        }
+        if call.part_len > 0 {
+            put_leb(out, call.part_len as u64);
         }
     });
 }
@@ -84,7 +94,7 @@ pub fn decode_call(bytes: &[u8]) -> Result<Option<(CallHead, usize)>, FrameError
 fn read(bytes: &[u8]) -> Result<(CallHead, usize), FrameError> {
     let mut cursor = Cursor::new(bytes);
     let flags = cursor.u8()?;
-    if flags & !(FLAG_STAGES | FLAG_BODY | FLAG_PROPAGATED) != 0 {
+    if flags & !(FLAG_STAGES | FLAG_BODY | FLAG_PROPAGATED | FLAG_PART) != 0 {
         return Err(FrameError::Unknown {
             what: "flags",
             value: flags,
@@ -100,10 +110,24 @@ fn read(bytes: &[u8]) -> Result<(CallHead, usize), FrameError> {
         len: cursor.len(BODY_BYTES_MAX)?,
         has_body: flags & FLAG_BODY != 0,
         propagated_len: if flags & FLAG_PROPAGATED == 0 { 0 } else { cursor.len(PROPAGATED_BYTES_MAX)? },
+        part_len: if flags & FLAG_PART == 0 { 0 } else { cursor.len(PART_BYTES_MAX)? },
     };
     // Each head has only one encoding.
     if flags & FLAG_PROPAGATED != 0 && call.propagated_len == 0 {
         return Err(FrameError::Malformed("propagated fields"));
     }
+    if flags & FLAG_PART != 0 && call.part_len == 0 {
+        return Err(FrameError::Malformed("address of a part"));
+    }
     Ok((call, cursor.position()))
+}
+
+/// Encodes the address of a part: its file instance, and its position in the file.
+pub fn encode_part(file: &FileInstanceId, position: usize) -> Vec<u8> {
+    postcard::to_vec(&(file, position)).expect("numbers can be encoded")
+}
+
+/// Reverses [`encode_part`].
+pub fn decode_part(bytes: &[u8]) -> Result<(FileInstanceId, usize), FrameError> {
+    postcard::from_bytes_exact(bytes).map_err(|_| FrameError::Malformed("address of a part"))
 }

@@ -18,6 +18,8 @@ pub const CONTINUE: u8 = 3;
 
 /// Bit of the status byte if a streamed body follows the value.
 const FLAG_BODY: u8 = 4;
+/// Bit of the status byte for [`ReplyHead::ends_file_instance`].
+const FLAG_ENDS_FILE_INSTANCE: u8 = 8;
 
 // `CallError` truncates details to this length.
 const DETAIL_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
@@ -44,11 +46,14 @@ pub struct ReplyHead {
     pub len: usize,
     /// True if a streamed body follows the result. An error has none.
     pub has_body: bool,
+    /// True if the callee is a part of a composed file whose instance must serve no further request.
+    pub ends_file_instance: bool,
 }
 
 /// Writes the head. The result or the error must follow.
 pub fn encode_reply(reply: &ReplyHead, out: &mut BytesMut) {
-    let flags = if reply.has_body { FLAG_BODY } else { 0 };
+    let flag = |is_set, flag| if is_set { flag } else { 0 };
+    let flags = flag(reply.has_body, FLAG_BODY) | flag(reply.ends_file_instance, FLAG_ENDS_FILE_INSTANCE);
     put_head(out, |out| {
         out.put_u8(reply.status as u8 | flags);
         if let Some(stages) = &reply.stages {
@@ -74,16 +79,17 @@ pub fn decode_reply(bytes: &[u8], stages: bool) -> Result<Option<(ReplyHead, usi
 
 fn read(bytes: &[u8], stages: bool) -> Result<(ReplyHead, usize), FrameError> {
     let mut cursor = Cursor::new(bytes);
-    let (status, has_body) = match cursor.u8()? {
+    let first = cursor.u8()?;
+    let (status, has_body) = match first & !FLAG_ENDS_FILE_INSTANCE {
         0 => (Status::Ok, false),
         1 => (Status::Err, false),
         2 => (Status::Failed, false),
         4 => (Status::Ok, true),
         5 => (Status::Err, true),
-        value => {
+        _ => {
             return Err(FrameError::Unknown {
                 what: "reply status",
-                value,
+                value: first,
             });
         }
     };
@@ -94,6 +100,7 @@ fn read(bytes: &[u8], stages: bool) -> Result<(ReplyHead, usize), FrameError> {
         stages,
         len,
         has_body,
+        ends_file_instance: first & FLAG_ENDS_FILE_INSTANCE != 0,
     };
     Ok((head, cursor.position()))
 }

@@ -1,6 +1,6 @@
 //! Tests of golden bytes, round trips and malformed input.
 //!
-//! The golden bytes may change only together with a new [`VERSION`], because nodes of other versions read them.
+//! The golden bytes may change only together with a new [`VERSION`], by which other nodes know that they cannot read them.
 
 #![expect(clippy::indexing_slicing, reason = "tests cut bytes where they like")]
 
@@ -40,6 +40,7 @@ const CALL: CallHead = CallHead {
     len: 200,
     has_body: false,
     propagated_len: 0,
+    part_len: 0,
 };
 
 const STAGES: CalleeStages = CalleeStages {
@@ -96,12 +97,35 @@ fn golden_call() {
 }
 
 #[test]
+fn golden_call_of_a_part() {
+    let file = crate::parts::FileInstanceId {
+        owner: crate::parts::ProcessId(5),
+        number: 300,
+        version: 6,
+        generation: 7,
+        processes: vec![None, Some(crate::parts::ProcessId(8))],
+    };
+    let address = encode_part(&file, 1);
+    assert_eq!(hex(&address), "05ac0206070200010801");
+    assert_eq!(decode_part(&address), Ok((file, 1)));
+
+    let head = CallHead {
+        part_len: address.len(),
+        ..CALL
+    };
+    let bytes = encode_to_vec(|out| encode_call(&head, out));
+    assert!(hex(&bytes).starts_with("11") && hex(&bytes).ends_with("c8010a"));
+    assert_eq!(decode_call(&bytes), Ok(Some((head, bytes.len()))));
+}
+
+#[test]
 fn golden_replies() {
     let plain = ReplyHead {
         status: Status::Err,
         stages: None,
         len: 5,
         has_body: false,
+        ends_file_instance: false,
     };
     let bytes = encode_to_vec(|out| encode_reply(&plain, out));
     assert_eq!(hex(&bytes), "0105");
@@ -112,6 +136,7 @@ fn golden_replies() {
         stages: Some(STAGES),
         len: 0,
         has_body: true,
+        ends_file_instance: false,
     };
     let bytes = encode_to_vec(|out| encode_reply(&staged, out));
     assert_eq!(hex(&bytes), "04e8076401a006006300");
@@ -241,13 +266,13 @@ fn mux_frames_enforce_limits() {
 #[test]
 fn golden_control() {
     let hello = Hello {
-        version: VERSION as u32,
+        version: VERSION,
         incarnation: 300,
         tcp_port: 4_000,
         uds_path: "/run/a.sock".to_owned(),
     };
     let bytes = encode_to_vec(|out| encode_hello(&hello, out));
-    assert_eq!(hex(&bytes), "011107ac02a01f0b2f72756e2f612e736f636b");
+    assert_eq!(hex(&bytes), "011108ac02a01f0b2f72756e2f612e736f636b");
     assert_eq!(decode_hello(&bytes[2..]), Ok(hello));
     assert_eq!(
         hex(&encode_to_vec(|out| encode_frame(ControlKind::Drain, &[], out))),
@@ -336,128 +361,29 @@ fn full_routes() -> Routes {
     }
 }
 
-/// Neighbouring versions exchange routes. Postcard has no field names, so a new field outside of limits and grants needs
-/// a new version.
 #[test]
-fn golden_routes_of_version_5() {
-    let routes = Control::Routes(Box::new(full_routes()));
-    let bytes = v5::encode_control(&routes).unwrap().unwrap();
-    assert_eq!(
-        hex(&bytes),
-        "\
-         04f20100070561706172740106636172744062000a000002933a81808080700104636172740663617274406202616201\
-         80808020a08d06808080204080200000400100000000010b613a622f6340302e312e3001046361727401037765620b61\
-         3a622f6340302e312e30046361727401037765620b613a622f6340302e312e30087765622e6361727401037765620b61\
-         3a622f6340302e312e30ac020104636172740b613a622f6340302e312e30016601000403000403306d7303306d730230\
-         250001037765620b613a622f6340302e312e30000403306d7303306d73023025000103776562010b613a622f6340302e\
-         312e300166"
-    );
-    assert_eq!(v5::decode_control(&bytes[3..]), Ok(routes));
-}
-
-#[test]
-fn version_5_carries_all_its_limits_and_grants() {
-    let mut routes = full_routes();
-    let cart = &mut routes.handlers[0];
-    cart.limits = serde_json::from_str(
-        r#"{"memory_bytes_max":1,"table_elements_max":2,"host_call_bytes_max":3,"instances_max":4,"calls_max":5,
-            "timeout_ms":6,"policy":"fresh","instance_calls_max":7,"warm":8}"#,
-    )
-    .unwrap();
-    cart.grants = serde_json::from_str(
-        r#"{"interfaces":["a:b/c"],"queues":["q"],"topics":["t"],"hosts":["*.example.org:81"],"settings":true}"#,
-    )
-    .unwrap();
-    let settings = InterfaceName::parse(crate::builtin::settings::INTERFACE).unwrap();
-    routes.permissions.push(Permission {
-        caller: cart.name.clone(),
-        functions: vec![FunctionPath::new(settings, "load")],
-    });
-    for message in [Control::Routes, Control::Prepare] {
-        let control = message(Box::new(routes.clone()));
-        let old = v5::encode_control(&control).unwrap().unwrap();
-        assert_eq!(v5::decode_control(&old[3..]).as_ref(), Ok(&control));
-        assert_eq!(
-            decode_control(&encode_control(&control).unwrap()[3..]),
-            Ok(control)
-        );
-    }
-    assert_eq!(v5::encode_control(&Control::Drain), Ok(None));
-    assert_eq!(
-        v5::decode_control(&encode_control(&Control::Drain).unwrap()[2..]),
-        Ok(Control::Drain)
-    );
-}
-
-#[test]
-fn golden_metrics_of_version_5() {
-    let metrics = Control::Metrics(Box::new(crate::control::NodeMetrics {
+fn routes_and_metrics_arrive_as_they_were_sent() {
+    let metrics = crate::control::NodeMetrics {
         spans_finished: 9,
         ..Default::default()
-    }));
-    let bytes = v5::encode_control(&metrics).unwrap().unwrap();
-    assert_eq!(hex(&bytes), "040a04090000000000000000");
-    assert_eq!(v5::decode_control(&bytes[2..]), Ok(metrics));
-}
-
-#[test]
-fn version_5_gets_no_names_of_services() {
-    let name = HandlerName::service("rates").unwrap();
+    };
     let mut routes = full_routes();
-    routes.interfaces.push(InterfaceRoute {
-        interface: InterfaceName::parse("a:b/rates").unwrap(),
-        providers: vec![name.clone(), HandlerName::parse("cart").unwrap()],
-    });
-    routes.services.push(crate::control::ServiceRoute {
-        name: name.clone(),
-        settings: "{}".into(),
-        descriptors: vec![7],
-    });
-    let routes = Control::Routes(Box::new(routes));
-    assert!(hex(&encode_control(&routes).unwrap()).contains(&hex(b"\x01\x0agrpc:rates\x02{}\x01\x07")));
-    let without = Control::Routes(Box::new(full_routes()));
-    assert_eq!(v5::encode_control(&routes), v5::encode_control(&without));
+    routes.handlers[0].limits.timeout_ms = Some(6);
+    routes.handlers[0].grants.queues = vec![QueueName::parse("mail").unwrap()];
 
-    let faults = |faults| Control::Faults {
-        generation: 1,
-        faults,
-    };
-    let injected = NumberedFault {
-        number: 1,
-        handler: name,
-        caller: None,
-        fault: Fault::default(),
-    };
-    let old = v5::encode_control(&faults(vec![injected]));
-    assert_eq!(old.unwrap(), encode_control(&faults(Vec::new())).ok());
+    for message in [
+        Control::Routes(Box::new(routes)),
+        Control::Metrics(Box::new(metrics)),
+    ] {
+        let bytes = encode_control(&message).unwrap();
+        let (_, head) = decode_envelope(&bytes).unwrap().unwrap();
+        assert_eq!(decode_control(&bytes[head..]), Ok(message));
+    }
 }
 
-/// The bytes are those of version 5, except that limits and grants are two texts in JSON, and that services and
-/// policies follow.
 #[test]
-fn routes_of_another_release_may_have_more_or_fewer_limits_and_grants() {
-    let mut expected = full_routes();
-    let old = v5::encode_control(&Control::Routes(Box::new(expected.clone())))
-        .unwrap()
-        .unwrap();
-    let old = &old[3..];
-    let fixed = b"\x80\x80\x80\x20\xa0\x8d\x06\x80\x80\x80\x20\x40\x80\x20\0\0\x40\x01\0\0\0\0";
-    let start = old.windows(fixed.len()).position(|bytes| bytes == fixed).unwrap();
-    let named = (
-        r#"{"warm":3,"sockets_max":9}"#,
-        r#"{"printers":["office"],"queues":["mail"]}"#,
-    );
-    let named = postcard::to_vec(&named).unwrap();
-    let body = [
-        &old[..start],
-        &named[..],
-        &old[start + fixed.len()..],
-        b"\0\x02{}",
-    ]
-    .concat();
-    expected.handlers[0].limits.warm = 3;
-    expected.handlers[0].grants.queues = vec![QueueName::parse("mail").unwrap()];
-    assert_eq!(decode_control(&body), Ok(Control::Routes(Box::new(expected))));
+fn alpn_names_the_version() {
+    assert_eq!(PEER_ALPN, format!("cleave/{VERSION}").as_bytes());
 }
 
 #[test]
@@ -558,6 +484,7 @@ fn rejects_oversized_bodies_from_the_head() {
         stages: None,
         len: BODY_BYTES_MAX + 1,
         has_body: false,
+        ends_file_instance: false,
     };
     let bytes = encode_to_vec(|out| encode_reply(&reply, out));
     assert_eq!(decode_reply(&bytes, false), Err(too_long));
@@ -648,7 +575,7 @@ prop_compose! {
         trace_id in 1u128.., span_id in 1u64.., len in 0..=BODY_BYTES_MAX,
     ) -> CallHead {
         let trace = TraceContext { trace_id: TraceId(trace_id), span_id: SpanId(span_id), sampled };
-        CallHead { stages, caller, function, remaining: Duration::from_micros(us), hop, trace, len, has_body, propagated_len: len % 300 }
+        CallHead { stages, caller, function, remaining: Duration::from_micros(us), hop, trace, len, has_body, propagated_len: len % 300, part_len: len % 3 }
     }
 }
 
@@ -659,7 +586,7 @@ prop_compose! {
         let [total, decode, wait, run, outgoing, encode] = ns;
         let status = [Status::Ok, Status::Err, Status::Failed][status as usize];
         let stages = stages.then_some(CalleeStages { total, decode, wait, run, outgoing, encode });
-        ReplyHead { status, stages, len, has_body: body && status != Status::Failed }
+        ReplyHead { status, stages, len, has_body: body && status != Status::Failed, ends_file_instance: len % 2 == 0 }
     }
 }
 

@@ -54,6 +54,7 @@ fn call(user: &str) -> Call {
         propagated: Propagated::default(),
         hop: 0,
         lift_ns: 0,
+        part: None,
         body: None,
     }
 }

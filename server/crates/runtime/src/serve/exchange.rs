@@ -1,13 +1,8 @@
 //! Serves an HTTP request.
 //!
-//! There are three differences to other calls:
+//! There are two differences to other calls:
 //! - The response is sent while the guest runs, and its body can be streamed. The guest may continue to run after it.
 //! - The deadline moves while a body makes progress.
-//! - Some toolchains keep the state of one request in an instance, so that a reused instance fails. The request is then
-//!   retried in a new instance, unless the guest has already called something. `markers.rs` remembers such
-//!   components, and `inspect/toolchain.rs` knows the usual one in advance. A request with a streamed body cannot be
-//!   repeated, so it gets a new instance until one has answered twice. Short bodies are received first, so that a handler
-//!   can show this even if all its requests are streamed.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,16 +19,10 @@ use crate::deployed::Deployed;
 use crate::incoming_http::IncomingRequest;
 use crate::instance::FinishedCall;
 use crate::instance_stats::TerminationReason;
-use crate::pool::Checkout;
 use crate::shared::{EndedCall, HttpAnswer, HttpJob, JobWork, SharedPool, run_job};
 use crate::span_details::SpanDetails;
 use crate::spin_headers;
 use crate::store_state::{CallContext, CallName};
-use crate::wait_queue::Place;
-
-/// The longest streamed body that is received before its guest starts, and the time to wait for its end.
-const SHORT_BYTES_MAX: usize = 64 << 10;
-const SHORT_TIMEOUT: Duration = Duration::from_millis(2);
 
 /// Sends a response before its guest has returned, or the guest's own error.
 type EarlyResponse = oneshot::Sender<Result<Reply, CallError>>;
@@ -46,19 +35,6 @@ pub(super) struct HttpExchange {
     pub(super) arrived: Option<Instant>,
     pub(super) span: Option<OpenSpan>,
     pub(super) details: SpanDetails,
-    /// True once the request has gone to a second instance.
-    pub(super) is_repeated: bool,
-}
-
-/// The result of a request in one instance.
-enum AttemptResult {
-    /// The guest returned a response or an error, and the instance can be reused.
-    Answered(Box<Result<Completed, CallError>>),
-    Failed {
-        error: CallError,
-        end: TerminationReason,
-        context: Box<CallContext>,
-    },
 }
 
 impl Runtime {
@@ -109,120 +85,41 @@ impl HttpExchange {
         outcome
     }
 
-    async fn run(&mut self, mut request: Request, early: EarlyResponse) -> Result<Reply, CallError> {
+    /// Handles the request in an instance of its own. That returns to the pool unless its guest fails.
+    async fn run(&mut self, request: Request, early: EarlyResponse) -> Result<Reply, CallError> {
         let parsed = self.arrived.map(|arrived| arrived.elapsed());
         let progress = self.progress();
-        let deployed = Arc::clone(&self.deployed);
-        let (mut checkout, turn) = admit(&deployed, &self.call, self.span.as_mut()).await?;
-        let mut early = Some(early);
-        if checkout.uses() > 0 && !deployed.is_reused() && !self.make_repeatable(&mut request).await {
-            checkout.end(TerminationReason::FreshPolicy);
-        }
-        let uses = checkout.uses();
-        let mut attempt = self
-            .attempt(&mut checkout, turn, request, &progress, parsed, &mut early)
-            .await?;
-        if uses > 0
-            && self.call.body.is_none()
-            && early.is_some()
-            && attempt.should_retry(&mut checkout)
-            // Repetitions are rare, so no request is copied for them.
-            && let Ok(request) = Request::decode(&self.call.args)
-        {
-            checkout.end(TerminationReason::InvalidResult);
-            self.is_repeated = true;
-            attempt = self
-                .attempt(&mut checkout, None, request, &progress, parsed, &mut early)
-                .await?;
-            if uses == 1 && attempt.is_response() {
-                deployed.record_single_use();
-            }
-        } else if uses > 0 && attempt.is_response() {
-            deployed.record_reuse();
-        } else if uses == 1
-            && early.is_some()
-            && matches!(&attempt, AttemptResult::Failed { context, .. } if context.is_unanswered)
-        {
-            // No repetition can prove it. But an ordinary failure would be a trap or a response.
-            deployed.record_single_use();
-        }
-        self.settle(checkout, attempt)
-    }
-
-    /// Receives the streamed body of the request if it is short. Returns true if the request can be repeated.
-    async fn make_repeatable(&mut self, request: &mut Request) -> bool {
-        let Some(body) = &self.call.body else { return true };
-        // A streamed body with a declared length is long, or its client sends it only to a guest that reads it.
-        let is_declared = request.headers.iter().any(|(name, _)| name == "content-length");
-        if is_declared || !request.body.is_empty() {
-            return false;
-        }
-        let Some(whole) = body.collect_if_short(SHORT_BYTES_MAX, SHORT_TIMEOUT).await else {
-            return false;
-        };
-        request.body = whole;
-        self.call.args = request.encode();
-        self.call.body = None;
-        true
-    }
-
-    /// Sends the request to the checked-out instance, or to a new one.
-    async fn attempt(
-        &self,
-        checkout: &mut Checkout,
-        turn: Option<Place>,
-        request: Request,
-        progress: &Arc<Progress>,
-        parsed: Option<Duration>,
-        early: &mut Option<EarlyResponse>,
-    ) -> Result<AttemptResult, CallError> {
-        let cold = begin_call(checkout, self.call_context(&request, progress)).await?;
-        wait_for_cpu(checkout, turn, &self.call).await?;
+        let (mut checkout, turn) = admit(&self.deployed, None, &self.call, self.span.as_mut()).await?;
+        let cold = begin_call(&mut checkout, self.call_context(&request, &progress)).await?;
+        wait_for_cpu(&mut checkout, turn, &self.call).await?;
         let (deployed, Some(instance)) = checkout.parts() else {
             return Err(handler_unloaded());
         };
-        if self.is_repeated {
-            instance.log_repetition();
-        }
 
         let since = self.arrived.map(|_| Instant::now());
         let completed = |finished| self.complete(finished, parsed, since, cold);
         let answer = |outcome: Result<FinishedCall, CallError>| {
-            if let Some(early) = early.take() {
-                send_early(early, outcome.and_then(&completed));
-            }
+            send_early(early, outcome.and_then(&completed));
         };
-        let request = self.incoming_request(request, progress);
-        let outcome = instance.handle_http(deployed, request, since, answer).await;
-        Ok(match outcome {
-            Ok(answer) => AttemptResult::Answered(Box::new(answer.and_then(&completed))),
+        let request = self.incoming_request(request, &progress);
+
+        match instance.handle_http(deployed, request, since, answer).await {
+            Ok(answer) => {
+                let answer = answer.and_then(&completed);
+                checkout.check_in();
+                Ok(self.record(answer?))
+            }
             Err(error) => {
                 let context = instance.take_call();
-                AttemptResult::Failed {
-                    end: context
-                        .termination_reason
-                        .unwrap_or_else(|| TerminationReason::from_error(&error)),
-                    context: Box::new(context),
-                    error,
-                }
-            }
-        })
-    }
-
-    /// Returns the instance to the pool or drops it, and records the result in the span.
-    fn settle(&mut self, mut checkout: Checkout, attempt: AttemptResult) -> Result<Reply, CallError> {
-        match attempt {
-            AttemptResult::Answered(answer) => {
-                checkout.check_in();
-                Ok(self.record((*answer)?))
-            }
-            AttemptResult::Failed { error, end, context } => {
+                let end = context
+                    .termination_reason
+                    .unwrap_or_else(|| TerminationReason::from_error(&error));
                 if let Some(span) = &mut self.span {
                     add_logs(span, context.logs);
                 }
                 // A client that disconnects is no fault of the handler.
                 if end != TerminationReason::Cancelled {
-                    self.deployed.load_score.record_failure();
+                    deployed.load_score.record_failure();
                 }
                 checkout.end(end);
                 Err(error)
@@ -230,7 +127,7 @@ impl HttpExchange {
         }
     }
 
-    /// Handles the request in a shared instance. It is never sent to a second one after its guest has started.
+    /// Handles the request in a shared instance.
     async fn run_shared(
         &mut self,
         pool: &SharedPool,
@@ -315,7 +212,7 @@ impl HttpExchange {
         let call = &self.call;
         let name = CallName::from_request(request, self.deployed.settings.secrets());
         CallContext {
-            began: if self.is_repeated { Instant::now() } else { progress.began() },
+            began: progress.began(),
             progress: Some(Arc::clone(progress)),
             propagated: call.propagated.clone(),
             details: self.details.clone(),
@@ -370,20 +267,4 @@ impl HttpExchange {
 fn send_early(early: EarlyResponse, completed: Result<Completed, CallError>) {
     // The caller may have cancelled the call.
     let _ = early.send(completed.map(|completed| completed.into_reply().0));
-}
-
-impl AttemptResult {
-    fn is_response(&self) -> bool {
-        matches!(self, Self::Answered(answer) if answer.is_ok())
-    }
-
-    /// Returns true if another instance may succeed and the first attempt had no side effects.
-    fn should_retry(&self, checkout: &mut Checkout) -> bool {
-        let has_called = match self {
-            Self::Answered(answer) if answer.is_ok() => return false,
-            Self::Answered(_) => checkout.parts().1.is_some_and(|instance| instance.has_called()),
-            Self::Failed { end, context, .. } => *end == TerminationReason::Deadline || context.has_called,
-        };
-        !has_called
-    }
 }

@@ -15,7 +15,7 @@ use cleave_call::dispatch::{Call, Dispatcher, Reply};
 use cleave_call::telemetry::outgoing_time::OutgoingCall;
 use cleave_call::wit_type::FunctionType;
 use cleave_common::shutdown::Tasks;
-use cleave_protocol::{CallError, ErrorCode, HandlerName};
+use cleave_protocol::{CallError, ErrorCode};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime::component::{Accessor, Linker};
@@ -25,7 +25,7 @@ use super::{active_calls, values};
 use crate::artifact::Artifact;
 use crate::codec::Lowered;
 use crate::failure;
-use crate::imports::{HostFunction, Import, RemoteImport, define_each};
+use crate::imports::{HostFunction, Import, Importer, RemoteImport, define_each, dispatch_watched};
 use crate::store_state::StoreState;
 
 /// An import of a shared instance.
@@ -39,16 +39,13 @@ struct SharedImport {
 pub(crate) fn define(
     linker: &mut Linker<StoreState>,
     artifact: &Artifact,
-    importer: &HandlerName,
-    router: &Dispatcher,
+    importer: Importer<'_>,
     tasks: &Tasks,
 ) -> wasmtime::Result<()> {
-    define_each(linker, artifact, importer, router, |import, function| {
-        SharedImport {
-            import,
-            tasks: tasks.clone(),
-            ty: function.ty.clone(),
-        }
+    define_each(linker, artifact, importer, |import, function| SharedImport {
+        import,
+        tasks: tasks.clone(),
+        ty: function.ty.clone(),
     })
 }
 
@@ -120,9 +117,10 @@ impl SharedImport {
         let call = started.call;
         let route = started.route;
         let _waiting = started.waiting;
-        let calling = self
-            .tasks
-            .spawn("outgoing-call", async move { route.dispatch(call).await });
+        let calling = self.tasks.spawn(
+            "outgoing-call",
+            async move { dispatch_watched(&route, call).await },
+        );
         let outcome = tokio::select! {
             biased;
             outcome = AbortOnDropHandle::new(calling) => outcome.ok().flatten(),

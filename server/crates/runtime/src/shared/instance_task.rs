@@ -23,6 +23,7 @@ use super::started_job::StartedJob;
 use super::{AssignedJob, InstanceState, PoolState};
 use crate::codec::timing;
 use crate::failure;
+use crate::idle_instances::is_engine_full;
 use crate::instance::{FinishedCall, stages};
 use crate::instance_stats::TerminationReason;
 use crate::program;
@@ -85,9 +86,27 @@ impl InstanceTask {
         }
     }
 
+    /// Creates the instance. If the engine is full, idle instances give way to one that a call waits for.
     async fn instantiate(
         &self,
         deadline: Instant,
+    ) -> Result<(Store<StoreState>, wasmtime::component::Instance), CallError> {
+        let spec = &self.pool.spec;
+        loop {
+            let mut is_full = false;
+            let outcome = self.instantiate_if_room(deadline, &mut is_full).await;
+            let is_awaited = self.state.load.load(Ordering::Acquire) > 0;
+            if !(is_full && is_awaited && spec.idle_instances.give_way(spec.executor.kind(), deadline).await)
+            {
+                return outcome;
+            }
+        }
+    }
+
+    async fn instantiate_if_room(
+        &self,
+        deadline: Instant,
+        is_full: &mut bool,
     ) -> Result<(Store<StoreState>, wasmtime::component::Instance), CallError> {
         let spec = &self.pool.spec;
         let began = Instant::now();
@@ -127,7 +146,10 @@ impl InstanceTask {
                 self.pool.stats.record_start_time(began.elapsed());
                 Ok((store, instance))
             }
-            Ok(Err(error)) => Err(failure::start_error(spec.context(), store.data_mut(), &error)),
+            Ok(Err(error)) => {
+                *is_full = is_engine_full(&error);
+                Err(failure::start_error(spec.context(), store.data_mut(), &error))
+            }
             Err(_) => Err(failure::interrupted(spec.context(), "its start")),
         }
     }
@@ -254,6 +276,10 @@ async fn serve(
         return None;
     }
     let name = job.call.name.clone();
+    if pool.spec.part.is_some() && !pool.is_member {
+        // From now on, the processes of its other parts must stay.
+        accessor.with(|mut access| access.data_mut().file_instance());
+    }
     let mut started = StartedJob::new(accessor, instance, job, cold, &pool.spec)?;
     let mut timeout = pin!(deadline.passed());
     let outcome = tokio::select! {
@@ -291,7 +317,7 @@ async fn serve(
         }
     };
     drop(permit);
-    after
+    after.or_else(|| accessor.with(|mut access| access.data_mut().end_of_file_instance()))
 }
 
 /// Ends a call without a result from its guest.
@@ -337,6 +363,10 @@ fn finish(
         (active_calls::take(guest, started.id), guest.limiter.end_call())
     });
     let mut active_call = active_call?;
+    // A member stays until its owner ends, because the request may call it again.
+    if let Some(file) = active_call.call.file.as_ref().filter(|_| is_outgrowing) {
+        file.end_after_request();
+    }
     let outcome = output.map(|output| {
         let stages = started.started_at.zip(now).map(|(since, now)| {
             let lowered = started.stopwatch.as_ref().and_then(|watch| watch.lowered_at());
@@ -360,7 +390,7 @@ fn finish(
         }
     });
     send_result(active_call, outcome, started.started_at, started.is_cold);
-    is_outgrowing.then_some(TerminationReason::MemoryGrowth)
+    (is_outgrowing && !pool.is_member).then_some(TerminationReason::MemoryGrowth)
 }
 
 /// Fails the calls that are still active because their handler was killed, or its data folder was `taken`.

@@ -121,6 +121,31 @@ async fn rejects_calls_beyond_engine_instances() {
 }
 
 #[tokio::test]
+async fn idle_instances_give_way_to_calls() {
+    const CALLS: usize = 32;
+    // Each call keeps its instance until all calls of its handler have one.
+    let all_have_started = Arc::new(tokio::sync::Barrier::new(CALLS));
+    let harness = Harness::new(move |_| {
+        let all_have_started = Arc::clone(&all_have_started);
+        Box::pin(async move {
+            all_have_started.wait().await;
+            Ok(Reply::new(encode_u64(7)))
+        })
+    });
+
+    let front = guests::front();
+    for number in 0..engine::INSTANCES_MAX as usize / CALLS + 4 {
+        let handler = format!("front-{number}");
+        harness.serve_with_limits(&handler, &front, Limits::default());
+        let calls = (0..CALLS).map(|_| harness.value(call(&handler, FRONT, "ask", 1)));
+        assert_eq!(
+            futures_util::future::join_all(calls).await,
+            vec![encode_u64(7); CALLS]
+        );
+    }
+}
+
+#[tokio::test]
 async fn prewarms_instances() {
     let harness = Harness::without_router();
     let limits = Limits {

@@ -66,7 +66,7 @@ pub(super) async fn handshake_client(
     };
     let mut hello = BytesMut::with_capacity(MUX_HELLO_BYTES_MAX);
     encode_mux_hello(
-        peer_connection.version,
+        cleave_protocol::frame::VERSION,
         token(Side::Dialer)?.0.as_bytes(),
         &mut hello,
     );
@@ -112,10 +112,10 @@ pub(super) async fn handshake_server(
         .ok_or(ConnectError::Unauthenticated(
             "its token belongs to no connection of this node",
         ))?;
-    if version != peer_connection.version {
+    if version != cleave_protocol::frame::VERSION {
         return Err(ConnectError::VersionMismatch {
             found: version,
-            expected: peer_connection.version,
+            expected: cleave_protocol::frame::VERSION,
         });
     }
     let answer = HandshakeToken::derive(&peer_connection.connection, Side::Acceptor, transport)

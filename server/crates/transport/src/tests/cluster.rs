@@ -1,7 +1,6 @@
 //! Tests of nodes on several machines, each with its own loopback address: versions, epochs, removal, probes, joining.
 
 use cleave_protocol::control::{NodeRoute, Routes, incarnation};
-use cleave_protocol::frame::Version;
 use cleave_protocol::machine::{JoinReply, JoinRequest};
 use cleave_protocol::{MachineName, NetworkEmulation, TransportChoice, TransportOptions};
 use futures_util::future::BoxFuture;
@@ -42,40 +41,25 @@ fn long_routes() -> Control {
 }
 
 #[tokio::test]
-async fn neighbouring_versions_exchange_calls_and_messages() {
-    for (versions, expected) in [
-        ([Version::V7, Version::V7], Version::V7),
-        ([Version::V7, Version::V6], Version::V6),
-        ([Version::V6, Version::V7], Version::V6),
-        ([Version::V7, Version::V5], Version::V5),
-        ([Version::V5, Version::V7], Version::V5),
-    ] {
-        let harness = Harness::new();
-        let start = |node, last_octet, wire_version| {
-            Node::start(Config {
-                wire_version,
-                ..config_at(&harness, node, last_octet)
-            })
-        };
-        let home = start("home", 1, versions[0]);
-        let mut cart = start("cart", 2, versions[1]);
-        let address = cart.quic.local_addr();
-        // The Unix socket does not reach another machine.
-        for choice in [TransportChoice::Quic, TransportChoice::Tcp, TransportChoice::Uds] {
-            let client =
-                home.quic
-                    .client_with_transport(choice, NetworkEmulation::default(), &cart.name, address, 1);
-            let reply = with_watchdog(client.dispatch(call("echo", "hello"))).await;
-            assert_eq!(reply.unwrap().value, "hello", "{versions:?} {choice:?}");
-        }
-        assert_eq!(home.quic.connections()[0].version, expected as u32);
-        with_watchdog(home.quic.send(&cart.name, address, long_routes()))
-            .await
-            .unwrap();
-        let received = with_watchdog(cart.control.recv()).await;
-        assert_eq!(received, Some((home.name.clone(), long_routes())));
-        assert_eq!(cart.quic.rejection_counters(), RejectionCounters::default());
+async fn machines_exchange_calls_and_long_messages() {
+    let harness = Harness::new();
+    let home = Node::start(config_at(&harness, "home", 1));
+    let mut cart = Node::start(config_at(&harness, "cart", 2));
+    let address = cart.quic.local_addr();
+    // The Unix socket does not reach another machine.
+    for choice in [TransportChoice::Quic, TransportChoice::Tcp, TransportChoice::Uds] {
+        let client =
+            home.quic
+                .client_with_transport(choice, NetworkEmulation::default(), &cart.name, address, 1);
+        let reply = with_watchdog(client.dispatch(call("echo", "hello"))).await;
+        assert_eq!(reply.unwrap().value, "hello", "{choice:?}");
     }
+    with_watchdog(home.quic.send(&cart.name, address, long_routes()))
+        .await
+        .unwrap();
+    let received = with_watchdog(cart.control.recv()).await;
+    assert_eq!(received, Some((home.name.clone(), long_routes())));
+    assert_eq!(cart.quic.rejection_counters(), RejectionCounters::default());
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ use super::*;
 /// Returns the hello of a node without listeners for side connections.
 fn hello() -> Hello {
     Hello {
-        version: VERSION as u32,
+        version: VERSION,
         incarnation: 1,
         tcp_port: 0,
         uds_path: String::new(),
@@ -53,7 +53,7 @@ impl RawPeer {
         to: &Node,
         alter: impl FnOnce(&mut ClientConfig),
     ) -> Result<Self, ConnectionError> {
-        let mut config = Tls::new(identity, VERSION).unwrap().client_config(&to.name);
+        let mut config = Tls::new(identity).unwrap().client_config(&to.name);
         alter(&mut config);
         let config = quinn::crypto::rustls::QuicClientConfig::try_from(config).unwrap();
         let endpoint = Endpoint::client(loopback()).unwrap();
@@ -128,6 +128,7 @@ fn call_head(args: &[u8]) -> CallHead {
         len: args.len(),
         has_body: false,
         propagated_len: 0,
+        part_len: 0,
     }
 }
 
@@ -339,7 +340,7 @@ async fn rejects_other_protocol_version() {
     let mut control = raw.connection.open_uni().await.unwrap();
     let mut out = BytesMut::new();
     let hello = Hello {
-        version: VERSION as u32 + 1,
+        version: VERSION + 1,
         ..hello()
     };
     frame::encode_hello(&hello, &mut out);
@@ -347,7 +348,7 @@ async fn rejects_other_protocol_version() {
     match with_watchdog(raw.connection.closed()).await {
         ConnectionError::ApplicationClosed(closed) => {
             let reason = String::from_utf8_lossy(&closed.reason).into_owned();
-            let version = format!("version {}", VERSION as u32 + 1);
+            let version = format!("version {}", VERSION + 1);
             assert!(reason.contains(&version), "{reason}");
         }
         other => panic!("{other}"),

@@ -1,6 +1,5 @@
 //! Tests of the stream that small calls share while many are in flight.
 
-use cleave_protocol::frame::Version;
 use futures_util::future::join_all;
 use tokio::task::JoinHandle;
 
@@ -42,30 +41,25 @@ async fn start_waiting_calls(
 async fn small_calls_share_a_stream_while_many_are_in_flight() {
     const CALLS: usize = 100;
     // The first calls have their own streams, and the others together one more.
-    for version in Version::SUPPORTED {
-        let harness = Harness::new();
-        let web = harness.node("web");
-        let cart = Node::start(Config {
-            wire_version: version,
-            ..harness.config("cart")
-        });
-        cart.allow_callers(&web, &["web"]);
-        let client = web.client(&cart);
-        with_watchdog(client.dispatch(call("echo", ""))).await.unwrap();
-        let before = count_opened_streams(&web).await;
-        let calls = (0..CALLS).map(|n| client.dispatch(call("wait", n.to_be_bytes().to_vec())));
-        let released = async {
-            let started = cart.handler.started_waits.acquire_many(CALLS as u32);
-            started.await.unwrap().forget();
-            cart.handler.release_waits.add_permits(CALLS);
-        };
-        let (replies, ()) = with_watchdog(async { tokio::join!(join_all(calls), released) }).await;
-        for (n, reply) in replies.into_iter().enumerate() {
-            assert_eq!(reply.unwrap().value.as_ref(), n.to_be_bytes());
-        }
-        let opened = count_opened_streams(&web).await - before - 1;
-        assert_eq!(opened, SHARING_CALLS_MIN, "{version:?}");
+    let harness = Harness::new();
+    let web = harness.node("web");
+    let cart = harness.node("cart");
+    cart.allow_callers(&web, &["web"]);
+    let client = web.client(&cart);
+    with_watchdog(client.dispatch(call("echo", ""))).await.unwrap();
+    let before = count_opened_streams(&web).await;
+    let calls = (0..CALLS).map(|n| client.dispatch(call("wait", n.to_be_bytes().to_vec())));
+    let released = async {
+        let started = cart.handler.started_waits.acquire_many(CALLS as u32);
+        started.await.unwrap().forget();
+        cart.handler.release_waits.add_permits(CALLS);
+    };
+    let (replies, ()) = with_watchdog(async { tokio::join!(join_all(calls), released) }).await;
+    for (n, reply) in replies.into_iter().enumerate() {
+        assert_eq!(reply.unwrap().value.as_ref(), n.to_be_bytes());
     }
+    let opened = count_opened_streams(&web).await - before - 1;
+    assert_eq!(opened, SHARING_CALLS_MIN);
 }
 
 #[tokio::test]

@@ -362,7 +362,7 @@ async fn rejects_side_connection_without_token() {
     .unwrap();
     let reached = &peer_connection(&web).peer_addresses;
     let mut wrong = bytes::BytesMut::new();
-    encode_mux_hello(VERSION as u32, &[7; MUX_TOKEN_BYTES], &mut wrong);
+    encode_mux_hello(VERSION, &[7; MUX_TOKEN_BYTES], &mut wrong);
     for (rejected, shown) in [(1, wrong.as_ref()), (2, &b"\xff\xff\xff\xff\xff\xff"[..])] {
         let mut socket = with_watchdog(UnixStream::connect(&reached.uds_path))
             .await
@@ -376,18 +376,14 @@ async fn rejects_side_connection_without_token() {
     }
     // A valid certificate is not enough without the token, nor with the token of another node's connection.
     let address = SocketAddr::from(([127, 0, 0, 1], reached.tcp_port));
-    let as_node = |node: &str| {
-        Tls::new(&harness.identity(node), VERSION)
-            .unwrap()
-            .tcp_client(&cart.name)
-    };
+    let as_node = |node: &str| Tls::new(&harness.identity(node)).unwrap().tcp_client(&cart.name);
     let token = super::super::side_connection::handshake::HandshakeToken::derive(
         &peer_connection(&web).connection,
         super::super::side_connection::handshake::Side::Dialer,
         TransportChoice::Tcp,
     );
     let mut stolen = bytes::BytesMut::new();
-    encode_mux_hello(VERSION as u32, token.unwrap().bytes(), &mut stolen);
+    encode_mux_hello(VERSION, token.unwrap().bytes(), &mut stolen);
     for (rejected, node, shown) in [(3, "web", &wrong), (4, "email", &stolen)] {
         let socket = with_watchdog(TcpStream::connect(address)).await.unwrap();
         let connector = tokio_rustls::TlsConnector::from(as_node(node));
@@ -401,7 +397,7 @@ async fn rejects_side_connection_without_token() {
     }
     // A certificate of another CA fails in the TLS handshake.
     let other_cluster = Harness::new();
-    let foreign_tls = Tls::new(&other_cluster.identity("web"), VERSION)
+    let foreign_tls = Tls::new(&other_cluster.identity("web"))
         .unwrap()
         .tcp_client(&cart.name);
     let socket = with_watchdog(TcpStream::connect(address)).await.unwrap();
@@ -431,7 +427,7 @@ async fn malformed_frames_close_only_side_connection() {
         TransportChoice::Uds,
     );
     let mut hello = bytes::BytesMut::new();
-    encode_mux_hello(VERSION as u32, token.unwrap().bytes(), &mut hello);
+    encode_mux_hello(VERSION, token.unwrap().bytes(), &mut hello);
     socket.write_all(&hello).await.unwrap();
     let mut answer = [0; MUX_TOKEN_BYTES];
     with_watchdog(socket.read_exact(&mut answer)).await.unwrap();

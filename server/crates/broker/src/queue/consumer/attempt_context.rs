@@ -132,6 +132,7 @@ impl AttemptContext {
             propagated: propagation::of_message(&lease.headers),
             hop: 0,
             lift_ns: 0,
+            part: None,
             body: None,
         })
     }

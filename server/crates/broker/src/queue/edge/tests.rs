@@ -50,6 +50,7 @@ fn call(caller: &str, function: &str) -> Call {
         propagated: Propagated::default(),
         hop: 1,
         lift_ns: 0,
+        part: None,
         body: None,
     }
 }

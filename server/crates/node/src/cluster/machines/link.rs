@@ -170,6 +170,7 @@ impl MachineLink {
             propagated: Propagated::default(),
             hop: 0,
             lift_ns: 0,
+            part: None,
             body: None,
         };
         let reply = agent.dispatch(call).await?;

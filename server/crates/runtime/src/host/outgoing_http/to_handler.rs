@@ -193,6 +193,7 @@ impl HandlerRequest {
             propagated: self.propagated.clone(),
             hop: self.hop.saturating_add(1),
             lift_ns: began.elapsed().as_nanos() as u64,
+            part: None,
             body: rest,
         })
     }

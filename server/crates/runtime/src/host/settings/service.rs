@@ -103,6 +103,7 @@ mod tests {
                 propagated: Default::default(),
                 hop: 0,
                 lift_ns: 0,
+                part: None,
                 body: None,
             };
             let reply = service.dispatch(call).await.ok()?;

@@ -45,6 +45,7 @@ impl BlobDispatch {
             propagated: Propagated::default(),
             hop: 0,
             lift_ns: 0,
+            part: None,
             body: content,
         };
         let reply = self.dispatch(call).await.unwrap();
