@@ -3,6 +3,7 @@
 //! The builds only copy prebuilt components, so these tests need no tools of other languages.
 
 mod databases;
+mod ignored_files;
 mod install;
 mod queues;
 
@@ -504,7 +505,7 @@ fn every_provided_interface_can_be_imported_and_links() {
 }
 
 /// Returns a web handler that crashes at each request. Its memory has this text.
-fn crashing_site(text: &str) -> Vec<u8> {
+pub(crate) fn crashing_site(text: &str) -> Vec<u8> {
     let component = format!(
         r#"(component
         (import "wasi:http/types@0.2.0" (instance $types

@@ -6,6 +6,7 @@ reads them.
 
 import fnmatch
 import marshal
+import os
 import shutil
 import zlib
 from collections.abc import Iterator
@@ -32,8 +33,30 @@ def files(path: Path, left_out: list[str]) -> Iterator[Path]:
         yield path
 
 
+def split_project() -> tuple[list[Path], list[Path]]:
+    """Return the files of the project that the component gets, and those that it lacks because Git ignores them."""
+    ignored = {PROJECT / os.fsdecode(path) for path in (OUTPUT / "ignored.txt").read_bytes().split(b"\0") if path}
+    taken: list[Path] = []
+    left_out: list[Path] = []
+    for file in files(PROJECT, LEFT_OUT):
+        if file.relative_to(PROJECT).parts[0] not in LEFT_OUT_OF_PROJECT:
+            # Git names a link to a folder, and not the files in that.
+            is_ignored = file.suffix != ".py" and not ignored.isdisjoint([file, *file.parents])
+            (left_out if is_ignored else taken).append(file)
+    return taken, left_out
+
+
 def project_files() -> list[Path]:
-    return [file for file in files(PROJECT, LEFT_OUT) if file.parts[2] not in LEFT_OUT_OF_PROJECT]
+    return split_project()[0]
+
+
+def notes() -> list[str]:
+    """Return a line about the files that Git ignores, because the application may miss one."""
+    names = [str(file.relative_to(PROJECT)) for file in split_project()[1]]
+    if not names:
+        return []
+    shown = ", ".join(names[:3]) + (f" and {len(names) - 3} more" if len(names) > 3 else "")
+    return [f'Left out, because Git ignores them: {shown}. To keep one, add "--include", "NAME" to `build`.']
 
 
 def write() -> None:

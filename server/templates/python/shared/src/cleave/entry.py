@@ -15,7 +15,7 @@ from . import bundle, loader, preload, stdlib
 stdlib.complete()
 bundle.write()
 loader.install()
-notes = ["{}.{}".format(*sys.version_info), *preload.import_libraries()]
+notes = ["{}.{}".format(*sys.version_info), *bundle.notes(), *preload.import_libraries()]
 (bundle.OUTPUT / "notes.txt").write_text("\n".join(notes))
 
 
