@@ -21,7 +21,7 @@ has() {
 case $1 in
 redis) has redis-server valkey-server || lacks "no redis-server found" redis-server ;;
 postgres) has postgres /usr/lib/postgresql/*/bin/postgres || lacks "no postgres found" postgresql ;;
-pgbouncer | openssl | curl) has "$1" || lacks "no $1 found" "$1" ;;
+pgbouncer | openssl | curl | strace) has "$1" || lacks "no $1 found" "$1" ;;
 mariadb) has mariadbd || lacks "no mariadbd found" mariadb-server-core ;;
 venv) python3 -c 'import ensurepip, venv' || lacks "no python3 with venv found" python3-venv ;;
 pypi)
@@ -67,6 +67,7 @@ mounts) unshare --mount mount --rbind /proc /tmp || lacks "this user cannot moun
 user-namespaces)
     unshare --user --map-root-user --mount mount -t tmpfs tmpfs /tmp || lacks "user namespaces are not allowed"
     ;;
+root) [ "$(id -u)" = 0 ] || lacks "only root can act as other users" ;;
 dpkg) [ "$(id -u)" = 0 ] && has dpkg || lacks "only root on Debian can install packages" ;;
 *) has "$1" || lacks "no $1 found" ;;
 esac

@@ -31,7 +31,7 @@ pub const QUIET: &str = "quiet";
 pub const SLOW: &str = "slow";
 
 /// The programs, rights and downloads that a full run needs. They are probed before anything is built.
-const SYSTEM_NEEDS: [&str; 27] = [
+const SYSTEM_NEEDS: [&str; 30] = [
     "redis",
     "postgres",
     "pgbouncer",
@@ -44,12 +44,15 @@ const SYSTEM_NEEDS: [&str; 27] = [
     "mounts",
     "delay",
     "dpkg",
+    "root",
+    "nsenter",
     "git",
     "ps",
     "script",
     "curl",
     "openssl",
     "python3",
+    "strace",
     "node",
     "npm",
     VENV,

@@ -200,6 +200,21 @@ fn check_confined_code(file: &File, report: &mut Report) {
                 format!("`{status}`: only `error.rs` of the ingress or the API chooses a failure status"),
             );
         }
+        let opens_sqlite = [
+            "::open_with_flags",
+            "rusqlite::Connection::open",
+            "SqliteConnectOptions::new",
+        ];
+        if file.path != "server/crates/sqlite/src/drivers.rs"
+            && opens_sqlite.iter().any(|call| code.contains(call))
+        {
+            report.add(
+                file,
+                line,
+                "sqlite",
+                "only `cleave_sqlite::drivers` opens a connection to SQLite",
+            );
+        }
         let is_runtime = file.path.starts_with("server/crates/runtime/src/");
         if is_runtime && !file.path.ends_with("/src/grants.rs") && code.contains("[handler.{") {
             report.add(
@@ -272,6 +287,11 @@ fn reports_code_confined_to_another_file() {
     assert_eq!(
         violations("server/crates/runtime/src/pool.rs", hint),
         [(2, "section")]
+    );
+    let open = "//! Head.\nlet options = SqliteConnectOptions::new();\n";
+    assert_eq!(
+        violations("server/crates/sqlite/src/lib.rs", open),
+        [(2, "sqlite")]
     );
     let linux = "//! Head.\nlet text = read(\"/proc/stat\");\n";
     assert_eq!(violations("load/src/x.rs", linux), [(2, "linux")]);

@@ -11,14 +11,12 @@ mod store;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::iter;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
 use cleave_protocol::builtin::settings::DatabaseSettings;
 use sqlx::migrate::{Migration, MigrationType};
-use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Executor as _, PgConnection, SqlSafeStr as _, SqliteConnection,
 };
@@ -57,8 +55,9 @@ pub struct Pending {
 struct MigrationFile {
     /// Its path within the folder.
     name: String,
-    /// In hexadecimal digits.
-    checksum: String,
+    /// The checksums that a record of this file can have, in hexadecimal digits. Cleave records the one for Unix line
+    /// ends, and `sqlx migrate` the one for the line ends that it finds.
+    checksums: [String; 3],
     /// The whole file, with Unix line ends.
     migration: Migration,
 }
@@ -71,15 +70,6 @@ impl MigrationFile {
     fn order(&self) -> (i64, i64) {
         folder::order(&self.name, self.number())
     }
-
-    /// Returns the checksums that this text can have. `sqlx migrate` computes one with the line ends that it finds.
-    fn checksums(&self) -> impl Iterator<Item = String> {
-        let with_windows_line_ends = move || {
-            let text = AssertSqlSafe(self.migration.sql.as_str().replace('\n', "\r\n")).into_sql_str();
-            to_hex(&Migration::new(0, "".into(), MigrationType::Simple, text, false).checksum)
-        };
-        iter::once(self.checksum.clone()).chain(iter::once_with(with_windows_line_ends))
-    }
 }
 
 impl Migrations {
@@ -87,12 +77,7 @@ impl Migrations {
     pub fn read(folder: &Path, baseline: Option<String>) -> Result<Self, Misconfiguration> {
         let mut by_number = BTreeMap::new();
         for (number, name) in folder::list(folder)? {
-            let migration = read_file(&folder.join(&name), number, folder::description(&name))?;
-            let file = MigrationFile {
-                name,
-                checksum: to_hex(&migration.checksum),
-                migration,
-            };
+            let file = read_file(folder, name, number)?;
             by_number.insert(number, file);
         }
         Ok(Self { by_number, baseline })
@@ -164,8 +149,7 @@ pub(crate) async fn read_history<'s>(
 }
 
 async fn sqlite_run(settings: &DatabaseSettings) -> Result<Run<'_, SqliteConnection>, Error> {
-    let options = SqliteConnectOptions::new()
-        .filename(&settings.address)
+    let options = cleave_sqlite::drivers::options(settings.address.as_ref())
         .busy_timeout(LOCK_WAIT_MAX)
         .disable_statement_logging();
     let connection = options.connect().await;
@@ -201,8 +185,9 @@ fn explain_sqlite(settings: &DatabaseSettings, error: &sqlx::Error) -> Error {
     }
 }
 
-fn read_file(path: &Path, number: i64, description: &str) -> Result<Migration, Misconfiguration> {
-    let text = File::open(path)
+fn read_file(folder: &Path, name: String, number: i64) -> Result<MigrationFile, Misconfiguration> {
+    let path = folder.join(&name);
+    let text = File::open(&path)
         .map_err(cleave_common::text::Error::Read)
         .and_then(|file| cleave_common::text::read(file, FILE_BYTES_MAX))
         .map_err(|error| format!("`{}` cannot be read: {error}", path.display()))?;
@@ -215,15 +200,22 @@ fn read_file(path: &Path, number: i64, description: &str) -> Result<Migration, M
     }
 
     // Git can change the line ends of a file, which must not change its checksum.
-    let unix_text = AssertSqlSafe(text.replace("\r\n", "\n")).into_sql_str();
-    let has_no_transaction = text.starts_with(NO_TRANSACTION);
-    Ok(Migration::new(
-        number,
-        description.to_owned().into(),
-        MigrationType::Simple,
-        unix_text,
-        has_no_transaction,
-    ))
+    let unix_text = text.replace("\r\n", "\n");
+    let windows_text = unix_text.replace('\n', "\r\n");
+    let migration = |text: &str| {
+        Migration::new(
+            number,
+            folder::description(&name).to_owned().into(),
+            MigrationType::Simple,
+            AssertSqlSafe(text).into_sql_str(),
+            text.starts_with(NO_TRANSACTION),
+        )
+    };
+    Ok(MigrationFile {
+        checksums: [&unix_text, &windows_text, &text].map(|text| to_hex(&migration(text).checksum)),
+        migration: migration(&unix_text),
+        name,
+    })
 }
 
 /// Creates a file that only this user can read. It never opens one that exists, because closing that would release the

@@ -15,7 +15,7 @@ use cleave_protocol::builtin::settings::DatabaseSettings;
 use cleave_protocol::limits::format_size;
 use rusqlite::fallible_iterator::FallibleIterator as _;
 use rusqlite::types::{ToSqlOutput, ValueRef};
-use rusqlite::{Batch, OpenFlags, ffi};
+use rusqlite::{Batch, ffi};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
@@ -96,8 +96,7 @@ impl Drop for SqliteConnection {
 impl OpenFile {
     fn open(settings: DatabaseSettings, is_dropped: guard::Flag) -> Result<Self, Error> {
         let open = || {
-            let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-            let mut driver = rusqlite::Connection::open_with_flags(&settings.address, flags)?;
+            let mut driver = cleave_sqlite::drivers::open(settings.address.as_ref())?;
             driver.set_prepared_statement_cache_capacity(PREPARED_MAX);
             driver.execute_batch(&store::handler_settings(&settings))?;
             guard::install(&mut driver, &is_dropped, settings.result_bytes_max)?;

@@ -10,7 +10,7 @@ use std::{fs, io};
 
 use cleave_common::api_cpu;
 use cleave_protocol::builtin::settings::DatabaseSettings;
-use rusqlite::{Connection, OpenFlags};
+use rusqlite::Connection;
 use sqlx::Connection as _;
 use tokio::time::{Instant, timeout};
 
@@ -145,7 +145,7 @@ impl Inspector {
 }
 
 fn connect(settings: &DatabaseSettings) -> rusqlite::Result<Connection> {
-    let connection = Connection::open_with_flags(&settings.address, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
+    let connection = cleave_sqlite::drivers::open(settings.address.as_ref())?;
     connection.busy_timeout(LOCK_WAIT_MAX)?;
     Ok(connection)
 }

@@ -17,12 +17,13 @@ use std::time::Duration;
 
 use cleave_common::console::print_line;
 use cleave_common::shutdown_signals::ShutdownSignals;
-use cleave_config::Config;
+use cleave_config::{Config, State};
 
 use super::browser;
 use super::data_lock::DataLock;
 use super::home::{HomeConfig, initial_placement};
 use super::listen::listen_near;
+use super::running_nodes::Scope;
 pub use args::DemoArgs;
 
 pub use content::Content;
@@ -73,6 +74,9 @@ pub async fn run(
     let file = path.join(files::CONFIG_FILE);
     let mut config = Config::load(&file)?;
     config.reloaded_file = Some(file);
+    if args.data.is_none() {
+        config.state = State::TEMPORARY;
+    }
     for handler in labs::list().into_iter().flat_map(|lab| lab.handlers) {
         config.expect_handler(&handler);
         config.lab_handlers.insert(handler);
@@ -92,6 +96,7 @@ pub async fn run(
         "starting the {subject}; the first start takes some seconds"
     ));
     let start = HomeConfig {
+        scope: if args.stop_with_parent { Scope::Measurement } else { Scope::Folder },
         data: path,
         config,
         placement,

@@ -8,9 +8,9 @@ use std::sync::OnceLock;
 
 use rusqlite::config::DbConfig;
 use rusqlite::types::FromSql;
-use rusqlite::{CachedStatement, OpenFlags, Params, Row, ToSql};
+use rusqlite::{CachedStatement, Params, Row, ToSql};
 
-use super::{BUSY_TIMEOUT, SqlError, Synchronous, WAL_KEPT_BYTES};
+use super::{BUSY_TIMEOUT, SqlError, Synchronous, WAL_KEPT_BYTES, drivers};
 
 /// Number of prepared statements that a connection keeps. No store has as many.
 const STATEMENTS_MAX: usize = 256;
@@ -27,14 +27,9 @@ pub struct Connection {
     synchronous: Option<Synchronous>,
 }
 
-/// Opens an existing file with rusqlite. The connection needs no mutex, because only one thread can use it at a time.
+/// Opens an existing file with rusqlite.
 pub(super) fn connect(path: &Path) -> Result<rusqlite::Connection> {
-    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    #[cfg(feature = "simulated-disk")]
-    if let Some(vfs) = super::simulated_disk::vfs_of(path) {
-        return Ok(rusqlite::Connection::open_with_flags_and_vfs(path, flags, vfs)?);
-    }
-    let connection = rusqlite::Connection::open_with_flags(path, flags)?;
+    let connection = drivers::open(path)?;
     connection.busy_timeout(BUSY_TIMEOUT)?;
     Ok(connection)
 }

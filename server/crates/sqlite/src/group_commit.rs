@@ -1,14 +1,19 @@
 //! Group commit: one thread owns the writer, collects waiting operations and replies to all of them after one COMMIT.
 //!
 //! - No operation gets a reply before its transaction is committed.
-//! - Operations that wait at the same time share a commit. The next group forms while the current one is written, so no
-//!   timer is needed. A store can also let operations join that arrive before the commit ([`BatchWriter::JOINS_LATE`]).
+//! - Operations that wait at the same time share a commit. The next group forms while the current one is written. A store
+//!   can also let operations join that arrive before the commit ([`BatchWriter::JOINS_LATE`]).
+//! - On a fast disk, such groups stay small. So after a commit with many writers, the next one can wait briefly for as
+//!   many ([`BatchWriter::may_wait`]). Few writers never wait.
 //! - A commit waits for the disk only if one of its operations needs that.
 //! - A failed group is rolled back and its operations are retried one by one, so that one cannot fail the others. If
 //!   the database itself is at fault, they fail together.
 //! - While the database cannot be written, a test write runs every second.
 
+use std::time::Duration;
+
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::{Connection, Error, SqlError, Synchronous, Writer, run_on_own_thread};
@@ -19,6 +24,12 @@ pub const BATCH_OPS_MAX: usize = 512;
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of queued operations. Further callers wait for a free place.
 pub const OPS_QUEUED_MAX: usize = 4_096;
+/// Number of concurrent writers from which on a commit waits for them.
+const AWAITED_WRITERS_MIN: usize = 4;
+/// Maximum number of writers that a commit waits for. The others keep the node busy while it is written.
+const AWAITED_WRITERS_MAX: usize = 24;
+/// Time after a commit until which the next one waits for them.
+const WRITERS_WAIT_MAX: Duration = Duration::from_millis(2);
 
 /// A store that applies groups of operations.
 pub trait BatchWriter: Send + 'static {
@@ -35,6 +46,11 @@ pub trait BatchWriter: Send + 'static {
     /// Returns the durability that the operation needs. That of the file is the maximum.
     fn synchronous(_op: &Self::Op) -> Synchronous {
         Synchronous::Full
+    }
+
+    /// Returns true if the operation may wait for others, so that they share the cost of a commit.
+    fn may_wait(_op: &Self::Op) -> bool {
+        false
     }
 
     /// Applies the operations in the open transaction and stores the outcome in each of them. Can be called again for
@@ -75,6 +91,7 @@ async fn process<J: BatchWriter>(
     cancelled: CancellationToken,
 ) {
     let mut carried = None;
+    let mut awaited = None;
     loop {
         let first = match carried.take() {
             Some(op) => Some(op),
@@ -94,7 +111,17 @@ async fn process<J: BatchWriter>(
         let Some(first) = first else { break };
         let mut group = Group::<J>::new(first);
         group.fill(&mut waiting, Synchronous::Full);
-        commit(&mut writer, &mut journal, &mut group, &mut waiting);
+        if let Some((writers, until)) = awaited {
+            group.wait_for(writers, until, &mut waiting).await;
+        }
+
+        let writers = commit(&mut writer, &mut journal, &mut group, &mut waiting);
+        awaited = (writers >= AWAITED_WRITERS_MIN).then(|| {
+            (
+                writers.min(AWAITED_WRITERS_MAX),
+                Instant::now() + WRITERS_WAIT_MAX,
+            )
+        });
         carried = group.next;
         writer.probe_if_due();
         // The writer reports a failure.
@@ -132,25 +159,47 @@ impl<J: BatchWriter> Group<J> {
     fn fill(&mut self, waiting: &mut mpsc::Receiver<J::Op>, synchronous: Synchronous) {
         while self.next.is_none() && self.ops.len() < BATCH_OPS_MAX {
             let Ok(op) = waiting.try_recv() else { return };
-            self.bytes += J::bytes(&op);
-            if self.bytes > BATCH_BYTES_MAX || J::synchronous(&op) > synchronous {
-                self.next = Some(op);
-            } else {
-                self.ops.push(op);
-            }
+            self.add(op, synchronous);
+        }
+    }
+
+    /// Adds operations as they arrive, until the group has `count` of them, or one that may not wait.
+    async fn wait_for(&mut self, count: usize, until: Instant, waiting: &mut mpsc::Receiver<J::Op>) {
+        while self.next.is_none()
+            && self.ops.len() < count
+            && self.ops.iter().all(J::may_wait)
+            && Instant::now() < until
+        {
+            let Ok(Some(op)) = timeout_at(until, waiting.recv()).await else {
+                return;
+            };
+            self.add(op, Synchronous::Full);
+        }
+    }
+
+    fn add(&mut self, op: J::Op, synchronous: Synchronous) {
+        self.bytes += J::bytes(&op);
+        if self.bytes > BATCH_BYTES_MAX || J::synchronous(&op) > synchronous {
+            self.next = Some(op);
+        } else {
+            self.ops.push(op);
         }
     }
 }
 
+/// Commits a group and replies. Returns the number of concurrent writers: its own, and those that wait for the next.
 fn commit<J: BatchWriter>(
     writer: &mut Writer,
     journal: &mut J,
     group: &mut Group<J>,
     waiting: &mut mpsc::Receiver<J::Op>,
-) {
-    let late = J::JOINS_LATE.then_some(waiting);
+) -> usize {
+    let late = J::JOINS_LATE.then_some(&mut *waiting);
     let committed = transact(writer, journal, group, late);
     let ops = std::mem::take(&mut group.ops);
+    // Before the replies, after which a writer would count twice.
+    let writers = ops.len() + waiting.len();
+
     match committed {
         Ok(()) => journal.committed(ops),
         Err(error) if ops.len() == 1 || Writer::is_database_fault(&error) => {
@@ -167,6 +216,7 @@ fn commit<J: BatchWriter>(
             }
         }
     }
+    writers
 }
 
 fn fail<J: BatchWriter>(writer: &Writer, journal: &mut J, ops: Vec<J::Op>, error: &SqlError) {

@@ -15,6 +15,7 @@
 //! Not here: statements about the tables of a store. They are in the `store.rs` of each store.
 
 mod connection;
+pub mod drivers;
 mod free_space;
 pub mod group_commit;
 mod health;
@@ -81,9 +82,9 @@ pub struct Migration {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Synchronous {
     /// Survives the sudden end of the process.
-    #[default]
     Normal,
     /// Also survives a power failure: each commit waits for the disk.
+    #[default]
     Full,
 }
 
@@ -222,8 +223,7 @@ impl Db {
         create_private(path)?;
         #[cfg(feature = "simulated-disk")]
         let synchronous = simulated_disk::synchronous(path, synchronous);
-        let options = SqliteConnectOptions::new()
-            .filename(path)
+        let options = drivers::options(path)
             .busy_timeout(BUSY_TIMEOUT)
             .foreign_keys(true)
             .synchronous(match synchronous {
@@ -324,7 +324,7 @@ impl Db {
             return;
         }
         let looked = async {
-            let options = SqliteConnectOptions::new().filename(&self.path).read_only(true);
+            let options = drivers::options(&self.path).read_only(true);
             let mut connection = SqliteConnection::connect_with(&options).await?;
             let damage = origin::integrity_error(&mut connection).await;
             connection.close().await?;

@@ -78,9 +78,7 @@ impl<'d> History<'d> {
 
     fn is_applied(&self, file: &MigrationFile) -> bool {
         let record = self.records.get(&file.number());
-        record.is_some_and(|record| {
-            record.checksum.is_empty() || file.checksums().any(|checksum| checksum == record.checksum)
-        })
+        record.is_some_and(|record| record.checksum.is_empty() || file.checksums.contains(&record.checksum))
     }
 
     fn check_ended(&self, migrations: &Migrations) -> Result<(), Misconfiguration> {
@@ -113,7 +111,8 @@ impl<'d> History<'d> {
         for file in migrations.files().filter(|file| !self.is_applied(file)) {
             let name = &file.name;
             if let Some(former) = file
-                .checksums()
+                .checksums
+                .iter()
                 .find_map(|checksum| by_checksum.get(checksum.as_str()))
             {
                 return Err(Misconfiguration::new(

@@ -154,22 +154,45 @@ async fn postgres_never_repeats_a_part_of_a_failed_file() {
 }
 
 #[tokio::test]
-async fn file_with_windows_line_ends_that_sqlx_has_applied_is_unchanged() {
-    let (_folder, database) = sqlite().await;
-    let files = tempfile::tempdir().unwrap();
+async fn applied_file_is_unchanged_with_other_line_ends() {
     let name = "2_a.sql";
-    let text = b"INSERT INTO t\r\nVALUES (1, 'a');\r\n-- Rollback\r\nSELECT 1;\r\n-- Down\r\nSELECT 2;";
-    std::fs::write(files.path().join(name), text).unwrap();
-    let mut migrator = sqlx::migrate::Migrator::new(files.path()).await.unwrap();
-    let mut connection = sqlx::SqliteConnection::connect(&database.settings().address)
-        .await
-        .unwrap();
-    migrator
-        .set_ignore_missing(true)
-        .run(&mut connection)
-        .await
-        .unwrap();
-    migrate(database.settings(), &[(name, text)]).await.unwrap();
+    let windows = "INSERT INTO t\r\nVALUES (1, 'a');\r\n-- Rollback\r\nSELECT 1;\r\n-- Down\r\nSELECT 2;";
+    let unix = windows.replace('\r', "");
+    let mixed = windows.replacen('\r', "", 1);
+    for applied in [windows, &unix, &mixed] {
+        let (_folder, by_cleave) = sqlite().await;
+        migrate(by_cleave.settings(), &[(name, applied.as_bytes())])
+            .await
+            .unwrap();
+        for found in [windows, &unix, &mixed] {
+            migrate(by_cleave.settings(), &[(name, found.as_bytes())])
+                .await
+                .unwrap();
+        }
+    }
+
+    for (applied, found) in [
+        (windows, windows),
+        (windows, &*unix),
+        (&*unix, windows),
+        (&*mixed, &*mixed),
+    ] {
+        let (_folder, by_sqlx) = sqlite().await;
+        let files = tempfile::tempdir().unwrap();
+        std::fs::write(files.path().join(name), applied).unwrap();
+        let mut migrator = sqlx::migrate::Migrator::new(files.path()).await.unwrap();
+        let mut connection = sqlx::SqliteConnection::connect(&by_sqlx.settings().address)
+            .await
+            .unwrap();
+        migrator
+            .set_ignore_missing(true)
+            .run(&mut connection)
+            .await
+            .unwrap();
+        migrate(by_sqlx.settings(), &[(name, found.as_bytes())])
+            .await
+            .unwrap();
+    }
 }
 
 #[tokio::test]

@@ -103,6 +103,10 @@ impl BatchWriter for GroupSizes {
         1
     }
 
+    fn may_wait(_: &Self::Op) -> bool {
+        true
+    }
+
     fn apply(&mut self, _: &Connection, ops: &mut [Self::Op]) -> Result<(), SqlError> {
         let size = ops.len();
         ops.iter_mut().for_each(|op| op.set(size));
@@ -137,4 +141,23 @@ async fn waiting_operations_share_a_commit_up_to_the_limit() {
     }
     db.close().await;
     tasks.drain(Duration::from_secs(60)).await.unwrap();
+}
+
+#[tokio::test]
+async fn group_waits_for_its_writers_but_not_beyond_its_time() {
+    let (sender, mut waiting) = mpsc::channel(1);
+    let mut group = Group::<GroupSizes>::new(Request::new(()).0);
+    let arrivals = async {
+        for _ in 0..4 {
+            sender.send(Request::new(()).0).await.unwrap();
+        }
+    };
+    let much_later = Instant::now() + Duration::from_secs(3_600);
+    tokio::join!(group.wait_for(5, much_later, &mut waiting), arrivals);
+    assert_eq!(group.ops.len(), 5);
+
+    group
+        .wait_for(6, Instant::now() + WRITERS_WAIT_MAX, &mut waiting)
+        .await;
+    assert_eq!(group.ops.len(), 5);
 }

@@ -201,6 +201,11 @@ impl BatchWriter for QueueBatchWriter {
         }
     }
 
+    /// A message has several commits on its way, so each wait would delay it several times.
+    fn may_wait(op: &Op) -> bool {
+        matches!(op, Op::State(request) if request.input.synchronous == Synchronous::Full)
+    }
+
     fn apply(&mut self, connection: &Connection, ops: &mut [Op]) -> SqlResult {
         self.write_state(connection, ops)?;
         if ops.iter().all(|op| matches!(op, Op::State(_))) {
