@@ -4,6 +4,7 @@ use cleave_common::clock::Clock;
 use cleave_protocol::{InvalidInput, invalid};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
+use jiff::fmt::temporal::Pieces;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 
 use super::output::local_zone;
@@ -18,10 +19,16 @@ pub(super) fn parse_time(text: &str) -> Result<u64, InvalidInput> {
     moment.ok_or_else(unknown_form)
 }
 
-/// Reads a time without an offset in `zone`.
+/// Reads a time without an offset in the zone that it names, such as `[Asia/Tokyo]`, or else in `zone`.
 fn parse_moment(text: &str, zone: &TimeZone) -> Result<u64, InvalidInput> {
     let moment = text.parse::<Timestamp>().or_else(|_| {
         let local = text.parse::<DateTime>().map_err(|_| unknown_form())?;
+        let named = Pieces::parse(text)
+            .and_then(|pieces| pieces.to_time_zone())
+            .map_err(|_| {
+                invalid!("its time zone is not known; correct it, or write an offset such as `+08:00`")
+            })?;
+        let zone = named.as_ref().unwrap_or(zone);
         // A machine without any setting is in UTC.
         if zone.is_unknown() && std::env::var_os("TZ").is_some() {
             return Err(invalid!(
@@ -32,7 +39,7 @@ fn parse_moment(text: &str, zone: &TimeZone) -> Result<u64, InvalidInput> {
             AmbiguousOffset::Unambiguous { offset } => offset.to_timestamp(local).map_err(|_| unknown_form()),
             AmbiguousOffset::Fold { before, after } | AmbiguousOffset::Gap { before, after } => {
                 Err(invalid!(
-                    "your clock changes at that time; add its offset: `{local}{before}` or `{local}{after}`"
+                    "the clock changes at that time; add its offset: `{local}{before}` or `{local}{after}`"
                 ))
             }
         }
@@ -51,12 +58,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_without_an_offset_is_local() {
+    fn time_without_an_offset_or_a_zone_is_local() {
         let shanghai = TimeZone::fixed(jiff::tz::offset(8));
         for text in [
             "2026-11-22T17:30:00",
             "2026-11-22 17:30:00.000",
             "2026-11-22T09:30:00Z",
+            "2026-11-22T18:30:00[Asia/Tokyo]",
+            "2026-11-22T18:30:00+09:00[Asia/Tokyo]",
         ] {
             assert_eq!(
                 parse_moment(text, &shanghai).ok(),
@@ -90,7 +99,13 @@ mod tests {
             (600_000..660_000).contains(&(now - ago + 1_000)),
             "{ago} of {now}"
         );
-        for bad in ["", "yesterday", "1969-12-31T00:00:00Z", "99999999999y"] {
+        for bad in [
+            "",
+            "yesterday",
+            "1969-12-31T00:00:00Z",
+            "99999999999y",
+            "2026-11-22T18:30[Asia/Nowhere]",
+        ] {
             assert!(parse_time(bad).is_err(), "{bad:?}");
         }
     }

@@ -6,6 +6,7 @@
 //! - A connection returns to its pool only as it was when it was new. If that is not certain, it is closed, which also
 //!   rolls back its transaction.
 //! - Dropping the future of a statement ends the statement.
+//! - `COMMIT` succeeds only if the transaction was committed.
 //! - A session that has lost its transaction runs no further statement before `ROLLBACK`.
 //! - A statement reaches only its own database, and its result has a limit.
 //!

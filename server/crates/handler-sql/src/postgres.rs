@@ -27,6 +27,8 @@ use crate::{Column, Error, Misconfiguration, Refusal, Rows, Statement, Value};
 const OUTDATED_STATEMENT: &str = "0A000";
 /// The codes of a prepared statement whose parameters no longer fit an operator or a column.
 const OUTDATED_PARAMETERS: [&str; 2] = ["42883", "42804"];
+/// The code of a statement in a transaction that has failed.
+const FAILED_TRANSACTION: &str = "25P02";
 const DISK_FULL: &str = "53100";
 
 pub(crate) struct PostgresConnection {
@@ -35,6 +37,8 @@ pub(crate) struct PostgresConnection {
     checks_client: bool,
     /// True if there may be a transaction.
     pub(crate) is_in_transaction: bool,
+    /// True if the server has refused a statement of the transaction, which it can then only roll back.
+    has_failed: bool,
 }
 
 impl PostgresConnection {
@@ -76,6 +80,7 @@ impl PostgresConnection {
             checks_client: store::check_client(&mut driver).await.is_ok(),
             driver,
             is_in_transaction: false,
+            has_failed: false,
         })
     }
 
@@ -112,11 +117,31 @@ impl PostgresConnection {
                 outcome = Box::pin(self.fetch(settings, statement, parameters)).await;
             }
         }
-        if outcome.is_ok() {
-            self.is_in_transaction |= statement.transaction == Some(TransactionChange::Begins);
-            self.is_in_transaction &= !statement.ends_transaction();
+        self.has_failed |=
+            self.is_in_transaction && matches!(outcome, Err(Error::Refused(_) | Error::Full(_)));
+        let rows = outcome?;
+        self.follow_transaction(statement)?;
+        Ok(rows)
+    }
+
+    /// Notes what an accepted statement has done to the transaction. The server accepts the `COMMIT` of one that has
+    /// failed, but rolls back.
+    fn follow_transaction(&mut self, statement: &Statement) -> Result<(), Error> {
+        self.is_in_transaction |= statement.transaction == Some(TransactionChange::Begins);
+        self.is_in_transaction &= !statement.ends_transaction();
+
+        // Apart from an empty text, the server accepts only what ends the failure, such as `ROLLBACK TO`.
+        if statement.is_single && std::mem::take(&mut self.has_failed) && statement.commits {
+            return Err(Error::Refused(Box::new(Refusal {
+                code: FAILED_TRANSACTION.to_owned(),
+                message: "the transaction was rolled back, because one of its statements has failed; repeat it, or set \
+                          a `SAVEPOINT` before a statement that may fail"
+                    .to_owned(),
+                severity: "ERROR".to_owned(),
+                ..Refusal::default()
+            })));
         }
-        outcome
+        Ok(())
     }
 
     async fn fetch(

@@ -1,5 +1,6 @@
 //! Sessions with real SQLite files and a real Postgres server.
 
+mod commits;
 mod migrations;
 mod store_id;
 
@@ -445,6 +446,11 @@ async fn postgres_values_equal_their_literals() {
         let result = client.run(&query, &[text(literal)]).await;
         assert_eq!(result.unwrap().rows, [[Value::Boolean(true)]], "{query}");
     }
+    let in_tokyo = [text("2024-03-01T09:00[Asia/Tokyo]")];
+    let zoned = client
+        .run("SELECT $1 = '2024-03-01T00:00Z'::timestamptz", &in_tokyo)
+        .await;
+    assert_eq!(zoned.unwrap().rows, [[Value::Boolean(true)]]);
     let unix = client
         .run("SELECT $1::timestamptz", &[Value::UnixTime(86_401)])
         .await;
@@ -461,6 +467,7 @@ async fn postgres_values_equal_their_literals() {
         ("int4", text("1.5")),
         ("date", text("2023-02-29")),
         ("date", text("01/02/2024")),
+        ("timestamptz", text("2024-03-01T09:00[Asia/Nowhere]")),
     ] {
         let refused = client.run(&format!("SELECT $1::{ty}"), &[value]).await;
         assert!(matches!(refused, Err(Error::Parameter(_))), "{refused:?}");

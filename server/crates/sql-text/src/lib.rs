@@ -5,6 +5,7 @@
 mod commits;
 mod description;
 mod lexer;
+mod reading;
 mod sections;
 mod tables;
 
@@ -13,6 +14,7 @@ use std::sync::Arc;
 pub use commits::{Commits, split_script};
 pub use description::Description;
 use lexer::{Lexer, Token};
+pub use reading::only_reads;
 pub use sections::{SectionError, UpSection};
 
 /// Maximum length of a statement. Each connection keeps its last hundred.
@@ -75,6 +77,8 @@ pub struct Statement {
     system: System,
     pub effect: Effect,
     pub transaction: Option<TransactionChange>,
+    /// True if it asks to keep the work of a transaction: `COMMIT`, also with `AND CHAIN`, and `PREPARE TRANSACTION`.
+    pub commits: bool,
     /// False if it has a `;` before its end.
     pub is_single: bool,
     /// True for `CALL` and `DO`.
@@ -90,6 +94,7 @@ impl Statement {
             system,
             effect: Effect::None,
             transaction: None,
+            commits: false,
             is_single: true,
             runs_procedure: false,
             names_migrations: false,
@@ -99,7 +104,10 @@ impl Statement {
         }
         let mut is_first = true;
         let mut count = 0;
+        let mut is_after_prepare = false;
         for token in Lexer::new(text, system) {
+            statement.commits |= is_after_prepare && token.is_any(&["TRANSACTION"]);
+            is_after_prepare = is_first && token.is_any(&["PREPARE"]);
             if token.is(";") {
                 is_first = true;
             } else if std::mem::take(&mut is_first) {
@@ -119,6 +127,7 @@ impl Statement {
             self.transaction = Some(TransactionChange::Begins);
         } else if token.is_any(&COMMIT_WORDS) {
             self.transaction = Some(TransactionChange::Commits);
+            self.commits = true;
         } else if token.is_any(&ROLLBACK_WORDS) {
             self.transaction = Some(TransactionChange::RollsBack);
         } else if token.is_any(&SAVEPOINT_WORDS) {

@@ -1,7 +1,7 @@
 //! Writes parameters in the binary forms of Postgres. Pure. `None` means that a value does not fit its type.
 
-use jiff::civil;
 use jiff::tz::Offset;
+use jiff::{ZonedDateTime, civil};
 use sqlx::postgres::PgTypeInfo;
 
 use super::decimal;
@@ -74,12 +74,19 @@ fn parse(text: &str, ty: &DataType) -> Option<Vec<u8>> {
         DataType::Float32 | DataType::Float64 => scalar(&Value::Float(text.parse().ok()?), ty),
         DataType::Date => days(text.parse().ok()?),
         DataType::Time => micros(text.parse::<civil::Time>().ok()?.duration_since(EPOCH.time())),
-        DataType::DateTime => {
-            let in_utc = text.parse().map(|moment| Offset::UTC.to_datetime(moment));
-            micros(in_utc.or_else(|_| text.parse()).ok()?.duration_since(EPOCH))
-        }
+        DataType::DateTime => micros(in_utc(text)?.duration_since(EPOCH)),
         _ => None,
     }
+}
+
+/// Reads a time with an offset, with a zone such as `[Asia/Tokyo]`, or with neither.
+fn in_utc(text: &str) -> Option<civil::DateTime> {
+    let moment = match text.parse() {
+        Ok(moment) => moment,
+        Err(_) if text.contains('[') => text.parse::<ZonedDateTime>().ok()?.timestamp(),
+        Err(_) => return text.parse().ok(),
+    };
+    Some(Offset::UTC.to_datetime(moment))
 }
 
 fn days(date: civil::Date) -> Option<Vec<u8>> {
