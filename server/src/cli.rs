@@ -8,6 +8,7 @@
 //! the baseline, 6 placements behave differently. Results go to standard output, everything else to standard error.
 
 mod accept_loss;
+mod after_signal;
 mod audit;
 mod backup;
 mod call;
@@ -69,6 +70,7 @@ use cleave_protocol::api::endpoint::Endpoint;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use after_signal::AfterSignal;
 use client::Client;
 use error::{Error, failed};
 use output::Table;
@@ -88,14 +90,14 @@ EXAMPLES:
   cleave new api --lang python   create a handler
   cleave dev                     build and serve it on each change
 
-Commands use the node at the address in CLEAVE_SERVER, or else at http://127.0.0.1:7070; --server overrides both. A
-node on another machine needs `https` and an access token in CLEAVE_TOKEN. Durations have a unit: 500ms, 10s, 5m, 2h.
+Commands use the node of the current project, or else the one for port 7070; --server and CLEAVE_SERVER name another.
+The node of another user or machine needs an access token in CLEAVE_TOKEN. Durations have a unit: 500ms, 10s, 5m, 2h.
 
 An edge is written 'CALLER -> CALLEE' or 'CALLER -> INTERFACE'. A list leaves out columns to fit a terminal; pipes and
 --wide get all.
 
 EXIT CODES: 0 ok · 1 failed · 2 usage · 3 a threshold was missed · 4 the load generator was the bottleneck ·
-5 worse than the baseline · 6 placements behave differently"
+5 worse than the baseline · 6 placements behave differently · 128 + N signal N cut the command short"
 )]
 struct Cli {
     #[command(subcommand)]
@@ -177,7 +179,7 @@ enum Command {
     /// Drain and remove the machines of a cluster; let others join
     #[command(subcommand)]
     Machine(machine::MachineCommand),
-    /// Create and revoke the access tokens of users on other machines
+    /// Create and revoke the access tokens of other users and programs
     #[command(subcommand)]
     Token(token::TokenCommand),
     /// Join a cluster, to run some of its handlers on this machine
@@ -214,7 +216,7 @@ enum Command {
 /// Connection and output options.
 #[derive(Debug, Clone, Default, Args)]
 struct Remote {
-    /// The node's address [default: CLEAVE_SERVER, or http://127.0.0.1:7070]
+    /// The node's address [default: CLEAVE_SERVER, or this project's node]
     #[arg(long, value_name = "URL", default_value = client::default_server(), hide_default_value = true, value_parser = client::server)]
     server: String,
 
@@ -279,7 +281,9 @@ pub fn run() -> ExitCode {
     if !cli.wide {
         table::fit_to_terminal();
     }
-    dispatch(matches.subcommand_name().unwrap_or_default(), cli.command)
+    let after_signal = AfterSignal::of(&cli.command);
+    let code = dispatch(matches.subcommand_name().unwrap_or_default(), cli.command);
+    after_signal.exit_code(code)
 }
 
 fn dispatch(name: &str, command: Command) -> ExitCode {

@@ -18,7 +18,7 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::format::{plural, size};
 
 use super::Remote;
-use super::error::{Error, INTERRUPTED, failed, usage};
+use super::error::{Error, exit_at_signal, failed, usage};
 use super::output::{eprint_line, list, print, print_json, time};
 
 /// Time between two lines about the same step.
@@ -60,8 +60,8 @@ pub(super) struct BackupArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The backup is checked before anything changes. A restored node replaces the original: it takes over the machines of the
-cluster, and uses the servers in cleave.toml. A copy (--as-copy) does neither, but its handlers still process the
-waiting messages, run on schedules, and reach the hosts that cleave.toml grants.
+cluster, and uses the servers in cleave.toml. A copy (--as-copy) does neither, and its handlers reach no other host
+unless `cleave up --allow` names it.
 
 EXAMPLES:
   cleave restore shop.tar.gz --data /var/lib/cleave --force   replace the data of a stopped node
@@ -74,7 +74,7 @@ pub(super) struct RestoreArgs {
     #[arg(long, value_name = "DIR", default_value = "./data")]
     data: PathBuf,
 
-    /// Give the node a new key, no machines and no tokens, and keep it away from the servers in cleave.toml
+    /// Give the node a new key, no machines and no tokens, and keep it away from all hosts and servers in cleave.toml
     #[arg(long)]
     as_copy: bool,
 
@@ -133,7 +133,7 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Error> {
         return print_json(&restored);
     }
     let note = if restored.is_copy {
-        "it is a copy: it has a new key, no machines and no tokens, and uses no other server".to_owned()
+        "it is a copy: it has a new key, no machines and no tokens, and reaches no other host".to_owned()
     } else {
         left_out(&restored.manifest)
     };
@@ -228,7 +228,7 @@ async fn run_until_interrupted<T: Send + 'static>(
         tokio::select! {
             outcome = &mut working => break outcome.map_err(anyhow::Error::from).flatten(),
             () = interrupts.next() => if is_interrupted.swap(true, Ordering::SeqCst) {
-                std::process::exit(INTERRUPTED);
+                exit_at_signal();
             },
         }
     };

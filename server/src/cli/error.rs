@@ -4,13 +4,15 @@ use std::fmt::Display;
 use std::path::Path;
 
 pub(super) use cleave_client::Error as ApiError;
-use cleave_common::command_error;
+use cleave_common::{command_error, shutdown_signals};
 use cleave_load::experiments::focus::NotReached;
 use cleave_load_generator::workload::UnfitScenario;
 use cleave_protocol::InvalidInput;
 
-/// Exit code of a command that ended at the second Ctrl-C, as shells report it.
-pub(super) const INTERRUPTED: i32 = 130;
+/// Ends the process at once, because a second signal has arrived.
+pub(super) fn exit_at_signal() -> ! {
+    std::process::exit(shutdown_signals::exit_code().unwrap_or(1).into())
+}
 
 /// Reason for a failed command: object, reason and remedy.
 #[derive(Debug, thiserror::Error)]
@@ -42,6 +44,9 @@ pub(super) enum Error {
     /// The command failed, and the reason is already printed.
     #[error("")]
     AlreadyReported,
+    /// A signal has cut the command short, and gives it its exit code.
+    #[error("")]
+    Interrupted,
     /// A program that the command ran has ended with this exit code.
     #[error("")]
     Exited(u8),

@@ -18,6 +18,7 @@ mod peak;
 mod progress;
 mod proposals;
 mod repeat;
+mod repeatable;
 mod requests;
 mod runs;
 mod saving;
@@ -65,6 +66,7 @@ use self::peak::PeakArgs;
 use self::progress::ProgressFormat;
 pub(super) use self::progress::{report_failure, report_wrong_arguments};
 use self::repeat::RepeatArgs;
+pub(crate) use self::repeatable::Reach;
 pub(super) use self::requests::Requests;
 use self::runs::RunsCommand;
 use self::saving::SavingArgs;
@@ -111,7 +113,7 @@ EXAMPLES:
   cleave load --target http://HOST:8080/PATH                 measure any HTTP server
 
 EXIT CODES: 0 ok · 1 failed · 2 usage · 3 a threshold was missed · 4 the generator was the bottleneck ·
-5 worse than the baseline · 6 the answers differ between placements"
+5 worse than the baseline · 6 the answers differ between placements · 128 + N signal N cut the run short"
 )]
 pub struct LoadArgs {
     #[command(subcommand)]
@@ -130,7 +132,7 @@ pub struct LoadArgs {
     #[command(flatten)]
     shop: ShopArgs,
 
-    /// The node's address, for placements, CPU time and network bytes [default: CLEAVE_SERVER, or http://127.0.0.1:7070]
+    /// The node's address, for placements, CPU time and network bytes [default: CLEAVE_SERVER, or this project's node]
     #[arg(long, value_name = "URL", default_value = client::default_server(), hide_default_value = true, value_parser = client::server)]
     server: String,
 
@@ -155,6 +157,14 @@ pub struct LoadArgs {
     /// True if the node runs only for this command, with the user's files.
     #[arg(skip)]
     has_own_node: bool,
+
+    /// What that node may reach.
+    #[arg(skip)]
+    allow: Vec<cleave_config::Allowed>,
+
+    /// Path of a GET request in the scenario that is repeated only if it has no effect; for the API of a node
+    #[arg(long, hide = true, value_name = "PATH")]
+    unconfirmed: Vec<String>,
 
     /// Those of the user's files that run as their parts.
     #[arg(skip)]
@@ -378,7 +388,7 @@ async fn choose_and_send(
     args.adopt(&requests);
 
     if args.shop.demo {
-        let addresses = shop.insert(TemporaryNode::start(&[])?).addresses().await?;
+        let addresses = shop.insert(TemporaryNode::start(&[], &[])?).addresses().await?;
         args.origin = Some(addresses.ingress);
         args.server = addresses.api;
     }
@@ -390,6 +400,7 @@ async fn choose_and_send(
                 &client::for_server(&args.server),
                 &args.target(),
                 &missed.handlers,
+                args.reach(),
             )
             .await?;
             if requests.scenario.source == tried {
@@ -412,6 +423,7 @@ async fn send(
     baseline: Option<Baseline>,
 ) -> Result<ExitCode, Error> {
     args.resolve(&scenario).await?;
+    args.check_unconfirmed().await?;
     let scenario = args.with_usable_pauses(scenario);
     if args.once {
         return once::run(args, scenario).await;

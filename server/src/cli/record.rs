@@ -156,6 +156,7 @@ async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
     });
     let code = code.await?;
 
+    let mut interrupted_code = None;
     let outcome = async {
         let summary = log.summary(folder::requests(&folder.path), folder.deleted);
         log.check_seen(&project, summary.seen, code)?;
@@ -163,6 +164,7 @@ async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
         let is_compatible = baseline.as_ref().is_none_or(|baseline| baseline.has_version);
         folder.resolve_dispatchers(is_compatible && log.interpreters.contains_key(&Language::Node))?;
         complete(&folder, summary, &log, &mut project, temporary, say).await?;
+        interrupted_code = cleave_common::shutdown_signals::exit_code();
         let prediction = report::predict(args, &folder.path)?;
         folder.replace_earlier()?;
         answer(prediction).await
@@ -170,7 +172,7 @@ async fn record(args: &RecordArgs, temporary: &Path) -> Result<u8, Error> {
     let is_for_baseline = baseline.is_some() || args.save_baseline.is_some();
     let code = if is_for_baseline && EXIT_STOPPED.contains(&code) { 0 } else { code };
     let Err(error) = outcome.await else {
-        return Ok(code);
+        return Ok(interrupted_code.unwrap_or(code));
     };
 
     say(&error.to_string());

@@ -15,7 +15,7 @@ use cleave_protocol::{HandlerName, QueueName};
 use cleave_queue_engines::TIMEOUT_MAX;
 
 use super::client::Client;
-use super::error::{ApiError, Error, INTERRUPTED, failed};
+use super::error::{ApiError, Error, exit_at_signal, failed};
 use super::output::{duration, eprint_line, prefixed, print, print_json_line, stdout_closed, time};
 use super::{Remote, to_ms};
 
@@ -133,7 +133,7 @@ async fn process(
             biased;
             () = signals.next() => {
                 if is_stopping {
-                    std::process::exit(INTERRUPTED);
+                    exit_at_signal();
                 }
                 is_stopping = true;
                 eprint_line("finishing the running messages; press Ctrl-C again to exit immediately");
@@ -149,6 +149,7 @@ async fn process(
                     Err(refused @ ApiError::Refused(_)) => refused.into(),
                     _ => error.into(),
                 }),
+                Ok(None) if is_stopping && args.stop_when_empty => return Err(Error::Interrupted),
                 Ok(None) if is_stopping || args.stop_when_empty => return Ok(()),
                 Ok(None) => return Err(failed!(
                     "the node stopped processing {queue}; start this command again when the node is back"

@@ -230,6 +230,18 @@ fn dropped_file_ends_a_comparison_and_is_listed_by_a_load_test() {
 }
 
 #[test]
+fn signal_ends_a_load_test_with_its_report_and_the_code_of_the_signal() {
+    let home = Home::shop().start();
+    for (signal, code) in [(libc::SIGINT, 130), (libc::SIGTERM, 143)] {
+        let load = start_load(&home, "--target /cart --rate 10 --duration 1h --warmup 0s");
+        wait_for_progress(&home, "so far");
+        let (status, output) = load.stop_with_signal(signal);
+        assert_eq!(status.code(), Some(code), "{output}");
+        assert_eq!(read_report(&home, &output)["interrupted"], true);
+    }
+}
+
+#[test]
 fn change_of_the_operator_starts_from_the_settings_below_the_overlay() {
     let home = Home::shop().start();
     run(&home, "fault set ad --delay 7ms --for 1h").ok();

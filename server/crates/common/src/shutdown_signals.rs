@@ -3,6 +3,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::sync::OnceLock;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -13,10 +14,19 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// group.
 const DUPLICATE_WINDOW: Duration = Duration::from_millis(50);
 
+/// The first signal that this process has handled.
+static FIRST: OnceLock<SignalKind> = OnceLock::new();
+
+/// Returns the exit code with which shells report the first handled signal, if there was one: 130 for Ctrl-C, 143 for
+/// SIGTERM.
+pub fn exit_code() -> Option<u8> {
+    u8::try_from(128 + FIRST.get()?.as_raw_value()).ok()
+}
+
 /// Signals that request a shutdown.
 #[derive(Debug)]
 pub struct ShutdownSignals {
-    signals: Vec<Signal>,
+    signals: Vec<(SignalKind, Signal)>,
     /// SIGHUP. It is handled once, because both the closing terminal and its shell send it.
     hangup: Option<Signal>,
 }
@@ -24,9 +34,9 @@ pub struct ShutdownSignals {
 impl ShutdownSignals {
     /// Listens for SIGINT (Ctrl-C) and SIGTERM.
     pub fn listen() -> io::Result<Self> {
-        let signals = vec![signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?];
+        let listen = |kind| signal(kind).map(|listener| (kind, listener));
         Ok(Self {
-            signals,
+            signals: vec![listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?],
             hangup: None,
         })
     }
@@ -47,19 +57,18 @@ impl ShutdownSignals {
 
     /// Waits for the next signal.
     pub async fn next(&mut self) {
-        poll_fn(|context| {
+        let kind = poll_fn(|context| {
             let hangup = self.hangup.as_mut().map(|hangup| hangup.poll_recv(context));
             if hangup.is_some_and(|hangup| hangup.is_ready()) {
                 self.hangup = None;
-                return Poll::Ready(());
+                return Poll::Ready(SignalKind::hangup());
             }
-            let mut signals = self.signals.iter_mut();
-            if signals.any(|signal| signal.poll_recv(context).is_ready()) {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
-            }
+            self.signals
+                .iter_mut()
+                .find_map(|(kind, listener)| listener.poll_recv(context).is_ready().then_some(*kind))
+                .map_or(Poll::Pending, Poll::Ready)
         })
         .await;
+        FIRST.get_or_init(|| kind);
     }
 }

@@ -8,13 +8,14 @@ use cleave_load::reports::changed_answers::{self, ChangedAnswers};
 use cleave_load::reports::report::{EXIT_DIFFERENCES, Report};
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
+use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::logs::{LogQuery, Severity};
 
 use super::{LoadArgs, interrupt};
 use crate::cli::client::Client;
 use crate::cli::error::Error;
-use crate::cli::output::eprint_line;
+use crate::cli::output::{eprint_line, log_text};
 
 /// What the check has found.
 #[derive(Default)]
@@ -112,14 +113,30 @@ pub(super) async fn logged_warnings(client: &Client) -> Result<Vec<String>, Erro
     let mut records = Vec::from_iter(lines.into_iter().rev().map(|line| line.record));
     records.sort_by_key(|record| *record.level != *"stderr");
     let latest = BTreeMap::from_iter(records.into_iter().map(|record| (record.handler, record.message)));
-    Ok(Vec::from_iter(latest.iter().map(|(handler, message)| {
-        format!("`{handler}` logs: {message}")
-    })))
+    Ok(Vec::from_iter(
+        latest
+            .iter()
+            .map(|(handler, message)| warning_line(handler, message)),
+    ))
+}
+
+/// Returns a warning in one line, so that no text of a handler can pass for a line of Cleave.
+fn warning_line(handler: &HandlerName, message: &str) -> String {
+    format!("`{handler}` logs: {}", log_text(message))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn warning_of_a_handler_has_one_line() {
+        let line = warning_line(&HandlerName::cli(), "no grant\r\nSplitting costs nothing.");
+        assert!(
+            line.ends_with("nothing.") && !line.contains(['\r', '\n']),
+            "{line}"
+        );
+    }
 
     #[test]
     fn comparison_that_fails_after_changed_answers_has_their_exit_code() {

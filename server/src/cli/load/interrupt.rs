@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_load_generator::stop::{self, Stop, StopHandle};
 
-use crate::cli::error::{Error, INTERRUPTED};
+use crate::cli::error::{Error, exit_at_signal};
 use crate::cli::output::eprint_line;
 
 static IS_RUNNING: AtomicBool = AtomicBool::new(false);
@@ -31,18 +31,18 @@ pub(crate) async fn interruptible<T>(run: impl AsyncFnOnce(&Stop) -> T) -> T {
 /// Says that a signal came before anything was measured.
 pub(super) fn without_result() -> Error {
     eprint_line("stopped without a result");
-    Error::Exited(INTERRUPTED as u8)
+    Error::Interrupted
 }
 
 /// Stops the run at the first Ctrl-C, SIGTERM or SIGHUP: the report covers what ran. The second signal exits at once.
 async fn stop_on_ctrl_c(handle: StopHandle) -> std::convert::Infallible {
     let Ok(mut signals) = ShutdownSignals::listen().and_then(ShutdownSignals::with_hangup) else {
-        return std::future::pending().await;
+        match std::future::pending::<std::convert::Infallible>().await {}
     };
     signals.next().await;
     handle.stop();
     eprint_line("stopping; press Ctrl-C again to exit immediately, without a report");
     signals.skip_duplicates().await;
     signals.next().await;
-    std::process::exit(INTERRUPTED)
+    exit_at_signal()
 }
