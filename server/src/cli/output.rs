@@ -26,12 +26,12 @@ use super::error::{Error, failed};
 
 /// Writes text to standard output.
 pub(super) fn print(text: &str) -> Result<(), Error> {
-    write(&escape_lines(text))
+    write(escape_lines(text).as_bytes())
 }
 
 /// Writes serialized JSON to standard output.
 pub(super) fn print_json_text(json: &str) -> Result<(), Error> {
-    write(&escape_json(json))
+    write(escape_json(json).as_bytes())
 }
 
 /// Writes a value as indented JSON to standard output.
@@ -46,10 +46,10 @@ pub(super) fn print_json_line(value: &impl Serialize) -> Result<(), Error> {
     print_json_text(&format!("{json}\n"))
 }
 
-/// Writes to standard output. A closed pipe, as with `| head`, is not an error.
-fn write(text: &str) -> Result<(), Error> {
+/// Writes bytes to standard output as they are. A closed pipe, as with `| head`, is not an error.
+pub(super) fn write(bytes: &[u8]) -> Result<(), Error> {
     let mut stdout = std::io::stdout().lock();
-    let written = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
+    let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
     match written {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         written => written.map_err(|error| failed!("cannot write to standard output: {error}")),

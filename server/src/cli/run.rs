@@ -1,24 +1,26 @@
 //! `cleave run`: runs a program on the node, and prints what it prints while it runs.
 //!
-//! The exit code is that of the program. Its output is stored as log lines, so it is also available later.
+//! The exit code is that of the program. A file or a pipe gets its output byte for byte, a terminal gets it escaped.
 
+use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
-use std::pin::pin;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use cleave_call::telemetry::new_trace_id;
+use cleave_common::text::escape_lines;
 use cleave_protocol::HandlerName;
-use cleave_protocol::api::calls::CallRequest;
+use cleave_protocol::api::calls::{CallRequest, RunEvent};
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::logs::LogLine;
+use cleave_protocol::readable::without_colours;
 use serde_json::json;
 
-use super::error::{ApiError, Error};
+use super::error::{ApiError, Error, failed};
 use super::logs::{POLL_INTERVAL, Tail};
-use super::output::{eprint_line, print, print_json};
+use super::output::{self, eprint_line, print_json};
 use super::{Remote, input, to_ms};
 
 /// Maximum time until the last lines of another process are stored.
@@ -73,40 +75,49 @@ pub(super) async fn run(args: &RunArgs) -> Result<(), Error> {
         sampled: None,
         trace_id: Some(trace_id),
     };
-    let call = endpoints::call(&format!("{}@wasi:cli/run", args.handler), "run");
     let logs = endpoints::LOGS
         .with("trace", trace_id)
         .with("handler", &args.handler);
     let mut tail = Tail::start(&client, logs).await?;
-    let mut lines = Vec::new();
-    let mut take = |new: Vec<LogLine>| {
-        if args.remote.json {
-            lines.extend(new);
-            return Ok(());
+    let mut events = client
+        .stream(&endpoints::RUN_PROGRAM.at(&args.handler), &request)
+        .await?;
+
+    let mut printer = Printer::new(args.remote.json);
+    let mut polls = tokio::time::interval(POLL_INTERVAL);
+    polls.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let outcome = loop {
+        let event = tokio::select! {
+            event = events.next_line() => event?,
+            _ = polls.tick() => {
+                tail.read(|lines| printer.log(lines)).await?;
+                continue;
+            }
+        };
+        match event {
+            Some(RunEvent::Stdout { base64 }) => printer.stdout.add(&base64)?,
+            Some(RunEvent::Stderr { base64 }) => printer.stderr.add(&base64)?,
+            Some(RunEvent::Ended {
+                exit_code,
+                duration_ns,
+                ..
+            }) => break Ok((exit_code, duration_ns)),
+            Some(RunEvent::Failed { problem }) => break Err(ApiError::Refused(problem)),
+            None => return Err(failed!("the node stopped before `{}` had ended", args.handler)),
         }
-        new.iter().try_for_each(print_line)
     };
-    let patient = client.waiting(args.timeout);
-    let mut call = pin!(patient.send(&call, &request));
-    let reply = loop {
-        tokio::select! {
-            biased;
-            reply = &mut call => break reply,
-            () = tokio::time::sleep(POLL_INTERVAL) => tail.read(&mut take).await?,
-        }
-    };
-    if !matches!(reply, Err(ApiError::NotRunning { .. })) {
-        tokio::time::sleep(LAST_LINES_DELAY).await;
-        tail.read(take).await?;
-    }
-    let reply = reply?;
-    let code = reply.result.get("err").and_then(serde_json::Value::as_u64);
-    let code = u8::try_from(code.unwrap_or_default()).unwrap_or(u8::MAX);
-    if args.remote.json {
+
+    tokio::time::sleep(LAST_LINES_DELAY).await;
+    tail.read(|lines| printer.log(lines)).await?;
+    let (code, duration_ns) = outcome?;
+    let code = u8::try_from(code).unwrap_or(u8::MAX);
+    if let Some(lines) = printer.lines {
         print_json(&json!({
             "exit_code": code,
-            "trace_id": reply.trace_id,
-            "duration_ns": reply.duration_ns,
+            "trace_id": trace_id,
+            "duration_ns": duration_ns,
+            "stdout": { "base64": STANDARD.encode(printer.stdout.kept) },
+            "stderr": { "base64": STANDARD.encode(printer.stderr.kept) },
             "lines": lines,
         }))?;
     }
@@ -116,12 +127,92 @@ pub(super) async fn run(args: &RunArgs) -> Result<(), Error> {
     }
 }
 
-/// Prints a line on the stream to which the program has written it. Log lines go to standard error.
-fn print_line(line: &LogLine) -> Result<(), Error> {
-    let record = &line.record;
-    if &*record.level == "stdout" {
-        return print(&format!("{}\n", record.message));
+/// Prints what a program writes and logs, or keeps it for the JSON.
+struct Printer {
+    stdout: Stream,
+    stderr: Stream,
+    /// The log lines, if they are kept.
+    lines: Option<Vec<LogLine>>,
+}
+
+impl Printer {
+    fn new(is_json: bool) -> Self {
+        let stream = |is_terminal, write| Stream {
+            form: match (is_json, is_terminal) {
+                (true, _) => Form::Kept,
+                (false, true) => Form::Escaped,
+                (false, false) => Form::Exact,
+            },
+            write,
+            kept: Vec::new(),
+        };
+        Self {
+            stdout: stream(std::io::stdout().is_terminal(), output::write as Write),
+            stderr: stream(std::io::stderr().is_terminal(), write_stderr),
+            lines: is_json.then(Vec::new),
+        }
     }
-    eprint_line(&record.message);
-    Ok(())
+
+    /// Prints the lines that are not from the two streams to standard error.
+    #[expect(clippy::unnecessary_wraps, reason = "`Tail` takes functions that can fail")]
+    fn log(&mut self, lines: Vec<LogLine>) -> Result<(), Error> {
+        match &mut self.lines {
+            Some(kept) => kept.extend(lines),
+            None => lines
+                .iter()
+                .filter(|line| !matches!(&*line.record.level, "stdout" | "stderr"))
+                .for_each(|line| eprint_line(&line.record.message)),
+        }
+        Ok(())
+    }
+}
+
+type Write = fn(&[u8]) -> Result<(), Error>;
+
+/// One output stream of the program.
+struct Stream {
+    form: Form,
+    write: Write,
+    /// The bytes that were not written.
+    kept: Vec<u8>,
+}
+
+/// What becomes of the bytes of a stream.
+enum Form {
+    Exact,
+    /// Text that cannot control a terminal.
+    Escaped,
+    Kept,
+}
+
+impl Stream {
+    fn add(&mut self, base64: &str) -> Result<(), Error> {
+        STANDARD
+            .decode_vec(base64, &mut self.kept)
+            .map_err(|error| failed!("the node has sent malformed output: {error}"))?;
+        match self.form {
+            Form::Exact => (self.write)(&std::mem::take(&mut self.kept)),
+            Form::Escaped => {
+                // The rest of a character can follow.
+                let unfinished = self
+                    .kept
+                    .utf8_chunks()
+                    .last()
+                    .map_or(0, |chunk| chunk.invalid().len());
+                let finished = self.kept.drain(..self.kept.len() - unfinished);
+                let text = String::from_utf8_lossy(finished.as_slice());
+                (self.write)(escape_lines(&without_colours(&text)).as_bytes())
+            }
+            Form::Kept => Ok(()),
+        }
+    }
+}
+
+fn write_stderr(bytes: &[u8]) -> Result<(), Error> {
+    std::io::stderr()
+        .write_all(bytes)
+        .or_else(|error| match error.kind() {
+            std::io::ErrorKind::BrokenPipe => Ok(()),
+            _ => Err(failed!("cannot write to standard error: {error}")),
+        })
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use cleave_api::ProgramOutputs;
 use cleave_broker::queue::{QueueDispatch, QueueEdge};
 use cleave_broker::state::StateDispatch;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, ReplyFuture};
@@ -30,6 +31,7 @@ pub(super) struct Services {
     /// The callee of queued edges.
     queue_name: HandlerName,
     pub(super) websockets: Arc<WebsocketService>,
+    pub(super) program_outputs: Arc<ProgramOutputs>,
     pub(super) settings: Arc<SettingsDispatch>,
     pub(super) queue: Arc<QueueDispatch>,
     pub(super) owners: FileOwners,
@@ -45,12 +47,17 @@ impl Services {
         let queue = Arc::new(queue);
         let settings = Arc::new(settings);
         let websockets = Arc::new(WebsocketService::new(config.websocket, recorder()));
+        let program_outputs = Arc::new(ProgramOutputs::default());
         let services: Vec<(_, Dispatcher)> = vec![
             (builtin::state::INTERFACE, Arc::new(state)),
             (blobs::INTERFACE, Arc::new(blobs)),
             (builtin::settings::INTERFACE, Arc::clone(&settings) as _),
             (builtin::queue::INTERFACE, Arc::clone(&queue) as _),
             (builtin::websocket::INTERFACE, Arc::clone(&websockets) as _),
+            (
+                builtin::program::OUTPUT_INTERFACE,
+                Arc::clone(&program_outputs) as _,
+            ),
         ];
         let is_started =
             |path: FunctionPath| services.iter().any(|(name, _)| *name == path.interface.as_str());
@@ -63,6 +70,7 @@ impl Services {
             queued_edges: Arc::new(QueueEdge::new(stores.queues.clone(), recorder())),
             queue_name: HandlerName::queue(),
             websockets,
+            program_outputs,
             settings,
             queue,
             owners: FileOwners::default(),

@@ -31,7 +31,7 @@ use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::history::{History as PastHour, PlacementSnapshot};
 use cleave_protocol::api::nodes::Node;
 use cleave_protocol::api::placement::PlacementStatus;
-use cleave_protocol::builtin::settings;
+use cleave_protocol::builtin::{program, settings};
 use cleave_protocol::control::{EdgeMetrics, Routes};
 use cleave_protocol::{HandlerName, InterfaceName, NodeName, Transport, edge_name, http_call};
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -160,8 +160,8 @@ impl Edges {
         if let Some(counters) = self.counters.read().get(key) {
             return Arc::clone(counters);
         }
-        // Nodes load the settings of a handler before it runs, so these calls are not its own.
-        if key.interface.as_str() == settings::INTERFACE {
+        // Nodes load the settings of a handler and pass on its output, so these calls are not its own.
+        if [settings::INTERFACE, program::OUTPUT_INTERFACE].contains(&key.interface.as_str()) {
             return Arc::new(EdgeCounters::new());
         }
         let mut all = self.counters.write();

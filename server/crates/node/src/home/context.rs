@@ -65,9 +65,11 @@ impl Home {
             consumers: self.consumers.clone(),
             home: Arc::clone(self) as _,
             machines: self.machines.clone().map(|machines| machines as _),
-            access: self.access.get().cloned(),
+            access: Arc::clone(&self.access),
             otlp: Arc::clone(&self.otlp.receiver),
             websockets: Arc::clone(&self.websockets),
+            program_outputs: Arc::clone(&self.program_outputs),
+            tasks: self.listener_tasks.clone(),
         })
     }
 }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::problem::Problem;
 use crate::name::HandlerName;
 use crate::trace::{SpanId, TraceId};
 
@@ -39,6 +40,25 @@ pub struct CallReply {
     /// Trace of the call. It is recorded unless `sampled` is `false`.
     pub trace_id: TraceId,
     pub duration_ns: u64,
+}
+
+/// A line in the response of `handlers/{name}/runs`. The last one is `ended` or `failed`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case", tag = "event")]
+pub enum RunEvent {
+    /// The program has written these bytes to its standard output.
+    Stdout { base64: String },
+    /// The same for its standard error, without secrets.
+    Stderr { base64: String },
+    /// The program has ended.
+    Ended {
+        exit_code: u32,
+        trace_id: TraceId,
+        duration_ns: u64,
+    },
+    /// It could not start, has trapped, or was too slow.
+    Failed { problem: Box<Problem> },
 }
 
 /// `call/{interface}/{function}/recorded`: a call with recorded arguments.

@@ -1,7 +1,8 @@
-//! `wasi:cli/run` as a call: the input and the exit code of a program, with their encoding.
+//! `wasi:cli/run` as a call: the input, the output and the exit code of a program, with their encoding.
 //!
 //! In WIT, the function has no parameters, because programs get their arguments from the host. So the call has them, and
-//! the runtime provides them to the instance.
+//! the runtime provides them to the instance. While the program runs, the runtime sends its output to home with calls of
+//! [`write_output`].
 
 use bytes::Bytes;
 
@@ -13,6 +14,15 @@ use crate::value::{Reader, Value, ValueError};
 pub const RUN: &str = "wasi:cli/run@0.2.0";
 /// The same in WASI 0.3, where the function is async.
 const ASYNC_RUN: &str = "wasi:cli/run@0.3.0";
+/// Name of the built-in interface that takes the output of programs. It has no WIT, because no guest calls it.
+pub const OUTPUT_INTERFACE: &str = "cleave:state/program-output@0.1.0";
+
+/// Returns the function of [`OUTPUT_INTERFACE`]. Its argument is a list of [`OutputChunk`], and the trace of its call names
+/// the run. Its result is false if nobody reads the output.
+pub fn write_output() -> FunctionPath {
+    let interface = InterfaceName::parse(OUTPUT_INTERFACE).expect("the constant is an interface name");
+    FunctionPath::new(interface, "write")
+}
 
 /// Returns the function of [`RUN`].
 pub fn run() -> FunctionPath {
@@ -62,6 +72,16 @@ impl ProgramInput {
         Self::from_bytes(args)
     }
 }
+
+/// Bytes that a program has written to one of its streams.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OutputChunk {
+    /// True for standard error, false for standard output.
+    pub is_stderr: bool,
+    pub bytes: Bytes,
+}
+
+impl_value!(record OutputChunk { is_stderr, bytes });
 
 /// Encodes the result of [`run`]: nothing for exit code 0, or else the code.
 pub fn encode_exit_code(code: u32) -> Bytes {

@@ -3,25 +3,25 @@
 //! So the output of a call is visible while it runs, and that of an instance that does not start. Long lines are split,
 //! but not within a secret, because its parts would not be found. At the end of a call, unfinished lines are complete.
 //!
-//! The standard output of a program is its result. So it keeps its blank lines, and gets a warning if it is changed.
+//! The output of a program also goes to its [`OutputPipe`], unchanged.
 
-use std::borrow::Cow;
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use cleave_protocol::TraceContext;
-use cleave_protocol::builtin::program::is_run;
 use cleave_protocol::span::LOG_BYTES_MAX;
 use parking_lot::Mutex;
 use tokio::io::AsyncWrite;
 use wasmtime_wasi::async_trait;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
-use wasmtime_wasi::p2::{OutputStream, Pollable, StreamResult};
+use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
+use super::OutputPipe;
 use crate::line_recorder::{LineRecorder, SpanLogs};
 use crate::store_state::CallName;
 
@@ -37,6 +37,8 @@ struct Output {
     state: Mutex<OutputState>,
     /// True if the current call has printed something. A call without output takes no lock.
     has_output: AtomicBool,
+    /// The pipe of the program. An instance runs at most one.
+    pipe: OnceLock<Arc<OutputPipe>>,
 }
 
 struct OutputState {
@@ -48,8 +50,6 @@ struct OutputState {
     stdout: Vec<u8>,
     stderr: Vec<u8>,
     printed: PrintedLines,
-    /// True after the warning that the output of a program is changed.
-    has_warned: bool,
 }
 
 /// The lines that a call has printed.
@@ -72,10 +72,15 @@ impl Stdio {
                 stdout: Vec::new(),
                 stderr: Vec::new(),
                 printed: PrintedLines::default(),
-                has_warned: false,
             }),
             has_output: AtomicBool::new(false),
+            pipe: OnceLock::new(),
         }))
+    }
+
+    /// Copies all further output to the pipe of a program.
+    pub(crate) fn copy_to(&self, pipe: &Arc<OutputPipe>) {
+        self.0.pipe.get_or_init(|| Arc::clone(pipe));
     }
 
     pub(crate) fn stdout(&self) -> PrintStream {
@@ -158,7 +163,6 @@ impl OutputState {
                 while rest.len() > length_max {
                     let start;
                     (start, rest) = rest.split_at(char_boundary(rest, LOG_BYTES_MAX));
-                    self.warn_of_change(kind);
                     self.record(kind, start);
                 }
                 line = rest.to_vec();
@@ -171,34 +175,13 @@ impl OutputState {
         *self.unfinished(kind) = line;
     }
 
-    fn is_result_of_program(&self, kind: StreamKind) -> bool {
-        matches!((kind, &self.name), (StreamKind::Stdout, CallName::Function(called)) if is_run(&called.interface))
-    }
-
-    fn warn_of_change(&mut self, kind: StreamKind) {
-        if !self.is_result_of_program(kind) || std::mem::replace(&mut self.has_warned, true) {
-            return;
-        }
-        let message = format!(
-            "the output of this program is changed, because a log line is text of at most {LOG_BYTES_MAX} bytes; let it \
-             write to a file in its `data_folder`"
-        );
-        let log = self.recorder.record("warn", &message, &self.name, &self.trace);
-        self.printed.logs.push(log);
-    }
-
-    /// Records a line. A blank one is recorded only for a program.
+    /// Records a line, unless it is blank.
     fn record(&mut self, kind: StreamKind, line: &[u8]) {
         let text = String::from_utf8_lossy(line);
-        if matches!(text, Cow::Owned(_)) || text.contains('\0') {
-            self.warn_of_change(kind);
-        }
-
         let text = cleave_protocol::readable::without_colours(&text);
         let text = self.recorder.settings.redact(&text);
-        let is_result = self.is_result_of_program(kind);
-        let text = if is_result { text.trim_end_matches(['\r', '\n']) } else { text.trim_end() };
-        if text.is_empty() && !is_result {
+        let text = text.trim_end();
+        if text.is_empty() {
             return;
         }
         let level = match kind {
@@ -232,12 +215,25 @@ pub(crate) struct PrintStream {
 }
 
 impl PrintStream {
-    fn print(&self, bytes: &[u8]) {
+    /// Returns false if a program has written more than was permitted.
+    fn print(&self, bytes: &[u8]) -> bool {
         let mut state = self.output.state.lock();
         self.output.has_output.store(true, Ordering::Release);
         for bytes in bytes.chunks(WRITE_BYTES_MAX) {
             state.write(self.kind, bytes);
         }
+
+        let is_stderr = matches!(self.kind, StreamKind::Stderr);
+        self.output
+            .pipe
+            .get()
+            .is_none_or(|pipe| pipe.write(is_stderr, bytes))
+    }
+
+    /// Only a program has to wait, for the reader of its pipe.
+    fn poll_room(&self, context: &Context<'_>) -> Poll<()> {
+        let pipe = self.output.pipe.get();
+        pipe.map_or(Poll::Ready(()), |pipe| pipe.poll_room(context))
     }
 }
 
@@ -257,17 +253,24 @@ impl StdoutStream for PrintStream {
     }
 }
 
-/// Writing never waits, so that a line is recorded before the guest can trap.
 #[async_trait]
 impl Pollable for PrintStream {
-    async fn ready(&mut self) {}
+    async fn ready(&mut self) {
+        poll_fn(|context| self.poll_room(context)).await;
+    }
 }
 
+/// A write is recorded at once, before the guest can trap.
 #[async_trait]
 impl OutputStream for PrintStream {
     fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
-        self.print(&bytes);
-        Ok(())
+        if self.print(&bytes) {
+            Ok(())
+        } else {
+            Err(StreamError::trap(
+                "it writes more than `check-write` has permitted",
+            ))
+        }
     }
 
     fn flush(&mut self) -> StreamResult<()> {
@@ -275,12 +278,19 @@ impl OutputStream for PrintStream {
     }
 
     fn check_write(&mut self) -> StreamResult<usize> {
-        Ok(WRITE_BYTES_MAX)
+        let has_room = self.output.pipe.get().is_none_or(|pipe| pipe.has_room());
+        Ok(if has_room { WRITE_BYTES_MAX } else { 0 })
     }
 }
 
 impl AsyncWrite for PrintStream {
-    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<std::io::Result<usize>> {
+        ready!(self.poll_room(context));
+        let bytes = &bytes[..bytes.len().min(WRITE_BYTES_MAX)];
         self.print(bytes);
         Poll::Ready(Ok(bytes.len()))
     }
@@ -322,7 +332,7 @@ mod tests {
         for write_bytes in [1, 7, 1_000, text.len()] {
             text.as_bytes()
                 .chunks(write_bytes)
-                .for_each(|part| stdio.stdout().print(part));
+                .for_each(|part| assert!(stdio.stdout().print(part)));
             stdio.end_call();
             let logged: String = std::iter::from_fn(|| Some(lines.try_recv().ok()?.message)).collect();
             assert!(!logged.contains('Q'), "{logged}");

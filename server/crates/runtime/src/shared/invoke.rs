@@ -40,7 +40,7 @@ pub(crate) async fn call(
     let mut input = None;
     let args = match invocation {
         Invocation::Program(program) => {
-            input = Some(program.input);
+            input = Some(program.io);
             JobArguments::Encoded(Bytes::new())
         }
         Invocation::Message(_, message) => JobArguments::Message(Box::new(message)),

@@ -11,12 +11,10 @@ use http::StatusCode;
 use http::header::{CONTENT_TYPE, LOCATION};
 
 use crate::ApiError;
-use crate::api::AppState;
 use crate::api::extract::{JsonBody, PathParam, QueueItemParam, check_range};
+use crate::api::{AppState, JSON_LINES};
 use crate::work_streams::STREAMS_MAX;
 
-/// Media type of a document with one JSON value per line.
-const JSON_LINES: &str = "application/x-ndjson";
 /// Maximum number of messages that a foreground consumer processes at the same time.
 const CONCURRENCY_MAX: u32 = 128;
 
