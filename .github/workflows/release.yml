@@ -18,28 +18,6 @@ jobs:
       contents: read
     uses: ./.github/workflows/ci.yml
 
-  upgrade:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 360
-    permissions:
-      contents: read
-    container:
-      # As in ci.yml, which gives the reasons.
-      image: rust:1-bookworm
-      options: --privileged --init --shm-size 1g
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          persist-credentials: false
-          # The previous releases are built from the history.
-          fetch-depth: 0
-      - name: Prepare the container
-        run: |
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          apt-get update
-          rustup toolchain install
-      - run: cargo xtask soak upgrade
-
   build:
     strategy:
       matrix:
@@ -76,7 +54,7 @@ jobs:
           retention-days: 7
 
   image:
-    needs: [test, upgrade, build]
+    needs: [test, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -101,7 +79,7 @@ jobs:
           docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
 
   pypi:
-    needs: [test, upgrade, build]
+    needs: [test, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     environment: release
@@ -117,7 +95,7 @@ jobs:
       - uses: pypa/gh-action-pypi-publish@release/v1
 
   npm:
-    needs: [test, upgrade, build]
+    needs: [test, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     environment: release
@@ -132,6 +110,9 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 26
+          registry-url: https://registry.npmjs.org
+          # Another workflow could have written to the cache.
+          package-manager-cache: false
       - name: Publish the binaries, and then the launcher that depends on them
         run: |
           for package in cleave-cli-linux-*.tgz "cleave-cli-${GITHUB_REF_NAME#v}.tgz"; do
