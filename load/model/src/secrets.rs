@@ -1,13 +1,15 @@
 //! Finds the secret values of a scenario, and replaces them in everything that is stored.
 //!
 //! A value is secret if its name says so (`password`, `api_key`), or its place: a header that is not known to be
-//! harmless, a text body, or anything that the setup sends. A variable is secret if it is used in such a place. Files
-//! and environment variables are never stored. A value that is hidden needlessly costs only a `--scenario` for a repeat.
+//! harmless, a text body, or anything that the setup sends. So is a segment of a path that looks like a token. A variable
+//! is secret if it is used in such a place. Files and environment variables are never stored. A value that is hidden
+//! needlessly costs only a `--scenario` for a repeat.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 
+use cleave_protocol::url::looks_like_token;
 use regex::{Captures, Regex};
 use toml::{Table, Value};
 
@@ -255,9 +257,22 @@ impl Found {
         }
     }
 
-    /// Replaces secret parameters in the query of a path. `is_secret` is true if all of them are secret.
+    /// Replaces the tokens among the segments of a path.
+    fn tokens(&mut self, text: &mut String) {
+        let end = text.find('?').unwrap_or(text.len());
+        let mut segments: Vec<String> = text[..end].split('/').map(str::to_owned).collect();
+        for segment in &mut segments {
+            if !segment.contains('{') && looks_like_token(segment) {
+                self.secret_text("path", segment);
+            }
+        }
+        text.replace_range(..end, &segments.join("/"));
+    }
+
+    /// Replaces the tokens of a path, and the secret parameters in its query. `is_secret` is true if all of these are secret.
     fn query(&mut self, text: &mut String, is_secret: bool) {
         self.environment(text);
+        self.tokens(text);
         let Some((path, query)) = text.split_once('?') else {
             return;
         };

@@ -391,7 +391,7 @@ fn failure_without_sampling_is_found_by_its_request_to_another_host_and_by_its_l
     for (host, query) in [
         (
             closed.to_string(),
-            format!(r#"{{ name = "GET {closed}/" && status = error }}"#),
+            format!(r#"{{ name = "GET {closed}" && status = error }}"#),
         ),
         (
             "denied.invalid".to_owned(),

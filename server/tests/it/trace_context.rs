@@ -58,7 +58,7 @@ fn send(home: &Home, plan: &str, flags: &str, baggage: &str) {
 
 #[test]
 #[ignore = "needs components"]
-fn state_and_baggage_travel_through_calls_requests_and_queues() {
+fn state_follows_its_trace_and_baggage_also_passes_queues() {
     let (next, received) = next_service();
     let home = start("all", next);
     let baggage = format!("user=ada,note={}", "x".repeat(8_000));
@@ -77,8 +77,8 @@ fn state_and_baggage_travel_through_calls_requests_and_queues() {
             send(&home, &plan, "01", &baggage);
             let headers = received.recv_timeout(WATCHDOG).unwrap();
             assert_eq!(
-                (&*headers["tracestate"], &headers["baggage"]),
-                (STATE, &baggage),
+                (headers.get("tracestate").map(String::as_str), &headers["baggage"]),
+                ((!plan.contains("job")).then_some(STATE), &baggage),
                 "{placement} {plan}"
             );
             assert_eq!(
@@ -138,6 +138,38 @@ fn other_tools_see_a_request_named_by_its_route_and_never_by_its_path() {
     }
     let offered: Value = home.api.get("/tempo/api/search/tag/rootName/values");
     assert_eq!(offered["tagValues"], json!(["GET", "GET /~api/*"]));
+}
+
+#[test]
+fn exported_request_has_its_scheme_and_no_invented_method() {
+    let home = Home::with(&[]).rules("[traces]\nsampling = \"all\"\n").start();
+    let request = Req::new("PURGE".parse().unwrap(), "/cart").header("x-forwarded-proto", "https");
+    let id = home.ingress.send(request).header("x-trace-id").to_owned();
+
+    let search = format!(
+        "/tempo/api/search?q={}",
+        encode(r#"{ name = "HTTP" && rootName = "HTTP" }"#)
+    );
+    wait_for("the trace", || {
+        let found: Value = home.api.get(&search);
+        (found["traces"][0]["rootTraceName"] == "HTTP")
+            .then_some(())
+            .ok_or_else(|| found.to_string())
+    });
+    let export: Value = home.api.get(&format!("/api/v1/traces/{id}/export"));
+    let resources = export["resourceSpans"].as_array().unwrap().iter();
+    let mut spans = resources.flat_map(|resource| resource["scopeSpans"][0]["spans"].as_array().unwrap());
+    let request = spans.find(|span| span["name"] == "HTTP").unwrap();
+    let attributes = request["attributes"].as_array().unwrap();
+    for (key, expected) in [
+        ("http.request.method", "_OTHER"),
+        ("http.request.method_original", "PURGE"),
+        ("url.scheme", "https"),
+    ] {
+        let values = attributes.iter().filter(|pair| pair["key"] == key);
+        let values: Vec<_> = values.map(|pair| &pair["value"]["stringValue"]).collect();
+        assert_eq!(values, [expected], "{key}");
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@ use cleave_protocol::external::{
     DB_COLLECTION_NAME, DB_OPERATION_NAME, DB_QUERY_TEXT, DB_SYSTEM_NAME, DB_TABLES_READ, DB_TABLES_WRITTEN,
     TABLE_SEPARATOR,
 };
+use cleave_protocol::url::looks_like_token;
 use cleave_report::format::truncated;
 use cleave_sql_text::{Description, Statement, System};
 
@@ -127,6 +128,7 @@ pub(super) fn server(span: &Span) -> Option<Cow<'_, str>> {
 fn is_id(segment: &str) -> bool {
     let is_number = !segment.is_empty() && segment.bytes().all(|byte| byte.is_ascii_digit());
     is_number
+        || looks_like_token(segment)
         || (segment.len() >= ID_DIGITS_MIN
             && segment
                 .bytes()

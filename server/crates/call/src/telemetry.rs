@@ -6,6 +6,7 @@
 
 pub mod fields;
 pub mod guest_spans;
+pub mod http_method;
 pub mod http_status;
 mod log_queue;
 mod open_span;

@@ -3,8 +3,9 @@
 //! Libraries differ in which characters they escape, so the text is decoded and not the secret encoded. `escapes` has
 //! the encodings, which can be nested. A secret is also found without its outer blanks, in Base64, and by each long line.
 //!
-//! A part of a secret is not found: whoever sends text and reads the result could guess it character by character.
-//! So redact a text before it is cut. `Debug` prints no secret.
+//! A secret URL is also found without its user and query, and by each of its tokens, because requests are described so.
+//! Another part of a secret is not found: whoever sends text and reads the result could guess it character by
+//! character. So redact a text before it is cut. `Debug` prints no secret.
 
 mod escapes;
 
@@ -14,6 +15,7 @@ use std::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+use cleave_protocol::url::looks_like_token;
 
 use escapes::{Decoded, Escapes};
 
@@ -45,7 +47,12 @@ impl Secrets {
                 .lines()
                 .map(str::trim)
                 .filter(|line| line.len() >= PART_BYTES_MIN);
-            for text in trimmed.into_iter().chain([value]).chain(lines) {
+            for text in trimmed
+                .into_iter()
+                .chain([value])
+                .chain(lines)
+                .chain(parts_of_url(value))
+            {
                 // Forms write `+` for a blank. Escapes of single bytes are decoded as if they were Latin-1.
                 for text in [text.to_owned(), text.replace(' ', "+")] {
                     forms.extend([text.bytes().map(char::from).collect(), text]);
@@ -163,6 +170,23 @@ fn occurrences(text: &str, form: &str) -> impl Iterator<Item = Range<usize>> {
     text.match_indices(form).map(|(at, form)| at..at + form.len())
 }
 
+/// Returns what gives away a secret that is a URL: its host together with its path, and its tokens.
+fn parts_of_url(secret: &str) -> Vec<&str> {
+    let Some((_, url)) = secret.trim().split_once("://") else {
+        return Vec::new();
+    };
+    let place = url.split(['?', '#']).next().unwrap_or_default();
+    let (authority, path) = place.split_at(place.find('/').unwrap_or(place.len()));
+    let host_at = authority.rfind('@').map_or(0, |at| at + 1);
+
+    // A host alone is no secret, and neither is a path such as `/orders`.
+    let host_and_path = (path.len() > 1).then(|| &place[host_at..]);
+    let tokens = url
+        .split(['/', '?', '#', '&', '=', ':', '@', '.'])
+        .filter(|part| looks_like_token(part));
+    host_and_path.into_iter().chain(tokens).collect()
+}
+
 /// Returns a secret in Base64, alone and at each position within longer data, as in `Authorization: Basic`.
 fn in_base64(secret: &[u8]) -> Vec<String> {
     if secret.len() < PART_BYTES_MIN {
@@ -250,6 +274,26 @@ mod tests {
             Cow::Borrowed("hunter2")
         ));
         assert_eq!(format!("{secrets:?}"), "Secrets");
+    }
+
+    #[test]
+    fn url_is_found_by_its_place_and_by_its_tokens() {
+        let secrets = Secrets::new([
+            "https://ada:pw@chat.example/hooks/sesame?wait=true",
+            "https://chat.example:443/Hn4vTq8Lw2Xc7Rb5?key=5f2b9c0e7a41d386",
+            "postgres://postgres:postgres@db.example/orders",
+        ]);
+        for (text, expected) in [
+            ("https://chat.example/hooks/sesame", "https://[secret]"),
+            ("POST /Hn4vTq8Lw2Xc7Rb5", "POST /[secret]"),
+            ("wrong key 5f2b9c0e7a41d386", "wrong key [secret]"),
+            (
+                "GET chat.example/orders, postgresql",
+                "GET chat.example/orders, postgresql",
+            ),
+        ] {
+            assert_eq!(secrets.redact(text), expected);
+        }
     }
 
     #[test]

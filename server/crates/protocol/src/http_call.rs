@@ -116,9 +116,9 @@ impl Request {
         self.path.split_once('?').map_or(&self.path, |(path, _)| path)
     }
 
-    /// Returns the method and the route, such as `GET /cart`.
+    /// Returns the method and the route without its tokens, such as `GET /cart`.
     pub fn name(&self) -> String {
-        [&self.method, " ", self.route()].concat()
+        [&self.method, " ", &crate::url::without_tokens(self.route())].concat()
     }
 
     /// Encodes the arguments of the call.

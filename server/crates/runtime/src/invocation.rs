@@ -2,10 +2,8 @@
 //!
 //! A call of a missing function, of another type or with values that cannot be serialized therefore uses no instance.
 
-use std::sync::Arc;
-
 use cleave_call::dispatch::Call;
-use cleave_call::telemetry::{OpenSpan, fields};
+use cleave_call::telemetry::{OpenSpan, fields, http_method};
 use cleave_protocol::builtin::messaging::INCOMING_HANDLER;
 use cleave_protocol::builtin::program::{ProgramInput, is_run};
 use cleave_protocol::span::Value;
@@ -58,10 +56,7 @@ impl Invocation {
             Some(_) if is_run(&function.path.interface) => {
                 let input = ProgramInput::decode(&call.args)
                     .map_err(|error| invalid_arguments_error("input of a program", error))?;
-                Ok(Self::Program(ProgramCall {
-                    function: index,
-                    input: Arc::new(input),
-                }))
+                Ok(Self::Program(ProgramCall::new(index, input)))
             }
             Some(obstacle) => Err(not_remotable_error(deployed, call, obstacle)),
         }
@@ -82,8 +77,9 @@ fn name_request_span(span: &mut OpenSpan, request: &http_call::Request) {
     let text = |text: &str| Value::Text(text.into());
     let record = span.span_mut();
     record.name = request.name().into();
+    http_method::add(&mut record.attributes, &request.method);
     record.attributes.extend([
-        (fields::HTTP_REQUEST_METHOD.into(), text(&request.method)),
+        (fields::URL_SCHEME.into(), text(&request.scheme)),
         (fields::URL_PATH.into(), text(request.route())),
     ]);
 }

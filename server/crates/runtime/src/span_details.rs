@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_call::telemetry::guest_spans::GuestSpans;
-use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, Recorder, fields};
+use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, Recorder, http_method};
 use cleave_protocol::format::duration;
 use cleave_protocol::profile::PROFILE;
 use cleave_protocol::span::{STACKTRACE, Value};
@@ -211,9 +211,7 @@ fn late_span(guest: &StoreState) -> Box<OpenSpan> {
     record.status = abandoned(handler);
     // The export names a request by its method.
     if let (CallName::Request(_), Some((method, _))) = (&call.name, name.split_once(' ')) {
-        record
-            .attributes
-            .push((fields::HTTP_REQUEST_METHOD.into(), Value::Text(method.into())));
+        http_method::add(&mut record.attributes, method);
     }
 
     if let Some(collected) = call.details.0.clone() {

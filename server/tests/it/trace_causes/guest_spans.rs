@@ -12,17 +12,21 @@ const OTEL: &str = "package wasi:otel@0.2.0-rc.2;
         record span-context { trace-id: string, span-id: string }
         record key-value { key: string, value: string }
         record event { name: string, attributes: list<key-value> }
-        record span-data { span-context: span-context, name: string, attributes: list<key-value>, events: list<event> }
+        record link { span-context: span-context }
+        record span-data {
+            span-context: span-context, name: string, attributes: list<key-value>, events: list<event>, links: list<link>,
+        }
         on-start: func(context: span-context);
         on-end: func(span: span-data);
         outer-span-context: func() -> span-context;
     }
     interface metrics { %export: func(name: string) -> result<_, string>; }";
 
-/// Calls `prices` within a span `quote` with an event `miss`, and exports a metric. Returns the first digit of its trace id.
+/// Calls `prices` within a span `quote` with an event `miss` and three links, of which the last is malformed. Exports a
+/// metric, and returns the first digit of its trace id.
 const MODULE: &str = r#"(module
     (import "wasi:otel/tracing@0.2.0-rc.2" "on-start" (func $start (param i32 i32 i32 i32)))
-    (import "wasi:otel/tracing@0.2.0-rc.2" "on-end" (func $end (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32)))
+    (import "wasi:otel/tracing@0.2.0-rc.2" "on-end" (func $end (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32)))
     (import "wasi:otel/tracing@0.2.0-rc.2" "outer-span-context" (func $outer (param i32)))
     (import "wasi:otel/metrics@0.2.0-rc.2" "export" (func $metric (param i32 i32 i32)))
     (import "test:numbers/prices" "f" (func $prices (param i32) (result i32)))
@@ -33,11 +37,14 @@ const MODULE: &str = r#"(module
     (data (i32.const 0) "a1quoteitems3")
     (data (i32.const 16) "\07\00\00\00\05\00\00\00\0c\00\00\00\01\00\00\00")
     (data (i32.const 32) "\30\00\00\00\04\00\00\00\10\00\00\00\01\00\00\00miss")
+    (data (i32.const 256) "0123456789abcdef0123456789abcdef")
+    (data (i32.const 288) "\00\01\00\00\20\00\00\00\00\01\00\00\10\00\00\00")
+    (data (i32.const 304) "\00\01\00\00\20\00\00\00\08\01\00\00\10\00\00\00")
     (func (export "test:numbers/app#f") (param i32) (result i32)
         (call $start (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 2))
         (drop (call $prices (local.get 0)))
         (call $end (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 2) (i32.const 2) (i32.const 5)
-            (i32.const 16) (i32.const 1) (i32.const 32) (i32.const 1))
+            (i32.const 16) (i32.const 1) (i32.const 32) (i32.const 1) (i32.const 288) (i32.const 3))
         (drop (call $prices (local.get 0)))
         (call $metric (i32.const 2) (i32.const 5) (i32.const 64))
         (call $outer (i32.const 128))
@@ -105,6 +112,16 @@ fn own_span_lies_between_its_call_and_the_calls_within_it() {
             exported.contains(r#""name":"miss","attributes":[{"key":"items""#),
             "{exported}"
         );
-        assert!(!exported.contains("cleave.event"), "{exported}");
+        for link in [
+            r#""spanId":"0123456789abcdef""#,
+            r#""spanId":"89abcdef01234567""#,
+            r#""droppedLinksCount":1"#,
+        ] {
+            assert!(exported.contains(link), "{link} in {exported}");
+        }
+        assert!(
+            !exported.contains("cleave.event") && !exported.contains("cleave.link"),
+            "{exported}"
+        );
     }
 }

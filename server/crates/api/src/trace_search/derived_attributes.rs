@@ -4,7 +4,7 @@
 //! `otlp::outgoing`, so that every exported value can be searched. Spans of other programs have such attributes
 //! themselves, so both forms are searched.
 
-use cleave_call::telemetry::fields;
+use cleave_call::telemetry::{fields, http_method};
 use cleave_protocol::api::placement::Mode;
 use cleave_protocol::{HandlerName, Transport};
 use cleave_spans::otlp::conventions::SYSTEM;
@@ -71,7 +71,10 @@ fn derived_condition(key: &str, op: Op, text: &str) -> Option<Condition> {
         fields::RPC_METHOD => is_rpc_span().and(field(Column::Name)),
         fields::MESSAGING_SYSTEM => constant(SYSTEM, span_kind_is("producer").or(span_kind_is("consumer"))),
         fields::MESSAGING_OPERATION_TYPE | fields::MESSAGING_OPERATION_NAME => operation(),
-        fields::URL_SCHEME => constant("http", is_http_span()),
+        fields::URL_SCHEME => {
+            let is_served = is_http_span().and(span_kind_is("server"));
+            constant("http", is_served.and(lacks_attribute(fields::URL_SCHEME)))
+        }
         fields::NAME => is_http_span().and(field(Column::Name)),
         fields::SERVICE_INSTANCE_ID => field(Column::Node),
         fields::SERVICE_PEER_NAME => field(Column::Peer),
@@ -107,15 +110,23 @@ pub(crate) fn name_compares(column: Column, op: Op, text: &str) -> Condition {
     if !is_method || !matches!(op, Op::Equal | Op::Unequal) {
         return plain;
     }
+    let is_other = text == http_method::OTHER_NAME;
     let request = match column {
         Column::RootName => {
             let ingress = equals(Column::RootHandler, HandlerName::ingress().as_str());
-            ingress.and(name(
-                Op::Like,
-                format!("{text} {}", route.as_deref().unwrap_or("*")),
-            ))
+            if is_other {
+                let request = name(Op::Like, format!("* {}", route.as_deref().unwrap_or("/*")));
+                let unknown = http_method::known().map(|known| name(Op::Unlike, format!("{known} *")));
+                unknown.fold(ingress.and(request), Condition::and)
+            } else {
+                ingress.and(name(
+                    Op::Like,
+                    format!("{text} {}", route.as_deref().unwrap_or("*")),
+                ))
+            }
         }
         _ => {
+            let text = if is_other { http_method::OTHER } else { text };
             let method = Field::Attribute(fields::HTTP_REQUEST_METHOD.to_owned());
             let method = Condition::Compare(method, Op::Equal, Literal::Text(text.to_owned()));
             let route = route.map_or(Literal::Nil, Literal::Text);

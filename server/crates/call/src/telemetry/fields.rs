@@ -6,8 +6,10 @@ pub const SERVICE_NAME: &str = "service.name";
 pub const RPC_SYSTEM_NAME: &str = "rpc.system.name";
 /// The fully qualified name of the function.
 pub const RPC_METHOD: &str = "rpc.method";
-/// The method of the request.
+/// The method of the request, or `_OTHER` if it is not known.
 pub const HTTP_REQUEST_METHOD: &str = "http.request.method";
+/// The method of the request, if it is not known.
+pub const HTTP_REQUEST_METHOD_ORIGINAL: &str = "http.request.method_original";
 /// The route of the ingress that a request has matched: `/api/*`.
 pub const HTTP_ROUTE: &str = "http.route";
 /// The status of the response.
@@ -22,7 +24,7 @@ pub const SERVER_PORT: &str = "server.port";
 pub const NETWORK_TRANSPORT: &str = "network.transport";
 /// The path of the request.
 pub const URL_PATH: &str = "url.path";
-/// Always `http`.
+/// `http` or `https`.
 pub const URL_SCHEME: &str = "url.scheme";
 /// The name of a request's span in Cleave, which includes the path.
 pub const NAME: &str = "cleave.name";
@@ -96,8 +98,8 @@ pub const DROPPED_ATTRIBUTES: &str = "otel.dropped_attributes_count";
 pub const DROPPED_LINKS: &str = "otel.dropped_links_count";
 /// The W3C trace state of a request, or of an external span.
 pub const TRACE_STATE: &str = "cleave.trace_state";
-/// The prefix for further links of an external span. The second link is `cleave.link.1`. The value is the trace ID, `-`
-/// and the span ID.
+/// The prefix for further links of a span. The second link is `cleave.link.1`. The value is the trace ID, `-` and the
+/// span ID.
 pub const LINK: &str = "cleave.link.";
 /// The prefix for resource attributes that are stored with a span.
 pub const RESOURCE: &str = "resource.";

@@ -5,14 +5,14 @@
 
 use std::iter;
 
-use cleave_protocol::span::{Attribute, Log, Value};
+use cleave_protocol::span::{Attribute, Link, Log, Value};
 use cleave_protocol::{ErrorCode, Span, SpanId, SpanKind, SpanStatus};
 
 use super::{Recorder, fields, new_span_id};
 
 /// Further spans of a call are counted.
 const SPANS_MAX: usize = 256;
-/// Further attributes and events of a span are counted.
+/// Further attributes, events and links of a span are counted.
 pub const ITEMS_MAX: usize = 32;
 /// Longest name, key or value.
 pub const TEXT_BYTES_MAX: usize = 1_024;
@@ -37,6 +37,8 @@ pub struct ReportedSpan {
     pub dropped_attributes: usize,
     pub events: Vec<ReportedEvent>,
     pub dropped_events: usize,
+    pub links: Vec<Link>,
+    pub dropped_links: usize,
     pub error: Option<String>,
 }
 
@@ -95,6 +97,20 @@ impl ReportedEvent {
             level: "event".into(),
             message,
         }
+    }
+}
+
+/// Adds all links but the first to the attributes of their span, as for the spans of other programs.
+fn add_further_links(attributes: &mut Vec<Attribute>, links: &[Link], dropped: usize) {
+    if dropped > 0 {
+        attributes.push((fields::DROPPED_LINKS.into(), Value::Int(dropped as i64)));
+    }
+    for (number, link) in links.iter().enumerate().skip(1) {
+        let ids = format!("{}-{}", link.trace_id, link.span_id);
+        attributes.push((
+            format!("{}{number}", fields::LINK).into(),
+            Value::Text(ids.into()),
+        ));
     }
 }
 
@@ -214,6 +230,7 @@ impl Entry {
         attributes.push((fields::GUEST_KIND.into(), Value::Text(reported.kind.into())));
 
         let logs = Vec::from_iter(reported.events.iter().map(|event| event.to_log(start, end)));
+        add_further_links(&mut attributes, &reported.links, reported.dropped_links);
         add_event_details(&mut attributes, reported.events);
         Span {
             trace_id: call.trace_id,
@@ -235,7 +252,7 @@ impl Entry {
             transport: None,
             cold: None,
             stages: None,
-            link: None,
+            link: reported.links.first().copied(),
             attributes,
             logs,
         }

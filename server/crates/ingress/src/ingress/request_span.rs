@@ -5,9 +5,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use cleave_call::telemetry::{OpenSpan, Propagated, fields, propagation};
+use cleave_call::telemetry::{OpenSpan, Propagated, fields, http_method, propagation};
 use cleave_protocol::http_call::TRACE_RECORDED;
+use cleave_protocol::readable::decode_letters;
 use cleave_protocol::span::Value;
+use cleave_protocol::url::without_tokens;
 use cleave_protocol::{ErrorCode, HandlerName, Span, SpanKind, SpanStatus, TraceContext};
 use http::{HeaderName, HeaderValue, Request, Response};
 
@@ -15,7 +17,7 @@ use super::functions::Protocol;
 use super::request::request_authority;
 use super::response::ResponseBody;
 use super::routes::Target;
-use crate::Context;
+use crate::{Context, forwarded};
 
 /// Response header with the trace id.
 const X_TRACE_ID: HeaderName = HeaderName::from_static("x-trace-id");
@@ -100,18 +102,10 @@ impl<'r> RequestSpan<'r> {
     fn open(&self) -> OpenSpan {
         let recorder = &self.context.recorder;
         let method = self.request.method().as_str();
-        let start = |bytes_max| {
-            recorder
-                .secrets()
-                .redact_and_cut(self.request.uri().path(), bytes_max)
-        };
-        // An encoded letter is three times as long.
-        let encoded = start(3 * NAME_BYTES_MAX);
-        let path = cleave_protocol::readable::decode_letters(&encoded);
-        let name = Arc::from(format!(
-            "{method} {}",
-            &path[..path.floor_char_boundary(NAME_BYTES_MAX)]
-        ));
+        let path = recorder
+            .secrets()
+            .redact_and_cut(self.request.uri().path(), PATH_BYTES_MAX);
+        let name = span_name(method, &path);
 
         let ingress = HandlerName::ingress();
         let mut span = OpenSpan::begin_at(
@@ -133,9 +127,11 @@ impl<'r> RequestSpan<'r> {
             code: ErrorCode::Cancelled,
             message: "the client gave up before the response".to_owned(),
         };
+        let scheme = forwarded::scheme(self.request.headers());
+        http_method::add(&mut record.attributes, method);
         record.attributes.extend([
-            (fields::HTTP_REQUEST_METHOD.into(), Value::Text(method.into())),
-            (fields::URL_PATH.into(), Value::Text(start(PATH_BYTES_MAX).into())),
+            (fields::URL_SCHEME.into(), Value::Text(scheme.into())),
+            (fields::URL_PATH.into(), Value::Text(path.into())),
         ]);
 
         let propagated = self.propagated();
@@ -172,6 +168,13 @@ impl<'r> RequestSpan<'r> {
         };
         (!prefix.is_empty()).then(|| format!("{prefix}/*"))
     }
+}
+
+/// Returns the name of a request, which lists of traces show to everybody: `GET /reset/{token}`.
+fn span_name(method: &str, path: &str) -> Arc<str> {
+    let path = without_tokens(path);
+    let path = decode_letters(&path);
+    format!("{method} {}", &path[..path.floor_char_boundary(NAME_BYTES_MAX)]).into()
 }
 
 impl Drop for RequestSpan<'_> {

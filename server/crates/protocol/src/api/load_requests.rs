@@ -27,6 +27,9 @@ pub struct ProposalsQuery {
     /// Names separated by commas. Each request reaches one of these handlers. Without them, it can reach any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handlers: Option<String>,
+    /// Only this request, such as `GET /cart`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<String>,
 }
 
 /// `GET load-tests/proposals`: a request with which handlers can be measured. The most suitable one comes first.
@@ -38,6 +41,22 @@ pub struct Proposal {
     pub source: ProposalSource,
     /// The handlers in its trace. For a start page or an example, those that it may reach.
     pub handlers: Vec<HandlerName>,
+    #[serde(default)]
+    pub effects: Effects,
+}
+
+/// What the last trace of a request says about sending it again.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum Effects {
+    /// It has only read. No other request is repeated unless the user chooses it.
+    None,
+    /// It has no complete trace.
+    #[default]
+    Unknown,
+    /// It has written data, sent a message, called another host, or reached a handler with a data folder.
+    Possible,
 }
 
 /// Where a proposal is from.
@@ -99,23 +118,34 @@ impl ProposalsQuery {
         let names = Vec::from_iter(handlers.iter().map(HandlerName::as_str)).join(",");
         Self {
             handlers: Some(names).filter(|names| !names.is_empty()),
+            request: None,
         }
     }
 }
 
 impl ProposalSource {
-    /// Returns true for a GET request, which is not meant to change data.
-    pub fn is_safe(self) -> bool {
+    /// Returns true for a GET request.
+    pub fn is_page(self) -> bool {
         matches!(self, Self::Served | Self::StartPage)
     }
 }
 
 impl Proposal {
-    /// Returns the proposals that are sent unless the user chooses others: the first one, and GET requests like it.
-    pub fn defaults(all: &[Self]) -> &[Self] {
-        let is_like_first = |other: &&Self| other.source == all[0].source && other.source.is_safe();
-        let alike = all.iter().take(DEFAULTS_MAX).take_while(is_like_first).count();
-        &all[..alike.max(1).min(all.len())]
+    /// Returns the proposals that are tried unless the user chooses others: the first one without a reason against it,
+    /// and GET requests like it.
+    pub fn defaults(all: &[Self]) -> Vec<&Self> {
+        let suitable = all.iter().filter(|one| match one.source {
+            ProposalSource::Served | ProposalSource::Called => one.effects == Effects::None,
+            ProposalSource::StartPage => true,
+            // It would take the place of a real request that has effects.
+            ProposalSource::Example => all[0].source == ProposalSource::Example,
+        });
+
+        let Some(source) = suitable.clone().next().map(|first| first.source) else {
+            return Vec::new();
+        };
+        let count = if source.is_page() { DEFAULTS_MAX } else { 1 };
+        suitable.filter(|one| one.source == source).take(count).collect()
     }
 }
 
@@ -217,13 +247,13 @@ impl RequestLine {
         Ok(self)
     }
 
-    /// Returns its name in reports. Names are stored, so they have neither query nor arguments.
+    /// Returns its name in reports. Names are stored, so they have no tokens, query or arguments.
     pub fn name(&self) -> String {
+        let route =
+            |path: &str| crate::url::without_tokens(path.split('?').next().unwrap_or_default()).into_owned();
         match self {
-            Self::Get(path) => format!("GET {}", path.split('?').next().unwrap_or_default()),
-            Self::Send { method, path, .. } => {
-                format!("{method} {}", path.split('?').next().unwrap_or_default())
-            }
+            Self::Get(path) => format!("GET {}", route(path)),
+            Self::Send { method, path, .. } => format!("{method} {}", route(path)),
             Self::Call { called, .. } => called.to_string(),
         }
     }

@@ -1,12 +1,12 @@
 //! `ClientSpan`: the span of an outgoing HTTP request, and the headers that continue its trace.
 //!
-//! The span ends with the head of the response, because a guest may not read the body. Its URL has no query, which can
-//! contain secrets.
+//! The span ends with the head of the response, because a guest may not read the body. Its name has only the host, and its
+//! URL no query, because path and query can contain secrets.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use cleave_call::telemetry::{OpenSpan, Propagated, Recorder, fields, http_status};
+use cleave_call::telemetry::{OpenSpan, Propagated, Recorder, fields, http_method, http_status};
 use cleave_protocol::span::{Attribute, Value};
 use cleave_protocol::{ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext};
 use http::{Request, StatusCode, Uri};
@@ -33,6 +33,7 @@ impl ClientSpan {
         let name = span_name(request.method().as_str(), request.uri());
         let mut span = OpenSpan::begin_always(recorder, call, SpanKind::Client, handler, &name.into());
         let record = span.span_mut();
+        http_method::add(&mut record.attributes, request.method().as_str());
         record.attributes.extend(attributes(request));
         // Stays if the guest drops the request before the response arrives.
         record.status = SpanStatus::Failed {
@@ -83,9 +84,9 @@ impl Drop for ClientSpan {
     }
 }
 
-/// Returns the name of a span: `GET example.com/orders`.
+/// Returns the name of a span: `GET example.com`.
 fn span_name(method: &str, uri: &Uri) -> String {
-    format!("{method} {}{}", host_and_port(uri), uri.path())
+    format!("{method} {}", host_and_port(uri))
 }
 
 /// Returns host and port without user name and password.
@@ -100,10 +101,7 @@ fn attributes<B>(request: &Request<B>) -> [Attribute; 4] {
     let scheme = if is_https(uri) { "https" } else { "http" };
     let url = format!("{scheme}://{}{}", host_and_port(uri), uri.path());
     [
-        (
-            fields::HTTP_REQUEST_METHOD.into(),
-            text(request.method().as_str()),
-        ),
+        (fields::URL_SCHEME.into(), text(scheme)),
         (fields::URL_FULL.into(), text(&url)),
         (
             fields::SERVER_ADDRESS.into(),

@@ -6,7 +6,7 @@
 use cleave_call::telemetry::Secrets;
 use cleave_call::telemetry::guest_spans::{ITEMS_MAX, ReportedEvent, ReportedSpan, TEXT_BYTES_MAX};
 use cleave_protocol::api::handlers::ImportKind;
-use cleave_protocol::span::{Attribute, STACKTRACE, Value};
+use cleave_protocol::span::{Attribute, Link, STACKTRACE, Value};
 use cleave_protocol::{Grants, HandlerName};
 use wasmtime::component::{Linker, Type, Val};
 
@@ -177,6 +177,8 @@ fn read_span(span: Option<&Val>, secrets: &Secrets) -> ReportedSpan {
         });
     }
 
+    let all_links = items(field(span, "links"));
+    let links: Vec<Link> = all_links.iter().filter_map(read_link).take(ITEMS_MAX).collect();
     ReportedSpan {
         id: span_id(span, secrets),
         parent_id: text(field(span, "parent-span-id"), secrets),
@@ -188,11 +190,25 @@ fn read_span(span: Option<&Val>, secrets: &Secrets) -> ReportedSpan {
         dropped_attributes: items(field(span, "attributes")).len().saturating_sub(ITEMS_MAX),
         dropped_events: events.len() - kept.len(),
         events: kept,
+        dropped_links: all_links.len() - links.len(),
+        links,
         error: match field(span, "status") {
             Some(Val::Variant(case, message)) if case == "error" => Some(text(message.as_deref(), secrets)),
             _ => None,
         },
     }
+}
+
+/// Returns the ids of a link, or `None` if they are not valid.
+fn read_link(link: &Val) -> Option<Link> {
+    let id = |name| match field(field(Some(link), "span-context"), name)? {
+        Val::String(id) => Some(id),
+        _ => None,
+    };
+    Some(Link {
+        trace_id: id("trace-id")?.parse().ok()?,
+        span_id: id("span-id")?.parse().ok()?,
+    })
 }
 
 fn read_attributes(owner: Option<&Val>, secrets: &Secrets) -> Vec<Attribute> {

@@ -303,7 +303,7 @@ async fn request_continues_the_trace_of_its_call() {
         assert_eq!(client.parent_id, Some(server.span_id));
         assert_eq!(
             (&*client.name, &client.status),
-            (&*format!("GET {good}/orders"), &SpanStatus::Ok)
+            (&*format!("GET {good}"), &SpanStatus::Ok)
         );
         assert_eq!(client.int_attribute(fields::HTTP_RESPONSE_STATUS_CODE), Some(204));
         let head = asked.lock().remove(0);

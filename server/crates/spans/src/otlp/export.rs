@@ -257,7 +257,13 @@ impl Exporter {
         if status.is_success() {
             // The spans were accepted, even if the rest of the response cannot be read.
             let body = body.ok().and_then(Result::ok);
-            return Ok(body.map_or(0, |body| rejected_spans(body.to_bytes())));
+            let (rejected, reason) = body
+                .map(|body| partial_success(body.to_bytes()))
+                .unwrap_or_default();
+            if rejected > 0 || !reason.is_empty() {
+                tracing::warn!(spans.dropped = rejected, to = %self.endpoint, "the collector objects to spans: {reason}");
+            }
+            return Ok(rejected);
         }
         let reason = format!("{} returned {status}", self.endpoint);
         // The statuses that OTLP defines as retryable.
@@ -295,14 +301,12 @@ fn retry_after(header: &HeaderValue, now_ns: u64) -> Option<Duration> {
     Some(delay.min(RETRY_AFTER_MAX))
 }
 
-/// Returns the number of rejected spans in a response.
-fn rejected_spans(body: Bytes) -> u64 {
-    let partial = ExportTraceServiceResponse::decode(body)
-        .ok()
-        .and_then(|response| response.partial_success);
-    partial.map_or(0, |partial| {
-        u64::try_from(partial.rejected_spans).unwrap_or_default()
-    })
+/// Returns the number of rejected spans in a response, and the reason. A reason without such spans is a warning.
+fn partial_success(body: Bytes) -> (u64, String) {
+    let response = ExportTraceServiceResponse::decode(body).unwrap_or_default();
+    let partial = response.partial_success.unwrap_or_default();
+    let rejected = u64::try_from(partial.rejected_spans).unwrap_or_default();
+    (rejected, partial.error_message)
 }
 
 #[cfg(test)]

@@ -245,6 +245,7 @@ impl SpanConverter {
             events = others;
         }
         out.attributes = attributes.all;
+        keep_further_links(&mut out.attributes, span);
         out.logs = logs::events_to_logs(events, out.start_unix_ns);
     }
 
@@ -423,9 +424,8 @@ fn is_reserved_key(key: &str) -> bool {
 }
 
 /// Attributes that `outgoing` derives from fields. They are removed when a span of Cleave is read again.
-const DERIVED_KEYS: [&str; 22] = [
+const DERIVED_KEYS: [&str; 21] = [
     fields::NAME,
-    fields::URL_SCHEME,
     fields::MESSAGING_OPERATION_NAME,
     fields::RPC_SYSTEM_NAME,
     fields::RPC_METHOD,

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use cleave_call::telemetry::fields;
+use cleave_call::telemetry::{fields, http_method};
 use cleave_protocol::span::{Attribute, Log, STACKTRACE, Value};
 use cleave_protocol::{ErrorCode, Span, SpanKind, SpanStatus};
 
@@ -45,7 +45,11 @@ pub fn traces_data(spans: &[Span]) -> TracesData {
 /// Returns the name of a span for other tools. An HTTP request is named by its method, and by its route if that is known.
 /// Paths are unlimited in number.
 pub fn span_name(span: &Span) -> Cow<'_, str> {
-    match (method(span), find_text(span, fields::HTTP_ROUTE)) {
+    let method = method(span).map(|method| match method {
+        http_method::OTHER => http_method::OTHER_NAME,
+        known => known,
+    });
+    match (method, find_text(span, fields::HTTP_ROUTE)) {
         (Some(method), Some(route)) => format!("{method} {route}").into(),
         (method, _) => method.unwrap_or(&span.name).into(),
     }
@@ -136,8 +140,8 @@ fn to_otlp_span(span: &Span) -> model::Span {
         PreservedAttributes::from_span(span).restore(&mut out);
     } else {
         let exception = exception_event(span);
-        let (own, of_events) = split_at_events(&span.attributes);
-        PreservedAttributes::of_events(of_events).restore(&mut out);
+        let (own, preserved) = split_at_preserved(&span.attributes);
+        PreservedAttributes::of_guest(preserved).restore(&mut out);
         let attributes = own
             .iter()
             .filter(|(name, _)| name != fields::TRACE_STATE && (exception.is_none() || name != STACKTRACE));
@@ -152,11 +156,11 @@ fn to_otlp_span(span: &Span) -> model::Span {
     out
 }
 
-/// Separates the attributes of a span from those of a guest's events, which come last.
-fn split_at_events(attributes: &[Attribute]) -> (&[Attribute], &[Attribute]) {
-    let first = attributes
-        .iter()
-        .position(|(name, _)| name == fields::EVENT_LINES);
+/// Separates the attributes of a span from those that preserve a guest's links and events, which come last.
+fn split_at_preserved(attributes: &[Attribute]) -> (&[Attribute], &[Attribute]) {
+    let first = attributes.iter().position(|(name, _)| {
+        name.starts_with(fields::LINK) || name == fields::DROPPED_LINKS || name == fields::EVENT_LINES
+    });
     attributes.split_at(first.unwrap_or(attributes.len()))
 }
 
@@ -211,7 +215,10 @@ fn event(log: &Log) -> Event {
 fn push_derived_attributes(attributes: &mut Vec<KeyValue>, span: &Span) {
     let is_request = method(span).is_some();
     if is_request {
-        attributes.push(model::text_attribute(fields::URL_SCHEME, "http"));
+        // A server span must have it, also one that was begun when its request was no longer at hand.
+        if span.kind == SpanKind::Server && find_text(span, fields::URL_SCHEME).is_none() {
+            attributes.push(model::text_attribute(fields::URL_SCHEME, "http"));
+        }
         attributes.push(model::text_attribute(fields::NAME, span.name.as_ref()));
     } else if matches!(span.kind, SpanKind::Client | SpanKind::Server) && !span.is_external() {
         attributes.push(model::text_attribute(fields::RPC_SYSTEM_NAME, SYSTEM));

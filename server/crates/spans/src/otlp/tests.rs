@@ -402,6 +402,7 @@ fn spans_follow_the_conventions() {
     request.status = cleave_call::telemetry::http_status::of_handler(502);
     request.attributes = vec![
         (fields::HTTP_REQUEST_METHOD.into(), Value::Text("GET".into())),
+        (fields::URL_SCHEME.into(), Value::Text("https".into())),
         (fields::URL_PATH.into(), Value::Text("/cart/17".into())),
         (fields::HTTP_RESPONSE_STATUS_CODE.into(), Value::Int(502)),
     ];
@@ -410,7 +411,7 @@ fn spans_follow_the_conventions() {
     assert_eq!((out.name.as_str(), out.status.unwrap().code), ("GET", 2));
     assert_eq!(
         (texts["url.scheme"].as_str(), texts["error.type"].as_str()),
-        ("http", "502")
+        ("https", "502")
     );
     assert!(!texts.contains_key("rpc.method"));
     assert_eq!(

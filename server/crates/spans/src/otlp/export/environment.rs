@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use cleave_call::telemetry::fields;
+use cleave_call::telemetry::{fields, http_method};
 use cleave_protocol::url::decode_literal;
 use cleave_protocol::{InvalidInput, invalid};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -28,7 +28,7 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Reads the variables of a process. Fails if one of those that it uses is malformed.
+    /// Reads the variables of a process. Fails if the headers are malformed.
     pub fn read(variables: impl IntoIterator<Item = (String, String)>) -> Result<Self, InvalidInput> {
         let is_set = |(name, value): &(String, String)| name.starts_with("OTEL_") && !value.trim().is_empty();
         let mut variables = BTreeMap::from_iter(variables.into_iter().filter(is_set));
@@ -47,13 +47,17 @@ impl Environment {
             }
         }
 
-        for (key, value) in pairs(RESOURCE, &variables.remove(RESOURCE).unwrap_or_default())? {
+        // OpenTelemetry demands that a program runs without them.
+        let attributes = resource_pairs(&variables.remove(RESOURCE).unwrap_or_default())
+            .inspect_err(|error| tracing::warn!("exported spans get no attribute of {RESOURCE}: {error}"));
+        for (key, value) in attributes.unwrap_or_default() {
             if OWN_ATTRIBUTES.contains(&key.as_str()) {
                 read.ignored.push(format!("`{key}` in {RESOURCE}"));
             } else {
                 read.resource.insert(key, value);
             }
         }
+        variables.remove(http_method::KNOWN_VARIABLE);
         read.ignored.extend(variables.into_keys());
         Ok(read)
     }
@@ -71,6 +75,17 @@ impl Environment {
                 .extend(added.map(|(key, value)| model::text_attribute(key, value.as_str())));
         }
     }
+}
+
+/// Reads the attributes of the resource. Unlike in a header, each `%` must begin an escape of UTF-8.
+fn resource_pairs(list: &str) -> Result<Vec<(String, String)>, InvalidInput> {
+    let is_escape = |rest: &str| matches!(rest.as_bytes(), [high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit());
+    if !list.split('%').skip(1).all(is_escape) || decode_literal(list).contains(char::REPLACEMENT_CHARACTER) {
+        return Err(invalid!(
+            "its percent-encoding is malformed; write a percent sign as %25"
+        ));
+    }
+    pairs(RESOURCE, list)
 }
 
 /// Reads a list of the form `key=value,key=value`, with percent-encoding.
@@ -126,6 +141,13 @@ mod tests {
                 error.starts_with("entry 2 of OTEL_") && !error.contains("secret"),
                 "{error}"
             );
+        }
+    }
+
+    #[test]
+    fn malformed_resource_is_discarded_whole() {
+        for list in ["a=1,b", "a=1,=2", "a=1,b=50%", "a=1,b=%ff"] {
+            assert!(read(&[(RESOURCE, list)]).unwrap().resource.is_empty(), "{list}");
         }
     }
 

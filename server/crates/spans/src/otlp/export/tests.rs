@@ -32,9 +32,9 @@ fn endpoint_requires_http_and_gets_traces_path() {
 #[test]
 fn rejected_spans_are_read_from_response() {
     let response = super::super::response(3, "why".to_owned()).encode_to_vec();
-    assert_eq!(rejected_spans(response.into()), 3);
-    assert_eq!(rejected_spans(Bytes::new()), 0);
-    assert_eq!(rejected_spans(Bytes::from_static(b"\xff\xff")), 0);
+    assert_eq!(partial_success(response.into()), (3, "why".to_owned()));
+    assert_eq!(partial_success(Bytes::new()).0, 0);
+    assert_eq!(partial_success(Bytes::from_static(b"\xff\xff")).0, 0);
 }
 
 #[test]

@@ -27,8 +27,8 @@ impl<'a> PreservedAttributes<'a> {
         }
     }
 
-    /// Takes the attributes that preserve the events of a guest's span.
-    pub(super) fn of_events(attributes: &'a [Attribute]) -> Self {
+    /// Takes the attributes that preserve the links and events of a guest's span.
+    pub(super) fn of_guest(attributes: &'a [Attribute]) -> Self {
         Self {
             attributes,
             original_types: Map::new(),

@@ -1,0 +1,71 @@
+//! Paths that have secrets: the link of a password reset, and the URL of a webhook.
+
+use cleave_protocol::Span;
+use cleave_protocol::api::traces::TraceDetail;
+
+use crate::support::{ClosedPort, Home, Req, cleave, cleave_in, wait_for};
+
+const TOKEN: &str = "Hn4vTq8Lw2Xc7Rb5Kd9Mz3Pf";
+
+/// Sends a request, and returns its spans as soon as there are `count`.
+fn spans_of(home: &Home, path: &str, count: usize) -> Vec<Span> {
+    let response = home.ingress.send(Req::get(path));
+    let trace = format!("/api/v1/traces/{}", response.header("x-trace-id"));
+    wait_for("the spans", || {
+        let response = home.api.send(Req::get(&trace));
+        let detail = serde_json::from_slice::<TraceDetail>(&response.body).ok();
+        let detail = detail.filter(|detail| detail.spans.len() >= count);
+        let rows = detail.ok_or_else(|| response.text())?.spans;
+        Ok(rows.into_iter().map(|row| row.span).collect())
+    })
+}
+
+#[test]
+fn token_of_a_request_is_in_no_name_and_no_report() {
+    let home = Home::shop().start();
+    let path = format!("/reset/{TOKEN}");
+
+    let spans = spans_of(&home, &path, 3);
+    let requests = spans
+        .iter()
+        .filter(|span| span.text_attribute("url.path").is_some());
+    let names: Vec<&str> = requests.map(|span| &*span.name).collect();
+    assert_eq!(names, ["GET /reset/{token}"; 2]);
+    let listed = cleave(&["trace", "ls", "--json", "--server", &home.url()]).ok();
+    assert!(!listed.stdout.contains(TOKEN), "{listed:?}");
+
+    let line = format!(
+        "load --target {path} --rate 5 --duration 1s --warmup 0s --json - --no-save --server {}",
+        home.url()
+    );
+    let report = cleave_in(&home.data(), &line.split(' ').collect::<Vec<_>>()).json();
+    assert!(!report.to_string().contains(TOKEN), "{report}");
+}
+
+#[test]
+#[ignore = "needs components"]
+fn secret_url_is_in_no_part_of_a_span() {
+    let port = ClosedPort::reserve();
+    let host = port.url.trim_start_matches("http://");
+    let rules = format!(
+        "[traces]\nsampling = \"all\"\n[handler.api]\nhosts = [\"{host}\"]\nsecrets = {{ hook = \"env:HOOK\" }}\n"
+    );
+    let home = Home::with(&[])
+        .copies("guests/call-graph", &["api"])
+        .with_variable("HOOK", &format!("http://{host}/sesame?wait=true"))
+        .rules(&rules)
+        .start();
+
+    for is_apart in [false, true] {
+        if is_apart {
+            home.place_apart();
+        }
+        let spans = spans_of(&home, &format!("/~api/get.{host}(sesame)"), 4);
+        let outgoing = spans
+            .iter()
+            .find(|span| span.text_attribute("url.full").is_some())
+            .unwrap();
+        assert_eq!(*outgoing.name, format!("GET {host}"));
+        assert!(!format!("{outgoing:?}").contains("sesame"), "{outgoing:?}");
+    }
+}
