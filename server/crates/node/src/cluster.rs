@@ -12,6 +12,7 @@ pub(crate) mod machines;
 pub(crate) mod sealing_key;
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -279,6 +280,18 @@ pub(super) fn node_ports(port: u16) -> (u16, u16) {
 /// because this process holds the lock of the data directory.
 pub(super) fn clean_socket_directory(data: &Path) -> std::io::Result<PathBuf> {
     let sockets = std::path::absolute(data.join("sockets"))?;
-    let _ = std::fs::remove_dir_all(&sockets);
+    for entry in std::fs::read_dir(&sockets).into_iter().flatten().flatten() {
+        // The transport names a socket `PID-NUMBER`.
+        let name = entry.file_name();
+        let numbers = name.to_str().and_then(|name| name.split_once('-'));
+        let is_own =
+            numbers.is_some_and(|(pid, number)| pid.parse::<u32>().is_ok() && number.parse::<u64>().is_ok());
+        if is_own && entry.file_type().is_ok_and(|kind| kind.is_socket()) {
+            let _ = std::fs::remove_file(entry.path());
+        }
+    }
+
+    // A copy of the folder may be open to other users. It is created again when it is needed.
+    let _ = std::fs::remove_dir(&sockets);
     Ok(sockets)
 }

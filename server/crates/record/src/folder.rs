@@ -62,7 +62,7 @@ impl Folder {
                 && ([mark, LOG, PENDING, DISPATCHERS, STATEMENTS, SUMMARY_FILE]
                     .iter()
                     .any(|name| file.ends_with(name))
-                    || has_traces(&file))
+                    || is_of_tracer(&file))
         };
         if !fs::read_dir(path)
             .map_err(error)?
@@ -257,6 +257,16 @@ fn has_traces(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "jsonl")
 }
 
+/// Returns true for `PID-RANDOM-NUMBER.jsonl`. The user may have put other traces into the folder.
+fn is_of_tracer(file: &Path) -> bool {
+    let stem = file.file_stem().unwrap_or_default().to_string_lossy();
+    let parts: Vec<&str> = stem.split('-').collect();
+    let is_number = |part: &&str| u32::from_str_radix(part, 16).is_ok();
+    has_traces(file)
+        && matches!(parts[..], [_, random, _] if random.len() == 8)
+        && parts.iter().all(is_number)
+}
+
 /// Returns the files with traces and their sizes, the newest first.
 pub fn files(folder: &Path) -> Vec<(PathBuf, u64)> {
     let entries = fs::read_dir(folder)
@@ -323,7 +333,7 @@ mod tests {
         let record = |names: [&str; 2], text: &str| {
             let folder = Folder::open(path.path(), |_| ()).unwrap();
             for name in names {
-                fs::write(folder.path.join(name), text).unwrap();
+                fs::write(folder.path.join(format!("7-0123abcd-{name}")), text).unwrap();
             }
             folder.add_statements(&BTreeMap::new()).unwrap();
             folder.resolve_dispatchers(true).unwrap();
@@ -347,6 +357,9 @@ mod tests {
             .unwrap();
         assert_eq!(texts(), ["second"; 2]);
         assert!(!path.path().join(PENDING).exists());
+
+        fs::write(path.path().join("2027-01-08.jsonl"), "mine").unwrap();
+        assert!(Folder::open(path.path(), |_| ()).is_err(), "it would be deleted");
     }
 
     #[test]

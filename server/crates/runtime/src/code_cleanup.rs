@@ -11,11 +11,24 @@ use std::time::{Duration, SystemTime};
 use super::cache::CodeCache;
 use super::component_store::COMPONENT_SUFFIX;
 use super::files::unpacked::{self, FILES_SUFFIX};
-use super::host::filesystem::TEMPORARY;
 use super::markers::Marker;
 
 /// The age after which a temporary file is stale, because its writer was killed.
 const STALE_TEMP_FILE_AGE: Duration = Duration::from_secs(60 * 60);
+
+/// Returns true for the name of a file or folder of a version, which begins with its content hash, and for the hidden names
+/// that these have while they are written or removed. Nothing else is ever removed.
+pub fn is_own_name(name: &str) -> bool {
+    let visible = name.strip_prefix('.');
+    let first = visible.unwrap_or(name).split(['-', '.']).next();
+    first.is_some_and(|hash| is_hex(hash, 2 * blake3::OUT_LEN))
+        || visible.is_some_and(|number| is_hex(number, 8))
+}
+
+/// Returns true for a number that is written with so many hexadecimal digits.
+pub(crate) fn is_hex(text: &str, digits: usize) -> bool {
+    text.len() == digits && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
 
 /// Removes the code of unused versions, except the `keep` most recently used ones. Returns the number of removed files.
 pub(super) fn remove_unused(
@@ -29,7 +42,7 @@ pub(super) fn remove_unused(
     for entry in fs::read_dir(cache.directory())? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        if name == TEMPORARY {
+        if !is_own_name(&name) {
             continue;
         }
         let used = entry
@@ -105,39 +118,38 @@ mod tests {
         let path = |name: &str| cache.directory().join(name);
         // Whole seconds, which every file system can store.
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000);
-        for (age, hash) in ["a", "b", "c", "d", "e"].into_iter().enumerate() {
+        let hashes = ["a", "b", "c", "d", "e"].map(|digit| digit.repeat(64));
+        for (age, hash) in hashes.iter().enumerate() {
             assert!(
                 cache.store_or_keep_in_memory(hash, &component).is_none(),
                 "the code is written to disk"
             );
-            fs::write(path(&format!("{hash}.single-use")), b"").unwrap();
+            fs::write(path(&format!("{hash}.reuse")), b"").unwrap();
             fs::write(path(&format!("{hash}{COMPONENT_SUFFIX}")), b"").unwrap();
             let used = now - Duration::from_secs(60 * (1 + age as u64));
             for file in fs::read_dir(cache.directory()).unwrap().flatten() {
-                if file.file_name().to_string_lossy().starts_with(hash) {
+                if file.file_name().to_string_lossy().starts_with(hash.as_str()) {
                     File::open(file.path()).unwrap().set_modified(used).unwrap();
                 }
             }
         }
-        fs::write(path(".x.1"), b"being written").unwrap();
-        File::open(path(".x.1")).unwrap().set_modified(now).unwrap();
-        fs::write(path("e-0123456789abcdef.cwasm"), b"of another engine").unwrap();
+        let unfinished = format!(".{}.1", hashes[0]);
+        let of_other_engine = format!("{}-0123456789abcdef.cwasm", hashes[4]);
         let old = now - Duration::from_secs(60 * 60 * 2);
-        File::open(path("e-0123456789abcdef.cwasm"))
-            .unwrap()
-            .set_modified(old)
-            .unwrap();
+        for (name, modified) in [(&unfinished, now), (&of_other_engine, old)] {
+            File::create(path(name)).unwrap().set_modified(modified).unwrap();
+        }
 
-        let in_use = HashSet::from(["e".to_owned()]);
+        let in_use = HashSet::from([hashes[4].clone()]);
         assert_eq!(remove_unused(&cache, &in_use, 2, now).unwrap(), 7);
-        let is_cached = |hash: &str| cache.has(hash) && path(&format!("{hash}.single-use")).exists();
-        assert_eq!(
-            ["a", "b", "c", "d", "e"].map(is_cached),
-            [true, true, false, false, true]
-        );
-        assert!(path(".x.1").exists());
+        let is_cached = |hash: &String| cache.has(hash) && path(&format!("{hash}.reuse")).exists();
+        assert_eq!(hashes.each_ref().map(is_cached), [true, true, false, false, true]);
+        assert!(path(&unfinished).exists());
         // The version that was in use is now the most recent of the unused ones.
         assert_eq!(remove_unused(&cache, &HashSet::new(), 1, now).unwrap(), 6);
-        assert_eq!(["a", "b", "e"].map(is_cached), [false, false, true]);
+        assert_eq!(
+            hashes.each_ref().map(is_cached),
+            [false, false, false, false, true]
+        );
     }
 }

@@ -238,6 +238,15 @@ pub(crate) fn refused_handlers(data: &Path) -> Vec<HandlerName> {
     present.map(|(name, _)| name).collect()
 }
 
+/// Removes the files in which earlier versions kept the record, one for each handler.
+fn remove_migrated(data: &Path) {
+    let folder = data.join(MIGRATED_FOLDER);
+    for name in former_names::read(data) {
+        let _ = fs::remove_file(folder.join(name.as_str()));
+    }
+    let _ = fs::remove_dir(folder);
+}
+
 /// Writes the first record of a data directory.
 fn inherit(data: &Path) -> Identified<Record> {
     let mut names = former_names::read(data);
@@ -255,7 +264,7 @@ fn inherit(data: &Path) -> Identified<Record> {
 
     let record = Identified { id: None, content }.with_id();
     match MIGRATIONS.write(data, &record) {
-        Ok(()) => drop(fs::remove_dir_all(data.join(MIGRATED_FOLDER))),
+        Ok(()) => remove_migrated(data),
         Err(error) => tracing::warn!("{error}"),
     }
     record

@@ -28,7 +28,7 @@ use crate::grants::ConfigSection;
 use crate::store_state::StoreState;
 use mounts::{Mounts, Problem};
 use quota::Quota;
-pub(crate) use source::{FolderSource, FolderTaken, TEMPORARY, remove_abandoned};
+pub(crate) use source::{FolderSource, FolderTaken, remove_abandoned};
 
 /// The maximum number of unfinished operations and output streams of an instance. Each can hold data in the host.
 const OPERATIONS_MAX: usize = 1_024;
@@ -134,16 +134,14 @@ impl Target {
     }
 }
 
-/// Logs the denials and exceeded limits of the call that ends. One that may have changed the data folder is not repeated.
+/// Logs the denials and exceeded limits of the call that ends.
 pub(crate) fn end_call(guest: &mut StoreState) {
     let Some(mounts) = guest.folders.mounts.clone() else {
         return;
     };
     let Ok(mut mounts) = mounts.try_lock() else {
-        guest.call.has_called = true;
         return;
     };
-    guest.call.has_called |= std::mem::take(&mut mounts.has_changed_data);
     for problem in mounts.end_call() {
         match problem {
             Problem::Denied(object, Some(line)) => guest.deny(&object, &line),

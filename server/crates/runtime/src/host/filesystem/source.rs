@@ -24,7 +24,7 @@ use crate::artifact::Artifact;
 use crate::settings::Settings;
 
 /// The directory of temporary folders, in that of the compiled code.
-pub(crate) const TEMPORARY: &str = "temporary";
+const TEMPORARY: &str = "temporary";
 /// The empty folder in it that guests see as `/`. Without it, the host would not learn where they try to write.
 const ROOT: &str = "root";
 /// The pause between two attempts to lock the data folder.
@@ -203,8 +203,8 @@ pub(crate) fn remove_abandoned(code: &Path) -> io::Result<()> {
     let creating = File::open(code.join(TEMPORARY))?;
     creating.lock()?;
     for entry in fs::read_dir(code.join(TEMPORARY))?.flatten() {
-        if entry.file_name() != ROOT && File::open(entry.path()).is_ok_and(|folder| folder.try_lock().is_ok())
-        {
+        let is_own = crate::code_cleanup::is_hex(&entry.file_name().to_string_lossy(), 16);
+        if is_own && File::open(entry.path()).is_ok_and(|folder| folder.try_lock().is_ok()) {
             let _ = fs::remove_dir_all(entry.path());
         }
     }

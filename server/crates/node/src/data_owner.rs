@@ -1,0 +1,55 @@
+//! Tells a data directory from a folder of the user, before anything is written into it.
+//!
+//! A node replaces and deletes files only under the names in [`REWRITTEN`], and under hidden names of its own. A folder that
+//! has such a name must be a node's already. Other files beside them, such as `cleave.toml`, are never touched.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use cleave_runtime::code_cleanup::is_own_name;
+
+use crate::backup::OBJECTS;
+use crate::databases::MIGRATED_FOLDER;
+
+/// Users may fill `handlers`, `files` and `databases` before the first start, so those are not listed. Cleave's own
+/// databases and documents are recognized by their content.
+const REWRITTEN: [&str; 7] = [
+    "audit.log",
+    OBJECTS,
+    "code",
+    "last-good",
+    "lock",
+    MIGRATED_FOLDER,
+    "sockets",
+];
+
+/// Returns a file or folder of the user that a node would take for its own.
+pub(super) fn foreign_entry(directory: &Path) -> Option<PathBuf> {
+    if is_of_node(directory) {
+        return None;
+    }
+
+    let mut paths = REWRITTEN.iter().map(|name| directory.join(name));
+    paths.find(|path| has_content(path))
+}
+
+/// A directory that was put together by hand can lack any of these signs.
+fn is_of_node(directory: &Path) -> bool {
+    let has_lock =
+        fs::read_to_string(directory.join("lock")).is_ok_and(|text| crate::data_lock::is_lock(&text));
+    let mut code = fs::read_dir(directory.join("code"))
+        .into_iter()
+        .flatten()
+        .flatten();
+
+    has_lock
+        || directory.join("identity/authority.pem").exists()
+        || code.any(|entry| is_own_name(&entry.file_name().to_string_lossy()))
+}
+
+fn has_content(path: &Path) -> bool {
+    match fs::read_dir(path) {
+        Ok(mut entries) => entries.next().is_some(),
+        Err(_) => path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0),
+    }
+}
