@@ -1,7 +1,7 @@
 //! `RequestRow`: a request that the user can choose and edit before a measurement.
 
 use cleave_protocol::HandlerName;
-use cleave_protocol::api::load_requests::{Proposal, ProposalSource, RequestLine};
+use cleave_protocol::api::load_requests::{Effects, Proposal, ProposalSource, RequestLine};
 
 use crate::format;
 use crate::headlines::sentence_case;
@@ -12,6 +12,8 @@ pub struct RequestRow {
     pub is_chosen: bool,
     /// True if the node has made it up, and the user has not confirmed it.
     pub is_guess: bool,
+    /// True until the user has ticked or edited a proposal.
+    pub is_unconfirmed: bool,
     /// Where it is from.
     pub note: String,
 }
@@ -22,18 +24,20 @@ pub fn rows(last: &[RequestLine], proposals: &[Proposal]) -> Vec<RequestRow> {
         text: line.to_string(),
         is_chosen: true,
         is_guess: false,
+        is_unconfirmed: false,
         note: "your last choice".to_owned(),
     }));
 
-    let defaults = if last.is_empty() { Proposal::defaults(proposals) } else { &[] };
+    let defaults = if last.is_empty() { Proposal::defaults(proposals) } else { Vec::new() };
     let is_new = |proposal: &&Proposal| last.iter().all(|line| line.to_string() != proposal.request);
     rows.extend(proposals.iter().filter(is_new).map(|proposal| RequestRow {
         text: proposal.request.clone(),
-        is_chosen: defaults.contains(proposal),
+        is_chosen: defaults.contains(&proposal),
         is_guess: matches!(
             proposal.source,
             ProposalSource::StartPage | ProposalSource::Example
         ),
+        is_unconfirmed: true,
         note: note(proposal),
     }));
     let mut empty = RequestRow::default();
@@ -56,6 +60,17 @@ pub fn edit(rows: &mut [RequestRow], index: usize, text: String) {
 pub fn toggle(row: &mut RequestRow, is_chosen: bool) {
     row.is_chosen = is_chosen;
     row.is_guess = false;
+    row.is_unconfirmed = false;
+}
+
+/// Returns the paths of the pages that are chosen only by default. The node repeats them only if they have no effect.
+pub fn unconfirmed(rows: &[RequestRow]) -> Vec<String> {
+    let by_default = rows.iter().filter(|row| row.is_chosen && row.is_unconfirmed);
+    let paths = by_default.filter_map(|row| match row.text.parse() {
+        Ok(RequestLine::Get(path)) => Some(path),
+        _ => None,
+    });
+    paths.collect()
 }
 
 /// Returns true if a button of the map opens the form. Whoever has chosen requests expects to see them again.
@@ -70,9 +85,10 @@ fn note(proposal: &Proposal) -> String {
         }
         many => format!("{} handlers", many.len()),
     };
+    let effects = if proposal.effects == Effects::None { "" } else { ", may change data" };
     match proposal.source {
-        ProposalSource::Served => format!("recent request; reached {handlers}"),
-        ProposalSource::Called => format!("your call; reached {handlers}"),
+        ProposalSource::Served => format!("recent request{effects}; reached {handlers}"),
+        ProposalSource::Called => format!("your call{effects}; reached {handlers}"),
         ProposalSource::StartPage => format!("start page; may reach {handlers}"),
         ProposalSource::Example => format!("made-up example, edit its values; may reach {handlers}"),
     }
@@ -109,6 +125,7 @@ mod tests {
             request: request.to_owned(),
             source,
             handlers: Vec::new(),
+            effects: Effects::None,
         });
         let names = |last: &[RequestLine], proposals| {
             Vec::from_iter(
@@ -136,6 +153,7 @@ mod tests {
                 request: "GET /".to_owned(),
                 source,
                 handlers: Vec::new(),
+                effects: Effects::None,
             };
             let mut rows = rows(&[], &[proposal]);
             if is_confirmed {
@@ -147,6 +165,30 @@ mod tests {
             assert_eq!(chosen(&rows).unwrap().len(), expected, "{source:?}");
             assert!(rows[1].is_chosen);
         }
+    }
+
+    #[test]
+    fn request_with_effects_is_not_chosen_and_a_default_is_unconfirmed_until_it_is_ticked() {
+        let proposals = [
+            ("GET /refund", ProposalSource::Served, Effects::Possible),
+            ("ledger refund", ProposalSource::Called, Effects::Possible),
+            ("GET /", ProposalSource::StartPage, Effects::Unknown),
+            ("ledger reset", ProposalSource::Example, Effects::Unknown),
+        ]
+        .map(|(request, source, effects)| Proposal {
+            request: request.to_owned(),
+            source,
+            handlers: Vec::new(),
+            effects,
+        });
+        assert!(Proposal::defaults(&[proposals[1].clone(), proposals[3].clone()]).is_empty());
+
+        let mut rows = rows(&[], &proposals);
+        assert_eq!(chosen(&rows).unwrap(), [RequestLine::get("/")]);
+        assert_eq!(unconfirmed(&rows), ["/"]);
+
+        toggle(&mut rows[2], true);
+        assert!(unconfirmed(&rows).is_empty());
     }
 
     #[test]

@@ -244,7 +244,7 @@ async fn predict_placement(args: &PredictArgs, mut predict: Predict) -> Result<(
         let target = args.target.clone().unwrap_or_default();
         let requests = match Requests::named(args.scenario.as_deref(), &target)? {
             Some(named) => named,
-            None => Requests::of_application(&target, server, &[]).await?,
+            None => Requests::of_application(&target, server, &[], super::load::Reach::RealData).await?,
         };
         sink(&Event::Notice(requests.describe()));
         predict.options.scenario = requests.scenario;

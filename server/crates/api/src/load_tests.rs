@@ -219,6 +219,12 @@ impl LoadTests {
             "--progress=json".to_owned(),
         ];
         options.extend(request.is_traffic().then(|| "--traffic".to_owned()));
+        options.extend(
+            request
+                .unconfirmed
+                .iter()
+                .map(|path| format!("--unconfirmed={path}")),
+        );
         if !request.predict {
             options.push(format!("--target=http://{}", self.target));
         }

@@ -1,15 +1,18 @@
 //! `RecentRequests`: the last GET requests and manual calls, with which a load test needs no scenario.
 //!
-//! They exist only in memory. They have no headers and no values that seem secret, and a call is shown only to its user.
+//! They exist only in memory, and a request with a token in its path or its query is not kept at all.
+//! They have no headers and no values that seem secret, and a call is shown only to its user.
 //! Queries from other machines have no values at all, because a run stores its requests.
 
 use std::collections::VecDeque;
+use std::time::Instant;
 
 use cleave_common::secrets::Secrets;
 use cleave_ingress::ServedPages;
 use cleave_load_model::secrets::{REDACTED, without_secret_parameters, without_secret_values};
 use cleave_protocol::TraceId;
 use cleave_protocol::api::load_requests::{CalledFunction, RequestLine, is_static_file};
+use cleave_protocol::url::looks_like_token;
 use parking_lot::Mutex;
 
 /// Most GET requests, and most calls.
@@ -28,6 +31,7 @@ pub struct RecentRequests {
 pub(crate) struct RecentRequest {
     pub(crate) line: RequestLine,
     pub(crate) trace_id: TraceId,
+    pub(crate) noted_at: Instant,
     name: String,
     /// Who made the call, unless that was a program on this machine.
     user: Option<String>,
@@ -78,6 +82,7 @@ impl ServedPages for RecentRequests {
     fn note(&self, path: &str, is_local: bool, trace_id: TraceId, secrets: &Secrets) {
         if Self::has_room_for(path.len())
             && secrets.redact(path) == path
+            && !path.split(['/', '?', '&', '=', ';']).any(looks_like_token)
             && let Some(line) = without_secret_parameters(path, !is_local).map(RequestLine::Get)
             && !is_static_file(&line.name())
         {
@@ -96,6 +101,7 @@ fn insert(list: &Mutex<VecDeque<RecentRequest>>, line: RequestLine, trace_id: Tr
     list.push_front(RecentRequest {
         line,
         trace_id,
+        noted_at: Instant::now(),
         name,
         user,
     });
@@ -120,6 +126,9 @@ mod tests {
         for path in [
             "/a?n=1",
             "/b?api_key=k&n=2&s=eyJhbG",
+            "/reset/Qm7xK2pLw9ZtR4vB8nYc3HdF",
+            "/reset?t=Qm7xK2pLw9ZtR4vB8nYc3HdF",
+            "/reset?Qm7xK2pLw9ZtR4vB8nYc3HdF",
             "/site.css",
             "/c/hunter2",
             "/d/eyJhbG",

@@ -5,7 +5,7 @@ use cleave_load_generator::progress::Event;
 use cleave_protocol::api::load_requests::RequestLine;
 use cleave_protocol::{InvalidInput, invalid};
 
-use super::{LoadArgs, Requests, compare, proposals};
+use super::{LoadArgs, Reach, Requests, compare, proposals, repeatable};
 use crate::cli::client;
 use crate::cli::error::{Error, usage};
 
@@ -56,6 +56,7 @@ impl LoadArgs {
                     &self.target.clone().unwrap_or_default(),
                     &self.server,
                     &self.split.split,
+                    self.reach(),
                 )
                 .await
             }
@@ -78,6 +79,27 @@ impl LoadArgs {
                 plan.secrets.join(", ")
             )),
         }
+    }
+
+    pub(super) fn reach(&self) -> Reach {
+        let is_temporary = self.has_own_node || self.shop.demo;
+        if is_temporary && self.allow.is_empty() {
+            Reach::Nothing
+        } else {
+            Reach::RealData
+        }
+    }
+
+    /// Fails if a request that the web UI has chosen for its user must not be repeated.
+    pub(super) async fn check_unconfirmed(&self) -> Result<(), Error> {
+        let server = client::for_server(&self.server);
+        for path in &self.unconfirmed {
+            let line = RequestLine::get(path);
+            if let Some(reason) = repeatable::obstacle(&server, &self.target(), &line, self.reach()).await? {
+                return Err(Error::Scenario(reason));
+            }
+        }
+        Ok(())
     }
 
     /// Notes the choice, and tells the user.

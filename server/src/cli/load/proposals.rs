@@ -1,22 +1,19 @@
-//! The requests that a node proposes. Those that only read are sent without a question; a call becomes a command to copy.
+//! The requests that a node proposes. Pages without effects are sent without a question; others become commands to copy.
 
 use std::collections::BTreeSet;
 
-use cleave_load::experiments::once;
-use cleave_load::experiments::run::Options;
 use cleave_load::node::api::Api;
-use cleave_load_model::scenario::Scenario;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::experiments::ExperimentKind;
 use cleave_protocol::api::handlers::{Handler, NextStepKind};
-use cleave_protocol::api::load_requests::{Proposal, ProposalSource, REDACTED, RequestLine};
+use cleave_protocol::api::load_requests::{Effects, Proposal, ProposalSource, REDACTED, RequestLine};
 use cleave_protocol::format::shell_word;
 use cleave_report::format::list;
 use http::Uri;
 
-use super::Requests;
 use super::compare::next_steps;
+use super::{Reach, Requests, repeatable};
 use crate::cli::client::Client;
 use crate::cli::error::Error;
 
@@ -25,43 +22,46 @@ const CALLS_MAX: usize = 3;
 /// Most web handlers whose paths a remedy names.
 const PREFIXES_MAX: usize = 6;
 
-/// Returns the proposed GET requests that succeed at `target`, and reach one of `handlers` if there are any.
+/// Returns the proposed GET requests that succeed at `target` without an effect, and reach one of `handlers` if there are any.
 pub(super) async fn usable(
     server: &Client,
     target: &str,
     handlers: &[HandlerName],
+    reach: Reach,
 ) -> Result<Requests, Error> {
     let api = Api::new(server);
     api.serving_handlers(handlers).await?;
     refuse_during_comparison(server).await?;
-    let proposals = api.proposals(handlers).await.map_err(|error| {
+    let mut proposals = api.proposals(handlers).await.map_err(|error| {
         Error::failed(format!(
             "the node proposes no requests ({error}); name them with --target /PATH or --scenario FILE"
         ))
     })?;
 
-    let mut failure = None;
+    proposals.retain(|one| one.source.is_page() && !one.request.contains(REDACTED));
+    if reach == Reach::Nothing {
+        proposals.iter_mut().for_each(|one| one.effects = Effects::None);
+    }
+
+    let mut served = proposals
+        .iter()
+        .filter(|one| one.source == ProposalSource::Served);
+    let mut failure = served.find_map(|one| repeatable::refusal(&one.request.parse().ok()?, one.effects));
     for (source, origin) in [
         (ProposalSource::Served, "the node's recent requests"),
         (ProposalSource::StartPage, "the start pages of the web handlers"),
     ] {
+        let alike: Vec<Proposal> = proposals
+            .iter()
+            .filter(|one| one.source == source)
+            .cloned()
+            .collect();
         let mut lines = Vec::new();
-        for proposal in Proposal::defaults(&Vec::from_iter(
-            proposals
-                .iter()
-                .filter(|one| one.source == source && !one.request.contains(REDACTED))
-                .cloned(),
-        )) {
+        for proposal in Proposal::defaults(&alike) {
             let line: RequestLine = proposal.request.parse()?;
-            let scenario = Scenario::of_lines(std::slice::from_ref(&line))?;
-            match once::run(Options::new(target, server, scenario))
-                .await?
-                .first_failure()
-            {
+            match repeatable::obstacle(server, target, &line, reach).await? {
                 None => lines.push(line),
-                Some(reason) => {
-                    failure = failure.or_else(|| Some(format!("`{}` failed: {reason}", line.name())))
-                }
+                Some(reason) => failure = failure.or(Some(reason)),
             }
         }
         if !lines.is_empty() {
@@ -108,7 +108,7 @@ pub(super) async fn remedy(
     let page = reaching
         .iter()
         .chain(&all)
-        .find(|proposal| proposal.source.is_safe())
+        .find(|proposal| proposal.source.is_page())
         .cloned();
 
     let command = if is_named {
@@ -205,7 +205,7 @@ pub(super) async fn prefix_hint(server: &Client, handlers: &[HandlerName]) -> Op
 fn offer_calls(proposals: &[Proposal], command: &str, failed: Option<&RequestLine>) -> String {
     let calls = proposals
         .iter()
-        .filter(|one| !one.source.is_safe())
+        .filter(|one| !one.source.is_page())
         .filter_map(|one| Some((one.source, one.request.parse::<RequestLine>().ok()?)))
         .filter(|(_, line)| Some(line) != failed);
     let calls = Vec::from_iter(calls.take(CALLS_MAX));
@@ -237,6 +237,7 @@ mod tests {
             request: request.to_owned(),
             source: ProposalSource::Example,
             handlers: Vec::new(),
+            effects: Effects::Unknown,
         });
         let failed: RequestLine = "tax add 1".parse().unwrap();
 
@@ -254,6 +255,7 @@ mod tests {
             request: "tax rates".to_owned(),
             source: ProposalSource::Example,
             handlers: Vec::new(),
+            effects: Effects::Unknown,
         };
 
         let text = offer_calls(&[proposal], "", None);

@@ -14,9 +14,9 @@ use cleave_protocol::api::load_tests::SCENARIO_FILE;
 use cleave_protocol::format::plural;
 use cleave_protocol::{HandlerName, InvalidInput};
 
-use super::proposals;
 use super::scenario_file::{read_scenario, read_untrusted};
 use super::target::{TargetArg, default_target};
+use super::{Reach, proposals};
 use crate::cli::error::{Error, usage};
 use crate::cli::{client, demo};
 
@@ -84,6 +84,7 @@ impl Requests {
         target: &TargetArg,
         server: &str,
         handlers: &[HandlerName],
+        reach: Reach,
     ) -> Result<Self, Error> {
         let url = match &target.origin {
             Some(origin) => origin.clone(),
@@ -119,7 +120,7 @@ impl Requests {
                  --scenario",
                 file.display()
             )),
-            (None, None, None) => proposals::usable(&client, &url, handlers).await,
+            (None, None, None) => proposals::usable(&client, &url, handlers, reach).await,
         }
     }
 

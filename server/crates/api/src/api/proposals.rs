@@ -1,20 +1,21 @@
 //! `load-tests/proposals`: the requests with which some handlers can be measured.
 //!
-//! Requests that the node has served come first, and their traces say which handlers they reach. For examples, imports and
-//! earlier calls say which they may reach.
+//! Requests that the node has served come first, and their traces say which handlers they reach and whether they have
+//! effects. For examples, imports and earlier calls say which they may reach.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use axum::Extension;
 use cleave_call::json::example_arguments;
-use cleave_protocol::HandlerName;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::handlers::{Export, Handler, HandlerState, NextStepKind};
 use cleave_protocol::api::load_requests::{
-    CalledFunction, Proposal, ProposalSource, ProposalsQuery, RequestLine,
+    CalledFunction, Effects, Proposal, ProposalSource, ProposalsQuery, RequestLine,
 };
 use cleave_protocol::builtin::program::is_run;
+use cleave_protocol::{HandlerName, Span};
 use http::Uri;
 
 use super::extract::QueryParams;
@@ -22,15 +23,19 @@ use super::map::parse_names;
 use super::{AppState, JsonResult, single_page};
 use crate::access_guard::Visitor;
 use crate::recent_requests::RecentRequest;
-use crate::{ApiError, Context};
+use crate::{ApiError, Context, trace_effects};
 
 /// Most proposals from each source.
 const PER_SOURCE_MAX: usize = 6;
+/// Time after a request in which its spans may still arrive from other nodes, or wait for tail sampling.
+const ARRIVAL_MAX: Duration = Duration::from_secs(3);
+const ARRIVAL_PAUSE: Duration = Duration::from_millis(50);
 
 struct Candidate {
     line: RequestLine,
     source: ProposalSource,
     handlers: BTreeSet<HandlerName>,
+    effects: Effects,
 }
 
 pub(super) async fn list(
@@ -39,16 +44,28 @@ pub(super) async fn list(
     QueryParams(query): QueryParams<ProposalsQuery>,
 ) -> JsonResult<Page<Proposal>> {
     let mut handlers = app.home.handlers();
+    let with_data_folder = handlers
+        .iter()
+        .filter(|handler| handler.grants.data_folder.is_some())
+        .map(|handler| handler.name.clone())
+        .collect();
     handlers.retain(|handler| handler.state == HandlerState::Serving);
     let serving = BTreeSet::from_iter(handlers.iter().map(|handler| handler.name.clone()));
     let wanted = parse_names(query.handlers.as_deref().unwrap_or_default())?;
     let wanted = if wanted.is_empty() { &serving } else { &wanted };
 
-    // The user may have sent a request a moment ago.
-    app.traces.wait_for_writer().await?;
+    let is_asked = |line: &RequestLine| {
+        query
+            .request
+            .as_ref()
+            .is_none_or(|asked| *asked == line.to_string())
+    };
+
     let mut candidates = Vec::new();
     for request in app.recent_requests.list(visitor.user_name()) {
-        candidates.push(of_recent(&app, request).await?);
+        if matches!(request.line, RequestLine::Call { .. }) || is_asked(&request.line) {
+            candidates.push(of_recent(&app, request, &with_data_folder).await?);
+        }
     }
     candidates.extend(examples(&app, &handlers));
     for candidate in &mut candidates {
@@ -57,6 +74,7 @@ pub(super) async fn list(
             shorten(called, &handlers);
         }
     }
+    candidates.retain(|candidate| is_asked(&candidate.line));
     Ok(single_page(select(candidates, wanted)))
 }
 
@@ -74,15 +92,20 @@ fn select(mut candidates: Vec<Candidate>, wanted: &BTreeSet<HandlerName>) -> Vec
     };
     candidates.retain(|one| one.source != ProposalSource::Example || !is_inner(one));
 
-    // A start page with a trace has shown what it reaches.
-    let traced = candidates
-        .iter()
-        .filter(|one| one.source == ProposalSource::Served && !one.handlers.is_empty());
-    let traced = Vec::from_iter(traced.map(|one| one.line.clone()));
-    candidates.retain(|one| one.source == ProposalSource::Served || !traced.contains(&one.line));
+    // A start page with a trace has shown what it reaches and does. Without one, it is still worth a try.
+    let lines_of = |is_wanted: fn(&Candidate) -> bool| -> Vec<RequestLine> {
+        let wanted = candidates.iter().filter(|one| is_wanted(one));
+        wanted.map(|one| one.line.clone()).collect()
+    };
+    let traced = lines_of(|one| one.source == ProposalSource::Served && one.effects != Effects::Unknown);
+    let start_pages = lines_of(|one| one.source == ProposalSource::StartPage);
+    candidates.retain(|one| match one.source {
+        ProposalSource::Served => traced.contains(&one.line) || !start_pages.contains(&one.line),
+        _ => !traced.contains(&one.line),
+    });
 
     candidates.retain(|candidate| !candidate.handlers.is_disjoint(wanted));
-    candidates.sort_by_key(|candidate| (candidate.source, Reverse(candidate.handlers.len())));
+    candidates.sort_by_key(|one| (one.source, one.effects, Reverse(one.handlers.len())));
     let mut names = BTreeSet::new();
     candidates.retain(|candidate| names.insert(candidate.line.to_string()));
 
@@ -92,17 +115,41 @@ fn select(mut candidates: Vec<Candidate>, wanted: &BTreeSet<HandlerName>) -> Vec
         request: candidate.line.to_string(),
         source: candidate.source,
         handlers: candidate.handlers.iter().cloned().collect(),
+        effects: candidate.effects,
     })
     .collect()
 }
 
-async fn of_recent(context: &Context, request: RecentRequest) -> Result<Candidate, ApiError> {
-    let rows = context
-        .traces
-        .get(request.trace_id)
-        .await?
-        .into_iter()
-        .flat_map(|trace| trace.spans);
+/// Returns the stored spans of a request, and their effects. The user may have sent it a moment ago, so this waits for them.
+async fn judge(
+    context: &Context,
+    request: &RecentRequest,
+    with_data_folder: &BTreeSet<HandlerName>,
+) -> Result<(Vec<Span>, Effects), ApiError> {
+    loop {
+        let may_grow = request.noted_at.elapsed() < ARRIVAL_MAX;
+        if may_grow {
+            context.traces.wait_for_writer().await?;
+        }
+
+        let trace = context.traces.get(request.trace_id).await?;
+        let is_cut = trace.as_ref().is_some_and(|trace| trace.truncated > 0);
+        let rows = trace.into_iter().flat_map(|trace| trace.spans);
+        let spans: Vec<Span> = rows.map(|row| row.span).collect();
+        match trace_effects::of_spans(&spans, with_data_folder) {
+            Effects::None if is_cut => return Ok((spans, Effects::Unknown)),
+            Effects::Unknown if may_grow => tokio::time::sleep(ARRIVAL_PAUSE).await,
+            effects => return Ok((spans, effects)),
+        }
+    }
+}
+
+async fn of_recent(
+    context: &Context,
+    request: RecentRequest,
+    with_data_folder: &BTreeSet<HandlerName>,
+) -> Result<Candidate, ApiError> {
+    let (spans, effects) = judge(context, &request, with_data_folder).await?;
     Ok(Candidate {
         source: match request.line {
             RequestLine::Get(_) => ProposalSource::Served,
@@ -110,10 +157,12 @@ async fn of_recent(context: &Context, request: RecentRequest) -> Result<Candidat
         },
         line: request.line,
         // The callee of a queued call runs in another trace.
-        handlers: rows
-            .flat_map(|row| [Some(row.span.handler), row.span.peer])
+        handlers: spans
+            .into_iter()
+            .flat_map(|span| [Some(span.handler), span.peer])
             .flatten()
             .collect(),
+        effects,
     })
 }
 
@@ -153,6 +202,7 @@ fn examples(context: &Context, handlers: &[Handler]) -> Vec<Candidate> {
             line,
             source,
             handlers: reached.clone(),
+            effects: Effects::Unknown,
         }));
     }
     candidates
@@ -252,6 +302,7 @@ mod tests {
             line: line.parse().unwrap(),
             source,
             handlers: names(handlers),
+            effects: Effects::None,
         });
 
         let selected = select(candidates.into(), &names("pricer"));

@@ -58,6 +58,10 @@ pub struct LoadTestRequest {
     /// Scenario in TOML. The default is `scenario.toml` beside the node's `cleave.toml`, else the proposed GET requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenario: Option<String>,
+    /// Paths of the scenario's GET requests that no user has chosen. Each is sent once, and the test fails unless that trace
+    /// shows no effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unconfirmed: Vec<String>,
     /// Placements to compare, the base first. Empty for a test of the current placement.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub compare: Vec<ComparedPlacement>,
@@ -429,7 +433,11 @@ impl LoadTestRequest {
 
     /// Returns true for [`Self::traffic`].
     pub fn is_traffic(&self) -> bool {
-        *self == Self::traffic(self.scenario.clone())
+        let traffic = Self {
+            unconfirmed: self.unconfirmed.clone(),
+            ..Self::traffic(self.scenario.clone())
+        };
+        *self == traffic
     }
 
     /// Returns true if the command stores the result as a run. Other results are only a page.

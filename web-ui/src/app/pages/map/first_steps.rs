@@ -219,7 +219,11 @@ impl FirstSteps {
         let traffic = self.traffic;
         let is_sending = Memo::new(move |_| traffic.test.is_some_and(is_traffic));
         let send = move |_| {
-            if self.needs_form() { self.choose(None) } else { traffic.send(Vec::new()) }
+            if self.needs_form() {
+                self.choose(None)
+            } else {
+                traffic.send(Vec::new(), Vec::new())
+            }
         };
         let action = move || {
             if is_sending.get() {
@@ -266,7 +270,7 @@ impl FirstSteps {
         let measure = move |_| match self.compared() {
             Some(placements) if !self.needs_form() => {
                 self.traffic.ask_about_change(placements);
-                self.traffic.measure(Vec::new());
+                self.traffic.measure(Vec::new(), Vec::new());
             }
             _ => self.choose(None),
         };

@@ -25,8 +25,12 @@ pub fn form(traffic: Traffic, question: &Question, problem: Option<String>) -> A
     fetch_rows(&question.handlers, traffic.last_choice(), rows, problem);
 
     let chosen = Memo::new(move |_| rows.with(|rows| request_rows::chosen(rows)));
-    let start = move |action: fn(Traffic, Vec<RequestLine>)| match chosen.get_untracked() {
-        Ok(lines) => action(traffic, lines),
+    let start = move |action: fn(Traffic, Vec<RequestLine>, Vec<String>)| match chosen.get_untracked() {
+        Ok(lines) => action(
+            traffic,
+            lines,
+            rows.with_untracked(|rows| request_rows::unconfirmed(rows)),
+        ),
         Err(error) => problem.set(Some(error)),
     };
     let submit = move |event: leptos::ev::SubmitEvent| {

@@ -196,8 +196,11 @@ impl Traffic {
     }
 
     /// Keeps the application busy with these requests, or else with those that the node chooses.
-    pub fn send(self, lines: Vec<RequestLine>) {
-        let request = LoadTestRequest::traffic(self.adopt(lines));
+    pub fn send(self, lines: Vec<RequestLine>, unconfirmed: Vec<String>) {
+        let request = LoadTestRequest {
+            unconfirmed,
+            ..LoadTestRequest::traffic(self.adopt(lines))
+        };
         self.change.measurement.set(Measurement::Idle);
         spawn_local(async move {
             progress::end_if(is_traffic).await;
@@ -226,12 +229,13 @@ impl Traffic {
     }
 
     /// Answers the question with these requests, or else with those that the node chooses.
-    pub fn measure(self, lines: Vec<RequestLine>) {
+    pub fn measure(self, lines: Vec<RequestLine>, unconfirmed: Vec<String>) {
         let Some(question) = self.change.question.get_untracked() else {
             return;
         };
         let request = LoadTestRequest {
             scenario: self.adopt(lines),
+            unconfirmed,
             ..question.test
         };
 
