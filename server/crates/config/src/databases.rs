@@ -28,17 +28,11 @@ pub struct Database {
     result_bytes: u64,
     file_bytes: u64,
     is_privileged: bool,
-    /// True if this node is a copy, which must not use the server.
-    pub is_withheld: bool,
     /// The line of `url`, or of the section.
     line: usize,
 }
 
 impl Database {
-    pub fn has_server(&self) -> bool {
-        self.url.is_some()
-    }
-
     /// Returns true if both sections say the same, wherever they are in the file. A baseline can change at any time.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let moved = Self {
@@ -77,7 +71,6 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
                 .unwrap_or(16 << 20),
             file_bytes,
             is_privileged,
-            is_withheld: false,
         };
         if !section.has("migrations") {
             section.refuse(
@@ -124,11 +117,12 @@ impl Config {
             .any(|database| database.url.is_none())
     }
 
-    /// Returns the servers of the databases, without users and settings.
+    /// Returns the servers of the databases that the node uses, without users and settings.
     pub fn database_servers(&self) -> impl Iterator<Item = String> {
         self.databases
-            .values()
-            .filter_map(|database| database.url.as_ref()?.server())
+            .iter()
+            .filter(|(name, _)| !self.isolation.withholds(&HandlerName::database(name)))
+            .filter_map(|(_, database)| database.url.as_ref()?.server())
     }
 
     /// Returns the folder with the migrations of a database.
@@ -154,7 +148,7 @@ impl Config {
         let mut problems = Vec::new();
         for (name, database) in &self.databases {
             let address = match &database.url {
-                Some(_) if database.is_withheld => Ok(String::new()),
+                Some(_) if self.isolation.withholds(&HandlerName::database(name)) => Ok(String::new()),
                 Some(url) => url.postgres_url().map(|url| url.as_str().to_owned()),
                 None => (folder.join(format!("{name}.db")).into_os_string().into_string())
                     .map_err(|_| "the path of the data folder is not UTF-8; rename the folder".into()),

@@ -17,7 +17,7 @@ use super::{Config, Error, Problem, settings};
 /// A gRPC service outside of Cleave.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Service {
-    name: Located<HandlerName>,
+    pub(super) name: Located<HandlerName>,
     address: Address,
     interface: InterfaceName,
     keys: GrpcKeys,
@@ -102,6 +102,7 @@ impl Config {
                 roots: roots.others.into_iter().map(Vec::from).collect(),
                 parameters: service.parameters.clone(),
                 has_credentials: self.settings.contains_key(&service.name.value),
+                is_withheld: self.isolation.withholds(&service.name.value),
                 history: histories
                     .get(service.interface.unversioned())
                     .cloned()

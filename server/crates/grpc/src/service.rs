@@ -52,6 +52,9 @@ pub struct Settings {
     /// True if home has metadata or a certificate for the service. Only nodes that call it get them.
     #[serde(default)]
     pub has_credentials: bool,
+    /// True if the node is temporary or a copy, and may not connect.
+    #[serde(default)]
+    pub is_withheld: bool,
     /// What home remembers of the service.
     #[serde(default)]
     pub history: History,
@@ -265,6 +268,13 @@ impl Service {
     }
 
     async fn client(&self, deadline: Instant) -> Result<&(Channel, HeaderMap), Failure> {
+        if self.settings.is_withheld {
+            let name = &self.route.name;
+            let reason =
+                format!("a temporary node or a copy calls it only if it is started with `--allow {name}`");
+            return Err(Stage::Unsent.failure(Code::Unavailable, reason));
+        }
+
         let create = async || {
             let loaded = if self.settings.has_credentials {
                 Box::pin(load_settings(&self.home, &self.route.name, deadline)).await?

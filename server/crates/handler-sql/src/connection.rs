@@ -21,9 +21,11 @@ impl Connector {
             Self::Sqlite
         } else if settings.address.is_empty() {
             // Home withholds the URL.
-            let reason = "this node is a copy, and does not use the server of its original; name another one, and \
-                          delete `identity/origin.json`";
-            Self::Postgres(Err(InvalidUrl(reason.to_owned())))
+            let reason = format!(
+                "a temporary node or a copy uses and migrates its server only if it is started with `--allow db:{}`",
+                settings.name
+            );
+            Self::Postgres(Err(InvalidUrl(reason)))
         } else {
             let address = Address::parse(&settings.address, Purpose::Application);
             Self::Postgres(address.map(|address| Box::new(cleave_postgres::Connector::new(address))))

@@ -11,8 +11,9 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::ensure;
 use cleave_broker::queue::EngineAddress;
+use cleave_common::console::print_line;
 use cleave_common::document::{self, Backup, Declaration, Document, Format, RefuseStart};
-use cleave_config::Config;
+use cleave_config::{Config, Trial, Withheld};
 use serde::{Deserialize, Serialize};
 
 use crate::backup::RESTORING;
@@ -146,41 +147,38 @@ impl FolderId {
     }
 }
 
-/// Fails if the directory is restored only in part. If it is a copy, removes the servers and machines from the
-/// configuration, which is usually that of the original.
+/// Fails if the directory is restored only in part. If it is a copy, isolates the configuration, which is usually that of the
+/// original.
 pub(crate) fn check_restored(data: &Path, config: &mut Config) -> anyhow::Result<()> {
     ensure!(
         !data.join(RESTORING).exists(),
         "`cleave restore` was interrupted in `{}`; run it again with --force",
         data.display()
     );
-    if !Origin::read(data)?.is_some_and(|origin| origin.is_copy) {
-        return Ok(());
+    if !config.isolation.is_active() && Origin::read(data)?.is_some_and(|origin| origin.is_copy) {
+        isolate(config, Trial::Copy);
     }
-    let mut unused = Vec::from_iter(servers(config));
-    unused.extend((!config.machines.is_empty()).then(|| "`machines`".to_owned()));
-    if !unused.is_empty() {
-        tracing::warn!(
-            "this node is a copy, so it runs alone and does not use {} of cleave.toml; to use them, delete `{}`",
-            unused.join(", "),
-            ORIGIN.path(data).display()
-        );
-    }
-    isolate_copy(config);
     Ok(())
 }
 
-/// Removes the servers and machines of the original from the configuration of a copy.
-pub(crate) fn isolate_copy(config: &mut Config) {
-    config.store = None;
-    config.machines.clear();
-    config
-        .databases
-        .values_mut()
-        .for_each(|database| database.is_withheld = true);
-    config.queue.engine = EngineAddress::Sqlite;
-    let consumers = config.queue.consumers.values_mut();
-    consumers.for_each(|queue| queue.engine = None);
+/// Isolates a configuration, and tells the user what the node does without.
+pub(crate) fn isolate(config: &mut Config, trial: Trial) {
+    let Withheld { allowable, replaced } = config.isolate(trial);
+    let node = match trial {
+        Trial::Temporary => "this node is temporary",
+        Trial::Copy => "this node is a copy",
+    };
+
+    if !replaced.is_empty() {
+        let names = Vec::from_iter(replaced).join(", ");
+        print_line(&format!(
+            "{node}, so it runs alone, without {names} of cleave.toml"
+        ));
+    }
+    if !allowable.is_empty() {
+        let names = Vec::from_iter(allowable).join(", ");
+        print_line(&format!("{node}, so it reaches these only with --allow: {names}"));
+    }
 }
 
 /// Returns all servers that store data of the node.
@@ -189,7 +187,7 @@ fn servers(config: &Config) -> BTreeSet<String> {
 }
 
 /// Returns the servers that store messages or state of the node.
-pub(crate) fn queue_servers(config: &Config) -> impl Iterator<Item = String> {
+fn queue_servers(config: &Config) -> impl Iterator<Item = String> {
     let consumers = config.queue.consumers.values();
     let engines = consumers.filter_map(|queue| queue.engine.as_ref());
     let store = config.store.iter().map(|store| &store.engine);
@@ -267,6 +265,6 @@ mod tests {
             .await
             .unwrap_err()
             .to_string();
-        assert!(refusal.contains("this node is a copy"), "{refusal}");
+        assert!(refusal.contains("--allow db:orders"), "{refusal}");
     }
 }

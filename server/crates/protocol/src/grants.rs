@@ -50,6 +50,9 @@ pub struct Grants {
     /// The handler in whose section these grants and the limits are set, if this one is a part of it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub section: Option<crate::HandlerName>,
+    /// True if `hosts` and `sockets` depend on `--allow`, because the node is temporary or a copy.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_allow: bool,
 }
 
 /// A folder in which a handler may write.
@@ -193,6 +196,14 @@ impl HostGrant {
             // The suffix includes the dot, so `*.example.org` matches neither `example.org` nor `badexample.org`.
             Some(suffix) => host.len() > suffix.len() && host.ends_with(suffix),
             None => host == self.host,
+        }
+    }
+
+    /// Returns true if the grant covers everything that the other one covers.
+    pub fn includes(&self, other: &Self) -> bool {
+        match other.port {
+            Some(port) => self.covers(&other.host, port),
+            None => self.port.is_none() && self.covers_host(&other.host),
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, FromArgMatches as _};
 use cleave_common::shutdown_signals::ShutdownSignals;
+use cleave_config::Allowed;
 use cleave_load::experiments::verify::concurrent::ComposedFile;
 use cleave_load::node::side::Side;
 use cleave_load::reports::report::Report;
@@ -37,12 +38,13 @@ const FILES_DURATION: Duration = Duration::from_secs(20);
 #[command(
     mut_args(short_help_has("target call split faults html")),
     after_help = "\
-Files run in a temporary node, with the grants of ./cleave.toml if that exists. A composed file is taken apart. Concurrent
-requests first check that the split changes no answer; if it does, the exit code is 6.
+Files run in a temporary node, with ./cleave.toml if that exists. It reaches no other host unless --allow names it. A
+composed file is taken apart. Concurrent requests first check that the split changes no answer; if it does, the exit code
+is 6.
 
 Without files, the running node is measured, or else the demo shop. Without a named request, those of the project's
-`scenario.toml` are sent, or GET requests that the node has served. `cleave load` has more options, and the same exit
-codes.
+`scenario.toml` are sent, or GET requests that the node has served and whose traces show no effect. `cleave load` has more
+options, and the same exit codes.
 
 EXAMPLES:
   cleave compare web.wasm prices.wasm --target '/quote?items=3'
@@ -67,6 +69,10 @@ pub(crate) struct CompareArgs {
     /// File with several requests, a login or a form
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
+
+    /// Let the files reach HOST[:PORT], the database db:NAME or the service grpc:NAME
+    #[arg(long, value_name = "WHAT,…", value_delimiter = ',', requires = "files")]
+    allow: Vec<Allowed>,
 
     /// Split off only these handlers [default: all, also entry points]
     #[arg(long, value_name = "HANDLER,…", value_delimiter = ',')]
@@ -108,7 +114,7 @@ pub(crate) struct CompareArgs {
     #[arg(long)]
     details: bool,
 
-    /// The node's address [default: CLEAVE_SERVER, or http://127.0.0.1:7070]
+    /// The node's address [default: CLEAVE_SERVER, or this project's node]
     #[arg(long, value_name = "URL", value_parser = client::server, conflicts_with = "files")]
     server: Option<String>,
 }
@@ -120,7 +126,7 @@ pub(crate) async fn run(args: CompareArgs) -> ExitCode {
 }
 
 async fn compare(args: CompareArgs) -> Result<ExitCode, Error> {
-    let is_default_server = args.server.is_none() && client::default_server() == client::LOCAL_SERVER;
+    let is_default_server = args.server.is_none() && client::default_server() == client::AUTOMATIC;
     let files = args.files.clone();
     let mut load = args.into_load()?;
     if !files.is_empty() {
@@ -165,7 +171,7 @@ async fn compare_files(files: &[PathBuf], load: LoadArgs) -> Result<ExitCode, Er
     let mut signals = ShutdownSignals::listen()
         .and_then(ShutdownSignals::with_hangup)
         .map_err(Error::failed)?;
-    let mut node = TemporaryNode::start(files)?;
+    let mut node = TemporaryNode::start(files, &load.allow)?;
     let outside_of_run = async {
         signals.next().await;
         while interrupt::is_running() {
@@ -264,9 +270,10 @@ pub(super) async fn possible_cause(client: &Client) -> Result<Option<String>, Er
         )));
     }
 
-    // A denial is logged as a warning. Without one, the logged errors say more than a list of grants.
+    // A denial is logged as a warning. Without one, or if no grant would help, the logged lines say more.
     let lines = client.fetch(&endpoints::LOGS.with("level", "warn")).await?.items;
-    if lines.iter().all(|line| *line.record.level != *"warn") {
+    let needs_allow = warnings.iter().any(|warning| warning.contains("--allow"));
+    if needs_allow || lines.iter().all(|line| *line.record.level != *"warn") {
         return Ok((!warnings.is_empty()).then(|| warnings.join("\n")));
     }
 
@@ -338,6 +345,7 @@ impl CompareArgs {
         load.has_own_node = !self.files.is_empty();
         load.server = self.server.unwrap_or(load.server);
         load.target = self.target;
+        load.allow = self.allow;
         load.call = self.call;
         load.scenario = self.scenario;
 

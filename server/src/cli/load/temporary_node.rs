@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::Args;
+use cleave_config::Allowed;
 use cleave_node::temporary::Addresses;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -29,10 +30,11 @@ pub(super) struct TemporaryNode(Child);
 
 impl TemporaryNode {
     /// Starts a node with these files, or the demo shop if there are none. Its errors go to standard error.
-    pub(super) fn start(files: &[PathBuf]) -> anyhow::Result<Self> {
+    pub(super) fn start(files: &[PathBuf], allowed: &[Allowed]) -> anyhow::Result<Self> {
         let mut command = Command::new(std::env::current_exe().context("find the program file of `cleave`")?);
         command
             .args(if files.is_empty() { &["demo", "--no-open"][..] } else { &["up"] })
+            .args(allowed.iter().map(|allowed| format!("--allow={allowed}")))
             .args([
                 "--stop-with-parent",
                 "--ui",

@@ -21,7 +21,6 @@ use tokio::task::spawn_blocking;
 
 use super::loading::unexpected_failure;
 use super::{Handlers, Version};
-use crate::origin::{self, Origin};
 use crate::services::{FileOwners, Services};
 
 /// It has no `Debug` output, because it has secrets.
@@ -136,9 +135,7 @@ impl SectionReader {
         }
 
         let mut config = Config::load(path)?;
-        if Origin::read(&self.data)?.is_some_and(|origin| origin.is_copy()) {
-            origin::isolate_copy(&mut config);
-        }
+        config.isolate_like(&self.started);
         config.cluster.clone_from(&self.started.cluster);
         let waiting = config.narrow_to(name, &self.started, open).join(", ");
         config.check_handler_files(&self.data)?;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cleave_config::cluster_address;
+use cleave_config::{Allowed, cluster_address};
 
 /// Arguments of `cleave up`.
 #[derive(Debug, Clone, Args)]
@@ -13,11 +13,13 @@ Components in DATA/handlers are served as soon as they are dropped there. Ctrl-C
 requests in progress, then exits; press it again to exit immediately.
 
 A FILE is redeployed whenever it changes; Cleave never modifies it. The first FILE that serves HTTP gets the path `/`,
-unless the configuration has a `root`.
+unless the configuration has a `root`. Without --data, such a node is temporary: it reaches no other host, database
+server or gRPC service unless --allow names it, and keeps its messages to itself.
 
 EXAMPLES:
   cleave up                                   everything in one process
   cleave up app.wasm                          serve a file, and print how to reach it
+  cleave up app.wasm --allow example.org      let it send requests to this host
   cleave up app.wasm --parts                  a composed file, as one handler for each part
   cleave up --placement apart                 one process per handler
   cleave up --listen 10.0.0.1:7443            a cluster that other machines can join
@@ -38,6 +40,10 @@ pub struct UpArgs {
     /// Directory for handlers, queues, state and traces [default: ./data; with files, a temporary one]
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
+
+    /// Let a temporary node or a restored copy reach HOST[:PORT], the database db:NAME or the service grpc:NAME
+    #[arg(long, value_name = "WHAT,…", value_delimiter = ',')]
+    pub allow: Vec<Allowed>,
 
     #[command(flatten)]
     pub node: NodeArgs,
@@ -67,7 +73,7 @@ pub struct NodeArgs {
     #[arg(long, value_name = "together|apart|FILE")]
     pub placement: Option<String>,
 
-    /// Address of the UI and the API. Other machines need HTTPS and an access token [default: 127.0.0.1:7070]
+    /// Address of the UI and the API. Other users need an access token, and other machines also HTTPS [default: 127.0.0.1:7070]
     #[arg(long, value_name = "ADDR")]
     pub ui: Option<SocketAddr>,
 

@@ -20,6 +20,7 @@ use crate::data_lock::DataLock;
 use crate::demo::DataDirectory;
 use crate::listen::Sockets;
 use crate::origin;
+use crate::running_nodes::Scope;
 
 const DEFAULT_CONFIG: &str = "cleave.toml";
 
@@ -42,6 +43,7 @@ async fn run(args: UpArgs, temporary: &mut Option<DataDirectory>) -> anyhow::Res
         config.otlp.open();
     }
     config.cluster.listen = args.listen.or(config.cluster.listen);
+    config.isolation.allowed.clone_from(&args.allow);
     if !args.files.is_empty() {
         return Box::pin(given_files::serve(&args, config, temporary)).await;
     }
@@ -83,11 +85,16 @@ pub(super) async fn start(
     placement: Placement,
     cluster: Option<Arc<ClusterHome>>,
 ) -> anyhow::Result<Arc<Home>> {
+    anyhow::ensure!(
+        args.allow.is_empty() || config.isolation.is_active(),
+        "--allow is only for a temporary node or a restored copy; this node uses the grants in cleave.toml"
+    );
     config.given_as_parts = given_files::LINKED_PARTS.read(data).unwrap_or_default();
 
     let ui = Sockets::bind(args.node.ui.unwrap_or(config.ui.listen), "--ui").await?;
     let ingress = Sockets::bind(args.node.ingress.unwrap_or(config.ingress.listen), "--ingress").await?;
     let start = HomeConfig {
+        scope: if args.stop_with_parent { Scope::Measurement } else { Scope::of(&config) },
         data: data.to_owned(),
         config,
         placement,

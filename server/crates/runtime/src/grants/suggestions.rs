@@ -27,10 +27,10 @@ pub fn suggested_grants(artifact: &Artifact, handler: &HandlerName, grants: &Gra
         grants.temp_folder.is_some() || grants.data_folder.is_some() || !artifact.files.folders.is_empty();
 
     let mut lines = Vec::new();
-    if uses(&HTTP) && grants.hosts.is_empty() {
+    if uses(&HTTP) && grants.hosts.is_empty() && !grants.needs_allow {
         lines.push(r#"hosts = ["example.org"]  # to send HTTP requests"#);
     }
-    if calls("wasi:sockets/", "connect") && !imports_all && grants.sockets.is_empty() {
+    if calls("wasi:sockets/", "connect") && !imports_all && grants.sockets.is_empty() && !grants.needs_allow {
         lines.push(r#"sockets = ["example.org:6379"]  # to open TCP connections"#);
     }
     if calls("wasi:filesystem/", ".open-at") && !imports_all && !has_folder {

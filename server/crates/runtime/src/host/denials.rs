@@ -43,6 +43,11 @@ impl Denials {
     }
 }
 
+/// Returns the remedy for the denial of `HOST:PORT` on a node whose grants depend on its command line.
+pub(crate) fn remedy_of_trial(address: &str) -> String {
+    format!("a temporary node or a copy reaches it only if it is started with `--allow {address}`")
+}
+
 /// Returns the remedy for a denial. `line` is the line of `cleave.toml` that allows it.
 pub(crate) fn remedy(section: &ConfigSection, line: &str) -> String {
     format!("to allow it, write `{line}` under {section} in cleave.toml and deploy it again")

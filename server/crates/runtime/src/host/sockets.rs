@@ -171,6 +171,11 @@ fn admit(guest: &mut StoreState) -> Option<Permit> {
 
 /// Logs a denial, with the present grants and the `missing` one.
 fn deny(guest: &mut StoreState, object: &str, missing: &str) {
+    if guest.policy.grants.needs_allow {
+        let remedy = super::denials::remedy_of_trial(missing);
+        return guest.warn_once(&format!("{object} is denied; {remedy}"));
+    }
+
     let granted = guest.policy.grants.sockets.iter().map(HostGrant::to_string);
     let list: Vec<String> = granted.chain([missing.to_owned()]).collect();
     guest.deny(object, &format!("sockets = {list:?}"));
