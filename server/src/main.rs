@@ -20,6 +20,10 @@ const LOG_DEFAULT: &str = "warn,cleave=info,zookeeper_client=error";
 const LOG_DEFAULT_QUIET: &str = "warn,zookeeper_client=error";
 
 fn main() -> ExitCode {
+    if let Some(code) = cleave_node::serve_job_if_asked() {
+        return code;
+    }
+
     let command = std::env::args_os().nth(1).unwrap_or_default();
     let is_quiet = command == "demo" || command == "dev" || command == "record";
     let default = if is_quiet { LOG_DEFAULT_QUIET } else { LOG_DEFAULT };

@@ -17,7 +17,7 @@ use super::output::{Table, duration, or_dash, prefixed};
 use super::{Remote, deploy};
 
 /// Time in which all machines must have compiled a component.
-const COMPILE_TIMEOUT: Duration = Duration::from_secs(600);
+const COMPILE_TIMEOUT: Duration = cleave_runtime::job::DURATION_MAX;
 
 /// The verbs of `cleave canary`.
 #[derive(Debug, Subcommand)]

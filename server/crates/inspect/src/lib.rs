@@ -4,6 +4,7 @@
 //! - Nothing is compiled or run here. A core module is converted to a component by `cleave-componentize`.
 //! - Unsupported components (with UTF-16 strings, or precompiled) are rejected here, and the required engine is determined
 //!   here, so that later steps can rely on both.
+//! - The parsers have no limit of memory or time. A node first tries them in a process that has (`node/src/screening.rs`).
 //!
 //! Not here: compiling and linking (`cleave-runtime`), and the parts of a composed file (`cleave-composition`).
 
@@ -12,9 +13,11 @@ mod contract;
 mod engine;
 mod exports;
 pub mod interfaces;
+pub mod marks;
 pub mod platforms;
 mod release_candidate;
 mod remotable;
+mod type_sizes;
 pub mod unserved;
 mod unsupported;
 
@@ -128,6 +131,7 @@ fn extract_wit<'a>(component: Cow<'a, [u8]>, wit_folder: Option<&Path>) -> Resul
             "add the component that implements it",
         ));
     };
+    type_sizes::check(resolve, *world)?;
     unsupported::check_world(resolve, *world)?;
     unsupported::check_strings(&component, resolve, *world)?;
     remotable::check_imports(resolve, *world)?;

@@ -1,4 +1,4 @@
-//! The interfaces of other platforms, and what to use in their place. Pure.
+//! The interfaces of other platforms: what to use in their place, and which of them get a new instance for each call. Pure.
 
 use crate::interfaces::COMPOSE_IMPORT_REMEDY;
 
@@ -46,6 +46,35 @@ const SETTINGS: &str = "use `wasi:config/store@0.2.0-rc.1`, or Spin's `variables
 const SQL: &str = "use `spin:sqlite/sqlite` in version 3, or `spin:postgres/postgres` in version 3 or 4";
 const STATE: &str = "use `wasi:keyvalue/store@0.2.0-draft2`, or Spin's `key-value` in version 2 or 3";
 
+/// The exports that other platforms call in a new instance each time, by the beginning of their names.
+const TRIGGERS: [&str; 6] = [
+    "wasi:http/incoming-handler@",
+    "wasi:keyvalue/watcher",
+    "wasi:messaging/incoming-handler",
+    "wasmcloud:messaging/handler",
+    "fermyon:",
+    "spin:redis/",
+];
+
+/// Returns true if the platform of a component with these imports and exports gives each call a new instance.
+pub fn expects_new_instances(imports: &[&str], exports: &[&str]) -> bool {
+    // The plug-ins of Spin, such as that for cron, call a function outside of any interface.
+    let is_for_spin = imports.iter().any(|import| is_only_for_spin(import));
+    exports.iter().any(|export| {
+        TRIGGERS.iter().any(|start| export.starts_with(start)) || (is_for_spin && !export.contains(':'))
+    })
+}
+
+/// Returns true for an import that only a component for Spin has. Handlers that are written for Cleave use Spin's
+/// interfaces for databases too.
+pub fn is_only_for_spin(interface: &str) -> bool {
+    let is_of_spin = interface.starts_with("spin:") || interface.starts_with("fermyon:spin");
+    let is_database = ["/sqlite", "/postgres", "/rdbms-types"]
+        .iter()
+        .any(|name| interface.contains(name));
+    is_of_spin && !is_database
+}
+
 /// Returns what to use instead of an interface, if it is known as one of a platform.
 pub fn alternative(interface: &str) -> Option<&'static str> {
     let mut entries = ALTERNATIVES.iter();
@@ -55,4 +84,30 @@ pub fn alternative(interface: &str) -> Option<&'static str> {
 /// Returns true if a platform may have this interface, so that a component may import it without ever calling it.
 pub fn is_of_platform(interface: &str) -> bool {
     alternative(interface).is_some() || SHARED_NAMESPACES.iter().any(|start| interface.starts_with(start))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn triggers_of_other_platforms_get_new_instances() {
+        for (import, export, expected) in [
+            ("wasi:io/poll@0.2.0", "wasi:http/incoming-handler@0.2.0", true),
+            (
+                "wasi:io/poll@0.2.0",
+                "wasi:messaging/incoming-handler@0.2.0-draft",
+                true,
+            ),
+            ("wasi:io/poll@0.2.0", "fermyon:spin/inbound-redis", true),
+            ("fermyon:spin-cron/cron-types@2.0.0", "handle-cron-event", true),
+            ("spin:mqtt-trigger/spin-mqtt-types", "handle-message", true),
+            ("spin:sqlite/sqlite@3.0.0", "count", false),
+            ("spin:variables/variables@3.0.0", "shop:cart/cart@0.1.0", false),
+            ("wasi:io/poll@0.2.0", "wasi:http/handler@0.3.0", false),
+            ("wasi:io/poll@0.2.0", "cleave:queue/consumer@0.1.0", false),
+        ] {
+            assert_eq!(expects_new_instances(&[import], &[export]), expected, "{export}");
+        }
+    }
 }

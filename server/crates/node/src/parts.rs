@@ -12,6 +12,9 @@ use cleave_protocol::api::composition::Composition;
 use cleave_runtime::host::is_reserved;
 use cleave_runtime::host::names::NAMES;
 use cleave_runtime::load_component::read_file;
+use tokio_util::sync::CancellationToken;
+
+use crate::screening::screen;
 
 /// The custom section of the first part with the hash of the whole file. So its version changes with every part.
 const WHOLE_SECTION: &str = "cleave:whole";
@@ -92,6 +95,7 @@ pub fn read_whole(
     config: &Config,
 ) -> Result<(Vec<u8>, Option<Composition>), Rejection> {
     let file = without_request(&read_file(path)?).0.to_vec();
+    screen(&file, false, &CancellationToken::new())?;
     let whole = Layout::as_asked(file, false, name, config)?;
     Ok((whole.entry.component, whole.composition))
 }

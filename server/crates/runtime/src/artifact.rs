@@ -14,7 +14,7 @@ use cleave_inspect::{platforms, unserved};
 use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::builtin;
 use cleave_protocol::builtin::program::{is_async_run, is_run};
-use cleave_protocol::control::InstancePolicy;
+use cleave_protocol::control::{InstancePolicy, Limits};
 use cleave_protocol::{FunctionPath, InterfaceName, TypeHash};
 use wasmtime::Engine;
 use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem};
@@ -51,6 +51,8 @@ pub struct Artifact {
     pub http: bool,
     /// True if it does so through the interface of WASI 0.3.
     pub(super) http_async: bool,
+    /// True if it is built for a platform that gives each call a new instance, and has no mark that allows reuse.
+    pub(super) expects_new_instances: bool,
 }
 
 /// An exported interface.
@@ -110,12 +112,22 @@ impl Artifact {
         self.hash.get(..12).unwrap_or(&self.hash)
     }
 
+    /// Returns the policy of its instances in a handler with these limits.
+    pub fn policy(&self, limits: Limits) -> InstancePolicy {
+        if self.is_only_program() {
+            return InstancePolicy::Fresh;
+        }
+        limits.policy.unwrap_or_else(|| self.default_policy())
+    }
+
     /// Returns the policy that applies if none is configured. An instance runs only one synchronous export at a time, also
     /// on the concurrent engine.
     pub fn default_policy(&self) -> InstancePolicy {
         let mut functions = self.exports.iter().flat_map(|export| &export.functions);
         let is_async = self.http_async || functions.any(|function| function.ty.is_async);
-        if is_async && self.engine == EngineKind::Concurrent {
+        if self.expects_new_instances {
+            InstancePolicy::Fresh
+        } else if is_async && self.engine == EngineKind::Concurrent {
             InstancePolicy::Shared
         } else {
             InstancePolicy::Pooled
@@ -206,6 +218,11 @@ impl Artifact {
             exports.retain(|export| !is_run(&export.name) || is_async_run(export));
         }
 
+        let imported: Vec<_> = ty.imports(engine).map(|(name, _)| name).collect();
+        let exported: Vec<_> = ty.exports(engine).map(|(name, _)| name).collect();
+        // All hosts reuse the instances of `wasi:http` 0.3.
+        let expects_new_instances = !http_async && platforms::expects_new_instances(&imported, &exported);
+
         let imports = imports(engine, &component);
         Self {
             hash,
@@ -218,6 +235,7 @@ impl Artifact {
             imports,
             http,
             http_async,
+            expects_new_instances,
         }
     }
 
@@ -231,7 +249,7 @@ impl Artifact {
     }
 
     /// Returns true if it can only be run as a program.
-    pub(crate) fn is_only_program(&self) -> bool {
+    fn is_only_program(&self) -> bool {
         !self.http && self.exports.iter().all(|export| is_run(&export.name))
     }
 

@@ -1,4 +1,4 @@
-//! `CompileQueue`: compiles components on threads of their own, while other handlers load and serve.
+//! `CompileQueue`: decides when a component compiles, while other handlers load and serve.
 //!
 //! At most two components compile at a time, and only one of them is large. So a small one never waits for a large one.
 //! wasmtime reports no progress. It is estimated from the size of the code and the speed of earlier compilations.
@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use cleave_os::system;
 use cleave_protocol::api::handlers::Compiling;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
 use wasmparser::{Parser, Payload};
 
 /// The maximum number of components that compile at a time.
@@ -20,8 +21,6 @@ const LARGE_CODE_BYTES: u64 = 2 << 20;
 const NS_PER_BYTE_DEFAULT: u64 = 500;
 /// The size of the code from which a compilation is long enough to measure the speed, in bytes.
 const MEASURED_CODE_BYTES: u64 = 64 << 10;
-/// The increment of the nice value of the compiler's threads. Calls have priority on a busy machine.
-const NICE_INCREMENT: i32 = 5;
 
 /// The compilations of a node.
 #[derive(Debug)]
@@ -43,8 +42,8 @@ impl Default for CompileQueue {
 }
 
 impl CompileQueue {
-    /// Runs a compilation when it is its turn. Returns `None` if it panics or no thread can be created. If the returned
-    /// future is dropped, a running compilation continues and its result is discarded.
+    /// Runs a compilation when it is its turn. Returns `None` if it panics. If the returned future is dropped, the progress
+    /// is cancelled, which ends the compilation.
     pub async fn run<T: Send + 'static>(
         &self,
         progress: &CompileProgress,
@@ -52,17 +51,13 @@ impl CompileQueue {
     ) -> Option<T> {
         let large = if progress.is_large() { Some(acquire(&self.large).await) } else { None };
         let permits = (acquire(&self.all).await, large);
-        let threads = compiler_threads()
-            .inspect_err(|error| tracing::error!(%error, "cannot create threads for a compilation"))
-            .ok()?;
+        let _cancel = progress.cancelled.drop_guard_ref();
         let began = progress.start(self.ns_per_byte.load(Ordering::Relaxed));
-        let (sender, compiled) = oneshot::channel();
-        // The threads end after this job, because nothing else refers to them.
-        threads.spawn(move || {
+        let compiled = tokio::task::spawn_blocking(move || {
             let _permits = permits;
-            // Fails if nobody waits for the result any more.
-            let _ = sender.send(compile());
+            let compiled = compile();
             system().release_memory();
+            compiled
         });
         let compiled = compiled.await.ok()?;
         self.record_speed(progress.code_bytes, began.elapsed());
@@ -85,15 +80,14 @@ async fn acquire(semaphore: &Arc<Semaphore>) -> OwnedSemaphorePermit {
     permit.expect("the semaphore is never closed")
 }
 
-/// Creates the threads of one compilation. With the threads that all share, a small component would wait for the
-/// functions of a large one.
-fn compiler_threads() -> Result<rayon::ThreadPool, rayon::ThreadPoolBuildError> {
-    rayon::ThreadPoolBuilder::new()
-        .thread_name(|index| format!("compiler-{index}"))
-        .start_handler(|_| system().lower_thread_priority(NICE_INCREMENT))
-        // The default would end the process. The waiting task notices that the result is missing.
-        .panic_handler(|_| {})
-        .build()
+/// Returns the size of the functions in a component.
+pub(crate) fn code_bytes(component: &[u8]) -> u64 {
+    let sections = Parser::new(0).parse_all(component).map_while(Result::ok);
+    let sizes = sections.map(|section| match section {
+        Payload::CodeSectionEntry(function) => function.as_bytes().len() as u64,
+        _ => 0,
+    });
+    sizes.sum()
 }
 
 /// The progress of one compilation.
@@ -102,23 +96,21 @@ pub struct CompileProgress {
     code_bytes: u64,
     /// The start time and the expected duration. Unset while the compilation waits.
     started: OnceLock<(Instant, Duration)>,
+    /// Cancelled when nobody waits for the result any more.
+    pub(crate) cancelled: CancellationToken,
 }
 
 impl CompileProgress {
     /// Creates the progress of a component that waits for its compilation.
     pub fn new(component: &[u8]) -> Self {
-        let sections = Parser::new(0).parse_all(component).flatten();
-        let sizes = sections.map(|section| match section {
-            Payload::CodeSectionStart { size, .. } => u64::from(size),
-            _ => 0,
-        });
-        Self::with_code_bytes(sizes.sum())
+        Self::with_code_bytes(code_bytes(component))
     }
 
     fn with_code_bytes(code_bytes: u64) -> Self {
         Self {
             code_bytes,
             started: OnceLock::new(),
+            cancelled: CancellationToken::new(),
         }
     }
 

@@ -270,6 +270,15 @@ impl Deployed {
             .map_or_else(|| self.pool.instance_stats(), SharedPool::instance_stats)
     }
 
+    /// Returns the number of idle instances. Unlike all statistics, it is cheap enough for each new instance.
+    pub(super) fn idle_count(&self) -> u64 {
+        let count = self
+            .shared
+            .as_ref()
+            .map_or_else(|| self.pool.idle_count(), SharedPool::idle_count);
+        count as u64
+    }
+
     /// Drops idle instances and updates the number of instances to prewarm.
     pub(super) fn maintain(&self, now: Instant) {
         if let Some(shared) = &self.shared {

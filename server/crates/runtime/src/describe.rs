@@ -63,10 +63,6 @@ pub fn imports(name: &HandlerName, artifact: &Artifact, resolution: &Resolution)
     imports.collect()
 }
 
-/// The note for users about a component whose instances answer one HTTP request each.
-pub const SINGLE_USE_NOTE: &str =
-    "an instance can serve only one HTTP request, so each request gets a new one";
-
 /// Returns the imports without a provider. `is_queued` returns true for interfaces whose calls wait in a queue
 /// meanwhile.
 pub fn missing(

@@ -9,11 +9,16 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Instant;
 
+use cleave_inspect::required_engine;
 pub use cleave_protocol::api::handlers::Engine as EngineKind;
+use tokio_util::sync::CancellationToken;
 use wasmtime::component::Component;
 use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, WasmBacktraceDetails};
 
+use super::Error;
+use super::compile_queue::code_bytes;
 use super::deadlines::{DeadlineTimer, Deadlines};
+use super::job::{Budget, Job};
 use super::scheduling::{CpuPermit, CpuPermits, wait_for_first};
 pub use super::ticker::TICK;
 use super::ticker::{RunningGuest, Ticker};
@@ -34,6 +39,12 @@ pub const STACK_BYTES: usize = 512 << 10;
 const FRAMES_MAX: usize = 64;
 /// The address space in bytes that the trial reservation requests. Small containers refuse it.
 const RESERVATION_PROBE_BYTES: usize = 1 << 42;
+
+/// Compiles a component for the engine that it needs.
+pub static COMPILE: Job = Job {
+    name: "compile",
+    work: precompile,
+};
 
 /// An engine with its ticker.
 #[derive(Debug)]
@@ -79,13 +90,14 @@ impl Executor {
         &self.engine
     }
 
-    /// Compiles a component for this engine. Blocks.
+    /// Compiles a component that needs this engine. Blocks.
     #[expect(unsafe_code, reason = "compiled code is loaded and will be run")]
-    pub(super) fn compile(&self, wasm: &[u8]) -> wasmtime::Result<Component> {
-        // An engine keeps the buffers of its compiler for as long as it exists, so another one compiles.
-        let code = Engine::new(&engine_config(self.kind, false))?.precompile_component(wasm)?;
-        // SAFETY: wasmtime has just created these bytes.
-        unsafe { Component::deserialize(&self.engine, code) }
+    pub(super) fn compile(&self, wasm: &[u8], cancelled: &CancellationToken) -> Result<Component, Error> {
+        let code = COMPILE
+            .run(wasm, compile_budget(wasm), cancelled)
+            .map_err(Error::Compile)?;
+        // SAFETY: wasmtime has just created these bytes, in a process of this program.
+        unsafe { Component::deserialize(&self.engine, code) }.map_err(Error::TooLarge)
     }
 
     /// Registers a running guest until the returned guard is dropped, which must happen when it waits or ends.
@@ -121,6 +133,21 @@ impl Drop for Executor {
             let _ = thread.join();
         }
     }
+}
+
+fn precompile(wasm: &[u8]) -> Result<Vec<u8>, String> {
+    let engine = Engine::new(&engine_config(required_engine(wasm), false));
+    let code = engine.and_then(|engine| engine.precompile_component(wasm));
+    code.map_err(|error| format!("{error:#}"))
+}
+
+/// Returns several times what the components of real toolchains need. That grows with their code, and much less with their
+/// data.
+fn compile_budget(wasm: &[u8]) -> Budget {
+    let code_bytes = code_bytes(wasm);
+    let memory_bytes = (512 << 20) + 128 * code_bytes + 8 * wasm.len() as u64;
+    let cpu_seconds = 20 + 30 * code_bytes / (1 << 20) + wasm.len() as u64 / (1 << 20);
+    Budget::new(memory_bytes, cpu_seconds)
 }
 
 fn engine_config(kind: EngineKind, pooling: bool) -> Config {

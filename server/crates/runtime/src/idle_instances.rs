@@ -40,7 +40,7 @@ impl IdleInstances {
         let candidates =
             versions.filter(|version| version.artifact.engine == engine || version.part.is_some());
         let idlest = candidates
-            .map(|version| (version.instance_stats().idle, version))
+            .map(|version| (version.idle_count(), version))
             .max_by_key(|(idle, _)| *idle);
         let Some((idle, version)) = idlest.filter(|(idle, _)| *idle > 0) else {
             return false;

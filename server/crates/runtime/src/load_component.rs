@@ -115,16 +115,9 @@ impl ComponentFile {
         let (artifact, compile_ms) = match self.code {
             Some(artifact) => (artifact, 0),
             None => {
-                let compiled = runtime.compile(&self.component);
-                let (artifact, _) = compiled.map_err(|error| {
-                    let remedy = match error {
-                        Error::Folders(_) => {
-                            "free space on the disk if it is full, or build the component again"
-                        }
-                        _ => "build it again with a current toolchain",
-                    };
-                    Rejection::new(error.to_string(), remedy)
-                })?;
+                let cancelled = self.progress.map(|progress| progress.cancelled.clone());
+                let compiled = runtime.compile_until(&self.component, &cancelled.unwrap_or_default());
+                let (artifact, _) = compiled.map_err(compile_rejection)?;
                 let elapsed_ms = began.elapsed().as_millis();
                 (artifact, u64::try_from(elapsed_ms).unwrap_or(u64::MAX))
             }
@@ -165,6 +158,18 @@ pub fn read_file(path: &Path) -> Result<Vec<u8>, Rejection> {
     check_regular_file(&metadata.file_type())?;
     check_size(metadata.len())?;
     std::fs::read(path).map_err(unreadable)
+}
+
+fn compile_rejection(error: Error) -> Rejection {
+    let remedy = match &error {
+        Error::Folders(_) => "free space on the disk if it is full, or build the component again",
+        Error::Compile(error) => error.remedy(),
+        Error::TooLarge(_) => {
+            "build it with fewer or smaller memories and tables, or deploy its components one by one"
+        }
+        _ => "see the log of the node",
+    };
+    Rejection::new(error.to_string(), remedy)
 }
 
 fn check_linkable(

@@ -86,10 +86,7 @@ impl Runtime {
     /// Creates the wanted instances, one after the other.
     async fn prewarm(&self) {
         let versions = self.all_versions();
-        let mut free: u64 = versions
-            .iter()
-            .map(|deployed| deployed.instance_stats().idle)
-            .sum();
+        let mut free: u64 = versions.iter().map(|deployed| deployed.idle_count()).sum();
         for deployed in &versions {
             while free < PREWARMED_MAX && self.prewarm_one(deployed).await {
                 free += 1;

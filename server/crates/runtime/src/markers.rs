@@ -1,7 +1,7 @@
 //! `Markers`: remembers how the instances of a component must be treated.
 //!
-//! Nothing in a component's types declares this. It is recognized from its toolchain, or detected when an instance is
-//! reused. An empty file next to the compiled code, named by the component's hash, informs other nodes and later starts.
+//! Compiled code lacks the sections that say this. An empty file next to it, named by the component's hash, informs other
+//! nodes and later starts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,8 +12,8 @@ use rustc_hash::FxHashSet;
 /// A property of a component's instances.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Marker {
-    /// An instance can answer only one HTTP request.
-    SingleUse,
+    /// The component serves a trigger of another platform, and allows the reuse of its instances.
+    Reuse,
     /// The application starts with the first call of an instance, not when that is created.
     LateStart,
     /// The component may read the headers that Spin adds to requests.
@@ -21,12 +21,12 @@ pub(super) enum Marker {
 }
 
 impl Marker {
-    pub(super) const ALL: [Self; 3] = [Self::SingleUse, Self::LateStart, Self::SpinHeaders];
+    pub(super) const ALL: [Self; 3] = [Self::Reuse, Self::LateStart, Self::SpinHeaders];
 
     /// Returns the extension of the marker's files.
     pub(super) fn extension(self) -> &'static str {
         match self {
-            Self::SingleUse => "single-use",
+            Self::Reuse => "reuse",
             Self::LateStart => "late-start",
             Self::SpinHeaders => "spin-headers",
         }
@@ -71,7 +71,7 @@ impl Markers {
 
 #[cfg(test)]
 mod tests {
-    use super::Marker::{LateStart, SingleUse};
+    use super::Marker::{LateStart, Reuse};
     use super::*;
 
     #[test]
@@ -79,14 +79,14 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let one = Markers::new(directory.path());
         let other = Markers::new(directory.path());
-        assert!(!one.has("abc", SingleUse) && !other.has("abc", SingleUse));
-        one.set("abc", SingleUse);
-        assert!(one.has("abc", SingleUse) && other.has("abc", SingleUse));
-        assert!(!other.has("abd", SingleUse) && !other.has("abc", LateStart));
+        assert!(!one.has("abc", Reuse) && !other.has("abc", Reuse));
+        one.set("abc", Reuse);
+        assert!(one.has("abc", Reuse) && other.has("abc", Reuse));
+        assert!(!other.has("abd", Reuse) && !other.has("abc", LateStart));
         let gone = Markers::new(&directory.path().join("gone"));
-        gone.set("abc", SingleUse);
+        gone.set("abc", Reuse);
         assert!(
-            gone.has("abc", SingleUse),
+            gone.has("abc", Reuse),
             "the component is known until the process ends"
         );
     }

@@ -335,6 +335,10 @@ impl InstancePool {
         self.idle.lock()
     }
 
+    pub(super) fn idle_count(&self) -> usize {
+        self.idle().len()
+    }
+
     pub(super) fn instance_stats(&self) -> InstanceMetrics {
         let idle = self.idle().len() as u64;
         let busy = self.busy() as u64;

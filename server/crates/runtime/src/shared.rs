@@ -379,6 +379,10 @@ impl SharedPool {
         }
     }
 
+    pub(super) fn idle_count(&self) -> usize {
+        self.inner.slots().free()
+    }
+
     pub(super) fn instance_stats(&self) -> InstanceMetrics {
         let slots = self.inner.slots();
         let idle = slots.free();

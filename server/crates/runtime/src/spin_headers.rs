@@ -8,6 +8,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use bytes::Bytes;
+use cleave_inspect::platforms::is_only_for_spin;
 use cleave_protocol::HandlerName;
 use cleave_protocol::http_call::{FORWARDED_FOR, FORWARDED_PREFIX, KEPT_PREFIX, Request};
 use memchr::memmem;
@@ -57,15 +58,6 @@ pub(super) fn are_expected_by(component: &[u8]) -> bool {
         Payload::DataSection(data) => data.into_iter().flatten().any(|segment| has_name(segment.data)),
         _ => false,
     })
-}
-
-/// Handlers that are written for Cleave use Spin's interfaces for databases too.
-fn is_only_for_spin(interface: &str) -> bool {
-    let is_of_spin = interface.starts_with("spin:") || interface.starts_with("fermyon:spin/");
-    let is_database = ["/sqlite", "/postgres", "/rdbms-types"]
-        .iter()
-        .any(|name| interface.contains(name));
-    is_of_spin && !is_database
 }
 
 fn has_name(data: &[u8]) -> bool {

@@ -12,6 +12,8 @@ use std::time::Instant;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, ReplyFuture};
 use cleave_call::rejection::Rejection;
 use cleave_protocol::builtin::settings;
+use cleave_protocol::control::Limits;
+use cleave_protocol::limits::format_size;
 use cleave_protocol::{ErrorCode, HandlerName};
 use tokio_util::sync::CancellationToken;
 
@@ -19,6 +21,10 @@ use super::artifact::Artifact;
 use super::instance::{FailedStart, Instance};
 use super::store_state::CallContext;
 use super::{HandlerPolicy, Runtime, shared};
+
+/// The size of a page of WebAssembly.
+const PAGE_BYTES: u64 = 64 << 10;
+const CHANGE_LIMIT: &str = "change that limit in cleave.toml and deploy it again";
 
 impl Runtime {
     /// Creates an instance of a version and drops it. Rejects the version if its start fails or takes longer than 10
@@ -42,6 +48,7 @@ impl Runtime {
     ) -> Result<(), Rejection> {
         // The data folder belongs to the version that serves.
         let lacks_data = policy.grants.data_folder.take().is_some();
+        let limits = policy.limits;
         let ended = CancellationToken::new();
         let router: Dispatcher = Arc::new(TrialRouter {
             router: new_settings.unwrap_or_else(|| Arc::clone(&self.router)),
@@ -56,7 +63,7 @@ impl Runtime {
             Some(Ok(_)) => Ok(()),
             None => {
                 tracing::debug!(handler = %name, "`{name}` was tried only up to the first call of its start");
-                Ok(())
+                check_initial_sizes(artifact, limits)
             }
             // The node may be full, or another host may be down. The version can be correct.
             Some(Err(failed))
@@ -64,6 +71,7 @@ impl Runtime {
                     || failed.may_be_external
                     || failed.error.code == ErrorCode::Overloaded =>
             {
+                check_initial_sizes(artifact, limits)?;
                 tracing::warn!(handler = %name, "deploying `{name}` without a successful trial: {}", failed.error);
                 Ok(())
             }
@@ -93,6 +101,32 @@ impl Dispatch for TrialRouter {
     }
 }
 
+/// Rejects a component that no trial could start, because it begins with a memory or a table beyond its limit.
+fn check_initial_sizes(artifact: &Artifact, limits: Limits) -> Result<(), Rejection> {
+    let Some(required) = artifact.component.resources_required() else {
+        return Ok(());
+    };
+    let bytes = required
+        .max_initial_memory_size
+        .unwrap_or(0)
+        .saturating_mul(PAGE_BYTES);
+    let elements = required.max_initial_table_size.unwrap_or(0);
+
+    let reason = if bytes > limits.memory_bytes_max {
+        let limit = format_size(limits.memory_bytes_max);
+        format!(
+            "its memory begins with {}, but `memory` is {limit}",
+            format_size(bytes)
+        )
+    } else if elements > u64::from(limits.table_elements_max) {
+        let limit = limits.table_elements_max;
+        format!("its table begins with {elements} elements, but `tables` is {limit}")
+    } else {
+        return Ok(());
+    };
+    Err(Rejection::new(reason, CHANGE_LIMIT))
+}
+
 fn start_rejection(name: &HandlerName, failed: FailedStart) -> Rejection {
     let error = failed.error;
     if let Some(detail) = &error.detail {
@@ -100,7 +134,7 @@ fn start_rejection(name: &HandlerName, failed: FailedStart) -> Rejection {
     }
     let remedy = match error.code {
         ErrorCode::Deadline => "do less in its initialization, or try again when the machine is less busy",
-        _ if failed.has_exceeded_limit => "change that limit in cleave.toml and deploy it again",
+        _ if failed.has_exceeded_limit => CHANGE_LIMIT,
         _ => "correct it and build it again",
     };
     Rejection::new(error.message, remedy)
@@ -160,6 +194,16 @@ mod tests {
             }
         }
         assert!(harness.runtime.deployed().is_empty());
+    }
+
+    #[tokio::test]
+    async fn memory_beyond_the_limit_is_rejected_without_a_complete_trial() {
+        let harness = Harness::new(failing_router(ErrorCode::NotFound));
+        let mut policy = HandlerPolicy::default();
+        policy.grants.settings = true;
+        policy.limits.memory_bytes_max = PAGE_BYTES - 1;
+        let rejection = try_start(&harness, "nop", policy).await.unwrap_err();
+        assert!(rejection.reason.contains("`memory`"), "{rejection}");
     }
 
     #[tokio::test]

@@ -114,8 +114,10 @@ impl<'a> Report<'a> {
         if good.accepted.artifact.http {
             text.push_str("  exports   HTTP (wasi:http/incoming-handler)\n");
         }
-        if good.is_single_use {
-            text.push_str(&format!("  runs      fresh: {}\n", describe::SINGLE_USE_NOTE));
+        if good.terms.limits.policy.is_none()
+            && good.accepted.artifact.default_policy() == InstancePolicy::Fresh
+        {
+            text.push_str("  runs      fresh: each call gets a new instance, because the file is not marked for reuse\n");
         }
         for export in good.exports(resolution) {
             let is_public = self.public_interfaces(good).contains(&&export.interface);
@@ -289,11 +291,7 @@ impl<'a> Report<'a> {
 
 impl ValidComponent {
     fn policy(&self) -> InstancePolicy {
-        if self.is_single_use {
-            InstancePolicy::Fresh
-        } else {
-            self.accepted.artifact.default_policy()
-        }
+        self.accepted.artifact.policy(self.terms.limits)
     }
 
     fn folders(&self) -> Vec<Value> {

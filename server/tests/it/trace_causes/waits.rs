@@ -60,35 +60,3 @@ fn call_that_misses_its_deadline_in_a_wait_has_the_stack_of_that_wait() {
         }
     }
 }
-
-#[test]
-#[ignore = "needs components"]
-fn repeated_request_says_so_and_each_attempt_has_its_own_time() {
-    const REPEATED: &str = "Cleave repeats this request in a new instance";
-
-    for sampling in [SAMPLED, UNSAMPLED] {
-        let home = start(&format!("{sampling}[handler.api]\ninstances = 1\n"));
-        assert_eq!(home.ingress.send(Req::get("/~api/sleep.1()")).status, 200);
-
-        let response = home.ingress.send(Req::get("/~api/sleep.400()sleep.crash()"));
-        assert_eq!(response.status, 502);
-        let id = response.header("x-trace-id");
-        wait_shown(&home, id, REPEATED);
-        if sampling == SAMPLED {
-            continue;
-        }
-
-        wait_shown(&home, id, " 4 spans");
-        let spans = spans(&home, id);
-        let attempts = Vec::from_iter(spans.iter().filter(|span| is_call_of("api", span)));
-        let [first, second] = attempts[..] else {
-            panic!("{spans:#?}")
-        };
-        assert!(first.duration_ns >= 400_000_000 && second.duration_ns >= 400_000_000);
-        assert!(
-            second.start_unix_ns >= first.start_unix_ns + 400_000_000,
-            "{spans:#?}"
-        );
-        assert!(second.logs[0].message.starts_with(REPEATED), "{second:?}");
-    }
-}

@@ -18,6 +18,7 @@ use cleave_protocol::{CallError, ErrorCode, NodeName};
 use cleave_runtime::artifact::Artifact;
 use cleave_runtime::{self as runtime, Runtime};
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 
 use super::internal;
 
@@ -120,7 +121,9 @@ impl ComponentReceiver {
     /// Compiles a component, unless that was done before.
     pub(crate) async fn compile(&self, wasm: Vec<u8>) -> Result<(), CallError> {
         let runtime = Arc::clone(&self.runtime);
-        let compiled = tokio::task::spawn_blocking(move || runtime.compile(&wasm))
+        let cancelled = CancellationToken::new();
+        let _cancel = cancelled.clone().drop_guard();
+        let compiled = tokio::task::spawn_blocking(move || runtime.compile_until(&wasm, &cancelled))
             .await
             .map_err(|_| internal("the compiler crashed"))?;
         let (artifact, _) = compiled.map_err(internal)?;

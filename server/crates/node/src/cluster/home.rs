@@ -17,12 +17,14 @@ use cleave_placement::cluster::{self, ClusterStore, Document, DocumentStorage};
 use cleave_queue_engines::postgres::home::{HomeFiles, HomeLease, HomeStore};
 use cleave_transport::CertificateAuthority;
 use futures_util::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
 
 use super::sealing_key::SealingKey;
 use crate::agent::components::ComponentReceiver;
 use crate::cluster::cluster_document;
 use crate::cluster::files::{ClusterFiles, OtherCluster};
 use crate::listen::hostname;
+use crate::screening::screen;
 
 /// Interval at which a node that stands by gets changed handlers.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
@@ -135,10 +137,12 @@ async fn follow(data: &Path, files: &Arc<ClusterFiles>, stored: HomeFiles) -> an
 }
 
 async fn compile(compiler: &ComponentReceiver, path: PathBuf) -> Result<()> {
+    let cancelled = CancellationToken::new();
+    let _cancel = cancelled.clone().drop_guard();
     let inspected = tokio::task::spawn_blocking(move || -> Result<Vec<u8>> {
         let bytes = std::fs::read(path)?;
-        let inspected = inspect(&bytes).map_err(|rejection| anyhow!("{rejection}"))?;
-        Ok(inspected.component.into_owned())
+        screen(&bytes, false, &cancelled)?;
+        Ok(inspect(&bytes)?.component.into_owned())
     });
     let compiled = compiler.compile(inspected.await??).await;
     compiled.context("compile the component")

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::handlers::{Caller, Handler, HandlerState, RefusedFile};
-use cleave_protocol::control::InstancePolicy;
 use cleave_protocol::{HandlerName, InterfaceName};
 use cleave_runtime::catalog::Resolution;
 use cleave_runtime::{HandlerPolicy, describe, grants};
@@ -65,9 +64,6 @@ impl Handlers {
             handler
                 .warnings
                 .extend(self.grpc_services.warnings(name, artifact, resolution));
-        }
-        if artifact.is_some_and(|artifact| self.runtime.is_single_use(artifact)) {
-            handler.policy = Some(InstancePolicy::Fresh);
         }
         handler
     }

@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use tokio::sync::Barrier;
 
 use super::*;
+use crate::markers::Marker;
 
 const BURST: u64 = 24;
 

@@ -242,10 +242,14 @@ pub(super) fn web(body: &str) -> Vec<u8> {
         (func $handle (param "request" (own $request)) (param "response-out" (own $out))
             (canon lift (core func $c "handle")))
         (instance $i (export "handle" (func $handle)))
-        (export "wasi:http/incoming-handler@0.2.0" (instance $i)))"#
+        (export "wasi:http/incoming-handler@0.2.0" (instance $i))
+        {REUSE})"#
     );
     wat::parse_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"))
 }
+
+/// The mark with which a component allows the reuse of its instances.
+const REUSE: &str = r#"(@custom "cleave:reuse" "")"#;
 
 /// An import that makes a component need the concurrent engine.
 pub(super) const ASYNC_IMPORT: &str = r#"(import "$root" "[waitable-set-new]" (func (result i32)))"#;
@@ -312,7 +316,7 @@ pub(super) fn settings_reader() -> Vec<u8> {
 
 /// Encodes a core module as a component of the only world in `wit`, which can use the packages of `resolve`.
 fn encode(text: &str, imports: &str, mut resolve: wit_parser::Resolve, wit: &str) -> Vec<u8> {
-    let text = text.replacen("(module", &format!("(module {imports}"), 1);
+    let text = text.replacen("(module", &format!("(module {REUSE} {imports}"), 1);
     let mut module = wat::parse_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
     let package = resolve.push_str("guest.wit", wit).unwrap();
     let world = resolve.select_world(&[package], None).unwrap();

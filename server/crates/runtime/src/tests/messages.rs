@@ -40,7 +40,7 @@ async fn guest_forwards_messages_on_both_engines() {
     ] {
         let harness = Harness::new(|call| Box::pin(async move { Ok(reply_of_queue(&call)) }));
         let wasm = guests::message_forwarder(imports);
-        assert_eq!(required_engine(&wasm), engine);
+        assert_eq!(cleave_inspect::required_engine(&wasm), engine);
         let (artifact, _) = harness.runtime.compile(&wasm).unwrap();
         let interface = message_consumer::consumer_interface(&artifact).unwrap();
         assert_eq!(interface.as_str(), INCOMING_HANDLER);

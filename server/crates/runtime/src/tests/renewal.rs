@@ -3,6 +3,7 @@
 use super::http_exchanges::get;
 use super::*;
 use crate::instance::LEAK_CHECK_USES;
+use crate::markers::Marker;
 
 const PAGES_PER_MIB: u64 = 16;
 

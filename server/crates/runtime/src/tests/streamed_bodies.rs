@@ -177,32 +177,7 @@ async fn request_is_streamed_to_its_guest() {
         };
         let (reply, ()) = tokio::join!(harness.call(call), sending);
         assert!(reply.unwrap().body.is_none(), "a small response is whole");
-        // It is not known yet whether an instance can answer twice, and this request cannot be repeated.
-        assert_eq!(harness.instance_stats().created, round + 1);
-    }
-}
-
-#[tokio::test]
-async fn short_requests_show_whether_instances_can_be_reused() {
-    // The second guest answers only the first request of an instance.
-    let once = "(if (i32.eq (global.get $uses) (i32.const 1)) (then (call $answer (local.get $out))))";
-    let reads = "(if (i32.ne (call $read (local.get $request)) (i32.const 5)) (then unreachable))
-        (call $start (local.get $out)) (call $finish)";
-    for (wasm, created) in [(guests::http_guest("", reads), 1), (guests::web(once), 4)] {
-        let harness = Harness::without_router();
-        let (artifact, _) = harness.runtime.compile(&wasm).unwrap();
-        let limits = Limits::default();
-        harness.runtime.deploy(&name("web"), &artifact, limits).unwrap();
-        for _ in 0..4 {
-            let (call, body) = post("web");
-            body.send(Bytes::from_static(b"short")).await.unwrap();
-            drop(body);
-            let reply = harness.call(call).await.unwrap();
-            let response = http_call::Response::decode(&reply.value).unwrap();
-            assert_eq!(response.status, 200);
-        }
-        assert_eq!(harness.instance_stats().created, created);
-        assert_eq!(harness.runtime.is_single_use(&artifact), created > 1);
+        assert_eq!(harness.instance_stats().created, 1, "{round}");
     }
 }
 

@@ -18,7 +18,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for one part of a component. At 1 Mbit/s, a part takes half of it.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for the last part of a component, after which it is compiled.
-const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
+const COMPILE_TIMEOUT: Duration = cleave_runtime::job::DURATION_MAX;
 /// Pause before components that a machine could not compile are sent again.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// Number of hexadecimal digits by which users see a version.

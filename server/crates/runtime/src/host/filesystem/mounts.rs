@@ -46,8 +46,6 @@ pub(super) struct Mounts {
     /// The open files, with the index of their folder. Streams keep a file open after its descriptor is dropped.
     open: Vec<(Weak<File>, usize, Option<Permit>)>,
     problems: Vec<Problem>,
-    /// True if the data folder was changed since the last call ended.
-    pub(super) has_changed_data: bool,
 }
 
 impl Mounts {
@@ -202,7 +200,6 @@ impl Mounts {
             self.report(Problem::Limit(message));
             return Err(io::Error::from(Errno::NOSPC).into());
         }
-        self.has_changed_data |= quota.changes.is_some();
         quota.changes.as_ref().map_or(Ok(()), File::lock_shared)?;
         let changed = change();
         quota.changes.as_ref().map_or(Ok(()), File::unlock)?;
