@@ -9,7 +9,8 @@ services:
     image: ${CLEAVE_IMAGE:?set it to the image of a release}
     command: ["up", "--config", "/etc/cleave/cleave.toml"]
     environment:
-      POSTGRES_URL: postgres://cleave:${POSTGRES_PASSWORD:?set it to a password}@postgres/cleave
+      # The network of these containers does not leave the machine, and the image of Postgres has no certificate.
+      POSTGRES_URL: postgres://cleave:${POSTGRES_PASSWORD:?set it to a password}@postgres/cleave?sslmode=disable
       REDIS_URL: redis://:${REDIS_PASSWORD:?set it to a password}@redis
       CLEAVE_STORE_SECRET: ${CLEAVE_STORE_SECRET:?set it to at least 32 characters}
     ports:

@@ -25,6 +25,7 @@ pub mod document;
 pub mod error_chain;
 pub mod file_head;
 pub mod histogram;
+pub mod loopback;
 pub mod lru;
 pub mod open_files;
 pub mod output_file;
@@ -36,6 +37,7 @@ pub mod secrets;
 pub mod shutdown;
 pub mod shutdown_signals;
 pub mod splitmix64;
+pub mod state_folder;
 pub mod statistics;
 #[cfg(feature = "test-util")]
 pub mod test_port;

@@ -9,7 +9,7 @@ const SCHEMA_LOST: &str =
 const TLS_EXPLANATIONS: [(&str, &str); 5] = [
     (
         "does not support TLS",
-        "the URL demands encryption; set `ssl = on` for the server",
+        "the server has no encryption; set `ssl = on` for it, or allow plain text with `sslmode=disable` in the URL",
     ),
     (
         "UnsupportedCertVersion",

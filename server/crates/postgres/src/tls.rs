@@ -7,6 +7,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Once};
 
+use cleave_common::loopback;
 use cleave_common::pem::read_pem;
 use cleave_protocol::{InvalidInput, invalid};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -31,7 +32,8 @@ const SSL_REQUEST: [u32; 2] = [8, 80_877_103];
 
 /// What a URL demands. Files are read for each connection, so that they can be renewed.
 pub(crate) struct Tls {
-    mode: PgSslMode,
+    /// `None` if the URL and the environment name none.
+    mode: Option<PgSslMode>,
     /// File with the only trusted authorities.
     authorities: Option<String>,
     /// Files with the certificate and the key of the client.
@@ -43,16 +45,16 @@ impl Tls {
     pub fn new(parameters: &Parameters) -> Result<Self, InvalidInput> {
         let get = |name: &str| parameters.get(name).map(String::as_str);
         let (mode, authorities) = match (get("sslmode"), get("sslrootcert")) {
-            (None | Some("verify-full"), Some("system")) => ("verify-full", None),
+            (None | Some("verify-full"), Some("system")) => (Some("verify-full"), None),
             (_, Some("system")) => {
                 return Err(invalid!("`sslrootcert=system` needs the `sslmode` `verify-full`"));
             }
             (Some("verify-ca"), None) => {
                 return Err(invalid!("`sslmode=verify-ca` needs a file as `sslrootcert`"));
             }
-            (mode, file) => (mode.unwrap_or("prefer"), file),
+            given => given,
         };
-        if mode == "verify-full" && get("hostaddr").is_some() && get("host").is_some() {
+        if mode == Some("verify-full") && get("hostaddr").is_some() && get("host").is_some() {
             return Err(invalid!(
                 "`hostaddr` cannot be combined with a host and `verify-full`; name only the host"
             ));
@@ -64,12 +66,20 @@ impl Tls {
         };
         Ok(Self {
             mode: mode
-                .parse()
+                .map(str::parse)
+                .transpose()
                 .map_err(|_| "this value of `sslmode` is not supported")?,
             authorities: authorities.map(str::to_owned),
             identity,
             fallback_warning: Once::new(),
         })
+    }
+
+    /// Plain text leaves this machine only if the user has asked for that.
+    fn mode(&self, host: &PgConnectOptions) -> PgSslMode {
+        let is_local = loopback::is_host(host.get_host());
+        self.mode
+            .unwrap_or(if is_local { PgSslMode::Prefer } else { PgSslMode::Require })
     }
 
     /// Connects. With `allow` and `prefer`, tries the other kind of connection if the first is refused.
@@ -79,7 +89,7 @@ impl Tls {
         let is_socket = host.get_socket().is_some() || host.get_host().starts_with('/');
         // The code of a refusal by pg_hba.conf.
         let is_refusal = |error: &Error| has_code(error, &["28000"]);
-        match self.mode {
+        match self.mode(host) {
             _ if is_socket => plain().await,
             PgSslMode::Disable => plain().await,
             PgSslMode::Allow => match plain().await {
@@ -119,7 +129,7 @@ impl Tls {
                 })?;
             return connect_through(handshake(host, config).await?, host).await;
         }
-        let mut options = host.clone().ssl_mode(match self.mode {
+        let mut options = host.clone().ssl_mode(match self.mode(host) {
             PgSslMode::Allow => PgSslMode::Prefer,
             mode => mode,
         });
@@ -143,7 +153,7 @@ impl Tls {
         let mut verifier = Verifier {
             certificates: certificates(authorities)?,
             roots: RootCertStore::empty(),
-            checks_name: matches!(self.mode, PgSslMode::VerifyFull),
+            checks_name: matches!(self.mode, Some(PgSslMode::VerifyFull)),
             algorithms: provider.signature_verification_algorithms,
         };
         verifier

@@ -31,7 +31,7 @@ const SYNTAX: Syntax = Syntax {
     schemes: &[["zookeeper", "zookeepers"]],
     default_port: 2181,
     has_path: true,
-    settings: &["max_bytes", "max_buffer"],
+    settings: &["acl", "max_bytes", "max_buffer"],
 };
 /// Default of `max_bytes`. Java's default heap on a machine with 4 GiB holds four times as much.
 const BYTES_MAX: i64 = 256 << 20;
@@ -58,6 +58,25 @@ pub fn open(
         let names = server.names.clone();
         records::start(Arc::new(server), names, options).await
     })
+}
+
+/// Refuses a URL whose znodes would be open to other machines, unless it asks for that.
+fn check_access(address: &Address) -> std::result::Result<(), InvalidAddress> {
+    let is_local = address
+        .hosts
+        .iter()
+        .all(|host| cleave_common::loopback::is_host(&host.name));
+    let rule = match (&address.credentials, address.setting("acl")) {
+        (Credentials::Password { .. }, None) | (Credentials::None, Some("open")) => return Ok(()),
+        (Credentials::None, None) if is_local => return Ok(()),
+        (Credentials::None, None) => {
+            "without a user, every client of the servers can read and change the messages; write \
+             `USER:PASSWORD@HOST`, or accept that with `?acl=open`"
+        }
+        (Credentials::Token(_), _) => "a user needs a password; write `USER:PASSWORD@HOST`",
+        (_, Some(_)) => "`acl` can only be `open`, in a URL without a user",
+    };
+    Err(InvalidAddress::Rule(rule))
 }
 
 /// The znodes of one installation.
@@ -87,11 +106,7 @@ impl ZooKeeper {
                 "zookeepers:// needs `?ca=FILE` with the certificate of the authority",
             ));
         }
-        if matches!(address.credentials, Credentials::Token(_)) {
-            return Err(InvalidAddress::Rule(
-                "a user needs a password; write `USER:PASSWORD@HOST`",
-            ));
-        }
+        check_access(&address)?;
         let path = if address.path.is_empty() { DEFAULT_NAME } else { &address.path };
         let directory = format!("/{path}/queues");
         let shown = format!("{}://{}/{path}", address.scheme(), address.written_hosts);

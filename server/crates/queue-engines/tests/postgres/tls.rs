@@ -91,11 +91,17 @@ async fn server_is_checked_as_libpq_checks_it() {
         ("ssl=true", "ssl = on"),
         ("ca=~/root.crt", "ssl = on"),
         ("sslrootcert=~/root.crt", ""),
+        // This address also reaches the server, but is not one of loopback.
+        ("host=0.0.0.0", "sslmode=disable"),
+        ("host=0.0.0.0&sslrootcert=~/root.crt", "sslmode=disable"),
+        ("host=0.0.0.0&sslmode=disable", ""),
+        ("host=0.0.0.0&sslmode=prefer", ""),
     ];
     expect(&server, folder, &without_tls).await;
 
     restart_with(&mut server, folder, "signed", "hostssl all all all trust");
     let signed = [
+        ("host=0.0.0.0", ""),
         ("sslmode=allow", ""),
         ("sslmode=disable", "pg_hba.conf"),
         ("sslmode=require&sslrootcert=~/root.crt", ""),

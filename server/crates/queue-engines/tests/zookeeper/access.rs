@@ -75,6 +75,22 @@ async fn user_is_refused_for_a_path_that_is_open_to_all() {
     assert!(error.to_string().contains("open to all"), "{error}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs zookeeper"]
+async fn open_znodes_beyond_loopback_must_be_asked_for() {
+    let server = shared_server();
+    // This address also reaches the server, but is not one of loopback.
+    let host = server.host().replace("127.0.0.1", "0.0.0.0");
+    for hosts in [host.clone(), format!("{},{host}", server.host())] {
+        let error = open(&format!("zookeeper://{hosts}/asked")).await.unwrap_err();
+        assert!(error.to_string().contains("acl=open"), "{error}");
+    }
+    open(&format!("zookeeper://{host}/asked?acl=open")).await.unwrap();
+    open(&format!("zookeeper://ada:hunter2@{host}/closed"))
+        .await
+        .unwrap();
+}
+
 /// Creates the authorities `root` and `other`, and certificates that `root` has signed for a server and a client.
 fn create_certificates(folder: &Path, server: &str) {
     let signed = format!(
