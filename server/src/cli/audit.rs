@@ -11,8 +11,8 @@ use super::output::{Table, or_dash, time};
 /// Arguments of `cleave audit`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The node records changes, logins and refused requests if other machines can reach its UI. Repeated logins and refusals
-are counted. All entries are also in DATA/audit.log, as lines of JSON.
+The node records changes, logins and refused requests once it has an access token, or other machines can reach its UI.
+Repeated logins and refusals are counted. All entries are also in DATA/audit.log, as lines of JSON.
 
 EXAMPLES:
   cleave audit

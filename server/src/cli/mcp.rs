@@ -42,8 +42,8 @@ EXAMPLES:
 Most agents read their servers from a JSON file:
   { \"mcpServers\": { \"cleave\": { \"command\": \"cleave\", \"args\": [\"mcp\"] } } }")]
 pub(super) struct McpArgs {
-    /// The node's address [default: CLEAVE_SERVER, or http://127.0.0.1:7070]
-    #[arg(long, value_name = "URL", default_value = client::default_server(), hide_default_value = true, value_parser = client::server)]
+    /// The node's address [default: CLEAVE_SERVER, or this project's node]
+    #[arg(long, value_name = "URL", default_value = client::default_server(), hide_default_value = true, value_parser = client::unresolved_server)]
     server: String,
 
     /// Offer tools that call functions and change the node
@@ -68,20 +68,25 @@ pub(super) async fn run(args: &McpArgs) -> Result<(), Error> {
 
 /// The tools of one node.
 struct Server {
-    requests: Requests,
+    /// The value of `--server`.
+    server: String,
     allow_writes: bool,
 }
 
 impl Server {
     fn new(server: &str, allow_writes: bool) -> Self {
-        let remote = Remote {
-            server: server.to_owned(),
-            json: true,
-        };
         Self {
-            requests: Requests::new(remote),
+            server: server.to_owned(),
             allow_writes,
         }
+    }
+
+    /// Finds the node anew for each call, because an agent starts this command before the node, and keeps it running.
+    fn requests(&self) -> Requests {
+        Requests::new(Remote {
+            server: client::resolve(&self.server),
+            json: true,
+        })
     }
 
     fn find(&self, name: &str) -> Result<&'static Tool, ErrorData> {
@@ -124,7 +129,7 @@ impl ServerHandler for Server {
         let tool = self.find(&request.name)?;
         let arguments = request.arguments.unwrap_or_default();
         // A failure is a result too, so that the model sees its reason and remedy.
-        let result = match self.requests.run(tool, arguments).await {
+        let result = match self.requests().run(tool, arguments).await {
             Ok(result) => CallToolResult::success(vec![ContentBlock::text(truncate::to_text(result))]),
             Err(error) => CallToolResult::error(vec![ContentBlock::text(error.to_string())]),
         };

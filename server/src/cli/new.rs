@@ -182,6 +182,12 @@ async fn find_on_node(remote: &Remote, interface: &InterfaceName, known: &[Strin
                 did_you_mean(interface.as_str(), known.iter().map(String::as_str))
             ));
         }
+        Err(ApiError::NoNode(reason)) => {
+            return Err(failed!(
+                "`{interface}` is no interface of the project, of Cleave or of the demo shop, and {reason}{}",
+                did_you_mean(interface.as_str(), known.iter().map(String::as_str))
+            ));
+        }
         Err(error) => return Err(error.into()),
     };
     let exports: Vec<(&HandlerName, &InterfaceName)> = handlers

@@ -1,4 +1,4 @@
-//! `cleave token`: creates, lists and revokes the access tokens of users on other machines.
+//! `cleave token`: creates, lists and revokes the access tokens of other users and programs.
 
 use clap::{Args, Subcommand, ValueEnum};
 use cleave_common::clock::Clock;
@@ -16,14 +16,14 @@ use super::show::ShowArgs;
 /// The verbs of `cleave token`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-A program on the machine of the node needs no token. Clients on other machines pass their token as CLEAVE_TOKEN, as
+On the machine of the node, its own user and root need no token. All others pass theirs as CLEAVE_TOKEN, as
 `Authorization: Bearer TOKEN`, or on the login page. To let other machines in, set `listen` in [ui], or start the node
 with --ui.
 
 EXAMPLES:
   cleave token create ada --role admin                     prints the token once
   cleave token create prometheus --role view --expires 90d
-  cleave token create collector --role ingest              for OpenTelemetry's exporters on other machines
+  cleave token create collector --role ingest              for OpenTelemetry's exporters
   cleave token rm 3f2a9c0d51e8b746                         ends its sessions, too
   export CLEAVE_SERVER=https://10.0.0.1:7070 CLEAVE_TOKEN=cleave1-…")]
 pub(super) enum TokenCommand {
@@ -117,7 +117,7 @@ async fn create(args: &CreateArgs) -> Result<(), Error> {
     if args.remote.json {
         return print_json(&created);
     }
-    let server = created.url.as_deref().unwrap_or("https://HOST:PORT");
+    let server = created.url.as_deref().unwrap_or(&args.remote.server);
     let usage = match args.role {
         Role::Ingest => format!(
             "set OTEL_EXPORTER_OTLP_ENDPOINT={server} and OTEL_EXPORTER_OTLP_HEADERS=authorization=Bearer%20TOKEN"

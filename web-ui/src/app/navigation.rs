@@ -142,7 +142,7 @@ fn scroll_back(attempts: u32) {
     set_timeout(attempt, SCROLL_INTERVAL);
 }
 
-/// Returns true if the page came from another machine. Only then does Cleave use HTTPS and need a login.
+/// Returns true if the page came from another machine. Only then does Cleave use HTTPS.
 pub fn is_remote() -> bool {
     let protocol = window().location().protocol();
     protocol.is_ok_and(|protocol| protocol == "https:")

@@ -3,7 +3,6 @@
 //! A file appears complete or not at all, and no number is used twice, also if several runs end at the same time. A
 //! damaged file affects only its own run. Only the user can read the files.
 
-use std::env;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -69,14 +68,7 @@ impl Store {
     /// Returns the user's folder: `$XDG_STATE_HOME/cleave/runs`, by default below `~/.local/state`. `None` if the
     /// environment names no home directory.
     pub fn default_directory() -> Option<PathBuf> {
-        // As XDG demands, relative paths are ignored.
-        let absolute = |name| {
-            env::var_os(name)
-                .map(PathBuf::from)
-                .filter(|path| path.is_absolute())
-        };
-        let state = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")));
-        Some(state?.join("cleave/runs"))
+        Some(cleave_common::state_folder::path()?.join("runs"))
     }
 
     /// Checks a name for a run. Numbers and `last` already select other runs.

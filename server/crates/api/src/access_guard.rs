@@ -1,13 +1,11 @@
 //! `AccessGuard`: admits requests to the UI's port.
 //!
-//! A program on this machine needs no token. Its connection and its `Host` are both loopback. All other requests need TLS,
-//! or a proxy that terminates it, and the token or session of a user with the role for the route. Files and pages of the UI
-//! need the role `view`. Changes and refusals are recorded in the audit log. `open_request` ends a request with its token.
-//!
-//! Reverse proxies on this machine have a socket of their own. Otherwise, their clients could pretend to be local with a
-//! `Host` header.
+//! Only the node's `owner` needs no token. All others need the token or session of a user with the role for the route, and
+//! from other machines also TLS, or a proxy that terminates it. Files and pages of the UI need the role `view`. Changes
+//! and refusals are recorded in the audit log. `open_request` ends a request with its token.
 
 mod open_request;
+pub(super) mod owner;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,6 +17,7 @@ use axum::response::{IntoResponse, Response};
 use cleave_common::shutdown::Tasks;
 use cleave_ingress::connections::Peer;
 use cleave_ingress::forwarded;
+use cleave_ingress::session_cookie::{self, SESSION_COOKIE};
 use cleave_ingress::{IpNetwork, any_contains};
 use cleave_placement::cluster::Role;
 use cleave_placement::cluster::access::{Access, Credential, Denied, User};
@@ -40,8 +39,7 @@ const CLIENT_GONE: u16 = 499;
 pub(super) struct AccessGuard {
     /// Port of the listener.
     pub(super) port: u16,
-    /// Users on other machines. Without it, only programs on this machine are admitted.
-    pub(super) access: Option<Arc<Access>>,
+    pub(super) access: Arc<Access>,
     /// URL of the UI for other machines, without a path.
     pub(super) public_url: Option<String>,
     /// Proxies on other machines, which terminate TLS.
@@ -53,15 +51,18 @@ pub(super) struct AccessGuard {
 /// Sender of a request that was admitted. The request has it as an extension.
 #[derive(Debug, Clone)]
 pub(super) enum Visitor {
-    /// A program on this machine.
-    Local,
-    /// A client on another machine.
-    Remote {
+    Owner,
+    /// Another user of this machine, or a client on another one.
+    Other {
         ip: IpAddr,
         /// Absent if the route is public and the client not logged in.
         user: Option<User>,
     },
 }
+
+/// Name of the session's cookie for a browser on this machine that uses no TLS. Its requests have it as an extension.
+#[derive(Debug, Clone)]
+pub(super) struct LocalCookie(pub(super) String);
 
 /// Reason why a request is not admitted.
 enum Refusal {
@@ -108,6 +109,9 @@ pub(super) async fn guard(
         Ok(visitor) => {
             let change = guard.audited_change(&request, &visitor);
             request.extensions_mut().insert(visitor.clone());
+            if let Some(cookie) = guard.local_cookie(&request) {
+                request.extensions_mut().insert(cookie);
+            }
             let is_readiness = request.uri().path() == "/readyz";
             let mut response = match guard.open_request(&request, &visitor) {
                 Some(open) => open.respond(next.run(request), &guard.tasks).await,
@@ -117,7 +121,7 @@ pub(super) async fn guard(
                 change.status = response.status().as_u16();
             }
             // The reason of a fault can name servers. Without a login, only the status is public.
-            if is_readiness && matches!(visitor, Visitor::Remote { user: None, .. }) {
+            if is_readiness && matches!(visitor, Visitor::Other { user: None, .. }) {
                 response.headers_mut().remove(CONTENT_LENGTH);
                 *response.body_mut() = Body::empty();
             }
@@ -143,23 +147,18 @@ impl AccessGuard {
             .get::<Peer>()
             .copied()
             .ok_or_else(https_required)?;
-        if peer.is_local {
-            if self.access.is_some() && forwarded::is_forwarded(headers) {
-                let detail = "this port is for programs on this machine; let the reverse proxy use that of `proxy_listen` in [ui]";
-                return Err(ApiError::proxy_port_required(detail).into());
-            }
+        let credential = self.credential(request);
+        if owner::is_owner(&self.access, request, credential) {
             let own = LocalUrl {
                 scheme: if peer.is_tls { "https" } else { "http" },
                 port: self.port,
             };
             request_guard::check(method, uri, headers, own)?;
-            return Ok(Visitor::Local);
+            return Ok(Visitor::Owner);
         }
-        let access = self
-            .access
-            .as_ref()
-            .filter(|_| peer.is_tls || peer.is_proxy)
-            .ok_or_else(https_required)?;
+        if !(peer.is_local || peer.is_tls || peer.is_proxy) {
+            return Err(https_required().into());
+        }
         request_guard::check_origin(method, headers, |origin| {
             Some(self.is_own_origin(origin, peer, headers))
         })?;
@@ -169,8 +168,8 @@ impl AccessGuard {
             request_guard::check_content_type(method, uri, headers)?;
         }
         let ip = self.client_address(peer, headers);
-        let user = match credential(headers) {
-            Some(credential) => access.authenticate(credential, ip).map_err(Refusal::Denied),
+        let user = match credential {
+            Some(credential) => self.access.authenticate(credential, ip).map_err(Refusal::Denied),
             None => Err(Refusal::NotLoggedIn),
         };
         match (user, needed) {
@@ -179,8 +178,26 @@ impl AccessGuard {
                 Err(Refusal::Role(user, failure))
             }
             (Err(refusal), Some(_)) => Err(refusal),
-            (user, _) => Ok(Visitor::Remote { ip, user: user.ok() }),
+            (user, _) => Ok(Visitor::Other { ip, user: user.ok() }),
         }
+    }
+
+    /// Returns the token or the session of a request.
+    fn credential<'a>(&self, request: &'a Request) -> Option<Credential<'a>> {
+        let headers = request.headers();
+        let local = || session_cookie::session(headers, &self.local_cookie(request)?.0);
+        let session = || local().or_else(|| session_cookie::session(headers, SESSION_COOKIE));
+        bearer(headers).or_else(|| session().map(Credential::Session))
+    }
+
+    fn local_cookie(&self, request: &Request) -> Option<LocalCookie> {
+        let peer = request.extensions().get::<Peer>()?;
+        (peer.is_local && !peer.is_tls).then(|| LocalCookie(session_cookie::local_name(self.port)))
+    }
+
+    /// Returns false while only the owner can have used the node. An audit log would say nothing then.
+    fn is_audited(&self) -> bool {
+        self.public_url.is_some() || self.access.has_users()
     }
 
     fn client_address(&self, peer: Peer, headers: &HeaderMap) -> IpAddr {
@@ -199,8 +216,8 @@ impl AccessGuard {
         role_of(request)?;
         Some(OpenRequest {
             user: visitor.identity().0?.clone(),
-            access: Arc::clone(self.access.as_ref()?),
-            session: match credential(request.headers())? {
+            access: Arc::clone(&self.access),
+            session: match self.credential(request)? {
                 Credential::Session(session) => Some(session.to_owned()),
                 Credential::Bearer(_) => None,
             },
@@ -214,10 +231,11 @@ impl AccessGuard {
             Refusal::Failed(failure) => (None, failure),
             Refusal::Denied(_) | Refusal::NotLoggedIn => return,
         };
-        if let (Some(access), Some(peer)) = (&self.access, request.extensions().get::<Peer>()) {
+        if let Some(peer) = request.extensions().get::<Peer>().filter(|_| self.is_audited()) {
             let from = self.client_address(*peer, request.headers());
             let problem = failure.problem();
-            access.record_refusal(user, from, &action(request), problem.status, &problem.detail);
+            self.access
+                .record_refusal(user, from, &action(request), problem.status, &problem.detail);
         }
     }
 
@@ -225,12 +243,15 @@ impl AccessGuard {
     fn is_own_origin(&self, origin: &str, peer: Peer, headers: &HeaderMap) -> bool {
         let forwarded = text(headers, &forwarded::X_FORWARDED_HOST).filter(|_| peer.is_proxy);
         let mut hosts = text(headers, &HOST).into_iter().chain(forwarded);
-        self.public_url.as_deref() == Some(origin) || hosts.any(|host| is_url_of(origin, host))
+        let is_plain_allowed = peer.is_local && !peer.is_tls;
+        let is_of = |host| {
+            is_url_of(origin, "https://", host) || (is_plain_allowed && is_url_of(origin, "http://", host))
+        };
+        self.public_url.as_deref() == Some(origin) || hosts.any(is_of)
     }
 
     /// Returns the entry for the audit log if the request changes something.
     fn audited_change(&self, request: &Request, visitor: &Visitor) -> Option<AuditedChange> {
-        let access = self.access.as_ref()?;
         let is_change = !request_guard::is_read(request.method())
             && role_of(request).is_some_and(|role| role >= Role::Operate);
         // A renewal each second would push all other entries out of the log.
@@ -238,8 +259,8 @@ impl AccessGuard {
         let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
         let is_renewal = request.method() == renewal.method && route == Some(renewal.path);
 
-        (is_change && !is_renewal).then(|| AuditedChange {
-            access: Arc::clone(access),
+        (is_change && !is_renewal && self.is_audited()).then(|| AuditedChange {
+            access: Arc::clone(&self.access),
             visitor: visitor.clone(),
             action: action(request),
             status: CLIENT_GONE,
@@ -248,7 +269,7 @@ impl AccessGuard {
 }
 
 impl Visitor {
-    /// Returns the name of a user on another machine.
+    /// Returns the name of a token's holder.
     pub(super) fn user_name(&self) -> Option<&str> {
         let (user, _) = self.identity();
         Some(user?.name.as_str())
@@ -257,8 +278,8 @@ impl Visitor {
     /// Returns user and address for the audit log.
     fn identity(&self) -> (Option<&User>, IpAddr) {
         match self {
-            Self::Local => (None, IpAddr::from([127, 0, 0, 1])),
-            Self::Remote { ip, user } => (user.as_ref(), *ip),
+            Self::Owner => (None, IpAddr::from([127, 0, 0, 1])),
+            Self::Other { ip, user } => (user.as_ref(), *ip),
         }
     }
 }
@@ -273,10 +294,7 @@ impl Refusal {
             }
             _ if is_page_request(request) => return login_redirect(request),
             Self::Denied(denied) => denied.into(),
-            Self::NotLoggedIn => ApiError::login_required(
-                "requests from other machines need an access token: set CLEAVE_TOKEN, or send it as `Authorization: \
-                 Bearer TOKEN`",
-            ),
+            Self::NotLoggedIn => owner::token_required(),
         };
         failure.into_response()
     }
@@ -297,20 +315,18 @@ fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// Returns true if a URL without a path has this host and port, and TLS.
-fn is_url_of(url: &str, host: &str) -> bool {
-    let own = url.strip_prefix("https://");
+/// Returns true if a URL without a path has this scheme, host and port.
+fn is_url_of(url: &str, scheme: &str, host: &str) -> bool {
+    let own = url.strip_prefix(scheme);
     own.is_some_and(|own| own.eq_ignore_ascii_case(host))
 }
 
-/// Returns the token or the session of a request.
-pub(super) fn credential(headers: &HeaderMap) -> Option<Credential<'_>> {
-    match text(headers, &AUTHORIZATION).and_then(|value| value.split_once(' ')) {
-        Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
-            Some(Credential::Bearer(token.trim()))
-        }
-        _ => cleave_ingress::session_cookie::session(headers).map(Credential::Session),
-    }
+/// Returns the token of a request.
+fn bearer(headers: &HeaderMap) -> Option<Credential<'_>> {
+    let (scheme, token) = text(headers, &AUTHORIZATION)?.split_once(' ')?;
+    scheme
+        .eq_ignore_ascii_case("bearer")
+        .then(|| Credential::Bearer(token.trim()))
 }
 
 fn role_problem(user: &User, needed: Role) -> String {

@@ -23,9 +23,6 @@ failures! {
     role_required: FORBIDDEN, "role-required", "Not permitted";
     /// The request is from another machine, and has no TLS.
     https_required: FORBIDDEN, "https-required", "HTTPS required";
-    /// A proxy sent the request to the port of programs on this machine.
-    proxy_port_required: FORBIDDEN, "proxy-port-required", "Another port required";
-    no_access_control: CONFLICT, "no-access-control", "No access control";
     no_cluster: CONFLICT, "no-cluster", "No cluster";
     load_test_running: CONFLICT, "load-test-running", "A load test is running";
     message_not_editable: CONFLICT, "not-editable", "The message cannot be changed";

@@ -1,7 +1,7 @@
 //! `/login` and `/logout`: exchange an access token for a session of the browser.
 //!
-//! The pages are plain HTML without scripts. The cookie is sent only over TLS, and scripts cannot read it. Pages of other
-//! sites can link to the UI, but not send changes.
+//! The pages are plain HTML without scripts. The cookie is sent only over TLS or on loopback, and scripts cannot read it.
+//! Pages of other sites can link to the UI, but not send changes.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use cleave_ingress::session_cookie::{SESSION_COOKIE, session};
 use cleave_placement::cluster::access::{SESSION_LIFETIME, User};
 use cleave_protocol::url;
 use html_escape::encode_quoted_attribute as escape;
-use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, LOCATION, SET_COOKIE};
+use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, LOCATION, ORIGIN, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use tokio::time::Instant;
 
-use super::access_guard::Visitor;
+use super::access_guard::{LocalCookie, Visitor};
 use super::state::AppState;
 use crate::ApiError;
 
@@ -37,29 +37,43 @@ pub(super) fn routes() -> Router<AppState> {
         .route("/logout", post(log_out))
 }
 
-async fn show(Extension(visitor): Extension<Visitor>, uri: Uri) -> Response {
-    let next = next_page(uri.query().unwrap_or_default());
+async fn show(
+    app: AppState,
+    Extension(visitor): Extension<Visitor>,
+    local: Option<Extension<LocalCookie>>,
+    uri: Uri,
+) -> Response {
+    let query = uri.query().unwrap_or_default();
+    let next = next_page(query);
+    // The page with which the node opens its owner's browser leads here.
+    let key = value_of(query, "key").filter(|key| app.access.is_owner_key(key));
+    if let (Some(key), Some(local)) = (key, local.as_deref()) {
+        return with_cookie(redirect(&next), Some(local), &key, SESSION_LIFETIME);
+    }
+
     match visitor {
-        Visitor::Local => redirect(&next),
-        Visitor::Remote { user: Some(user), .. } => page(&logout_form(&user, &next)),
-        Visitor::Remote { user: None, .. } => page(&login_form(&next, "")),
+        Visitor::Owner => redirect(&next),
+        Visitor::Other { user: Some(user), .. } => page(&logout_form(&user, &next)),
+        Visitor::Other { user: None, .. } => page(&login_form(&next, "")),
     }
 }
 
 async fn log_in(
     app: AppState,
     Extension(visitor): Extension<Visitor>,
+    local: Option<Extension<LocalCookie>>,
     request: Request,
 ) -> Result<Response, ApiError> {
+    let local = without_tls(local.as_deref(), request.headers());
     let form = body::read(request.into_body(), FORM_BYTES_MAX, Instant::now() + FORM_TIMEOUT).await?;
     let form = String::from_utf8_lossy(&form);
     let next = next_page(&form);
-    let (Some(access), Visitor::Remote { ip, .. }) = (&app.access, visitor) else {
+    let Visitor::Other { ip, .. } = visitor else {
         return Ok(redirect(&next));
     };
     let token = value_of(&form, "token").unwrap_or_default();
-    Ok(match access.log_in(token.trim(), ip) {
-        Ok(session) => with_cookie(redirect(&next), &session, SESSION_LIFETIME),
+    Ok(match app.access.log_in(token.trim(), ip) {
+        Ok(session) => with_cookie(redirect(&next), local, &session, SESSION_LIFETIME),
         Err(denied) => {
             let failure = ApiError::from(denied);
             let form = login_form(&next, &failure.problem().detail);
@@ -68,16 +82,29 @@ async fn log_in(
     })
 }
 
-async fn log_out(app: AppState, headers: HeaderMap) -> Response {
-    if let (Some(access), Some(session)) = (&app.access, session(&headers)) {
-        access.log_out(session);
+async fn log_out(app: AppState, local: Option<Extension<LocalCookie>>, headers: HeaderMap) -> Response {
+    let local = without_tls(local.as_deref(), &headers);
+    if let Some(session) = session(&headers, local.map_or(SESSION_COOKIE, |local| &local.0)) {
+        app.access.log_out(session);
     }
-    with_cookie(redirect("/login"), "", Duration::ZERO)
+    with_cookie(redirect("/login"), local, "", Duration::ZERO)
 }
 
-fn with_cookie(response: Response, session: &str, lifetime: Duration) -> Response {
+/// Returns the cookie for loopback, unless the browser has sent its form over TLS, to a proxy on this machine.
+fn without_tls<'a>(local: Option<&'a LocalCookie>, headers: &HeaderMap) -> Option<&'a LocalCookie> {
+    let origin = headers.get(ORIGIN);
+    local.filter(|_| !origin.is_some_and(|origin| origin.as_bytes().starts_with(b"https:")))
+}
+
+fn with_cookie(
+    response: Response,
+    local: Option<&LocalCookie>,
+    session: &str,
+    lifetime: Duration,
+) -> Response {
+    let (name, secure) = local.map_or((SESSION_COOKIE, " Secure;"), |local| (&local.0, ""));
     let cookie = format!(
-        "{SESSION_COOKIE}={session}; Path=/; Max-Age={}; Secure; HttpOnly; SameSite=Lax",
+        "{name}={session}; Path=/; Max-Age={};{secure} HttpOnly; SameSite=Lax",
         lifetime.as_secs()
     );
     ([(SET_COOKIE, cookie)], response).into_response()
@@ -115,7 +142,7 @@ fn login_form(next: &str, problem: &str) -> String {
          <label for=\"token\">Access token</label>\
          <input id=\"token\" name=\"token\" type=\"password\" required autofocus autocomplete=\"current-password\">\
          <button>Log in</button></form>\
-         <p>An administrator creates tokens with <code>cleave token create</code>.</p>",
+         <p>The user who runs this node creates tokens with <code>cleave token create NAME --role admin</code>.</p>",
         escape(next)
     )
 }

@@ -1,6 +1,7 @@
 //! The OTLP receivers: accept spans of other programs over HTTP/1.1 (`/v1/traces`) and gRPC.
 //!
-//! Their own ports are only on loopback. The UI's port has both too, where `access_guard` admits other machines.
+//! Their own ports are only on loopback. The UI's port has both too, for other machines. On all of them, only the node's
+//! owner needs no token.
 //!
 //! Invariants: they reject requests from other sites' pages. A body has a limit in time and in size,
 //! also after decompression. Only a few bodies are read at once, which bounds the memory. Overload errors tell the
@@ -26,6 +27,7 @@ use cleave_common::shutdown::Tasks;
 use cleave_ingress::blocking::run_blocking;
 use cleave_ingress::body;
 use cleave_ingress::connections::{self, ClientKind, Protocol};
+use cleave_placement::cluster::access::Access;
 use cleave_protocol::format::plural;
 use cleave_spans::otlp::{self, BODY_BYTES_MAX, Encoding, SpanConverter};
 use cleave_traces::Traces;
@@ -37,6 +39,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
+use super::access_guard::owner;
 use super::request_guard;
 use super::state::AppState;
 use crate::ApiError;
@@ -50,6 +53,20 @@ const BODIES_MAX: usize = 4;
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A listener that serves only OTLP.
+#[derive(Clone)]
+struct OwnPort {
+    port: u16,
+    access: Arc<Access>,
+}
+
+impl OwnPort {
+    fn admit(&self, request: &Request<Body>) -> Result<(), ApiError> {
+        request_guard::check_otlp(request.uri(), request.headers(), self.port)?;
+        owner::admit_span_sender(&self.access, request)
+    }
+}
 
 /// Shared state of the HTTP and the gRPC receiver.
 #[derive(Debug)]
@@ -124,7 +141,7 @@ impl OtlpReceiver {
     }
 
     /// `port` is that of a listener of its own. On the UI's port, the request is checked already.
-    async fn respond(self: Arc<Self>, request: Request<Body>, port: Option<u16>) -> Response {
+    async fn respond(self: Arc<Self>, request: Request<Body>, port: Option<OwnPort>) -> Response {
         let encoding = request_encoding(request.headers());
         let outcome = self.handle(request, port, encoding).await;
         // Without a known request encoding, the error is sent as JSON.
@@ -142,11 +159,11 @@ impl OtlpReceiver {
     async fn handle(
         self: Arc<Self>,
         request: Request<Body>,
-        port: Option<u16>,
+        port: Option<OwnPort>,
         encoding: Option<Encoding>,
     ) -> Result<ExportTraceServiceResponse, ApiError> {
         if let Some(port) = port {
-            request_guard::check_otlp(request.uri(), request.headers(), port)?;
+            port.admit(&request)?;
         }
         let (parts, body) = request.into_parts();
         let path = parts.uri.path();
@@ -195,7 +212,13 @@ pub(super) fn routes() -> Router<AppState> {
 }
 
 /// Serves OTLP over HTTP or gRPC until the tasks are cancelled.
-pub async fn serve_otlp(listener: TcpListener, receiver: Arc<OtlpReceiver>, is_grpc: bool, tasks: Tasks) {
+pub async fn serve_otlp(
+    listener: TcpListener,
+    receiver: Arc<OtlpReceiver>,
+    access: Arc<Access>,
+    is_grpc: bool,
+    tasks: Tasks,
+) {
     let port = match listener.local_addr() {
         Ok(address) => address.port(),
         Err(error) => {
@@ -205,7 +228,8 @@ pub async fn serve_otlp(listener: TcpListener, receiver: Arc<OtlpReceiver>, is_g
     };
     let service = hyper::service::service_fn(move |request: Request<Incoming>| {
         let request = request.map(Body::new);
-        let port = Some(port);
+        let access = Arc::clone(&access);
+        let port = Some(OwnPort { port, access });
         let receiver = Arc::clone(&receiver);
         async move {
             let response = if is_grpc {
@@ -219,7 +243,7 @@ pub async fn serve_otlp(listener: TcpListener, receiver: Arc<OtlpReceiver>, is_g
     connections::serve(
         vec![(listener, Protocol::Plain)],
         service,
-        ClientKind::External,
+        ClientKind::SpanSender,
         tasks,
     )
     .await;

@@ -1,4 +1,4 @@
-//! The role that users on other machines need for each route of the UI's port.
+//! The role that the holder of a token needs for each route of the UI's port.
 //!
 //! The table of endpoints in `cleave-protocol` has those of `/api/v1`. A route that is not known needs the role `admin`.
 

@@ -15,6 +15,9 @@ pub enum Error {
         "no node is running at {server} ({reason}); start one with `cleave up`, or set CLEAVE_SERVER to its URL"
     )]
     NotRunning { server: String, reason: String },
+    /// No node was named, and none or several fit.
+    #[error("{0}")]
+    NoNode(String),
     /// The node rejected the request.
     #[error("{}", format_problem(.0))]
     Refused(Box<Problem>),

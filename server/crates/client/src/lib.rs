@@ -1,7 +1,8 @@
 //! The client of a node's API, for the command line, the load generator and tests.
 //!
 //! Invariants:
-//! - It sends only requests of the table in `cleave_protocol::api::endpoints`, and a token only over TLS.
+//! - It sends only requests of the table in `cleave_protocol::api::endpoints`, and a token only over TLS or on
+//!   loopback.
 //! - It works with older nodes: where an endpoint has two paths, it uses the old one.
 //! - Every response has a limit in size and time, except that a stream may last.
 //! - Generic functions only convert JSON, so that an endpoint adds little compile time.
@@ -15,11 +16,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cleave_common::connector::Connector;
+use cleave_common::loopback;
 use cleave_protocol::api::endpoint::{Endpoint, JsonLines, Route};
 use cleave_protocol::api::endpoints;
 use futures_util::future::BoxFuture;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION};
-use http::{HeaderValue, Request, Response};
+use http::{HeaderValue, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy;
@@ -38,12 +40,12 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 const JSON: &str = "application/json";
 
-/// An access token for a node on another machine.
+/// An access token, or the key of a node's owner.
 #[derive(Clone)]
 pub struct Credentials {
     pub token: String,
-    /// BLAKE3 hash of the certificate of the cluster's CA.
-    pub authority: [u8; 32],
+    /// BLAKE3 hash of the certificate of the cluster's CA, if the token names it.
+    pub authority: Option<[u8; 32]>,
 }
 
 /// Client of one node. Clones share their connections.
@@ -52,6 +54,8 @@ pub struct Client {
     server: String,
     http: legacy::Client<Connector, Full<Bytes>>,
     credentials: Result<Option<Credentials>, String>,
+    /// The reason why there is no node to send requests to.
+    absence: Option<String>,
     /// Maximum time until a response is complete, or until a stream begins.
     pub timeout: Duration,
 }
@@ -59,14 +63,27 @@ pub struct Client {
 impl Client {
     /// Creates a client for a URL without a path. If `credentials` has an error, every request fails with it.
     pub fn new(server: &str, credentials: Result<Option<Credentials>, String>) -> Self {
-        let credentials = if server.starts_with("https:") { credentials } else { Ok(None) };
-        let authority = credentials.iter().flatten().next().map(|given| given.authority);
+        let credentials = credentials.map(|given| given.filter(|_| is_private(server)));
+        let authority = credentials
+            .iter()
+            .flatten()
+            .next()
+            .and_then(|given| given.authority);
         let connector = Connector::new(tls_client(authority), CONNECT_TIMEOUT);
         Self {
             server: server.trim_end_matches('/').to_owned(),
             http: legacy::Client::builder(TokioExecutor::new()).build(connector),
             credentials,
+            absence: None,
             timeout: RESPONSE_TIMEOUT,
+        }
+    }
+
+    /// Creates a client whose requests all fail with the reason why no node was found. `name` stands for its URL.
+    pub fn without_node(name: &str, reason: String) -> Self {
+        Self {
+            absence: Some(reason),
+            ..Self::from(name)
         }
     }
 
@@ -145,6 +162,10 @@ impl Client {
         media_type: &str,
         body: Bytes,
     ) -> Result<Request<Bytes>, Error> {
+        if let Some(reason) = &self.absence {
+            return Err(Error::NoNode(reason.clone()));
+        }
+
         let url = url.replacen(route.path, route.old_path.unwrap_or(route.path), 1);
         let mut request = Request::builder()
             .method(route.method)
@@ -230,6 +251,12 @@ impl fmt::Debug for Client {
     }
 }
 
+/// Returns true if nobody on the network can read the requests to a URL.
+fn is_private(server: &str) -> bool {
+    let is_local = |uri: Uri| uri.host().is_some_and(loopback::is_host);
+    server.starts_with("https:") || server.parse().is_ok_and(is_local)
+}
+
 fn to_json(body: &impl Serialize) -> Result<Bytes, Error> {
     let json = serde_json::to_vec(body).map_err(|error| Error::Failed(error.to_string()))?;
     Ok(json.into())
@@ -242,7 +269,7 @@ mod tests {
     fn edge_costs_request(server: &str) -> Request<Bytes> {
         let credentials = Credentials {
             token: "secret".to_owned(),
-            authority: [0; 32],
+            authority: Some([0; 32]),
         };
         let client = Client::new(server, Ok(Some(credentials)));
         let costs = endpoints::EDGE_COSTS.with("since", 5);
@@ -259,9 +286,15 @@ mod tests {
     }
 
     #[test]
-    fn sends_the_token_only_over_tls() {
+    fn sends_the_token_only_over_tls_or_on_loopback() {
         let token = |server| edge_costs_request(server).headers().get(AUTHORIZATION).cloned();
-        assert_eq!(token("http://127.0.0.1:7070"), None);
-        assert_eq!(token("https://127.0.0.1:7070").unwrap(), "Bearer secret");
+        assert_eq!(token("http://cleave.example:7070"), None);
+        for server in [
+            "https://cleave.example:7070",
+            "http://127.0.0.1:7070",
+            "http://[::1]:7070",
+        ] {
+            assert_eq!(token(server).unwrap(), "Bearer secret");
+        }
     }
 }

@@ -34,8 +34,7 @@ pub(super) fn read_ui(section: &mut Section<'_, '_>, ui: &mut Ui) -> Option<Loca
     ui.certificate = certificate(section);
     ui.proxy_listen = section.get("proxy_listen", text(address));
     if ui.proxy_listen.is_some_and(|proxy| collide(proxy, ui.listen)) {
-        let reason =
-            "`listen` has this port; programs on this machine need no token there, so give the proxy its own";
+        let reason = "`listen` has this port; give the proxy its own";
         section.refuse("proxy_listen", reason);
     }
     ui.proxies = section.names("proxies", text(str::parse));
@@ -57,7 +56,7 @@ pub(super) fn loopback_address(text: &str) -> Result<SocketAddr, InvalidInput> {
         Ok(address)
     } else {
         Err(invalid!(
-            "not a loopback address, and senders of spans need no token; use `127.0.0.1`"
+            "not a loopback address, and this port has no TLS; use `127.0.0.1`"
         ))
     }
 }

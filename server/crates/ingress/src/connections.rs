@@ -71,6 +71,8 @@ pub(crate) struct Arrival(pub(crate) Instant);
 pub enum ClientKind {
     /// Visitors and other programs. Descriptors stay reserved for the operator, child nodes and databases.
     External,
+    /// Programs that send spans. The same descriptors stay reserved.
+    SpanSender,
     /// The operator of the node.
     Operator,
 }
@@ -80,7 +82,7 @@ impl ClientKind {
     fn open_files_max(self, limit: u64) -> u64 {
         let spared = match self {
             // Up to 64 child nodes use four descriptors each.
-            Self::External => (limit / 4).min(512),
+            Self::External | Self::SpanSender => (limit / 4).min(512),
             Self::Operator => (limit / 16).min(64),
         };
         limit - spared
@@ -89,7 +91,7 @@ impl ClientKind {
     /// Returns the longest time in which a client accepts no data of its response.
     fn write_timeout(self) -> Duration {
         match self {
-            Self::External => Duration::from_secs(60),
+            Self::External | Self::SpanSender => Duration::from_secs(60),
             // A person may pause the output of a command that follows events.
             Self::Operator => Duration::from_secs(60 * 60),
         }
@@ -120,6 +122,7 @@ where
         connections_max: CONNECTIONS_MAX,
         files_max: clients.open_files_max(open_files::limit()),
         write_timeout: clients.write_timeout(),
+        may_scan_sockets: clients != ClientKind::External,
     };
     let serving = sockets.into_iter().map(|(socket, protocol)| {
         serve_with_limits(limits, socket, service.clone(), protocol, tasks.clone())
@@ -134,6 +137,8 @@ struct Limits {
     /// Number of open files in the process from which on idle connections are closed.
     files_max: u64,
     write_timeout: Duration,
+    /// True if a connection may take milliseconds to find its user. A proxy can open one for each request of a visitor.
+    may_scan_sockets: bool,
 }
 
 /// Like [`serve`], for one socket and with explicit limits.
@@ -153,7 +158,7 @@ async fn serve_with_limits<S, B>(
     let Limits {
         connections_max,
         files_max,
-        write_timeout,
+        ..
     } = limits;
     let permits = Arc::new(Semaphore::new(connections_max as usize));
     let registry = Arc::new(ConnectionRegistry::new());
@@ -211,7 +216,7 @@ async fn serve_with_limits<S, B>(
         let closed = registry.closed.notified();
         tasks.spawn("connection", async move {
             let _permit = permit;
-            let serving = serve_connection(stream, counted, &protocol, &guard, write_timeout, &streams);
+            let serving = serve_connection(stream, counted, &protocol, &guard, limits, &streams);
             clock.run(pin!(serving)).await;
         });
         if count >= count_max {
@@ -247,7 +252,7 @@ async fn serve_connection<S, B>(
     service: S,
     protocol: &Protocol,
     guard: &ConnectionGuard,
-    write_timeout: Duration,
+    limits: Limits,
     tasks: &Tasks,
 ) where
     S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible> + Send + 'static,
@@ -260,8 +265,18 @@ async fn serve_connection<S, B>(
         () = guard.close_requested() => return,
         opened = tokio::time::timeout(HEADERS_TIMEOUT, protocol.open(stream)) => opened,
     };
-    if let Ok(Some(connection)) = opened {
-        serve_requests(connection, service, write_timeout, guard.close_requested(), tasks).await;
+    if let Ok(Some(mut connection)) = opened {
+        if connection.peer.is_local {
+            connection.peer.is_owner = connection.socket.is_of_owner(limits.may_scan_sockets).await;
+        }
+        serve_requests(
+            connection,
+            service,
+            limits.write_timeout,
+            guard.close_requested(),
+            tasks,
+        )
+        .await;
     }
 }
 

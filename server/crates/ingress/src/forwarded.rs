@@ -123,6 +123,7 @@ mod tests {
         Peer {
             ip,
             is_local: ip.is_loopback(),
+            is_owner: false,
             is_tls,
             is_proxy: false,
         }

@@ -1,10 +1,13 @@
 //! Opens a page in the user's browser. The browser's output is discarded, and Ctrl-C in the terminal does not reach it.
 
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use cleave_common::console::print_line;
 use tokio::process::Command;
+
+use crate::running_nodes;
 
 const IS_MACOS: bool = cfg!(target_os = "macos");
 /// Command that opens a page in the default browser.
@@ -30,8 +33,10 @@ async fn try_open(page: &str) -> Result<(), String> {
     if !has_display() {
         return Err("neither DISPLAY nor WAYLAND_DISPLAY is set".to_owned());
     }
+    let login =
+        running_nodes::write_login_page(page).map_err(|error| format!("cannot write its login: {error}"))?;
     let mut opener = Command::new(OPEN_COMMAND)
-        .arg(page)
+        .arg(login.as_deref().unwrap_or_else(|| Path::new(page)))
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())

@@ -21,6 +21,7 @@ use super::home::{HomeConfig, initial_placement};
 use super::listen::listen_near;
 use crate::former_names::NAME_LINES;
 use crate::handler_files::HandlerFiles;
+use crate::running_nodes::Scope;
 
 /// The link in a data directory to the recording that `cleave record --open` shows.
 pub const RECORDING_LINK: &str = "shown-recording";
@@ -86,6 +87,7 @@ pub async fn run<F: Future>(
         demo::install(&node.data, &demo::Content::new(false).handlers)?;
     }
     let start = HomeConfig {
+        scope: Scope::of(&node.config),
         data: node.data,
         config: node.config,
         placement,

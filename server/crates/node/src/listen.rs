@@ -49,6 +49,8 @@ pub(super) struct Sockets {
     all: Vec<TcpListener>,
     /// Address for programs on this machine.
     pub(super) local: SocketAddr,
+    /// The port that was asked for. It differs from that of `local` if it was 0 or in use.
+    pub(super) wanted_port: u16,
     /// Address for other machines. `None` if they cannot reach the listener.
     public: Option<SocketAddr>,
 }
@@ -57,9 +59,10 @@ impl Sockets {
     /// Binds an address of this machine. Programs on this machine can always use the same port on loopback. `flag` is the
     /// option or key that sets the address, for error messages.
     pub(super) async fn bind(address: SocketAddr, flag: &str) -> anyhow::Result<Self> {
+        let wanted_port = address.port();
         let socket = bind(address, flag).await?;
         if address.ip().is_loopback() {
-            return Ok(Self::on_loopback(socket)?);
+            return Ok(Self::on_loopback(socket, wanted_port)?);
         }
         let address = socket.local_addr()?;
         let local = SocketAddr::from((Ipv4Addr::LOCALHOST, address.port()));
@@ -71,14 +74,16 @@ impl Sockets {
         Ok(Self {
             all,
             local,
+            wanted_port,
             public: Some(address),
         })
     }
 
     /// Returns the only socket of a listener on loopback.
-    pub(super) fn on_loopback(socket: TcpListener) -> io::Result<Self> {
+    pub(super) fn on_loopback(socket: TcpListener, wanted_port: u16) -> io::Result<Self> {
         Ok(Self {
             local: socket.local_addr()?,
+            wanted_port,
             all: vec![socket],
             public: None,
         })
@@ -140,9 +145,7 @@ pub(super) async fn bind_for_proxies(address: Option<SocketAddr>) -> anyhow::Res
 /// Binds an address that only programs on this machine can reach.
 pub(super) async fn bind_on_loopback(address: SocketAddr, flag: &str) -> anyhow::Result<TcpListener> {
     if !address.ip().is_loopback() {
-        bail!(
-            "{flag} {address} is not a loopback address, and senders of spans need no token; use 127.0.0.1"
-        );
+        bail!("{flag} {address} is not a loopback address, and this port has no TLS; use 127.0.0.1");
     }
     bind(address, flag).await
 }
@@ -180,7 +183,7 @@ pub(super) async fn listen_near(
             Ok(listener) => {
                 let port = listener.local_addr()?.port();
                 let replaced = (port != default_port).then_some((default_port, port));
-                return Ok((Sockets::on_loopback(listener)?, replaced));
+                return Ok((Sockets::on_loopback(listener, default_port)?, replaced));
             }
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
             Err(error) => {

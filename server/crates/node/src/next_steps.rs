@@ -32,7 +32,7 @@ pub struct NextSteps<'a> {
     pub config: &'a Config,
     /// URL of the ingress, without a path.
     pub ingress_url: &'a str,
-    /// Path at which the ingress serves the component. `None` if it is private.
+    /// Path at which the ingress serves the component. `None` if it is private, or serves only some hosts.
     pub path: Option<&'a str>,
 }
 

@@ -8,6 +8,7 @@ use cleave_common::clock::Clock;
 use cleave_common::connector::TlsClient;
 use cleave_common::shutdown::Tasks;
 use cleave_config::{Config, Otlp};
+use cleave_placement::cluster::access::Access;
 use cleave_protocol::api;
 use cleave_spans::otlp::SpanConverter;
 use cleave_spans::otlp::export::{Environment, ExportStats, Exporter};
@@ -42,12 +43,18 @@ impl OtlpListeners {
     }
 
     /// Serves both listeners until the tasks are cancelled.
-    pub(super) fn serve(self, receiver: &Arc<OtlpReceiver>, tasks: &Tasks) {
+    pub(super) fn serve(self, receiver: &Arc<OtlpReceiver>, access: &Arc<Access>, tasks: &Tasks) {
         for (name, listener, is_grpc) in [("otlp", self.http, false), ("otlp-grpc", self.grpc, true)] {
             if let Some(listener) = listener {
                 tasks.spawn(
                     name,
-                    serve_otlp(listener, Arc::clone(receiver), is_grpc, tasks.clone()),
+                    serve_otlp(
+                        listener,
+                        Arc::clone(receiver),
+                        Arc::clone(access),
+                        is_grpc,
+                        tasks.clone(),
+                    ),
                 );
             }
         }

@@ -17,7 +17,7 @@ mod tests;
 
 pub use cpu_clock::{CpuClock, process_cpu_seconds};
 pub use signals::ignores_hangup;
-pub use system::{Connection, MachineMemory, MachineTime, Process, SocketFolder, System, Timer};
+pub use system::{Connection, MachineMemory, MachineTime, Process, SocketFolder, System, Timer, UserLookup};
 
 /// Returns the system on which this process runs.
 pub fn system() -> &'static dyn System {

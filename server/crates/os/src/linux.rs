@@ -2,6 +2,7 @@
 
 mod cgroups;
 mod connections;
+mod socket_users;
 mod timer;
 
 use std::collections::BTreeSet;
@@ -21,7 +22,9 @@ use tokio::io::Interest;
 
 use crate::portable::Portable;
 use crate::procfs::{self, ProcessStat};
-use crate::{Connection, CpuClock, MachineMemory, MachineTime, Process, SocketFolder, System, Timer};
+use crate::{
+    Connection, CpuClock, MachineMemory, MachineTime, Process, SocketFolder, System, Timer, UserLookup,
+};
 
 pub(crate) static HAS_PROC: LazyLock<bool> = LazyLock::new(|| Path::new("/proc/self").exists());
 
@@ -210,14 +213,17 @@ impl System for Linux {
     }
 
     fn open_connections(&self) -> Option<BTreeSet<Connection>> {
-        let ipv4 = fs::read_to_string("/proc/net/tcp").ok()?;
-        let ipv6 = fs::read_to_string("/proc/net/tcp6").unwrap_or_default();
-        Some(
-            ipv4.lines()
-                .chain(ipv6.lines())
-                .filter_map(connections::parse_open)
-                .collect(),
-        )
+        let table = connections::read_table()?;
+        let sockets = table.lines().filter_map(connections::parse_open);
+        Some(sockets.map(|socket| socket.connection).collect())
+    }
+
+    fn user_lookup(&self) -> UserLookup {
+        socket_users::lookup()
+    }
+
+    fn connection_user(&self, end: Connection) -> Option<u32> {
+        socket_users::find(end)
     }
 }
 

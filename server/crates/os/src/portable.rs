@@ -16,7 +16,9 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::io::Interest;
 use tokio::time::Sleep;
 
-use crate::{Connection, CpuClock, MachineMemory, MachineTime, Process, SocketFolder, System, Timer};
+use crate::{
+    Connection, CpuClock, MachineMemory, MachineTime, Process, SocketFolder, System, Timer, UserLookup,
+};
 
 /// Interval between checks whether the parent still runs.
 const PARENT_INTERVAL: Duration = Duration::from_millis(200);
@@ -184,6 +186,14 @@ impl System for Portable {
     }
 
     fn open_connections(&self) -> Option<BTreeSet<Connection>> {
+        None
+    }
+
+    fn user_lookup(&self) -> UserLookup {
+        UserLookup::Unavailable
+    }
+
+    fn connection_user(&self, _: Connection) -> Option<u32> {
         None
     }
 }

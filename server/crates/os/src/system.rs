@@ -121,6 +121,22 @@ pub trait System: Sync {
 
     /// Returns the ends of TCP connections that a process of this machine has open.
     fn open_connections(&self) -> Option<BTreeSet<Connection>>;
+
+    /// Returns what [`Self::connection_user`] costs.
+    fn user_lookup(&self) -> UserLookup;
+
+    /// Returns the id of the user who has opened one end of a TCP connection, while a process still has it open.
+    fn connection_user(&self, end: Connection) -> Option<u32>;
+}
+
+/// How a system finds the user of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UserLookup {
+    /// It takes microseconds, and does not block.
+    Direct,
+    /// It reads the list of all sockets, which takes milliseconds.
+    Scan,
+    Unavailable,
 }
 
 /// An entry in the list of processes.
@@ -190,8 +206,8 @@ impl SocketFolder {
 /// One end of a TCP connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Connection {
-    local: SocketAddr,
-    peer: SocketAddr,
+    pub(crate) local: SocketAddr,
+    pub(crate) peer: SocketAddr,
 }
 
 impl Connection {

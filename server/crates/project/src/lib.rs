@@ -23,6 +23,8 @@ use cleave_protocol::HandlerName;
 pub const DATA_FOLDER: &str = ".cleave";
 /// The data directory of the project's own node, within [`DATA_FOLDER`].
 pub const NODE_FOLDER: &str = "node";
+/// The same for `cleave dev --shop`.
+pub const SHOP_FOLDER: &str = "shop";
 
 /// Configuration file of a project.
 pub const CONFIG: &str = "cleave.toml";

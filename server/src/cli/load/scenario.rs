@@ -37,7 +37,7 @@ pub(super) struct ScenarioArgs {
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
 
-    /// The node's address [default: CLEAVE_SERVER, or http://127.0.0.1:7070]
+    /// The node's address [default: CLEAVE_SERVER, or this project's node]
     #[arg(long, value_name = "URL", default_value = client::default_server(), hide_default_value = true, value_parser = client::server, conflicts_with = "from")]
     server: String,
 

@@ -68,6 +68,8 @@ impl FromStr for TargetArg {
 pub(crate) async fn default_target(server: &str) -> Result<String, Error> {
     let status = match client::for_server(server).fetch(&endpoints::STATUS).await {
         Ok(status) => status,
+        // The node of another user must get no load that is not meant for it.
+        Err(error @ cleave_client::Error::Refused(_)) => return Err(error.into()),
         Err(_) if server == LOCAL_SERVER => return Ok(WITHOUT_NODE.to_owned()),
         Err(error) => return Err(error.into()),
     };

@@ -30,7 +30,7 @@ async fn every_tool_is_implemented() {
     closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let server = Server::new(&format!("http://{}", closed.local_addr().unwrap()), true);
     for tool in &tools::ALL {
-        let error = server.requests.run(tool, arguments(tool)).await.unwrap_err();
+        let error = server.requests().run(tool, arguments(tool)).await.unwrap_err();
         assert!(
             matches!(error, Error::Api(cleave_client::Error::NotRunning { .. })),
             "{}: {error}",
@@ -50,7 +50,7 @@ async fn invalid_arguments_are_explained() {
     ] {
         let arguments = arguments.as_object().unwrap().clone();
         let error = server
-            .requests
+            .requests()
             .run(show, arguments)
             .await
             .unwrap_err()

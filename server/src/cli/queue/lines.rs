@@ -100,7 +100,10 @@ impl LineSender<'_> {
         };
         let answer = self.client.send(&self.endpoint, &messages).await;
         let results = answer.map_err(|error| {
-            let is_rejected = matches!(error, ApiError::NotRunning { .. } | ApiError::Refused(_));
+            let is_rejected = matches!(
+                error,
+                ApiError::NotRunning { .. } | ApiError::NoNode(_) | ApiError::Refused(_)
+            );
             let reason = if is_rejected {
                 error.to_string()
             } else {

@@ -79,7 +79,7 @@ const REQUESTS: &str = r#"
     PUT /machines/b/draining {"draining":true} => refused
     POST /machine-tokens {} => refused
     DELETE /machine-tokens/other - => refused
-    POST /tokens {"name":"other","role":"view"} => /tokens
+    POST /tokens {"name":"other","role":"view"} => harmless
     DELETE /tokens/other - => refused
 "#;
 

@@ -44,6 +44,7 @@ pub(crate) struct Client {
     address: String,
     pool: Pool<HttpConnector, Full<Bytes>>,
     typed: cleave_client::Client,
+    token: Option<String>,
 }
 
 /// A request to send.
@@ -136,6 +137,21 @@ impl Client {
             address: address.to_owned(),
             pool,
             typed: typed.waiting(WATCHDOG),
+            token: None,
+        }
+    }
+
+    /// Sends a token, or the key of the node's owner, with each request.
+    pub(crate) fn with_token(self, token: &str) -> Self {
+        let credentials = cleave_client::Credentials {
+            token: token.to_owned(),
+            authority: None,
+        };
+        let typed = cleave_client::Client::new(self.typed.server(), Ok(Some(credentials)));
+        Self {
+            typed: typed.waiting(WATCHDOG),
+            token: Some(token.to_owned()),
+            ..self
         }
     }
 
@@ -170,6 +186,10 @@ impl Client {
 
     /// Sends a request and returns the response before its body has arrived.
     pub(super) async fn open(&self, request: Req) -> Result<http::Response<Incoming>, String> {
+        let request = match &self.token {
+            Some(token) => request.header("authorization", &format!("Bearer {token}")),
+            None => request,
+        };
         let mut outgoing = Request::new(Full::new(request.body));
         *outgoing.method_mut() = request.method;
         let uri = format!("http://{}{}", self.address, request.path);

@@ -23,7 +23,7 @@ use crate::ApiError;
 const GRACE: Duration = Duration::from_millis(250);
 const ENDED: &str = "the token or session has ended during the request; log in again, or use another token";
 
-/// A request of a user on another machine.
+/// A request of a token's holder.
 pub(super) struct OpenRequest {
     pub(super) access: Arc<Access>,
     pub(super) user: User,

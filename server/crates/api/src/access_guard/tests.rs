@@ -31,6 +31,7 @@ fn remote(is_tls: bool, is_proxy: bool) -> Peer {
     Peer {
         ip: "10.0.0.7".parse().unwrap(),
         is_local: false,
+        is_owner: false,
         is_tls,
         is_proxy,
     }
@@ -43,7 +44,7 @@ impl GuardedRouter {
         let hub = Hub::start(Arc::clone(&context), &harness.tasks);
         let guard = AccessGuard {
             port: 7070,
-            access: context.access.clone(),
+            access: Arc::clone(&context.access),
             public_url: Some(format!("https://{HOST_NAME}")),
             proxies: Arc::default(),
             tasks: harness.tasks.clone(),
@@ -58,7 +59,7 @@ impl GuardedRouter {
             role,
             expires_in_ms: 0,
         };
-        let access = self.harness.context.access.as_ref().unwrap();
+        let access = &self.harness.context.access;
         access.create_token(new).await.unwrap().to_secret_text()
     }
 
@@ -185,12 +186,13 @@ async fn spans_need_a_token_that_can_do_nothing_else() {
 }
 
 #[tokio::test]
-async fn only_local_programs_need_no_token() {
+async fn only_the_owner_needs_no_token() {
     let guarded = GuardedRouter::open().await;
     let line = "GET /api/v1/status";
     let local = Peer {
         ip: "127.0.0.1".parse().unwrap(),
         is_local: true,
+        is_owner: true,
         ..remote(false, false)
     };
     let own = ("host", "127.0.0.1:7070");
@@ -202,8 +204,17 @@ async fn only_local_programs_need_no_token() {
         ("forwarded", "for=203.0.113.7"),
         ("via", "1.1 proxy"),
     ] {
-        assert_eq!(guarded.status(local, line, &[own, forwarded]).await, 403);
+        assert_eq!(guarded.status(local, line, &[own, forwarded]).await, 401);
     }
+    let other_user = Peer {
+        is_owner: false,
+        ..local
+    };
+    let key = format!("Bearer {}", guarded.harness.context.access.owner_key());
+    let key = ("authorization", key.as_str());
+    assert_eq!(guarded.status(other_user, line, &[own]).await, 401);
+    assert_eq!(guarded.status(other_user, line, &[own, key]).await, 200);
+    assert_eq!(guarded.status(remote(true, false), line, &[own, key]).await, 401);
     // The clients of a proxy on this machine choose `Host` themselves.
     let proxy = Peer {
         ip: "127.0.0.1".parse().unwrap(),
@@ -312,7 +323,7 @@ async fn change_is_recorded_although_its_client_has_gone() {
         .body(Body::from_stream(pending::<Result<Bytes, Infallible>>()))
         .unwrap();
     assert!(guarded.router.clone().call(request).now_or_never().is_none());
-    let access = guarded.harness.context.access.as_ref().unwrap();
+    let access = &guarded.harness.context.access;
     let entry = eventually(async || match access.audit_entries(10).unwrap().as_slice() {
         [entry] => Some(entry.clone()),
         _ => None,
@@ -375,7 +386,7 @@ async fn forbidden_requests_are_recorded_once() {
     for peer in [remote(true, false), remote(true, false), remote(false, false)] {
         assert_eq!(guarded.status(peer, "DELETE /api/v1/faults", &headers).await, 403);
     }
-    let access = guarded.harness.context.access.as_ref().unwrap();
+    let access = &guarded.harness.context.access;
     let entries = eventually(async || {
         let entries = access.audit_entries(10).unwrap();
         entries.first()?.user.is_none().then_some(entries)
@@ -410,7 +421,7 @@ async fn everything_that_a_token_has_open_ends_with_it() {
         .unwrap();
     let mut upload = Box::pin(guarded.router.clone().call(upload));
     assert!(upload.as_mut().now_or_never().is_none());
-    let id = &context.access.as_ref().unwrap().tokens()[0].id;
+    let id = &context.access.tokens()[0].id;
     guarded
         .send(client, &format!("DELETE /api/v1/tokens/{id}"), &headers, "")
         .await;

@@ -57,9 +57,10 @@ pub(super) async fn call_token(
     JsonBody(called): JsonBody<CalledFunction>,
 ) -> JsonResult<CallToken> {
     // A token would outlive the access of a user, and the ingress may have no TLS.
-    if !matches!(visitor, Visitor::Local) {
+    if !matches!(visitor, Visitor::Owner) {
         return Err(ApiError::invalid(
-            "only a load test on the node's machine can call functions that are not public; start it there, or in the web UI",
+            "only a load test of the node's user can call functions that are not public; start it as that user on the \
+             node's machine, or in the web UI",
         ));
     }
 

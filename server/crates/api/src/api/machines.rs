@@ -48,7 +48,7 @@ pub(super) async fn remove(
 ) -> Result<StatusCode, ApiError> {
     let machines = cluster(&app)?;
     require_remote(&name, "cannot be removed from its own cluster")?;
-    let change = |data: &mut ClusterData| Ok(data.machines.remove(&name).is_some());
+    let change = |data: &mut ClusterData| Ok(data.remove_machine(&name));
     if machines.store().update(change).await? {
         Ok(StatusCode::NO_CONTENT)
     } else {

@@ -1,10 +1,9 @@
-//! `tokens`, `tokens/{id}` and `audit`: the access tokens of users on other machines, and what users did.
+//! `tokens`, `tokens/{id}` and `audit`: the access tokens, and what users did.
 
 use std::sync::Arc;
 
 use axum::Json;
 use cleave_ingress::blocking::run_blocking;
-use cleave_placement::cluster::access::Access;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::access::{AccessToken, AuditEntry, AuditQuery, CreatedAccessToken, NewAccessToken};
 use http::StatusCode;
@@ -20,20 +19,18 @@ const ENTRIES_DEFAULT: usize = 100;
 const ENTRIES_MAX: usize = 10_000;
 
 pub(super) async fn list(app: AppState) -> Json<Page<AccessToken>> {
-    let access = app.access.as_ref();
-    single_page(access.map_or_else(Vec::new, |access| access.tokens()))
+    single_page(app.access.tokens())
 }
 
 pub(super) async fn create(
     app: AppState,
     JsonBody(new): JsonBody<NewAccessToken>,
 ) -> Result<(StatusCode, Json<CreatedAccessToken>), ApiError> {
-    let access = access(&app)?;
     if new.name.trim().is_empty() || new.name.len() > NAME_BYTES_MAX {
         let detail = format!("name the user or program that gets the token, in 1 to {NAME_BYTES_MAX} bytes");
         return Err(ApiError::invalid(detail).with_pointer("/name"));
     }
-    let token = access.create_token(new).await?;
+    let token = app.access.create_token(new).await?;
     let created = CreatedAccessToken {
         id: token.id(),
         token: token.to_secret_text(),
@@ -43,7 +40,7 @@ pub(super) async fn create(
 }
 
 pub(super) async fn revoke(app: AppState, PathParam(id): PathParam<String>) -> Result<StatusCode, ApiError> {
-    if access(&app)?.revoke_token(&id).await? {
+    if app.access.revoke_token(&id).await? {
         Ok(StatusCode::NO_CONTENT)
     } else {
         Err(ApiError::not_found(format!(
@@ -56,18 +53,10 @@ pub(super) async fn audit(
     app: AppState,
     QueryParams(query): QueryParams<AuditQuery>,
 ) -> JsonResult<Page<AuditEntry>> {
-    let access = Arc::clone(access(&app)?);
+    let access = Arc::clone(&app.access);
     let limit = query.limit.unwrap_or(ENTRIES_DEFAULT).min(ENTRIES_MAX);
     let entries = run_blocking(move || access.audit_entries(limit))
         .await?
         .map_err(|error| ApiError::internal(&error))?;
     Ok(single_page(entries))
-}
-
-fn access(app: &AppState) -> Result<&Arc<Access>, ApiError> {
-    let detail = "only programs on this machine can reach this node, and they need no token; to let other machines in, \
-                  set `listen` or `proxy_listen` in [ui]";
-    app.access
-        .as_ref()
-        .ok_or_else(|| ApiError::no_access_control(detail))
 }

@@ -14,16 +14,15 @@ use http::{HeaderMap, HeaderValue, Method, Request};
 use http_body_util::{BodyExt as _, Full};
 use tokio::time::Instant;
 
-use super::{BODY_TIMEOUT, OtlpReceiver};
+use super::{BODY_TIMEOUT, OtlpReceiver, OwnPort};
 use crate::ApiError;
-use crate::request_guard;
 
 pub(super) const EXPORT_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
 pub(super) async fn respond(
     receiver: Arc<OtlpReceiver>,
     request: Request<Body>,
-    port: Option<u16>,
+    port: Option<OwnPort>,
 ) -> Response {
     let mut response = match handle(receiver, request, port).await {
         Ok(body) => {
@@ -41,10 +40,10 @@ pub(super) async fn respond(
 async fn handle(
     receiver: Arc<OtlpReceiver>,
     request: Request<Body>,
-    port: Option<u16>,
+    port: Option<OwnPort>,
 ) -> Result<Bytes, Status> {
     if let Some(port) = port {
-        request_guard::check_otlp(request.uri(), request.headers(), port).map_err(to_grpc_status)?;
+        port.admit(&request).map_err(to_grpc_status)?;
     }
     let (parts, body) = request.into_parts();
     let path = parts.uri.path();

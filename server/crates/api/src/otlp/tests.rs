@@ -18,7 +18,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 
 use super::*;
-use crate::test_harness::WATCHDOG;
+use crate::test_harness::{WATCHDOG, open_access};
 
 const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
@@ -42,15 +42,22 @@ impl Harness {
         let traces = Traces::start(file, Retention::default(), recorder, spans, &Tasks::new());
         let receiver = Arc::new(OtlpReceiver::new(
             traces.clone(),
-            Arc::new(SpanConverter::new(clock)),
+            Arc::new(SpanConverter::new(clock.clone())),
         ));
+        let access = open_access(folder.path(), &clock, &tasks).await;
         let mut addresses = Vec::new();
         for is_grpc in [false, true] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             addresses.push(format!("http://{}", listener.local_addr().unwrap()));
             tasks.spawn(
                 "otlp",
-                serve_otlp(listener, Arc::clone(&receiver), is_grpc, tasks.clone()),
+                serve_otlp(
+                    listener,
+                    Arc::clone(&receiver),
+                    Arc::clone(&access),
+                    is_grpc,
+                    tasks.clone(),
+                ),
             );
         }
         Self {

@@ -55,6 +55,8 @@ pub struct Peer {
     pub ip: IpAddr,
     /// True for a program on this machine: both ends of the connection have a loopback address.
     pub is_local: bool,
+    /// True if the system has confirmed that this program belongs to the user of this process, or to root.
+    pub is_owner: bool,
     pub is_tls: bool,
     /// True for a reverse proxy whose `X-Forwarded-*` headers are trusted.
     pub is_proxy: bool,
@@ -96,6 +98,7 @@ impl Protocol {
         let peer = Peer {
             ip,
             is_local: own.is_loopback() && ip.is_loopback(),
+            is_owner: false,
             is_tls: false,
             is_proxy: false,
         };

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use cleave_os::{Connection, system};
+use cleave_os::{Connection, UserLookup, system};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -99,6 +99,25 @@ impl AsyncWrite for SharedStream {
 impl ClientSocket {
     fn stream(&self) -> &TcpStream {
         (*self.0).as_ref()
+    }
+
+    /// Returns true if the client runs as the user of this process, or as root, who can read the node's keys anyway.
+    pub(super) async fn is_of_owner(&self, may_scan: bool) -> bool {
+        let stream = self.stream();
+        let (Ok(client), Ok(own)) = (stream.peer_addr(), stream.local_addr()) else {
+            return false;
+        };
+        let find_user = move || system().connection_user(Connection::new(client, own));
+        let user = match system().user_lookup() {
+            UserLookup::Direct => find_user(),
+            UserLookup::Scan if may_scan => tokio::task::spawn_blocking(find_user).await.ok().flatten(),
+            UserLookup::Scan | UserLookup::Unavailable => None,
+        };
+
+        // After a reset, the addresses are free, so the socket that was found can be that of a later client.
+        let is_same_connection = stream.peer_addr().is_ok();
+        is_same_connection
+            && user.is_some_and(|user| user == 0 || user == rustix::process::geteuid().as_raw())
     }
 
     /// Completes when the client has closed the connection. A client on this machine that only shut down its sending

@@ -70,6 +70,7 @@ async fn open_with_protocol(
         Box::pin(response) as Pin<Box<dyn Future<Output = _> + Send>>
     });
     let limits = Limits {
+        may_scan_sockets: true,
         connections_max,
         files_max,
         write_timeout: WATCHDOG,

@@ -38,7 +38,7 @@ async fn connect(
     });
     let credentials = trusted.map(|authority| Credentials {
         token: "token".to_owned(),
-        authority,
+        authority: Some(authority),
     });
     let client = Client::new(&format!("https://{address}"), Ok(credentials));
     let response = client.download(&endpoints::STATUS).await;

@@ -1,7 +1,8 @@
 //! `IngressRoutes`: selects the handler of a request by its host and path.
 //!
-//! `/~NAME/` leads to the handler with that name, unless that is private. Then come `routes` and `static` of `[ingress]`:
-//! those with a host before those without one, and the longest path first. The root handler gets all other requests.
+//! `/~NAME/` leads to the handler with that name, unless that is private or serves only other hosts. Then come `routes`
+//! and `static` of `[ingress]`: those with a host before those without one, and the longest path first. The root handler
+//! gets all other requests.
 //!
 //! A handler below a prefix sees its path without that prefix, unless it keeps it. Prefixes are compared in
 //! their normal form; the rest of the path stays as it was sent.
@@ -85,12 +86,14 @@ impl RoutePattern {
 
     /// Returns the path behind the prefix, if the request matches.
     pub(super) fn strip<'p>(&self, host: &str, path: &'p str) -> Option<&'p str> {
-        let is_host = self
-            .host
-            .as_ref()
-            .is_none_or(|own| host.eq_ignore_ascii_case(own));
         let (prefix, rest) = split_segments(path, self.path.matches('/').count());
-        (is_host && normalize(prefix) == self.path).then_some(rest)
+        (self.matches_host(host) && normalize(prefix) == self.path).then_some(rest)
+    }
+
+    fn matches_host(&self, host: &str) -> bool {
+        self.host
+            .as_ref()
+            .is_none_or(|own| host.eq_ignore_ascii_case(own))
     }
 
     /// Like [`Self::strip`], but takes capital letters for small ones.
@@ -244,7 +247,7 @@ impl IngressRoutes {
     pub(super) fn resolve(&self, uri: &Uri, authority: &str, outer_prefix: &str) -> Result<Target, Failure> {
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         if let Some((name, rest)) = handler_in_path(path) {
-            return self.resolve_name(&name, rest, outer_prefix);
+            return self.resolve_name(&name, rest, authority, outer_prefix);
         }
         // `OPTIONS *` concerns the server as a whole, so the root handler gets it.
         let path = if path.starts_with('/') { path } else { "/" };
@@ -268,7 +271,13 @@ impl IngressRoutes {
     }
 
     /// Resolves a path that begins with `/~NAME`; `rest` follows the name.
-    fn resolve_name(&self, name: &str, rest: &str, outer_prefix: &str) -> Result<Target, Failure> {
+    fn resolve_name(
+        &self,
+        name: &str,
+        rest: &str,
+        authority: &str,
+        outer_prefix: &str,
+    ) -> Result<Target, Failure> {
         if name == HandlerName::ingress().as_str()
             && let Some(id) = rest.strip_prefix("/traces/").and_then(|id| id.parse().ok())
         {
@@ -285,7 +294,24 @@ impl IngressRoutes {
                 "handler `{name}` is private, so it has no path /~{name}/"
             )));
         }
+        if !self.serves_host(&name, authority) {
+            return Err(Failure::not_found(format!(
+                "handler `{name}` has no path /~{name}/ under this host name; use that of one of its routes"
+            )));
+        }
         Ok(self.target(&name, &format!("/~{name}"), rest, outer_prefix))
+    }
+
+    /// Returns false if all routes of a handler are for other hosts. The root handler serves every host.
+    fn serves_host(&self, name: &HandlerName, authority: &str) -> bool {
+        let mut routes = self.routes.iter().filter(|(_, routed)| routed == name).peekable();
+        if routes.peek().is_none() || *self.root.read() == *name {
+            return true;
+        }
+
+        let parsed = authority.parse::<Authority>().ok();
+        let host = parsed.as_ref().map_or("", Authority::host);
+        routes.any(|(pattern, _)| pattern.matches_host(host))
     }
 
     fn target(&self, name: &HandlerName, prefix: &str, rest: &str, outer_prefix: &str) -> Target {
@@ -474,9 +500,10 @@ mod tests {
     #[test]
     fn path_to_a_handler_is_one_that_leads_there() {
         let routes = routes(&[("/api", "api"), ("blog.localhost/x", "blog")], &[]);
-        for (handler, path) in [("frontend", "/"), ("api", "/api/"), ("blog", "/~blog/")] {
+        for (handler, path) in [("frontend", "/"), ("api", "/api/"), ("hello", "/~hello/")] {
             assert_eq!(routes.path_to(&name(handler)).unwrap(), path);
         }
+        assert_eq!(routes.path_to(&name("blog")), None);
 
         let routes = routes.with_folders([(RoutePattern::default(), "site".into())].into_iter());
         assert_eq!(routes.path_to(&name("frontend")).unwrap(), "/~frontend/");

@@ -22,6 +22,7 @@ fn clients_of_proxies_on_this_machine_are_not_local() {
         let peer = Peer {
             ip: std::net::Ipv4Addr::LOCALHOST.into(),
             is_local: is_peer_local,
+            is_owner: false,
             is_tls: false,
             is_proxy: false,
         };
@@ -118,8 +119,8 @@ fn responses_without_body_keep_their_length() {
 }
 
 #[test]
-fn cookie_from_another_machine_is_a_credential() {
-    for (is_local, name, expected) in [
+fn cookie_of_another_user_is_a_credential() {
+    for (is_owner, name, expected) in [
         (false, "cookie", true),
         (false, "accept", false),
         (true, "cookie", false),
@@ -127,12 +128,13 @@ fn cookie_from_another_machine_is_a_credential() {
     ] {
         let peer = Peer {
             ip: std::net::Ipv4Addr::LOCALHOST.into(),
-            is_local,
+            is_local: true,
+            is_owner,
             is_tls: false,
             is_proxy: false,
         };
         let request = Request::get("/reset/abc").version(http::Version::HTTP_10);
         let request = request.header(name, "a=b").extension(peer).body(()).unwrap();
-        assert_eq!(has_credentials(&request), expected, "{name}, {is_local}");
+        assert_eq!(has_credentials(&request), expected, "{name}, {is_owner}");
     }
 }

@@ -18,7 +18,7 @@ use walkdir::WalkDir;
 use super::archive::{self, Manifest};
 use super::{
     DATABASES, Progress, TRACE_DATABASES, TemporaryFolder, create_private_folder, is_backed_up, names_in,
-    queue_moves, sql_databases,
+    queue_moves, revocations, sql_databases,
 };
 use crate::data_lock::DataLock;
 use crate::databases::keep_later_migrations;
@@ -48,7 +48,7 @@ pub struct Restored {
     pub is_copy: bool,
     /// Folder with the former data, if there was any.
     pub replaced: Option<PathBuf>,
-    /// Queues whose messages are not where the backup expects them.
+    /// Queues whose messages are not where the backup expects them, and revocations that could not be read.
     pub warnings: Vec<String>,
 }
 
@@ -104,7 +104,14 @@ fn restore_locked(
         );
     }
     let is_copy = set_identity(&unpacked.0, options.as_copy)?;
-    let warnings = if is_copy { Vec::new() } else { queue_moves::warnings(data, &unpacked.0) };
+    let mut warnings = Vec::new();
+    // A copy has neither tokens nor machines, and uses no server.
+    if !options.as_copy {
+        warnings.extend(revocations::keep(&replaced_directories(data)?, &unpacked.0)?);
+    }
+    if !is_copy {
+        warnings.extend(queue_moves::warnings(data, &unpacked.0));
+    }
     keep_later_migrations(data, &unpacked.0);
     progress.begin("writing to the disk", 0);
     give_to_owner(data, &unpacked.0).context("cannot give the files to the owner of the data directory")?;
@@ -131,6 +138,18 @@ fn former_data(data: &Path) -> Result<Vec<String>> {
     });
     names.sort();
     Ok(names)
+}
+
+/// Returns the directories with the identity that is replaced. An interrupted restore may have moved it aside already.
+fn replaced_directories(data: &Path) -> Result<Vec<PathBuf>> {
+    let mut directories = vec![data.to_owned()];
+    if data.join(RESTORING).exists() {
+        let aside = names_in(data)?
+            .into_iter()
+            .filter(|name| name.starts_with(REPLACED));
+        directories.extend(aside.map(|name| data.join(name)));
+    }
+    Ok(directories)
 }
 
 /// Marks unpacked files as restored. A copy loses everything with which it could reach the original's machines and

@@ -1,41 +1,59 @@
-//! Home's listeners for other machines: the certificate of the UI, and the access control behind it.
+//! Who can use home's UI and API: its certificate, its access control, and the entry by which commands find it.
 
+use std::path::Path;
 use std::sync::Arc;
 
+use cleave_common::clock::Clock;
 use cleave_common::console::print_line;
+use cleave_common::shutdown::Tasks;
 use cleave_ingress::Listener;
 use cleave_ingress::https::{self, CertificateSource, HOME_NAME, IssuedCertificates, IssuedPem};
 use cleave_placement::cluster;
 use cleave_placement::cluster::ClusterStore;
 use cleave_placement::cluster::access::Access;
+use cleave_transport::CertificateAuthority;
 
 use super::Home;
 use crate::cluster::cluster_document;
 use crate::listen::{Sockets, hostname};
+use crate::running_nodes::{self, Scope};
 
 /// File of the audit log in the data directory.
 const AUDIT_FILE: &str = "audit.log";
 
+/// Starts the access control. The tokens are in the document of the cluster, which also exists without other machines.
+pub(super) async fn start_access(
+    data: &Path,
+    store: Option<ClusterStore>,
+    authority: &CertificateAuthority,
+    clock: &Clock,
+    tasks: &Tasks,
+) -> Result<Arc<Access>, cluster::Error> {
+    let store = match store {
+        Some(store) => store,
+        None => ClusterStore::open(cluster_document(data)).await?,
+    };
+    let audit = data.join(AUDIT_FILE);
+    Ok(Access::start(
+        store,
+        authority.fingerprint(),
+        &audit,
+        clock.clone(),
+        tasks,
+    ))
+}
+
 impl Home {
-    /// Starts the access control if users on other machines can reach the UI. Their tokens are in the document of the
-    /// cluster, which also exists without other machines.
-    pub(super) async fn start_access(&self) -> Result<(), cluster::Error> {
-        if !self.addresses.is_ui_public {
-            return Ok(());
-        }
-        let store = match &self.cluster_store {
-            Some(store) => store.clone(),
-            None => ClusterStore::open(cluster_document(&self.data)).await?,
+    /// Lets the owner's commands find this node until its listeners stop.
+    pub(super) fn list_as_running(&self, scope: &Scope, ui: &Sockets) {
+        let Some(entry) = running_nodes::add(scope, ui, self.access.owner_key()) else {
+            return;
         };
-        let authority = self.nodes.authority.fingerprint();
-        let audit = self.data.join(AUDIT_FILE);
-        let clock = self.clock.clone();
-        let tasks = &self.background_tasks;
-        // Only this function sets it, once.
-        let _ = self
-            .access
-            .set(Access::start(store, authority, &audit, clock, tasks));
-        Ok(())
+        let ended = self.listener_tasks.token();
+        self.listener_tasks.spawn("entry", async move {
+            ended.cancelled().await;
+            drop(entry);
+        });
     }
 
     /// Returns the listener of the UI. Other machines need TLS: with `certificate`, or with one of the built-in CA.
@@ -62,11 +80,13 @@ impl Home {
 
     /// Prints how users on other machines reach the UI.
     pub(super) fn print_access(&self) {
-        let Some(access) = self.access.get() else { return };
+        if !self.addresses.is_ui_public {
+            return;
+        }
         if let Some(url) = &self.addresses.public_ui {
             print_line(&format!("         {url}, with an access token"));
         }
-        if access.tokens().is_empty() {
+        if self.access.tokens().is_empty() {
             print_line(
                 "nobody has an access token yet; create one with `cleave token create NAME --role admin`",
             );

@@ -1,18 +1,40 @@
 //! Parses the kernel's tables of TCP sockets, as in `proc_pid_net(5)`.
 
+use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
 use crate::Connection;
 
-/// Returns the connection of a line if a process has it open. Then it has an inode, which is field 10.
-pub(super) fn parse_open(line: &str) -> Option<Connection> {
-    let mut fields = line.split_ascii_whitespace().skip(1);
-    let local = fields.next()?;
-    let peer = fields.next()?;
-    if fields.nth(6)? == "0" {
+/// A TCP socket that a process has open.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct OpenSocket {
+    pub(super) connection: Connection,
+    /// A `TCP_*` state of the kernel.
+    pub(super) state: u8,
+    pub(super) user: u32,
+}
+
+/// Reads the lines of IPv4 and IPv6.
+pub(super) fn read_table() -> Option<String> {
+    let ipv4 = fs::read_to_string("/proc/net/tcp").ok()?;
+    Some(ipv4 + &fs::read_to_string("/proc/net/tcp6").unwrap_or_default())
+}
+
+/// Returns the socket of a line if a process has it open. Then it has an inode.
+pub(super) fn parse_open(line: &str) -> Option<OpenSocket> {
+    let fields: Vec<&str> = line.split_ascii_whitespace().collect();
+    let [_, local, peer, state, _, _, _, user, _, inode, ..] = fields[..] else {
+        return None;
+    };
+    if inode == "0" {
         return None;
     }
-    Some(Connection::new(parse_address(local)?, parse_address(peer)?))
+
+    Some(OpenSocket {
+        connection: Connection::new(parse_address(local)?, parse_address(peer)?),
+        state: u8::from_str_radix(state, 16).ok()?,
+        user: user.parse().ok()?,
+    })
 }
 
 /// An address consists of 32-bit words in native byte order, and the port.
@@ -47,12 +69,14 @@ mod tests {
             ("00000000000000000000000001000000", "::1"),
         ] {
             let line =
-                |inode| format!("  3: {words}:94D8 {words}:1F90 05 00:00 00:00 00     0   0 {inode} 1 0");
+                |inode| format!("  3: {words}:94D8 {words}:1F90 05 00:00 00:00 00  1000   0 {inode} 1 0");
             let at = |port| SocketAddr::new(ip.parse().unwrap(), port);
-            assert_eq!(
-                parse_open(&line(38960)),
-                Some(Connection::new(at(0x94d8), at(8080)))
-            );
+            let expected = OpenSocket {
+                connection: Connection::new(at(0x94d8), at(8080)),
+                state: 5,
+                user: 1000,
+            };
+            assert_eq!(parse_open(&line(38960)), Some(expected));
             assert_eq!(parse_open(&line(0)), None);
         }
         let header =

@@ -1,8 +1,8 @@
-//! `Access`: decides who may use the UI and the API from other machines, and records what they do.
+//! `Access`: decides who may use the UI and the API besides the node's owner, and records what they do.
 //!
 //! A user has a token with a role. Browsers exchange it for a session, which ends with its token. Clients that try
-//! unknown tokens must wait. Repeated logins and refusals are counted, so that they cannot fill the audit log. Programs
-//! on this machine need no token, so they do not pass here.
+//! unknown tokens must wait. Repeated logins and refusals are counted, so that they cannot fill the audit log. The owner
+//! needs no token. Where the system does not name the user of a connection, the owner's programs send a key.
 
 mod audit_log;
 mod failed_logins;
@@ -39,6 +39,8 @@ pub struct Access {
     store: ClusterStore,
     /// BLAKE3 hash of the CA certificate, for new tokens.
     authority: [u8; 32],
+    /// Valid until this node ends.
+    owner_key: String,
     clock: Clock,
     failed: Mutex<FailedLogins>,
     repetitions: Mutex<Repetitions>,
@@ -57,7 +59,7 @@ pub enum Credential<'a> {
     Session(&'a str),
 }
 
-/// A user on another machine.
+/// The holder of a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct User {
     /// Id of the token.
@@ -97,6 +99,7 @@ impl Access {
         Arc::new(Self {
             store,
             authority,
+            owner_key: format!("{:032x}", rand::random::<u128>()),
             clock,
             failed: Mutex::default(),
             repetitions: Mutex::default(),
@@ -104,6 +107,22 @@ impl Access {
             logouts: watch::Sender::new(()),
             audit: AuditLog::start(audit, tasks),
         })
+    }
+
+    /// Returns the key that proves the owner. It belongs in a file that nobody else can read.
+    pub fn owner_key(&self) -> &str {
+        &self.owner_key
+    }
+
+    /// Compares in constant time.
+    pub fn is_owner_key(&self, text: &str) -> bool {
+        blake3::hash(text.as_bytes()) == blake3::hash(self.owner_key.as_bytes())
+    }
+
+    /// Returns true if a user has got a token, even one that is no longer valid.
+    pub fn has_users(&self) -> bool {
+        let data = self.store.data();
+        data.tokens.iter().any(|record| record.role != Role::Machine)
     }
 
     /// Returns the user with this credential. `from` is the address of the client.
@@ -177,7 +196,7 @@ impl Access {
         Err(denied)
     }
 
-    /// Records a change in the audit log. `user` is `None` for a program on this machine.
+    /// Records a change in the audit log. `user` is `None` for the owner.
     pub fn record(&self, user: Option<&User>, from: IpAddr, action: &str, status: u16) {
         let mut entry = self.entry(user, from, action, status);
         entry.user.get_or_insert_with(|| "this machine".to_owned());

@@ -17,6 +17,8 @@ pub(super) const EPOCHS_BEGIN_S: u64 = 1_767_225_600;
 const TOKENS_MAX: usize = 1_000;
 /// Time for which a token that is no longer valid stays in the list, counted from its creation: 30 days.
 const INVALID_TOKEN_AGE_MAX_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
+/// Maximum number of entries in `withdrawn`. At the limit, the oldest is forgotten.
+const WITHDRAWN_MAX: usize = 10_000;
 
 /// State of a cluster that outlives its home node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -30,6 +32,10 @@ pub struct ClusterData {
     /// Machines that have joined. Home's own machine is not one of them.
     pub machines: BTreeMap<MachineName, MachineRecord>,
     pub tokens: Vec<TokenRecord>,
+    /// What a backup must not bring back, the oldest first: the ids of revoked and used-up tokens that are no longer in
+    /// `tokens`, and the key hashes of removed machines.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    withdrawn: Vec<String>,
     /// Requested placement, if the cluster keeps it for the next home node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
@@ -142,14 +148,18 @@ impl ClusterData {
     pub(super) fn add_token(&mut self, record: TokenRecord, now_ms: u64) -> Result<(), Error> {
         let is_recent =
             |record: &TokenRecord| record.created_unix_ms.saturating_add(INVALID_TOKEN_AGE_MAX_MS) > now_ms;
-        self.tokens
-            .retain(|record| record.check(now_ms).is_ok() || is_recent(record));
         let is_invalid = |record: &TokenRecord| record.check(now_ms).is_err();
+        let is_forgotten = |record: &mut TokenRecord| is_invalid(record) && !is_recent(record);
+        let mut removed: Vec<_> = self.tokens.extract_if(.., is_forgotten).collect();
         if self.tokens.len() >= TOKENS_MAX
             && let Some(oldest) = self.tokens.iter().position(is_invalid)
         {
-            self.tokens.remove(oldest);
+            removed.push(self.tokens.remove(oldest));
         }
+        for record in removed.into_iter().filter(TokenRecord::is_withdrawn) {
+            self.note_withdrawn(record.id);
+        }
+
         if self.tokens.len() >= TOKENS_MAX {
             return Err(Error::Refused(format!(
                 "there are {TOKENS_MAX} tokens already; revoke those that nobody needs"
@@ -157,5 +167,43 @@ impl ClusterData {
         }
         self.tokens.push(record);
         Ok(())
+    }
+
+    /// Removes a machine, which then needs a token to join again. Returns false if there is none with this name.
+    pub fn remove_machine(&mut self, name: &MachineName) -> bool {
+        let removed = self.machines.remove(name);
+        removed
+            .map(|machine| self.note_withdrawn(machine.key_hash))
+            .is_some()
+    }
+
+    /// Withdraws from the document of a backup all access that the document which it replaces has withdrawn.
+    pub fn keep_revocations(&mut self, replaced: &Self) {
+        let has_returned = |id: &String| replaced.machines.values().any(|machine| machine.key_hash == *id);
+        let listed = replaced.tokens.iter().filter(|record| record.is_withdrawn());
+        let withdrawn = replaced.withdrawn.iter().chain(listed.map(|record| &record.id));
+        for id in withdrawn.filter(|id| !has_returned(id)) {
+            self.machines.retain(|_, machine| machine.key_hash != *id);
+            match self.tokens.iter_mut().find(|record| record.id == *id) {
+                Some(record) => record.revoked |= !record.is_withdrawn(),
+                // The next restore can be that of a later backup, which has it.
+                None => self.note_withdrawn(id.clone()),
+            }
+        }
+
+        for record in &mut self.tokens {
+            if let Some(later) = replaced.tokens.iter().find(|later| later.id == record.id) {
+                record.uses = record.uses.min(later.uses);
+            }
+        }
+    }
+
+    fn note_withdrawn(&mut self, id: String) {
+        if !self.withdrawn.contains(&id) {
+            self.withdrawn.push(id);
+        }
+        if self.withdrawn.len() > WITHDRAWN_MAX {
+            self.withdrawn.remove(0);
+        }
     }
 }

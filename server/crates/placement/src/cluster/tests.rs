@@ -188,3 +188,49 @@ async fn tokens_are_valid_until_expired_used_or_revoked() {
         .unwrap();
     assert_eq!(other.verify(&token, 0), Err(TokenError::Unknown { id }));
 }
+
+#[test]
+fn backup_brings_back_nothing_that_was_withdrawn_after_it() {
+    let mut data = ClusterData::default();
+    let [revoked, used_up, used_once, untouched] = [None, Some(1), Some(2), None].map(|uses| {
+        let (token, record) = Token::create(join_token(None, uses), NOW_MS);
+        data.add_token(record, NOW_MS).unwrap();
+        token
+    });
+    let names = ["removed", "returned", "stays"].map(|name| MachineName::parse(name).unwrap());
+    let record = |name: &MachineName| MachineRecord {
+        key_hash: name.to_string(),
+        ..machine(1)
+    };
+    data.machines = names.iter().map(|name| (name.clone(), record(name))).collect();
+    let backup = data.clone();
+
+    data.tokens[0].revoked = true;
+    data.use_token(&used_up, NOW_MS).unwrap();
+    data.use_token(&used_once, NOW_MS).unwrap();
+    assert!(data.remove_machine(&names[0]) && data.remove_machine(&names[1]));
+    data.machines.insert(names[1].clone(), record(&names[1]));
+
+    // A new token after a long time removes the invalid ones from the list.
+    let mut much_later = data.clone();
+    let later_ms = NOW_MS + 1_000 * HOUR_MS;
+    let (_, new) = Token::create(join_token(None, None), later_ms);
+    much_later.add_token(new, later_ms).unwrap();
+    assert_eq!(much_later.tokens.len(), 3);
+
+    let mut after_earlier_backup = ClusterData::default();
+    after_earlier_backup.keep_revocations(&data);
+
+    for replaced in [&data, &much_later, &after_earlier_backup] {
+        let mut restored = backup.clone();
+        restored.keep_revocations(replaced);
+        let are_valid = [&revoked, &used_up, &used_once, &untouched]
+            .map(|token| restored.find_token(token, NOW_MS).is_ok());
+        assert_eq!(are_valid, [false, false, true, true]);
+        assert!(restored.machines.keys().eq(&names[1..]));
+    }
+
+    let mut restored = backup;
+    restored.keep_revocations(&data);
+    assert_eq!(restored.tokens[2].uses, Some(1));
+}

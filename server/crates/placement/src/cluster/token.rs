@@ -189,6 +189,11 @@ impl TokenRecord {
             && blake3::Hash::from_hex(&self.hash).is_ok_and(|hash| hash == blake3::hash(&token.secret))
     }
 
+    /// Returns true if the token is revoked or used up. Unlike its expiry, an earlier record does not show that.
+    pub(super) fn is_withdrawn(&self) -> bool {
+        self.revoked || self.uses == Some(0)
+    }
+
     /// Fails if the token is no longer valid.
     pub fn check(&self, now_ms: u64) -> Result<(), TokenError> {
         let id = self.id.clone();

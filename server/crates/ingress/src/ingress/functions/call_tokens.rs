@@ -1,7 +1,7 @@
 //! `CallTokens`: lets a load generator call functions that are not public, so that they are measured as any request is.
 //!
-//! A token opens one function, and only for programs on this machine, which can call it through the API too. It is needed
-//! because the clients of a reverse proxy, web pages and handlers can also seem to be such programs.
+//! A token opens one function, and only for programs on this machine. Only the node's owner gets one, who can call the
+//! function through the API too.
 
 use std::collections::HashMap;
 use std::sync::Arc;
