@@ -235,4 +235,18 @@ fn imports_without_a_package_and_plain_functions_connect() {
     upload(&home, "till?parts=true", &inner);
     assert_eq!(total(&home), 119);
     assert_eq!(home.wait_serving("till-tax").part_of.unwrap().as_str(), "till");
+
+    // The provider of one plain function does not keep the calls of another.
+    let fee = build(
+        r#"(func (export "fee") (result i32) (i32.const 7))"#,
+        "export fee: func() -> u32;",
+    );
+    let next_till = build(
+        r#"(import "$root" "fee" (func $fee (result i32))) (func (export "f") (param i32) (result i32) (call $fee))"#,
+        "import fee: func() -> u32; export f: func(n: u32) -> u32;",
+    );
+    for (name, component) in [("till", &till), ("fee", &fee), ("till", &next_till)] {
+        upload(&home, name, component);
+    }
+    assert_eq!(total(&home), 7);
 }

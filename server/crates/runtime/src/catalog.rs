@@ -347,8 +347,18 @@ impl<'w> Providers<'w> {
             // A caller that selects its callees by name works with any of them.
             (!self.artifacts[importer].uses(NAMES)).then_some(incumbent)
         } else {
-            exporters.contains(&incumbent).then_some(incumbent)
+            (exporters.contains(&incumbent) && self.is_called(incumbent, import)).then_some(incumbent)
         }
+    }
+
+    /// Returns true if a handler has one of the imported functions, with whatever type. Plain functions of unrelated handlers
+    /// share one interface.
+    fn is_called(&self, name: &HandlerName, import: &ImportedInterface) -> bool {
+        let has = |function: &ImportedFunction| {
+            let artifact = self.artifacts.get(name);
+            artifact.is_some_and(|artifact| artifact.find_function(&function.path).is_some())
+        };
+        import.functions.is_empty() || import.functions.iter().any(has)
     }
 
     /// Returns the number of imported functions that a handler lacks, if it is in service.

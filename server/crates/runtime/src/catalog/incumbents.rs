@@ -1,14 +1,15 @@
 //! `Incumbents`: the providers that have the calls now. They keep them, whatever is deployed beside them. Pure.
 //!
-//! An incumbent loses its calls only to a provider that the configuration names, or if it is removed or no longer exports
-//! the interface. While it is stopped, loading or rejected, no other handler gets them, because that has another state.
+//! An incumbent loses its calls only to a provider that the configuration names, or if it is removed or has none of the
+//! imported functions. While it is stopped, loading or rejected, no other handler gets them, because that has another state.
 
 use std::collections::BTreeMap;
 
+use cleave_protocol::control::InterfaceRoute;
 use cleave_protocol::{HandlerName, InterfaceName};
 use serde::{Deserialize, Serialize};
 
-use super::{Artifacts, Resolution, Wiring, exported_name, handler_imports};
+use super::{Artifacts, OWN_PACKAGE, Resolution, Wiring, exported_name, handler_imports};
 
 /// Providers by the semver range of their interface.
 type ByRange = BTreeMap<String, HandlerName>;
@@ -36,7 +37,9 @@ impl Incumbents {
         let mut next = wiring.incumbents.clone();
         next.forget_removed(wiring, deployed);
 
-        for route in &resolution.interfaces {
+        // The plain functions of different handlers have nothing in common.
+        let is_shared = |route: &&InterfaceRoute| !route.interface.as_str().starts_with(OWN_PACKAGE);
+        for route in resolution.interfaces.iter().filter(is_shared) {
             if let Some(first) = route
                 .providers
                 .first()
