@@ -156,26 +156,31 @@ async fn postgres_never_repeats_a_part_of_a_failed_file() {
 #[tokio::test]
 async fn applied_file_is_unchanged_with_other_line_ends() {
     let name = "2_a.sql";
-    let windows = "INSERT INTO t\r\nVALUES (1, 'a');\r\n-- Rollback\r\nSELECT 1;\r\n-- Down\r\nSELECT 2;";
-    let unix = windows.replace('\r', "");
-    let mixed = windows.replacen('\r', "", 1);
-    for applied in [windows, &unix, &mixed] {
+    let line_ends = |windows: &str| {
+        [
+            windows.to_owned(),
+            windows.replace('\r', ""),
+            windows.replacen('\r', "", 1),
+        ]
+    };
+    let texts = line_ends("INSERT INTO t\r\nVALUES (1, 'a');\r\n");
+    for applied in &texts {
         let (_folder, by_cleave) = sqlite().await;
-        migrate(by_cleave.settings(), &[(name, applied.as_bytes())])
-            .await
-            .unwrap();
-        for found in [windows, &unix, &mixed] {
+        for found in [applied].into_iter().chain(&texts) {
             migrate(by_cleave.settings(), &[(name, found.as_bytes())])
                 .await
                 .unwrap();
         }
     }
 
+    // The unclear comments would matter only if the file were new.
+    let [windows, unix, mixed] =
+        &line_ends("INSERT INTO t\r\nVALUES (1, 'a');\r\n-- Rollback\r\nSELECT 1;\r\n-- Down\r\nSELECT 2;");
     for (applied, found) in [
         (windows, windows),
-        (windows, &*unix),
-        (&*unix, windows),
-        (&*mixed, &*mixed),
+        (windows, unix),
+        (unix, windows),
+        (mixed, mixed),
     ] {
         let (_folder, by_sqlx) = sqlite().await;
         let files = tempfile::tempdir().unwrap();
