@@ -79,7 +79,11 @@ fn recent_page_replaces_a_scenario_that_misses_the_handler_and_a_call_is_only_of
             .iter()
             .map(|one| json!({ "name": one.name, "version": one.version })),
     );
-    assert_eq!(report["modules"], json!(versions));
+    let modules = report["modules"].as_array().unwrap().iter();
+    let measured: Vec<_> = modules
+        .map(|one| json!({ "name": one["name"], "version": one["version"] }))
+        .collect();
+    assert_eq!(measured, versions);
 }
 
 #[test]

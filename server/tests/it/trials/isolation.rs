@@ -113,7 +113,8 @@ impl Project {
 
         // A deployment reads `cleave.toml` again.
         run(&["deploy", "sender.wasm"]).ok();
-        run(&["deploy", "tax.wasm", "--name", "pricing"]).failed(1);
+        let refused = run(&["deploy", "tax.wasm", "--name", "pricing"]).failed(1);
+        assert!(refused.stderr.contains("`--allow db:app`"), "{refused:?}");
         ping().ok();
 
         node.stop_with_signal(libc::SIGINT).1
@@ -126,12 +127,8 @@ impl Project {
     fn assert_reaches_only_what_is_allowed(&self, arguments: &str) {
         let output = self.try_out(arguments);
         assert_eq!(self.count_connections(), 0, "{output}");
-        for remedy in [
-            format!("`--allow {}`", self.address),
-            "`--allow db:app`".to_owned(),
-        ] {
-            assert!(output.contains(&remedy), "{output}");
-        }
+        let remedy = format!("`--allow {}`", self.address);
+        assert!(output.contains(&remedy), "{output}");
 
         let output = self.try_out(&format!("{arguments} --allow {}", self.address));
         assert!(
