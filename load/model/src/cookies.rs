@@ -63,7 +63,10 @@ impl Cookies {
         for cookie in sent {
             parts.extend(["; ", &cookie.name, "=", &cookie.value]);
         }
-        if let Some(Ok(header)) = parts.get(1..).map(|parts| HeaderValue::try_from(parts.concat())) {
+        if let Some(Ok(header)) = parts
+            .get(1..)
+            .map(|parts| HeaderValue::from_bytes(parts.concat().as_bytes()))
+        {
             request.headers_mut().insert(COOKIE, header);
         }
     }
