@@ -37,6 +37,7 @@ use cleave_call::telemetry::Sampling;
 use cleave_common::toml_document::Located;
 use cleave_common::{file_head, text};
 use cleave_ingress::IpNetwork;
+use cleave_objects as blobs;
 use cleave_protocol::api::edges::Delivery;
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::control::Limits;
@@ -47,7 +48,6 @@ use cleave_protocol::{
 };
 use cleave_runtime::catalog::Wiring;
 use cleave_runtime::files::FolderSources;
-use cleave_runtime::host::blobstore::service as blobs;
 use cleave_sqlite::Synchronous;
 use cleave_traces::Retention;
 use cleave_traces::logs;

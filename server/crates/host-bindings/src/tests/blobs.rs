@@ -1,6 +1,6 @@
 //! Tests of `wasi:blobstore`, with the object store of home.
 
-use cleave_runtime::host::blobstore::service::BlobDispatch;
+use cleave_objects::BlobDispatch;
 
 use super::*;
 

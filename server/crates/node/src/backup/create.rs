@@ -13,7 +13,7 @@ use cleave_broker::queue::stored_moves;
 use cleave_common::clock::Clock;
 use cleave_common::document::Backup;
 use cleave_composition::request_parts;
-use cleave_runtime::host::blobstore::service::ObjectSnapshot;
+use cleave_objects::ObjectSnapshot;
 use cleave_sqlite::Snapshot;
 
 use super::archive::{self, Gap, Manifest};

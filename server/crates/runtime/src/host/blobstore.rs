@@ -5,9 +5,7 @@
 
 mod container;
 mod incoming_value;
-mod messages;
 mod outgoing_value;
-pub mod service;
 
 use std::time::{Duration, Instant};
 
@@ -23,8 +21,8 @@ use wasmtime::component::{ComponentType, Lift, Linker, Resource};
 use super::interface::Interface;
 use crate::store_state::StoreState;
 
+use cleave_objects::messages::{Function, INTERFACE, ObjectId, Request};
 use container::Container;
-use messages::{Function, INTERFACE, ObjectId, Request};
 
 /// The interfaces that this module implements.
 const TYPES: &str = "wasi:blobstore/types@0.2.0-draft";
@@ -156,6 +154,3 @@ async fn wait<T>(guest: &mut StoreState, result: impl Future<Output = T> + Send)
     let _waiting = guest.call.outgoing_time.begin(None);
     result.await
 }
-
-#[cfg(test)]
-mod tests;

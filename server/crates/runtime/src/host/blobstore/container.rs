@@ -1,6 +1,6 @@
 //! `wasi:blobstore/container`: the objects of a container and their names.
 
-use crate::host::blobstore::messages::{NamePage, ObjectId, ObjectInfo, Request};
+use cleave_objects::messages::{NamePage, ObjectId, ObjectInfo, Request};
 use futures_util::FutureExt as _;
 use wasmtime::component::{ComponentType, Lower, Resource};
 

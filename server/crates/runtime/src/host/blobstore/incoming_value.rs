@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::host::blobstore::messages::Request;
 use bytes::Bytes;
 use cleave_call::dispatch::{BodyError, BodyStream, BoxedBody};
+use cleave_objects::messages::Request;
 use futures_util::FutureExt as _;
 use http_body_util::BodyExt as _;
 use wasmtime::component::Resource;

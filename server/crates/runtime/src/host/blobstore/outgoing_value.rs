@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use crate::host::blobstore::messages::{OBJECT_TRAILER, ObjectId, Request};
 use bytes::Bytes;
 use cleave_call::dispatch::{BodyError, BodyStream, Progress};
+use cleave_objects::messages::{OBJECT_TRAILER, ObjectId, Request};
 use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt as _, stream};
 use http::{HeaderMap, HeaderName, HeaderValue};

@@ -5,11 +5,16 @@
 //!   began.
 //! - The objects of a handler have a maximum size in all.
 //! - Changes take effect at once. They do not belong to the attempt of a queue, unlike those of the key-value store.
+//!
+//! Not here: the functions that guests call (`cleave-runtime`), which send these [`messages`].
 
 mod folder;
+pub mod messages;
 mod names;
 mod snapshot;
 mod temporary_file;
+#[cfg(test)]
+mod test_replies;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +24,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::host::blobstore::messages::{Function, OBJECT_TRAILER, ObjectId, Request, Response, encode_reply};
+use crate::messages::{Function, OBJECT_TRAILER, ObjectId, Request, Response, encode_reply};
 use cleave_call::dispatch::{
     BodyError, BodyStream, BoxedBody, Call, Dispatch, Progress, Reply, ReplyFuture, ServerSpan,
 };
@@ -35,8 +40,8 @@ use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 use tokio::time::{timeout, timeout_at};
 use tokio_util::io::ReaderStream;
 
-pub use super::messages::INTERFACE;
 use folder::{Folder, TRANSFERS_MAX};
+pub use messages::INTERFACE;
 pub use snapshot::ObjectSnapshot;
 use temporary_file::TemporaryFile;
 

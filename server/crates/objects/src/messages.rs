@@ -150,7 +150,7 @@ pub fn encode_reply(reply: &Result<Response, String>) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::blobstore::tests::decode_reply;
+    use crate::test_replies::decode_reply;
 
     fn object(name: &str) -> ObjectId {
         ObjectId {

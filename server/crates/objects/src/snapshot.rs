@@ -146,8 +146,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::host::blobstore::messages::{ObjectId, Request};
-    use crate::host::blobstore::service::folder::Folder;
+    use crate::folder::Folder;
+    use crate::messages::{ObjectId, Request};
 
     fn object(container: &str, name: &str) -> ObjectId {
         let container = container.to_owned();

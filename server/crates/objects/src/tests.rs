@@ -1,7 +1,7 @@
 //! Tests of the object store with real files.
 
-use crate::host::blobstore::messages::{INTERFACE, NamePage, ObjectInfo};
-use crate::host::blobstore::tests::decode_reply;
+use crate::messages::{INTERFACE, NamePage, ObjectInfo};
+use crate::test_replies::decode_reply;
 use bytes::Bytes;
 use cleave_call::telemetry::{Propagated, unsampled_context};
 use cleave_common::clock::Clock;

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::host::blobstore::messages::{ObjectId, Response};
+use crate::messages::{ObjectId, Response};
 
 use super::Error;
 use super::folder::Folder;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::UNIX_EPOCH;
 
-use crate::host::blobstore::messages::{NAMES_MAX, NamePage, ObjectId, ObjectInfo, Request, Response};
+use crate::messages::{NAMES_MAX, NamePage, ObjectId, ObjectInfo, Request, Response};
 use cleave_protocol::limits::format_size;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
