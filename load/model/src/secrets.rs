@@ -443,7 +443,8 @@ fn is_secret_parameter(name: &str, value: &str) -> bool {
             || word.ends_with("sessid")
             || word.ends_with("sessionid")
     };
-    is_secret_name(name) || has_secret(value) || lowercase_words(name).iter().any(is_credential)
+    let is_token = !value.contains('{') && looks_like_token(value);
+    is_token || is_secret_name(name) || has_secret(value) || lowercase_words(name).iter().any(is_credential)
 }
 
 fn lowercase_words(name: &str) -> Vec<String> {

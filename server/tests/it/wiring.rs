@@ -250,3 +250,29 @@ fn imports_without_a_package_and_plain_functions_connect() {
     }
     assert_eq!(total(&home), 7);
 }
+
+#[test]
+fn wrong_file_neither_replaces_a_provider_nor_gives_its_calls_to_a_copy() {
+    let home = Home::with(&[]).start();
+    let prices = |price| adding(price, &[], "prices");
+    upload(&home, "prices", &prices(10));
+    upload(&home, "till", &adding(1, &["prices"], "till"));
+    upload(&home, "copy", &prices(20));
+
+    let never_starts = r#"(module (memory (export "memory") 1) (func $start unreachable) (start $start)
+        (func (export "f") (result i32) i32.const 1))"#;
+    for (file, name, reason) in [
+        (adding(1, &[], "other"), "prices", "`till` uses it"),
+        (
+            wat::parse_str(never_starts).unwrap(),
+            "library",
+            "could not start",
+        ),
+    ] {
+        let path = home.rules_file().with_file_name(format!("{name}.wasm"));
+        fs::write(&path, file).unwrap();
+        let refused = cleave(&["deploy", path.to_str().unwrap(), "--server", &home.url()]).failed(1);
+        assert!(refused.stderr.contains(reason), "{refused:?}");
+    }
+    assert_eq!(total(&home), 11);
+}

@@ -105,6 +105,12 @@ fn responses_hide_what_they_repeat() {
 }
 
 #[test]
+fn token_in_a_query_is_a_secret_under_any_name() {
+    let stored = redact("path = '/back?code=9f8e7d6c5b4a39281706f5e4d3c2b1a0&page=2'").toml;
+    assert!(stored.contains("/back?code=[redacted]&page=2"), "{stored}");
+}
+
+#[test]
 fn names_are_read_word_by_word() {
     for name in ["Set-Cookie", "api_key", "csrfToken", "PASSWORD", "x-auth"] {
         assert!(is_secret_name(name), "{name}");

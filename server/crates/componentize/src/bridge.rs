@@ -96,6 +96,11 @@ pub(super) fn rewrite(
         let main = module.export(START_FUNCTION).map(|main| shift.0 + main);
         let entry = sections.add_function(&[], &[], &entry_function(initialize, main, 0));
         sections.exports.export(START_FUNCTION, ExportKind::Func, entry);
+    } else if module.start.is_some() {
+        // A component calls this export at its start, so a deployment notices if it traps.
+        sections
+            .exports
+            .export(INITIALIZE_FUNCTION, ExportKind::Func, initialize);
     }
     for function in functions {
         let ty = module

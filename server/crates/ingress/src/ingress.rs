@@ -343,7 +343,7 @@ async fn dispatch(
 fn redirect(status: StatusCode, to: &str) -> Response<ResponseBody> {
     let mut response = Response::new(ResponseBody::default());
     *response.status_mut() = status;
-    if let Ok(to) = HeaderValue::try_from(to) {
+    if let Ok(to) = HeaderValue::from_bytes(to.as_bytes()) {
         response.headers_mut().insert(LOCATION, to);
     }
     response

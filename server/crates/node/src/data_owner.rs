@@ -13,10 +13,11 @@ use crate::databases::MIGRATED_FOLDER;
 
 /// Users may fill `handlers`, `files` and `databases` before the first start, so those are not listed. Cleave's own
 /// databases and documents are recognized by their content.
-const REWRITTEN: [&str; 7] = [
+const REWRITTEN: [&str; 8] = [
     "audit.log",
     OBJECTS,
     "code",
+    "identity",
     "last-good",
     "lock",
     MIGRATED_FOLDER,

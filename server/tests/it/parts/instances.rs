@@ -58,7 +58,7 @@ fn under_load(home: &Home, versions: &[&[Value]], change: impl FnOnce()) -> Vec<
         wait_for("answers", || {
             (answered.load(Ordering::Relaxed) >= wanted)
                 .then_some(())
-                .ok_or("too few".to_owned())
+                .ok_or_else(|| "too few".to_owned())
         });
     };
 
@@ -153,7 +153,9 @@ fn check_random_files(kind: &str, rules: &str, count: u64) {
         wait_for("the restart of both replicas", || {
             let now = processes(&home);
             let restarted = now.iter().filter(|pid| **pid != 0 && !before.contains(pid));
-            (restarted.count() == 2).then_some(()).ok_or(format!("{now:?}"))
+            (restarted.count() == 2)
+                .then_some(())
+                .ok_or_else(|| format!("{now:?}"))
         });
         under_load(&home, &[&new], || {});
 

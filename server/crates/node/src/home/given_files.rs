@@ -118,7 +118,10 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
 
     home.print_addresses().await;
     if args.data.is_none() {
-        print_line("Ctrl-C deletes state, messages and traces; `--data DIR` keeps them");
+        print_line(
+            "Ctrl-C deletes state, messages and traces; `--data DIR` starts a real node, which keeps them, and uses and migrates \
+             the databases in cleave.toml",
+        );
     }
 
     let is_served = tokio::select! {

@@ -65,7 +65,10 @@ pub(super) fn response(method: &str, value: &Value) -> Result<ConstantResult, In
     }
     let mut headers = Vec::new();
     for (name, value) in constant.headers {
-        match (HeaderName::try_from(&name), HeaderValue::try_from(&value)) {
+        match (
+            HeaderName::try_from(&name),
+            HeaderValue::from_bytes(value.as_bytes()),
+        ) {
             (Ok(name), _) if [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING].contains(&name) => {
                 return Err(invalid!("Cleave sets the header `{name}` itself; remove it"));
             }

@@ -103,6 +103,24 @@ impl CompatCheck<'_> {
                 };
                 let candidates = providers.candidates(importer, import);
                 let callee = candidates.first().copied();
+                // Its calls must not fall to a handler that nobody has chosen for them, because that has another state.
+                let is_chosen = |callee: &HandlerName| {
+                    chosen.contains(callee)
+                        || chosen.contains(importer)
+                        || callee.is_external()
+                        || self.wiring.prefers(callee, &import.name)
+                        || self.wiring.provider(importer, &import.name).is_some()
+                };
+                if let Some(before) = before.filter(|before| chosen.contains(*before))
+                    && callee.is_some_and(|callee| !is_chosen(callee))
+                    && !missing_functions(before).is_empty()
+                    && !self.is_already_missing(importer, import, &missing_functions(before))
+                {
+                    let found = incompatibilities.entry(before.clone()).or_default();
+                    found.add(importer, import, Some(before), missing_functions(before), before);
+                    continue;
+                }
+
                 let missing = callee.map_or_else(|| all_functions_missing(import), missing_functions);
                 if missing.is_empty() || self.is_already_missing(importer, import, &missing) {
                     continue;

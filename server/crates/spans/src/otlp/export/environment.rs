@@ -39,7 +39,7 @@ impl Environment {
             for (number, (name, value)) in (1..).zip(pairs(&variable, &list)?) {
                 let header = HeaderName::try_from(name)
                     .ok()
-                    .zip(HeaderValue::try_from(value).ok());
+                    .zip(HeaderValue::from_bytes(value.as_bytes()).ok());
                 let (name, mut value) = header
                     .ok_or_else(|| invalid!("entry {number} of {variable} is not a valid HTTP header"))?;
                 value.set_sensitive(true);
