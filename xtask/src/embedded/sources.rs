@@ -243,14 +243,20 @@ version = "1.0.0"
 
     #[test]
     fn web_ui_does_not_reach_the_modules_that_its_hash_leaves_out() {
+        const KNOWN_USER: &str = "server/crates/transport/src/client.rs";
         let project = crate::project::Project::find().unwrap();
         let mut grep = crate::command::program("grep");
         let pattern = r"\b(crate|protocol)::(frame|builtin)\b";
-        grep.current_dir(&project.root)
-            .args(["-rlE", pattern, "web-ui/src", "server/crates/protocol/src"]);
+        grep.current_dir(&project.root).args([
+            "-rlE",
+            pattern,
+            "web-ui/src",
+            "server/crates/protocol/src",
+            KNOWN_USER,
+        ]);
         let users = String::from_utf8(grep.output().unwrap().stdout).unwrap();
-        assert!(users.contains("frame"), "the frames themselves name them");
-        for file in users.lines() {
+        assert!(users.contains(KNOWN_USER), "the search finds a user");
+        for file in users.lines().filter(|file| *file != KNOWN_USER) {
             assert!(NOT_IN_UI.iter().any(|module| file.starts_with(module)), "{file}");
         }
     }

@@ -42,7 +42,11 @@ pub(crate) fn defines_exports(call: &CallExpression<'_>) -> bool {
     else {
         return false;
     };
-    let is_getter = |property: &ObjectPropertyKind<'_>| matches!(property, ObjectPropertyKind::ObjectProperty(property) if property.key.is_specific_static_name("get"));
+    let is_getter = |property: &ObjectPropertyKind<'_>| match property {
+        ObjectPropertyKind::ObjectProperty(property) => property.key.is_specific_static_name("get"),
+        ObjectPropertyKind::MethodProperty(method) => method.key.is_specific_static_name("get"),
+        ObjectPropertyKind::SpreadProperty(_) => false,
+    };
     call.callee.is_specific_member_access("Object", "defineProperty")
         && EXPORT_OBJECTS.contains(&target.name.as_str())
         && descriptor.properties.iter().any(is_getter)

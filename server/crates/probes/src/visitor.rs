@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use oxc_ast::ast::{
     ArrowFunctionExpression, AssignmentExpression, AwaitExpression, CallExpression, Class, Expression,
     ForOfStatement, FormalParameters, Function, FunctionBody, LabeledStatement, MethodDefinition,
-    ObjectProperty, Program, PropertyDefinition, PropertyKey, ReturnStatement, Statement, TryStatement,
-    VariableDeclarator, YieldExpression,
+    ObjectMethodProperty, ObjectProperty, Program, PropertyDefinition, PropertyKey, ReturnStatement,
+    Statement, TryStatement, VariableDeclarator, YieldExpression,
 };
 use oxc_ast_visit::{Visit, walk};
 use oxc_span::{GetSpan, Span};
@@ -116,7 +116,7 @@ impl<'a> Visitor<'a, '_> {
 
     fn name(&mut self, value: &Expression<'a>, name: &str) {
         if let Some(used) = self.use_of(value) {
-            used.name = Some(name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned());
+            used.name = Some(shortened(name));
         }
     }
 
@@ -388,6 +388,13 @@ impl<'a> Visit<'a> for Visitor<'a, '_> {
         walk::walk_object_property(self, property);
     }
 
+    fn visit_object_method_property(&mut self, method: &ObjectMethodProperty<'a>) {
+        if let Some(name) = method.key.name().and_then(|name| name.into_cow_str()) {
+            self.uses.entry(method.value.span).or_default().name = Some(shortened(&name));
+        }
+        walk::walk_object_method_property(self, method);
+    }
+
     fn visit_class(&mut self, class: &Class<'a>) {
         let given = self.uses.remove(&class.span).and_then(|used| used.name);
         let name = class.id.as_ref().map(|id| id.name.to_string()).or(given);
@@ -408,4 +415,8 @@ impl<'a> Visit<'a> for Visitor<'a, '_> {
         }
         walk::walk_property_definition(self, property);
     }
+}
+
+fn shortened(name: &str) -> String {
+    name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned()
 }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::{Call, Reply, ReplyFuture, boxed_in_place};
-use cleave_call::policy::{Admission, EdgeState, FailedAttempt, NextStep, Refusal, with_retry_after};
+use cleave_call::policy::{
+    Admission, EdgeState, FailedAttempt, NextStep, Refusal, did_not_run, with_retry_after,
+};
 use cleave_call::telemetry::OpenSpan;
 use cleave_protocol::policy::{ConstantResult, EdgePolicyRoute};
 use cleave_protocol::value::Reader;
@@ -75,6 +77,13 @@ impl Router {
                         }
                     }
                 };
+                // A fallback would hide from the caller that the instance of a part is lost.
+                if let Some(part) = &call.part
+                    && admitted.is_ok()
+                    && !did_not_run(&error, &route.callee)
+                {
+                    part.file.end_after_request();
+                }
                 let attempt = FailedAttempt {
                     is_refused: admitted.is_err(),
                     retries,

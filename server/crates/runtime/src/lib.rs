@@ -411,6 +411,7 @@ impl Runtime {
         let policy = HandlerPolicy::clone(&deployed.policy);
         let file = deployed.part.as_ref().map(|part| part.file());
         self.deploy_part(name, &deployed.artifact, policy, file)?;
+        self.end_files_with(name);
         Ok(true)
     }
 
@@ -424,7 +425,6 @@ impl Runtime {
         let canary = killed.role.canary();
         // First, so that a retry does not reach the killed instances.
         self.redeploy(name)?;
-        self.end_files_with(name);
         killed.kill();
         if let Some(canary) = canary {
             canary.deployed.kill();

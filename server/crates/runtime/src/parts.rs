@@ -24,8 +24,8 @@ use cleave_protocol::{CallError, HandlerName, InterfaceName};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::Runtime;
 use super::deployed::Deployed;
+use super::{DeployedHandlers, Runtime};
 use members::Members;
 pub(super) use members::{Member, MemberTurn, ended_error};
 pub(super) use owned::Ownership;
@@ -156,7 +156,7 @@ impl Runtime {
         self.prewarm_needed.notify_one();
     }
 
-    /// Ends the file instances that this node owns and that have a handler as a part, because it was killed.
+    /// Ends the file instances that this node owns and that have a handler as a part, because its instances are replaced.
     pub(super) fn end_files_with(&self, killed: &HandlerName) {
         for deployed in self.deployed.load().values() {
             if let Some(part) = deployed
@@ -233,27 +233,31 @@ impl Runtime {
             waited.map_err(|_| call.deadline_error())?;
         }
 
+        // Outside of the lock of the members, because the last reference to a table drops instances.
+        let handlers = self.deployed.load_full();
         let member = self
             .parts
             .members
-            .find_or_add(address, || self.version_of_part(name, file.id.version));
+            .find_or_add(address, || self.version_of_part(&handlers, name, file.id.version));
+        drop(handlers);
         let member = member
             .ok_or_else(|| ended_error(name))
             .inspect_err(|_| file.end_after_request())?;
         let outcome = self.serve_member(&member, call).await;
-        if member.has_ended() {
+        // A replaced version may have grants or secrets that are no longer valid.
+        if member.has_ended() || member.deployed.is_replaced() {
             file.end_after_request();
         }
         outcome
     }
 
-    fn version_of_part(&self, name: &HandlerName, version: u64) -> Option<Arc<Deployed>> {
-        if let Some(current) = self
-            .deployed
-            .load()
-            .get(name)
-            .filter(|current| current.is_part_of(version))
-        {
+    fn version_of_part(
+        &self,
+        handlers: &DeployedHandlers,
+        name: &HandlerName,
+        version: u64,
+    ) -> Option<Arc<Deployed>> {
+        if let Some(current) = handlers.get(name).filter(|current| current.is_part_of(version)) {
             return Some(Arc::clone(current));
         }
 

@@ -221,6 +221,11 @@ fn parts_end_together_when_one_traps() {
         assert_eq!(result(&home, "app-counter", 1), 1, "{mode}");
         assert_eq!(result(&home, "app", 1), 202, "{mode}");
     }
+
+    home.place(&json!({ "mode": "together" }));
+    assert_eq!([result(&home, "app", 1), result(&home, "app", 1)], [101, 202]);
+    command(&home, "handler restart app-counter").ok();
+    assert_eq!(result(&home, "app", 1), 101);
 }
 
 #[test]

@@ -412,7 +412,7 @@ mod tests {
             ),
             (
                 with(|request| request.wire = (98, 99)),
-                "speaks versions 98 to 99; install Cleave",
+                "speaks version 99; install the home node's build",
             ),
         ] {
             let reason = harness.join(refused).await;

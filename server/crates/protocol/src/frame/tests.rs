@@ -504,8 +504,8 @@ fn rejects_non_canonical_numbers() {
     ] {
         assert_eq!(decode_call(bad), Err(FrameError::Number), "{bad:?}");
     }
-    assert!(matches!(decode_call(&[16]), Err(FrameError::Unknown { .. })));
-    for status in [CONTINUE, 6, 8] {
+    assert!(matches!(decode_call(&[32]), Err(FrameError::Unknown { .. })));
+    for status in [CONTINUE, 6, 16] {
         assert!(matches!(
             decode_reply(&[status], false),
             Err(FrameError::Unknown { .. })

@@ -113,7 +113,12 @@ impl SharedImport {
     /// Dispatches a call in a separate task, which is aborted when the caller's own call ends.
     async fn dispatch(&self, started: StartedCall) -> Result<Reply, CallError> {
         let function = &self.import.function;
-        let token = started.cancelled;
+        // Other calls of this instance need the same instance of a part, so its call runs to its end, as in the whole file.
+        let token = if started.call.part.is_some() {
+            CancellationToken::new()
+        } else {
+            started.cancelled
+        };
         let call = started.call;
         let route = started.route;
         let _waiting = started.waiting;

@@ -276,6 +276,7 @@ async fn serve(
         return None;
     }
     let name = job.call.name.clone();
+    let file = job.call.file.clone();
     if pool.spec.part.is_some() && !pool.is_member {
         // From now on, the processes of its other parts must stay.
         accessor.with(|mut access| access.data_mut().file_instance());
@@ -317,6 +318,14 @@ async fn serve(
         }
     };
     drop(permit);
+
+    // A member stays until its owner ends, because the active calls of that may call it again.
+    if let Some(file) = file.filter(|_| pool.is_member) {
+        if after.is_some() {
+            file.end_after_request();
+        }
+        return None;
+    }
     after.or_else(|| accessor.with(|mut access| access.data_mut().end_of_file_instance()))
 }
 
@@ -363,7 +372,7 @@ fn finish(
         (active_calls::take(guest, started.id), guest.limiter.end_call())
     });
     let mut active_call = active_call?;
-    // A member stays until its owner ends, because the request may call it again.
+    // Before the result is sent, whose reply tells the owner.
     if let Some(file) = active_call.call.file.as_ref().filter(|_| is_outgrowing) {
         file.end_after_request();
     }
@@ -390,7 +399,7 @@ fn finish(
         }
     });
     send_result(active_call, outcome, started.started_at, started.is_cold);
-    (is_outgrowing && !pool.is_member).then_some(TerminationReason::MemoryGrowth)
+    is_outgrowing.then_some(TerminationReason::MemoryGrowth)
 }
 
 /// Fails the calls that are still active because their handler was killed, or its data folder was `taken`.
