@@ -11,7 +11,7 @@ const { callerFiles, packageOf } = require("./stack.cjs");
 /** @typedef {{address: string, port?: number, library?: string}} Connection */
 
 const STACK_FRAMES = 20;
-const NODE_HTTP = /^node:(_http_|internal\/deps\/undici)/;
+const NODE_HTTP = /^node:(_http_|internal\/http\/|internal\/deps\/undici)/;
 
 // Libraries whose calls get spans of their own.
 const understood = new Set(["node:http", "undici"]);

@@ -28,13 +28,29 @@ function asTest(body, nameOf, hasRow) {
   });
 }
 
-// node:test has no hook, but each of its tests is an AsyncResource.
-function install() {
-  intercept(AsyncResource.prototype, "runInAsyncScope", (run, resource, args) => {
+/** @param {any} prototype That of AsyncResource, or of the tests of node:test. */
+function hookNodeTests(prototype) {
+  followed.add(prototype);
+  intercept(prototype, "runInAsyncScope", (run, resource, args) => {
     if (resource.parent && resource.constructor.name === "Test" && args[1]?.constructor?.name === "TestContext") {
       args[0] = asTest(args[0], () => args[1].fullName ?? resource.name);
     }
     return run.apply(resource, args);
+  });
+}
+
+// Each test of node:test is an AsyncResource. Its own events have neither the test's body nor its full name.
+function install() {
+  hookNodeTests(AsyncResource.prototype);
+
+  // In Node.js 26, tests override that method. Their class is not exported, but its constructor sets this property.
+  Object.defineProperty(AsyncResource.prototype, "subtests", {
+    configurable: true,
+    set(value) {
+      Object.defineProperty(this, "subtests", { value, configurable: true, enumerable: true, writable: true });
+      const prototype = Object.getPrototypeOf(this);
+      if (Object.hasOwn(prototype, "runInAsyncScope") && !followed.has(prototype)) hookNodeTests(prototype);
+    },
   });
 }
 

@@ -204,7 +204,7 @@ test("a lazy query of Knex belongs to the function that has returned it", () => 
 
 test("the tables of Sequelize and TypeORM belong to the modules of their models", () => {
   const { reports } = record({
-    "a/index.js": `new (require("sequelize"))("sqlite::memory:").define("order", {});`,
+    "a/index.js": `new (require("sequelize"))({ dialect: "sqlite" }).define("order", {});`,
     "b/index.js": `const { Entity, PrimaryColumn } = require("typeorm"); class PriceList {}
       PrimaryColumn("integer")(PriceList.prototype, "id"); Entity()(PriceList); module.exports = [PriceList];`,
     "main.js": `require("./a"); new (require("typeorm").DataSource)({ type: "better-sqlite3", database: ":memory:", entities: require("./b") }).initialize();`,
@@ -230,7 +230,7 @@ test("only the methods of a model are marked as such", () => {
     "a/index.js": `const Sequelize = require("sequelize");
       class Order extends Sequelize.Model { title() {} }
       class Mailer { send() {} }
-      Order.init({ total: { type: Sequelize.INTEGER, get() { return 1; } } }, { sequelize: new Sequelize("sqlite::memory:"), modelName: "order" });
+      Order.init({ total: { type: Sequelize.INTEGER, get() { return 1; } } }, { sequelize: new Sequelize({ dialect: "sqlite" }), modelName: "order" });
       module.exports = [new Order(), new Mailer()];`,
     "main.js": `const [order, mailer] = require("./a"); require("./serve.cjs")(() => [order.title(), order.total, mailer.send()]);`,
   });

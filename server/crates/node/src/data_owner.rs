@@ -1,7 +1,7 @@
 //! Tells a data directory from a folder of the user, before anything is written into it.
 //!
-//! A node replaces and deletes files only under the names in [`REWRITTEN`], and under hidden names of its own. A folder that
-//! has such a name must be a node's already. Other files beside them, such as `cleave.toml`, are never touched.
+//! A node replaces and deletes files only under the names in [`REWRITTEN`], those of its documents, and hidden names of its
+//! own. A folder that has such a name must be a node's already. Other files, such as `cleave.toml`, are never touched.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::backup::OBJECTS;
 use crate::databases::MIGRATED_FOLDER;
 
 /// Users may fill `handlers`, `files` and `databases` before the first start, so those are not listed. Cleave's own
-/// databases and documents are recognized by their content.
+/// databases are recognized by their content.
 const REWRITTEN: [&str; 8] = [
     "audit.log",
     OBJECTS,
@@ -30,7 +30,11 @@ pub(super) fn foreign_entry(directory: &Path) -> Option<PathBuf> {
         return None;
     }
 
-    let mut paths = REWRITTEN.iter().map(|name| directory.join(name));
+    let documents = crate::documents::all().map(|document| document.declaration().name);
+    let mut paths = REWRITTEN
+        .into_iter()
+        .chain(documents)
+        .map(|name| directory.join(name));
     paths.find(|path| has_content(path))
 }
 

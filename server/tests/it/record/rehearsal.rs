@@ -210,7 +210,7 @@ for _ in range(24): assert django.test.Client().post('/orders').status_code == 2
 /// The same with a hook of Sequelize.
 const SEQUELIZE: [(&str, &str); 5] = [
     ("package.json", "{}"),
-    ("orders/model.js", "module.exports = new (require('sequelize'))('sqlite::memory:', { logging: false }).define('order', {});"),
+    ("orders/model.js", "module.exports = new (require('sequelize'))({ dialect: 'sqlite', logging: false }).define('order', {});"),
     ("orders/views.js", "const Order = require('./model'), Entry = require('../history/model');
 exports.add = async (_, response) => {
   await Order.create();
@@ -288,7 +288,7 @@ const server = app.listen(0, '127.0.0.1', async () => {
     ("routes/orders.js", "const orders = require('../utils/orders'), pages = require('../utils/pages');
 exports.view = async (_, response) => { await orders.save(); pages.markdown(); pages.markdown(); await pages.save(); response.end(); };"),
     ("routes/pages.js", "exports.view = async (_, response) => { await require('../utils/pages').save(); response.end(); };"),
-    ("utils/db.js", "module.exports = new (require('sequelize'))('sqlite::memory:', { logging: false });"),
+    ("utils/db.js", "module.exports = new (require('sequelize'))({ dialect: 'sqlite', logging: false });"),
     ("utils/orders.js", "exports.save = async () => { await require('./db').query('INSERT INTO orders VALUES (1)'); };"),
     ("utils/pages.js", "exports.markdown = () => 1;
 exports.save = async () => { await require('./db').query('INSERT INTO pages VALUES (1)'); };"),

@@ -30,15 +30,18 @@ fn is_intact(path: &Path) -> bool {
 
 #[test]
 fn folder_of_the_user_is_refused_before_anything_is_written() {
-    for file in [
+    let documents = cleave_node::documents::all().map(|document| document.declaration().name);
+    let others = [
         "audit.log",
         "blobs/a/.temporary/b",
         "code/main.py",
         "last-good/shop.wasm",
         "lock",
         "migrated/shop",
+        "identity/passport.pdf",
         "sockets/server.c",
-    ] {
+    ];
+    for file in documents.chain(others) {
         let folder = tempfile::tempdir().unwrap();
         let planted = plant(folder.path().join(file));
 

@@ -432,7 +432,7 @@ mod tests {
         ];
         write(one.path(), &files);
         for document in documents::all() {
-            write(one.path(), &[(document.declaration().name, "content")]);
+            write(one.path(), &[(document.declaration().name, "{}")]);
         }
         first.store(&lease).await.unwrap();
         write(one.path(), &[("handlers/cart.wasm", "newer")]);
@@ -453,7 +453,7 @@ mod tests {
         assert_eq!(read("traces.db"), None);
         assert_eq!(read("last-good/cart.wasm"), None);
         for declared in documents::all().map(|document| document.declaration()) {
-            let expected = declared.is_replicated.then_some("content");
+            let expected = declared.is_replicated.then_some("{}");
             assert_eq!(read(declared.name).as_deref(), expected, "{}", declared.name);
         }
 
