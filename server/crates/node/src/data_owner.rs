@@ -49,6 +49,7 @@ fn is_of_node(directory: &Path) -> bool {
 
     has_lock
         || directory.join("identity/authority.pem").exists()
+        || directory.join("identity/machine.json").exists()
         || code.any(|entry| is_own_name(&entry.file_name().to_string_lossy()))
 }
 
