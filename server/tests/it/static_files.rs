@@ -225,7 +225,7 @@ fn start_reports_folders_and_sockets_that_cannot_work() {
     let directory = tempfile::tempdir().unwrap();
     write(directory.path(), "site/public/index.html", "");
     write(directory.path(), "var/data/files/web/public/a", "");
-    write(directory.path(), "var/data/identity/a", "");
+    std::fs::create_dir(directory.path().join("var/data/identity")).unwrap();
     for (rules, expected) in [
         (
             "[ingress.static]\n\"/a\" = \"public\"\n\"/b\" = \"gone\"",
