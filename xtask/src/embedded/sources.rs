@@ -246,7 +246,7 @@ version = "1.0.0"
         const KNOWN_USER: &str = "server/crates/transport/src/client.rs";
         let project = crate::project::Project::find().unwrap();
         let mut grep = crate::command::program("grep");
-        let pattern = r"\b(crate|protocol)::(frame|builtin)\b";
+        let pattern = r"\b(crate|cleave_protocol)::(frame|builtin)\b";
         grep.current_dir(&project.root).args([
             "-rlE",
             pattern,
