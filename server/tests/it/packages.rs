@@ -212,7 +212,7 @@ fn check_documents(share: &Path, zsh: &str, compressed: &str) {
     // One package each of the binary, the UI and the components, and the fonts.
     let licenses = text(&share.join(format!("doc/cleave/third-party-licenses.txt{compressed}")));
     for words in [
-        "\nwasmtime ",
+        "\nwasmtime 52.",
         "\nleptos 0",
         "\nwit-bindgen 0",
         "SIL OPEN FONT LICENSE",

@@ -28,7 +28,7 @@ fn pip_installs_and_removes_the_wheel() {
         .files()
         .into_iter()
         .find(|file| file.ends_with("/third-party-licenses.txt"));
-    assert!(text(&root.system(&licenses.unwrap())).contains("\nwasmtime "));
+    assert!(text(&root.system(&licenses.unwrap())).contains("\nwasmtime 52."));
 
     run(&pip, &folder, &["uninstall", "--yes", "cleave-cli"]).ok();
     assert_eq!(root.files().iter().find(|file| file.contains("cleave")), None);
