@@ -107,21 +107,29 @@ async fn deleted_path_returns_and_repeats_no_id() {
     let operator = operator(&server).await;
     let engine = open(&format!("{}/removed", server.url())).await.unwrap();
     let first = engine.enqueue(message("first")).await.unwrap();
-    // As `deleteall` does, but in one step, because the engine creates znodes meanwhile.
-    eventually(async || {
-        let mut deletions = operator.new_multi_writer();
-        for name in operator.list_children("/removed/queues").await.unwrap() {
-            deletions
-                .add_delete(&format!("/removed/queues/{name}"), None)
-                .unwrap();
-        }
-        deletions.add_delete("/removed/queues", None).unwrap();
-        deletions.add_delete("/removed", None).unwrap();
-        deletions.commit().await.is_ok()
-    })
-    .await;
+    delete_all(&operator, "/removed").await;
     expect_ids(&*engine, &[]).await;
     assert!(engine.enqueue(message("second")).await.unwrap() > first);
+    assert_eq!(process(&*engine).await, "second");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs zookeeper"]
+async fn message_is_delivered_although_its_path_was_deleted_on_its_way() {
+    let server = shared_server();
+    let operator = operator(&server).await;
+    let network = network::Network::new(server.port()).await;
+    let engine = open(&format!("{}/vanishing", network.url(&server)))
+        .await
+        .unwrap();
+    engine.enqueue(message("first")).await.unwrap();
+
+    // The engine still knows the queue when it begins to send.
+    network.cut();
+    delete_all(&operator, "/vanishing").await;
+    let (sent, ()) = tokio::join!(engine.enqueue(message("second")), async { network.restore() });
+
+    sent.unwrap();
     assert_eq!(process(&*engine).await, "second");
 }
 
@@ -199,4 +207,21 @@ async fn server_without_persistent_watches_is_refused_with_its_setting() {
 
     let error = open(&server.url()).await.unwrap_err().to_string();
     assert!(error.contains("watchManagerName"), "{error}");
+}
+
+/// Deletes a path as `deleteall` does, but in one step, because the engine creates znodes meanwhile.
+async fn delete_all(operator: &Client, path: &str) {
+    let directory = format!("{path}/queues");
+    eventually(async || {
+        let mut deletions = operator.new_multi_writer();
+        for name in operator.list_children(&directory).await.unwrap() {
+            deletions
+                .add_delete(&format!("{directory}/{name}"), None)
+                .unwrap();
+        }
+        deletions.add_delete(&directory, None).unwrap();
+        deletions.add_delete(path, None).unwrap();
+        deletions.commit().await.is_ok()
+    })
+    .await;
 }
