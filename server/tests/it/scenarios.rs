@@ -260,6 +260,10 @@ fn thresholds_name_operations_whose_pauses_are_not_measured() {
         home.url()
     );
 
+    let ambiguous = cleave(folder, &load).failed(2).stderr;
+    assert!(ambiguous.contains("line 2: not UTF-8"), "{ambiguous}");
+    std::fs::write(folder.join("rows.csv"), "\u{feff}Name;PRICE\r\nJörg;1,5\r\n").unwrap();
+
     let refused = cleave(folder, &format!("{load} --threshold pya.p95<1s"))
         .failed(2)
         .stderr;
@@ -267,7 +271,6 @@ fn thresholds_name_operations_whose_pauses_are_not_measured() {
 
     let ran = cleave(folder, &format!("{load} --threshold pay.p95<1h"));
     assert_all_succeeded(&ran);
-    assert!(ran.stderr.contains("Windows-1252"), "{}", ran.stderr);
     let report = ran.json();
     let run = &report["placements"]["together"];
     let p95 = run["operations"][0]["duration_ns"]["p95"].as_f64();

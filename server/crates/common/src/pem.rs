@@ -1,4 +1,4 @@
-//! Reads the certificates and keys that the URL of a server names.
+//! Reads files with certificates and keys.
 
 use std::path::Path;
 
@@ -7,13 +7,19 @@ use cleave_protocol::{InvalidInput, invalid};
 /// Reads the file of a setting. The error lacks its name, because a key may have been written in its place.
 pub fn read_pem(setting: &str, path: &Path) -> Result<Vec<u8>, InvalidInput> {
     let failed = |reason: &str| invalid!("the file of `{setting}` in the URL cannot be read: {reason}");
-    let mut pem = std::fs::read(path).map_err(|error| failed(&error.to_string()))?;
-    // PEM is ASCII. So this also converts the encodings of Windows, with their byte-order marks.
-    pem.retain(|byte| (1..128).contains(byte));
+    let pem = ascii_only(&std::fs::read(path).map_err(|error| failed(&error.to_string()))?);
     if String::from_utf8_lossy(&pem).contains("-----BEGIN ") {
         return Ok(pem);
     }
     Err(failed("it is not in the format PEM"))
+}
+
+/// Returns the bytes that matter in a PEM file, which are ASCII. So its encoding and that of its comments need not be known.
+pub fn ascii_only(file: &[u8]) -> Vec<u8> {
+    file.iter()
+        .copied()
+        .filter(|byte| (1..128).contains(byte))
+        .collect()
 }
 
 #[cfg(test)]

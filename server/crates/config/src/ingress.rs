@@ -159,7 +159,7 @@ impl Config {
     pub fn check_static_folders(&self, data: &Path) -> Result<(), Error> {
         let data = data.canonicalize().ok();
         let mut problems = Vec::new();
-        let file = self.file.as_ref().and_then(|(file, _)| file.canonicalize().ok());
+        let file = self.file.as_ref().and_then(|file| file.canonicalize().ok());
         for (_, found) in &self.ingress.folders {
             let folder = self.resolve_path(&found.value);
             let reason = match folder.read_dir().and_then(|_| folder.canonicalize()) {

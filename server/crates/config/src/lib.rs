@@ -143,8 +143,8 @@ pub struct Config {
     /// The file from which each deployment reads the section of its handler. It need not exist. `cleave dev` has none,
     /// because it restarts the node after each change.
     pub reloaded_file: Option<PathBuf>,
-    /// Path of the file and its text encoding, for error messages.
-    file: Option<(PathBuf, &'static str)>,
+    /// Path of the file, for error messages.
+    file: Option<PathBuf>,
     /// The places in the file that name a handler.
     handler_refs: Vec<Located<HandlerName>>,
 }
@@ -337,22 +337,12 @@ pub enum Error {
     #[error("`{argument}`: {reason}")]
     InvalidTransport { argument: String, reason: String },
     /// The file has problems. The message lists all of them, one per line.
-    #[error("`{}`{} has {}", path.display(), encoding_note(encoding), listed(problems))]
+    #[error("`{}` has {}", path.display(), listed(problems))]
     Problems {
         path: PathBuf,
-        /// Text encoding with which the file was read.
-        encoding: &'static str,
         /// The problems, sorted by line.
         problems: Vec<Problem>,
     },
-}
-
-/// Names the encoding if it is not UTF-8, because an editor may show the file differently.
-fn encoding_note(encoding: &str) -> String {
-    match encoding {
-        "UTF-8" => String::new(),
-        other => format!(", read as {other},"),
-    }
 }
 
 fn listed(problems: &[Problem]) -> String {
@@ -370,16 +360,16 @@ fn listed(problems: &[Problem]) -> String {
 impl Config {
     /// Reads and parses a file.
     pub fn load(path: &Path) -> Result<Self, Error> {
-        let (parsed, encoding) = read_file(path, Self::parse)?;
+        let parsed = read_file(path, Self::parse)?;
         Ok(Self {
-            file: Some((path.to_owned(), encoding)),
+            file: Some(path.to_owned()),
             ..parsed
         })
     }
 
     /// Returns the file from which it was loaded.
     pub fn file(&self) -> Option<&Path> {
-        self.file.as_ref().map(|(file, _)| file.as_path())
+        self.file.as_deref()
     }
 
     /// Parses the text of a file. Returns all problems, sorted by line.
@@ -494,15 +484,8 @@ impl Config {
             return Ok(());
         }
         problems.sort_by_key(|problem| problem.line);
-        let (path, encoding) = self
-            .file
-            .clone()
-            .unwrap_or_else(|| ("the command line".into(), "UTF-8"));
-        Err(Error::Problems {
-            path,
-            encoding,
-            problems,
-        })
+        let path = self.file.clone().unwrap_or_else(|| "the command line".into());
+        Err(Error::Problems { path, problems })
     }
 }
 
@@ -538,11 +521,10 @@ fn placement_file(path: &Path) -> Result<Placement, Error> {
             argument: path.display().to_string(),
         });
     }
-    read_file(path, sections::read_placement).map(|(placement, _)| placement)
+    read_file(path, sections::read_placement)
 }
 
-/// Returns the parsed content of a file and the name of its encoding.
-fn read_file<T>(path: &Path, parse: fn(&str) -> Result<T, Vec<Problem>>) -> Result<(T, &'static str), Error> {
+fn read_file<T>(path: &Path, parse: fn(&str) -> Result<T, Vec<Problem>>) -> Result<T, Error> {
     parse_file(path, parse).map_err(|error| {
         let wrong = FileKind::Config.mismatch(&file_head::of_file(path));
         let path = path.to_owned();
@@ -550,26 +532,16 @@ fn read_file<T>(path: &Path, parse: fn(&str) -> Result<T, Vec<Problem>>) -> Resu
     })
 }
 
-fn parse_file<T>(
-    path: &Path,
-    parse: fn(&str) -> Result<T, Vec<Problem>>,
-) -> Result<(T, &'static str), Error> {
+fn parse_file<T>(path: &Path, parse: fn(&str) -> Result<T, Vec<Problem>>) -> Result<T, Error> {
     let file = File::open(path).map_err(text::Error::Read);
     let path = path.to_owned();
-    let (encoding, problems) = match file.and_then(|file| text::read_named(file, CONFIG_BYTES_MAX)) {
-        Ok((text, encoding)) => match parse(&text) {
-            Ok(parsed) => return Ok((parsed, encoding)),
-            Err(problems) => (encoding, problems),
-        },
-        Err(text::Error::Encoding { line, reason }) => ("UTF-8", vec![Problem::new(line, reason)]),
+    let parsed = match file.and_then(|file| text::read(file, CONFIG_BYTES_MAX)) {
+        Ok(text) => parse(&text),
+        Err(text::Error::Encoding { line, reason }) => Err(vec![Problem::new(line, reason)]),
         Err(text::Error::Read(source)) => return Err(Error::Read { path, source }),
         Err(text::Error::TooLong { .. }) => return Err(Error::TooLong { path }),
     };
-    Err(Error::Problems {
-        path,
-        encoding,
-        problems,
-    })
+    parsed.map_err(|problems| Error::Problems { path, problems })
 }
 
 fn loopback(port: u16) -> SocketAddr {

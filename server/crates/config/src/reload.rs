@@ -35,7 +35,7 @@ impl Config {
 
     /// Names the file for a user, who may be in another directory than the node.
     pub fn describe_file(&self) -> String {
-        let read = self.file.as_ref().map(|(path, _)| path);
+        let read = self.file.as_ref();
         let Some(path) = read.or(self.reloaded_file.as_ref()) else {
             return "cleave.toml".to_owned();
         };

@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use cleave_broker::queue::EngineAddress;
-use cleave_common::text::{Error as TextError, read as read_text, to_utf_8};
+use cleave_common::pem::ascii_only;
+use cleave_common::text::{Error as TextError, read as read_text};
 use cleave_common::toml_document::values::{path, secret, text};
 use cleave_common::toml_document::{Located, Section};
 use cleave_grpc::metadata;
@@ -282,7 +283,7 @@ impl Config {
 
     /// Returns a path of the configuration, which is relative to its file.
     pub fn resolve_path(&self, path: &Path) -> PathBuf {
-        let folder = self.file.as_ref().and_then(|(file, _)| file.parent());
+        let folder = self.file.as_ref().and_then(|file| file.parent());
         folder.map_or_else(|| path.to_owned(), |folder| folder.join(path))
     }
 
@@ -332,7 +333,7 @@ fn read_certificates(path: &Path) -> Result<Vec<Bytes>, InvalidInput> {
         ));
     }
     let mut certificates = Vec::new();
-    for certificate in CertificateDer::pem_slice_iter(&to_utf_8(&pem)) {
+    for certificate in CertificateDer::pem_slice_iter(&ascii_only(&pem)) {
         let certificate = certificate.map_err(|error| invalid!("`{shown}` is damaged: {error}"))?;
         let added = RootCertStore::empty().add(certificate.clone());
         added.map_err(|error| invalid!("`{shown}` has a certificate that cannot be used: {error}"))?;

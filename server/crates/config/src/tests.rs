@@ -645,14 +645,14 @@ fn placement_argument_is_mode_or_file() {
 }
 
 #[test]
-fn problems_name_the_file_encoding() {
+fn problems_of_a_file_in_utf_16_have_their_line() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("rules.toml");
     let write = |text: &str| {
         let wide = text.encode_utf16().flat_map(u16::to_le_bytes);
         std::fs::write(&path, wide.collect::<Vec<u8>>()).unwrap();
     };
-    let expected = "rules.toml`, read as UTF-16, has one problem:\n  line 2: ";
+    let expected = "rules.toml` has one problem:\n  line 2: ";
     write("\u{feff}[traces]\nsample = 1\n");
     let message = Config::load(&path).unwrap_err().to_string();
     assert!(message.contains(expected), "{message}");

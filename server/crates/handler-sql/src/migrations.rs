@@ -191,13 +191,6 @@ fn read_file(folder: &Path, name: String, number: i64) -> Result<MigrationFile, 
         .map_err(cleave_common::text::Error::Read)
         .and_then(|file| cleave_common::text::read(file, FILE_BYTES_MAX))
         .map_err(|error| format!("`{}` cannot be read: {error}", path.display()))?;
-    // SQLite takes it for the end of the text, and its driver then reads the rest again and again.
-    if text.contains('\0') {
-        return Err(Misconfiguration::new(
-            format!("`{}` has a NUL character", path.display()),
-            "remove that",
-        ));
-    }
 
     // Git can change the line ends of a file, which must not change its checksum.
     let unix_text = text.replace("\r\n", "\n");

@@ -119,20 +119,17 @@ impl Project {
         self.root.join(DATA_FOLDER)
     }
 
-    /// Returns the text of the configuration file, and the name of its encoding.
-    pub fn text(&self) -> Result<(String, &'static str), Error> {
+    /// Returns the text of the configuration file.
+    pub fn text(&self) -> Result<String, Error> {
         let file = File::open(&self.file).map_err(text::Error::Read);
-        let text = file.and_then(|file| text::read_named(file, CONFIG_BYTES_MAX));
+        let text = file.and_then(|file| text::read(file, CONFIG_BYTES_MAX));
         text.map_err(|error| failed!("cannot read `{}`: {error}", self.file.display()))
     }
 
     /// Returns the headers of the sections that configure a node, which are all but the builds.
     pub fn node_sections(&self) -> Vec<String> {
         // `load` has reported the problems of the file.
-        let table = self
-            .text()
-            .ok()
-            .and_then(|(text, _)| text.parse::<toml::Table>().ok());
+        let table = self.text().ok().and_then(|text| text.parse::<toml::Table>().ok());
         let mut headers = Vec::new();
         for (key, value) in table.iter().flatten().filter(|(key, _)| *key != "dev") {
             let entries = || value.as_table().into_iter().flatten();

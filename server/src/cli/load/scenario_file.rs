@@ -11,7 +11,6 @@ use cleave_protocol::file_kind::FileKind;
 use cleave_protocol::{InvalidInput, invalid};
 
 use crate::cli::input::{read_text, wrong_file};
-use crate::cli::output::eprint_line;
 
 /// Largest CSV file or body of a scenario.
 const INPUT_BYTES_MAX: u64 = 16 << 20;
@@ -50,28 +49,6 @@ fn describe(name: &str, text: &str, mut problems: Problems) -> InvalidInput {
     invalid!("{name}:\n{problems}")
 }
 
-/// Decodes a text as Excel saves it in Western countries. Returns `None` if it looks like another encoding: it has a
-/// byte without a character, parts in UTF-8, or a word in another script.
-fn windows_1252(bytes: &[u8]) -> Option<String> {
-    /// The characters from 0x80 on that differ from Latin-1.
-    const DIFFERENT: &str = "€\0‚ƒ„…†‡ˆ‰Š‹Œ\0Ž\0\0‘’“”•–—˜™š›œ\0žŸ";
-    let decode = |byte: &u8| match byte {
-        0x80..0xa0 => DIFFERENT
-            .chars()
-            .nth(usize::from(byte - 0x80))
-            .unwrap_or_default(),
-        _ => char::from(*byte),
-    };
-    let text: String = bytes.iter().map(decode).collect();
-    // Before a quote or a dash, `ß` happens to be UTF-8.
-    let is_utf8 = |byte: u8| byte >= 0xc0 && byte != 0xdf;
-    let is_western = !bytes
-        .utf8_chunks()
-        .any(|chunk| chunk.valid().bytes().any(is_utf8))
-        && bytes.split(u8::is_ascii).all(|others| others.len() < 4);
-    (is_western && !text.contains('\0')).then_some(text)
-}
-
 /// The folder of a scenario, to which its names of files are relative.
 struct Folder<'p>(&'p Path);
 
@@ -96,13 +73,7 @@ impl Inputs for Folder<'_> {
         if bytes.starts_with(b"PK\x03\x04") {
             return Err("it is a workbook or an archive; save the sheet as CSV".into());
         }
-        text::decode(&bytes).map(Into::into).or_else(|error| {
-            let text = windows_1252(&bytes).ok_or_else(|| error.to_string())?;
-            eprint_line(&format!(
-                "`{file}` is not UTF-8, so it is read as Windows-1252; if it has another encoding, save it as UTF-8"
-            ));
-            Ok(text)
-        })
+        text::decode(&bytes).map_err(|error| invalid!("{error}; in Excel, choose the type `CSV UTF-8`"))
     }
 
     fn path(&self, file: &str) -> PathBuf {
@@ -115,26 +86,5 @@ impl Inputs for Folder<'_> {
         value
             .into_string()
             .map_err(|_| "it is not UTF-8; set it again".into())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_western_text_is_read_as_windows_1252() {
-        let text = windows_1252(b"Gr\xf6\xdfe;5 \x80;\x8auk\x9f");
-        assert_eq!(text.as_deref(), Some("Größe;5 €;ŠukŸ"));
-        assert_eq!(windows_1252(b"\x84Wei\xdf\x93").as_deref(), Some("„Weiß“"));
-        // Cyrillic, partly UTF-8, a code page of DOS, and UTF-16 that was cut off.
-        for other in [
-            &b"\xc8\xe2\xe0\xed"[..],
-            b"\xc3\xa4;\xe4",
-            b"M\x81ller",
-            b"\xff\xfea\0b",
-        ] {
-            assert_eq!(windows_1252(other), None, "{other:?}");
-        }
     }
 }

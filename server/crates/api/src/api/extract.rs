@@ -193,7 +193,7 @@ pub(super) async fn refuse_unused(route: Route, mut request: Request) -> Result<
 pub(super) async fn read_json(request: Request) -> Result<String, ApiError> {
     let bytes = read_typed_body(request, APPLICATION_JSON, JSON_BYTES_MAX).await?;
     let json = text::decode(&bytes).map_err(ApiError::invalid)?;
-    Ok(if json.is_empty() { "{}".to_owned() } else { json.into() })
+    Ok(if json.is_empty() { "{}".to_owned() } else { json })
 }
 
 /// A JSON body without fields, for requests whose path says everything.

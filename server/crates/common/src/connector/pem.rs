@@ -4,7 +4,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
-use crate::text::to_utf_8;
+use crate::pem::ascii_only;
 
 /// Reason why a certificate and a key cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -22,7 +22,7 @@ pub enum PemError {
 
 /// Parses a certificate, followed by those of intermediate authorities, and its key.
 pub fn parse(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, PemError> {
-    let chain = CertificateDer::pem_slice_iter(&to_utf_8(chain))
+    let chain = CertificateDer::pem_slice_iter(&ascii_only(chain))
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| PemError::Certificate(error.to_string()))?;
     if chain.is_empty() {
@@ -30,7 +30,7 @@ pub fn parse(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, PemError> {
             "it has no certificate in PEM format".to_owned(),
         ));
     }
-    let key = PrivateKeyDer::from_pem_slice(&to_utf_8(key))
+    let key = PrivateKeyDer::from_pem_slice(&ascii_only(key))
         .map_err(|_| PemError::Key("it has no private key in PEM format without a password".to_owned()))?;
     let provider = super::crypto_provider();
     CertifiedKey::from_der(chain, key, &provider).map_err(PemError::Mismatch)

@@ -4,27 +4,29 @@
 
 use std::io::{ErrorKind, Read};
 
-use super::decode::{Encoding, Error};
+use encoding_rs::{Decoder, UTF_8};
+
+use super::decode::{Error, UNKNOWN_ENCODING, append};
 
 /// Size of the parts in which the text is read.
 const READ_BYTES: usize = 256 << 10;
-/// Length of the longest byte-order mark.
-const MARK_BYTES_MAX: usize = 4;
 
 /// The lines of a file or a stream.
 pub struct Lines {
     reader: Box<dyn Read>,
     /// Maximum length of a line in UTF-8, without its end.
     bytes_max: usize,
-    /// The bytes from `start` on are not returned yet.
-    buffer: Vec<u8>,
+    decoder: Decoder,
+    /// The text from `start` on is not returned yet.
+    buffer: String,
     start: usize,
-    encoding: Encoding,
     /// A line feed, or a carriage return if the text has none.
-    line_end: u8,
+    line_end: char,
     /// Number of returned lines.
     count: usize,
     is_at_end: bool,
+    /// False if the bytes behind the buffer are no text.
+    is_valid: bool,
 }
 
 impl Lines {
@@ -33,100 +35,83 @@ impl Lines {
         Self {
             reader,
             bytes_max,
-            buffer: Vec::new(),
+            decoder: UTF_8.new_decoder(),
+            buffer: String::new(),
             start: 0,
-            encoding: Encoding::Utf8,
-            line_end: b'\n',
+            line_end: '\n',
             count: 0,
             is_at_end: false,
+            is_valid: true,
         }
     }
 
     /// Returns true if the next line has arrived.
     pub fn has_line(&self) -> bool {
-        self.line_length().is_some()
+        self.unread().contains(self.line_end)
     }
 
     /// Returns the next line without its end, or `None` at the end of the text.
     pub fn read(&mut self) -> Result<Option<String>, Error> {
-        if self.count == 0 {
-            self.detect_format()?;
+        self.wait_for_line()?;
+        if self.count == 0 && !self.has_line() {
+            self.line_end = '\r';
+            self.wait_for_line()?;
         }
-        let length = self.wait_for_line()?.unwrap_or_else(|| self.unread().len());
-        if length == 0 {
+        let Some(whole) = self.unread().split_inclusive(self.line_end).next() else {
             return Ok(None);
-        }
-        let too_long = Error::TooLong {
-            bytes_max: self.bytes_max as u64,
         };
-        if length > self.encoded_bytes_max() {
-            return Err(too_long);
+
+        let line = whole.strip_suffix('\n').unwrap_or(whole);
+        let line = line.strip_suffix('\r').unwrap_or(line).to_owned();
+        if line.len() > self.bytes_max {
+            return Err(Error::TooLong {
+                bytes_max: self.bytes_max as u64,
+            });
         }
+
+        self.start += whole.len();
         self.count += 1;
-        self.start += length;
-        let line = self
-            .encoding
-            .decode(&self.buffer[self.start - length..self.start]);
-        let line = line.map_err(|error| match error {
-            Error::Encoding { reason, .. } => Error::Encoding {
-                line: self.count,
-                reason,
-            },
-            error => error,
-        })?;
-        let line = line.strip_suffix('\n').unwrap_or(&line);
-        let line = line.strip_suffix('\r').unwrap_or(line);
-        (line.len() <= self.bytes_max)
-            .then(|| Some(line.to_owned()))
-            .ok_or(too_long)
+        Ok(Some(line))
     }
 
-    fn detect_format(&mut self) -> Result<(), Error> {
-        while self.buffer.len() < MARK_BYTES_MAX && !self.is_at_end && !self.has_line() {
-            self.fill()?;
-        }
-        let (encoding, rest) = Encoding::detect(&self.buffer);
-        (self.encoding, self.start) = (encoding, self.buffer.len() - rest.len());
-        if self.wait_for_line()?.is_none() {
-            self.line_end = b'\r';
-        }
-        Ok(())
-    }
-
-    /// Returns the length of the next line with its end, or `None` if it is too long or the text ends without one.
-    fn wait_for_line(&mut self) -> Result<Option<usize>, Error> {
-        loop {
-            let length = self.line_length();
-            if length.is_some() || self.is_at_end || self.unread().len() > self.encoded_bytes_max() {
-                return Ok(length);
+    /// Reads until the next line is complete or too long, or the text ends.
+    fn wait_for_line(&mut self) -> Result<(), Error> {
+        while !self.has_line() && self.unread().len() <= self.bytes_max + "\r\n".len() {
+            if !self.is_valid {
+                return Err(Error::Encoding {
+                    line: self.count + 1,
+                    reason: UNKNOWN_ENCODING.to_owned(),
+                });
+            }
+            if self.is_at_end {
+                break;
             }
             self.fill()?;
         }
+        Ok(())
     }
 
     fn fill(&mut self) -> Result<(), Error> {
         self.buffer.drain(..std::mem::take(&mut self.start));
         let mut part = vec![0; READ_BYTES];
         match self.reader.read(&mut part) {
-            Ok(0) => self.is_at_end = true,
-            Ok(length) => self.buffer.extend_from_slice(&part[..length]),
+            Ok(length) => {
+                self.is_at_end = length == 0;
+                self.is_valid = append(
+                    &mut self.decoder,
+                    &part[..length],
+                    self.is_at_end,
+                    &mut self.buffer,
+                );
+            }
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(Error::Read(error)),
         }
         Ok(())
     }
 
-    fn unread(&self) -> &[u8] {
+    fn unread(&self) -> &str {
         &self.buffer[self.start..]
-    }
-
-    fn line_length(&self) -> Option<usize> {
-        self.encoding.length_through(self.unread(), self.line_end)
-    }
-
-    /// Returns the maximum length of a line in the source, with both characters of its end.
-    fn encoded_bytes_max(&self) -> usize {
-        (self.bytes_max + 2) * self.encoding.unit_bytes()
     }
 }
 
@@ -159,10 +144,8 @@ mod tests {
                 for file in [
                     text.clone().into_bytes(),
                     marked.clone().into_bytes(),
-                    text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
                     marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
                     marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-                    marked.chars().map(u32::from).flat_map(u32::to_le_bytes).collect(),
                 ] {
                     let mut lines = lines(&file);
                     let read: Vec<_> = std::iter::from_fn(|| lines.read().unwrap()).collect();
@@ -178,6 +161,8 @@ mod tests {
     fn lines_before_an_error_are_returned() {
         for (file, expected) in [
             (&b"a\nCaf\xe9\n"[..], "line 2: not UTF-8"),
+            (b"a\nb\xc3", "line 2: not UTF-8"),
+            (b"a\nb\0\n\0", "line 2: not UTF-8"),
             (b"a\n123456789\n", "longer than 8"),
             (b"a\n12345678901234567890", "longer than 8"),
         ] {

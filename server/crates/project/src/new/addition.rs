@@ -14,8 +14,8 @@ use crate::{CONFIG, Project, Say};
 
 /// A checked change that is not written yet.
 pub struct Addition {
-    /// The text of the file before, and its encoding. `None` for a new project.
-    before: Option<(String, &'static str)>,
+    /// The text of the file before. `None` for a new project.
+    before: Option<String>,
     appended: String,
 }
 
@@ -43,7 +43,7 @@ impl Addition {
     /// Checks that the configuration of the project is valid with the sections.
     pub fn new(project: Option<&Project>, sections: &str) -> Result<Self, Error> {
         let before = project.map(Project::text).transpose()?;
-        let text = before.as_ref().map_or("", |(text, _)| text.as_str());
+        let text = before.as_deref().unwrap_or_default();
         let separator = match text.chars().next_back() {
             None => "",
             Some('\n') => "\n",
@@ -64,17 +64,12 @@ impl Addition {
 
     pub fn write(&self, say: Say) -> Result<(), Error> {
         let config = Path::new(CONFIG);
-        let mut content = match &self.before {
-            None => Vec::new(),
-            // The decoded text has no byte order mark.
-            Some((_, "UTF-8")) => fs::read(config).map_err(Error::writing(config))?,
-            Some((text, encoding)) => {
-                say(&format!("`{CONFIG}` was in {encoding}, and is now in UTF-8"));
-                text.as_bytes().to_vec()
-            }
-        };
-        content.extend_from_slice(self.appended.as_bytes());
-        write_file(config, content)?;
+        let before = self.before.as_deref().unwrap_or_default();
+        let is_converted = fs::read(config).is_ok_and(|bytes| bytes != before.as_bytes());
+        write_file(config, format!("{before}{}", self.appended))?;
+        if is_converted {
+            say(&format!("`{CONFIG}` is now in UTF-8 without a byte-order mark"));
+        }
 
         let ignored = Path::new(".gitignore");
         if self.before.is_none() && !ignored.exists() {

@@ -11,11 +11,11 @@ pub mod paths;
 mod protobuf;
 #[cfg(test)]
 mod tests;
-mod text;
 mod unsupported;
 mod zipkin;
 
 use cleave_common::clock::Clock;
+use cleave_common::text::UNKNOWN_ENCODING;
 use serde::de::MapAccess;
 
 use super::json::{self, Fields, Groups, Nested};
@@ -50,7 +50,10 @@ pub fn read_part(documents: &mut Documents) -> Option<Part> {
     {
         let spans = document.and_then(|Document { json, line }| {
             bytes += json.len();
-            let spans = text::to_utf8(&json).and_then(|json| read_document(&json, &mut zipkin));
+            let spans = match str::from_utf8(&json) {
+                Ok(_) => read_document(&json, &mut zipkin),
+                Err(_) => Err(Error::File(UNKNOWN_ENCODING.to_owned())),
+            };
             spans.map_err(|error| Damage { line, error })
         });
         match spans {

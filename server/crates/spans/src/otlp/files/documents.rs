@@ -7,6 +7,7 @@ use std::collections::{HashMap, VecDeque};
 use std::io::{self, BufRead, BufReader, Read};
 use std::ops::Range;
 
+use cleave_common::text;
 use cleave_protocol::file_kind::GZIP;
 use flate2::bufread::MultiGzDecoder;
 use serde::Deserialize;
@@ -16,8 +17,9 @@ use serde_json::value::RawValue;
 
 use super::super::Error;
 use super::protobuf::{Resource, is_protobuf};
-use super::{PART_BYTES, text, unsupported};
+use super::{PART_BYTES, unsupported};
 
+const UTF8_MARK: &[u8] = "\u{feff}".as_bytes();
 /// Minimum number of bytes that are read at once.
 const READ_BYTES: usize = 4 << 20;
 /// Maximum number of elements of a list.
@@ -90,13 +92,15 @@ impl Documents {
         }
 
         unsupported::check_kind(&documents.buffer)?;
-        if text::is_wide(&documents.buffer) {
+        // JSON begins with an ASCII character. UTF-8 goes to the parser as it is, so that it need not fit into memory.
+        if documents.buffer.starts_with(UTF8_MARK) {
+            documents.start = UTF8_MARK.len();
+        } else if !documents.buffer.first().is_none_or(u8::is_ascii) {
             while !documents.is_complete {
                 documents.fill()?;
             }
-            documents.buffer = text::to_utf8(&documents.buffer)?.into_owned();
-        } else if documents.buffer.starts_with(text::UTF8_MARK) {
-            documents.start = text::UTF8_MARK.len();
+            let text = text::decode(&documents.buffer).map_err(|error| Error::File(error.to_string()))?;
+            documents.buffer = text.into_bytes();
         }
         Ok(documents)
     }

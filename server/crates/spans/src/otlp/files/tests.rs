@@ -147,6 +147,19 @@ fn nul_bytes_before_the_first_document_are_skipped() {
 }
 
 #[test]
+fn utf_16_is_read_only_with_its_mark() {
+    let text = json!(zipkin_trace(7)).to_string();
+    for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+        let unmarked: Vec<u8> = text.encode_utf16().flat_map(bytes).collect();
+        let (spans, damage) = read(&[&bytes(0xfeff)[..], &unmarked].concat(), 1 << 20);
+        assert_eq!((spans.len(), damage), (3, None));
+
+        let (_, damage) = read(&unmarked, 1 << 20);
+        assert_eq!(damage.unwrap().error, Error::File(UNKNOWN_ENCODING.to_owned()));
+    }
+}
+
+#[test]
 fn answers_of_jaeger_without_traces_say_why() {
     let empty = r#"{"data":[],"total":0,"limit":0,"offset":0,"errors":null}"#;
     for (answer, reason) in [

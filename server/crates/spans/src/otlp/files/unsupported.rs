@@ -1,5 +1,6 @@
 //! Recognizes unsupported files, so that the error can name the format and a remedy.
 
+use cleave_common::text::UNKNOWN_ENCODING;
 use cleave_protocol::file_kind::FileKind;
 
 use super::super::Error;
@@ -21,7 +22,7 @@ const CONSOLE_FORMATS: [(&str, &str); 6] = [
 /// Number of bytes that are searched for such a string.
 const SNIFF_BYTES_MAX: usize = 64 << 10;
 
-/// Fails if a file is of another known kind. A binary one would otherwise pass for UTF-16, and a recording for JSON
+/// Fails if a file is of another known kind. A binary one would otherwise pass for damaged text, and a recording for JSON
 /// without spans. No such file has spans: JSON with their keys counts as traces, and nothing else can be read.
 pub(super) fn check_kind(file: &[u8]) -> Result<(), Error> {
     let wrong = FileKind::Traces.mismatch(file);
@@ -31,6 +32,10 @@ pub(super) fn check_kind(file: &[u8]) -> Result<(), Error> {
 /// Returns an error that names the format of a text that is not JSON, or `None` if the format is unknown.
 pub(super) fn unsupported_text(file: &[u8]) -> Option<Error> {
     let file = file.get(..SNIFF_BYTES_MAX).unwrap_or(file);
+    if file.get(1) == Some(&0) {
+        return Some(Error::File(UNKNOWN_ENCODING.to_owned()));
+    }
+
     let text = String::from_utf8_lossy(file);
     let (_, exporter) = CONSOLE_FORMATS.iter().find(|(mark, _)| text.contains(mark))?;
     Some(Error::File(format!(
