@@ -13,9 +13,6 @@ use super::Value;
 /// Largest number of columns. Each is a variable, for which every user has a value.
 const COLUMNS_MAX: usize = 256;
 const SEPARATORS: [char; 3] = [',', ';', '\t'];
-/// The first field of a row of totals, as spreadsheets write it in Western languages.
-static TOTAL: LazyLock<Regex> =
-    LazyLock::new(|| regex(r"^(grand |sub)?(tota+l[est]?|sum(me|a)?|somme|gesamt[a-z]*|ergebnis) ?:?$"));
 static DECIMAL_COMMA: LazyLock<Regex> =
     LazyLock::new(|| regex(r"^-?([0-9]+|[1-9][0-9]{0,2}(\.[0-9]{3})+)(,[0-9]+)?$"));
 /// A number whose comma can also separate thousands.
@@ -93,31 +90,10 @@ pub(super) fn parse(text: &str) -> Result<Table, Problem> {
             return Err(Problem::new(first_line, reason));
         }
     }
-    let last_line = *table
-        .lines
-        .last()
-        .ok_or_else(|| Problem::new(first_line, empty()))?;
-    let mut last = table.columns.iter().filter_map(|(_, values)| values.last());
-    let label = last.find(|field| !field.trim().is_empty());
-    if label.is_some_and(|label| TOTAL.is_match(&label.trim().to_lowercase()))
-        && !last.any(|field| field.contains(char::is_alphabetic))
-        && table.columns.iter().any(|(_, values)| may_end_with_sum(values))
-    {
-        let reason = "the last row has totals; delete it, or move it up if it has values to send";
-        return Err(Problem::new(last_line, reason.to_owned()));
+    if table.lines.is_empty() {
+        return Err(Problem::new(first_line, empty()));
     }
     Ok(table)
-}
-
-/// Returns true if the last value has digits, unless all are integers and it is not their sum.
-fn may_end_with_sum(values: &[String]) -> bool {
-    let numbers: Result<Vec<i64>, _> = values.iter().map(|value| value.trim().parse()).collect();
-    match numbers.as_deref() {
-        Ok([others @ .., last]) => others.iter().copied().fold(0, i64::saturating_add) == *last,
-        _ => values
-            .last()
-            .is_some_and(|last| last.contains(|char: char| char.is_ascii_digit())),
-    }
 }
 
 /// Returns the values of a column of numbers as JSON writes them. Commas are replaced only if one value shows that they
@@ -268,15 +244,9 @@ mod tests {
     }
 
     #[test]
-    fn word_total_alone_makes_no_totals() {
-        for text in [
-            "word\ntotal\n",
-            "name,city\nTotal,Paris\n",
-            "name,n\nTotal,1\nann,2\n",
-            "op,a,b\nmax,1,2\nmin,1,2\nsum,3,5\n",
-        ] {
-            assert!(parse(text).is_ok(), "{text:?}");
-        }
+    fn last_row_is_data_like_any_other() {
+        let table = parse("word,count\nann,1\nbo,2\nsum,3\n").unwrap();
+        assert_eq!(table.columns[0].1, ["ann", "bo", "sum"]);
     }
 
     #[test]
@@ -284,8 +254,6 @@ mod tests {
         for (text, line, reason) in [
             ("", 1, "no values"),
             ("a,b\n", 1, "no values"),
-            ("a,b,c\nx,y,1\n\nTotal,,1\n", 4, "totals"),
-            ("a;b;c\nx;y;1,5\n;Summe:;1,5\n", 3, "totals"),
             ("a,a\n1,2\n", 1, "same name"),
             ("a,b\n\"1\n1\",2\n3\n", 4, "1 of the 2 columns"),
             ("a,b\n1,2,3\n", 2, "column 3 has no name"),
