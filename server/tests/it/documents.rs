@@ -127,8 +127,7 @@ fn start_removes_the_temporary_files_that_a_killed_node_left_of_its_documents() 
     let data = home.data();
     for document in documents::all() {
         let path = data.join(document.declaration().name);
-        let temporary = format!(".{}.1.0123abcd", path.file_name().unwrap().display());
-        fs::write(path.with_file_name(temporary), "{").unwrap();
+        fs::write(path.with_file_name(".cleave-0123456789ab.tmp"), "{").unwrap();
     }
     // An editor's file for the same document.
     fs::write(data.join(".protos.json.swp"), "").unwrap();

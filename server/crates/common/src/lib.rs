@@ -7,6 +7,7 @@
 //! - [`api_cpu`]: the CPU time of the web UI and the API never decreases, and nothing counts twice.
 //! - [`console`]: writing to standard error never waits and never fails.
 //! - [`atomic_file`]: a reader sees either the old or the new content.
+//! - [`temporary`]: no file of the user is taken for a temporary one.
 //! - [`document`]: a damaged file is refused or reported, never passed over.
 //! - [`text`]: an ambiguous encoding is refused, never guessed.
 
@@ -39,6 +40,7 @@ pub mod shutdown_signals;
 pub mod splitmix64;
 pub mod state_folder;
 pub mod statistics;
+pub mod temporary;
 #[cfg(feature = "test-util")]
 pub mod test_port;
 #[cfg(feature = "test-util")]

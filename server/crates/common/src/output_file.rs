@@ -8,6 +8,8 @@ use std::io::{self, ErrorKind, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use tempfile::{Builder, TempPath};
+
 use crate::command_error::Error;
 
 /// Maximum length of a chain of symbolic links, as in Linux.
@@ -32,7 +34,7 @@ pub struct OutputFile {
     file: File,
     target: PathBuf,
     /// Path of `file`, unless that is the target itself.
-    temporary: Option<PathBuf>,
+    temporary: Option<TempPath>,
 }
 
 impl OutputFile {
@@ -50,19 +52,19 @@ impl OutputFile {
             File::options().write(true).open(&target)?;
         }
 
-        let name = format!(".cleave-{:016x}.tmp", rand::random::<u64>());
         let mut options = File::options();
         options.read(true).write(true).create_new(true);
         options.mode(if exists { 0o600 } else { 0o666 });
-        let mut temporary = target.with_file_name(&name);
-        let file = match options.open(&temporary) {
+        // The name is not one of `temporary`, because a node that starts in this folder would delete that.
+        let mut builder = Builder::new();
+        builder.prefix(".cleave-output-");
+        let created = match builder.make_in(target.with_file_name("."), |path| options.open(path)) {
             // A file can be writable although its folder is not.
-            Err(error) if exists && is_fixed(&error) => {
-                temporary = std::env::temp_dir().join(name);
-                options.open(&temporary)?
-            }
-            opened => opened?,
+            Err(error) if exists && is_fixed(&error) => builder.make(|path| options.open(path)),
+            created => created,
         };
+
+        let (file, temporary) = created?.into_parts();
         Ok(Self {
             file,
             target,
@@ -134,15 +136,6 @@ impl OutputFile {
     fn copy_access(&self, old: &Metadata) -> io::Result<()> {
         fchown(&self.file, Some(old.uid()), Some(old.gid()))?;
         self.file.set_permissions(old.permissions())
-    }
-}
-
-impl Drop for OutputFile {
-    fn drop(&mut self) {
-        if let Some(temporary) = &self.temporary {
-            // After a rename, it is gone already.
-            let _ = fs::remove_file(temporary);
-        }
     }
 }
 

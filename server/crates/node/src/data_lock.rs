@@ -4,7 +4,10 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use crate::{data_owner, documents};
+use cleave_common::temporary;
+
+use crate::data_owner;
+use crate::handlers::LAST_GOOD_FOLDER;
 
 /// Suffix after the pid in the lock file of a temporary directory.
 const TEMPORARY_MARK: &str = " temporary";
@@ -55,8 +58,11 @@ impl DataLock {
             .map_err(failed)?;
         match file.try_lock() {
             Ok(()) => {
-                documents::remove_leftovers(directory);
-                crate::file_swap::recover(&directory.join("handlers"))?;
+                crate::file_swap::undo(&directory.join("handlers"))?;
+                // Only now, because an unfinished deployment has the former files under temporary names.
+                for folder in ["", "handlers", "identity", LAST_GOOD_FOLDER] {
+                    temporary::remove_leftovers(&directory.join(folder));
+                }
                 file.set_len(0).and_then(|()| file.rewind()).map_err(failed)?;
                 write!(file, "{}", std::process::id()).map_err(failed)?;
                 Ok(Self { file })

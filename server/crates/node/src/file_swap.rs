@@ -7,16 +7,13 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use cleave_common::atomic_file;
-use cleave_protocol::HandlerName;
+use cleave_common::{atomic_file, temporary};
 use cleave_runtime::load_component::read_file;
 use serde::{Deserialize, Serialize};
 
-use crate::folder::handler_name;
-
 const JOURNAL: &str = ".deployment.json";
 
-/// Two paths in the folder. The source has a [`temporary_name`], and is on the disk.
+/// Two paths in the folder. The source has a [`temporary`] name, and is on the disk.
 pub(crate) struct Replacement {
     pub(crate) source: PathBuf,
     pub(crate) target: PathBuf,
@@ -82,20 +79,6 @@ pub(crate) fn replace_all(folder: &Path, replacements: &[Replacement]) -> Result
     Ok(())
 }
 
-/// Undoes the deployment of a killed node, and deletes its hidden files. Needs the lock of the data directory.
-pub(crate) fn recover(folder: &Path) -> Result<(), Error> {
-    undo(folder)?;
-
-    // After a failure, the next start tries again.
-    let _ = atomic_file::remove_leftovers(&folder.join(JOURNAL));
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        if entry.file_name().to_str().is_some_and(is_temporary_name) {
-            let _ = fs::remove_file(entry.path());
-        }
-    }
-    Ok(())
-}
-
 /// Returns the files that a deployment has changed without reaching its commit.
 pub(crate) fn unfinished(folder: &Path) -> Result<Vec<Unfinished>, Error> {
     let journal = folder.join(JOURNAL);
@@ -112,7 +95,7 @@ pub(crate) fn unfinished(folder: &Path) -> Result<Vec<Unfinished>, Error> {
         match &change.former {
             _ if change.file.contains('/') => false,
             Some(former) => {
-                is_temporary_name(former) && exists(&folder.join(former)) && (!exists(&path) || is_new())
+                is_former_name(former) && exists(&folder.join(former)) && (!exists(&path) || is_new())
             }
             None => exists(&path) && is_new(),
         }
@@ -124,26 +107,26 @@ pub(crate) fn unfinished(folder: &Path) -> Result<Vec<Unfinished>, Error> {
     Ok(files.collect())
 }
 
-/// Returns a hidden name for a file of a handler.
-pub(crate) fn temporary_name(name: &HandlerName) -> String {
-    format!(".{name}.{:08x}.upload", rand::random::<u32>())
-}
-
-/// Is strict, because the directory also has files of the user.
-fn is_temporary_name(file: &str) -> bool {
-    let parts: Vec<&str> = file.split('.').collect();
-    matches!(parts[..], ["", _, number, "upload"] if number.len() == 8 && u32::from_str_radix(number, 16).is_ok())
+/// Returns true for a name that a former file can have in a journal. Those of earlier versions end with `.upload`.
+fn is_former_name(file: &str) -> bool {
+    temporary::is_name(file) || file.starts_with('.') && file.ends_with(".upload") && !file.contains('/')
 }
 
 fn plan(Replacement { source, target }: &Replacement) -> Result<Change, Error> {
     if target.is_dir() && !target.is_symlink() {
         return Err(at(target)(ErrorKind::IsADirectory.into()));
     }
+
+    let former = temporary::path_in(&target.with_file_name(".")).map_err(at(target))?;
     Ok(Change {
-        file: target.file_name().unwrap_or_default().display().to_string(),
+        file: file_name(target),
         hash: hash(source),
-        former: exists(target).then(|| temporary_name(&handler_name(target))),
+        former: exists(target).then(|| file_name(&former)),
     })
+}
+
+fn file_name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().display().to_string()
 }
 
 fn swap(folder: &Path, replacements: &[Replacement], changes: &[Change]) -> Result<(), Error> {
@@ -160,8 +143,8 @@ fn swap(folder: &Path, replacements: &[Replacement], changes: &[Change]) -> Resu
     delete_journal(folder)
 }
 
-/// Can be repeated, if it is interrupted itself.
-fn undo(folder: &Path) -> Result<(), Error> {
+/// Undoes an unfinished deployment. Can be repeated, if it is interrupted itself.
+pub(crate) fn undo(folder: &Path) -> Result<(), Error> {
     if !folder.join(JOURNAL).exists() {
         return Ok(());
     }
@@ -205,5 +188,24 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> Error {
     move |cause| Error {
         path: path.to_owned(),
         cause,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn journals_of_this_and_of_earlier_versions_are_undone() {
+        for former in [".cleave-0123456789ab.tmp", ".cart.0123abcd.upload"] {
+            let folder = tempfile::tempdir().unwrap();
+            let journal = format!(r#"[{{"file": "cart.wasm", "hash": "", "former": "{former}"}}]"#);
+            fs::write(folder.path().join(JOURNAL), journal).unwrap();
+            fs::write(folder.path().join(former), "serving").unwrap();
+
+            undo(folder.path()).unwrap();
+
+            assert_eq!(fs::read(folder.path().join("cart.wasm")).unwrap(), b"serving");
+        }
     }
 }

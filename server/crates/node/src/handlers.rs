@@ -44,6 +44,7 @@ use cleave_runtime::compile_queue::CompileQueue;
 use cleave_runtime::load_component::LoadedComponent;
 use cleave_runtime::{HandlerPolicy, Runtime, grants};
 use parking_lot::{Mutex, RwLock};
+use tempfile::TempPath;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use super::databases::Databases;
@@ -63,7 +64,7 @@ use public::PublicInterfaces;
 use section::Section;
 pub(crate) use section::SectionReader;
 use start::{ChangedFile, Phase};
-use upload::{FileIdentity, TemporaryFile};
+use upload::FileIdentity;
 
 /// A component that can be served.
 #[derive(Clone)]
@@ -77,7 +78,7 @@ pub(super) struct Version {
     part_of: Option<HandlerName>,
     pub(super) section: Arc<Section>,
     /// A copy of the file, until the version is active.
-    copy: Option<Arc<TemporaryFile>>,
+    copy: Option<Arc<TempPath>>,
     composition: Option<Composition>,
     /// If its file runs as parts, the others. The component is then the part with the file's exports.
     parts: Vec<InnerPart>,

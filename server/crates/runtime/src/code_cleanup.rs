@@ -8,6 +8,8 @@ use std::fs::{self, DirEntry, File};
 use std::io;
 use std::time::{Duration, SystemTime};
 
+use cleave_common::temporary;
+
 use super::cache::CodeCache;
 use super::component_store::COMPONENT_SUFFIX;
 use super::files::unpacked::{self, FILES_SUFFIX};
@@ -19,10 +21,8 @@ const STALE_TEMP_FILE_AGE: Duration = Duration::from_secs(60 * 60);
 /// Returns true for the name of a file or folder of a version, which begins with its content hash, and for the hidden names
 /// that these have while they are written or removed. Nothing else is ever removed.
 pub fn is_own_name(name: &str) -> bool {
-    let visible = name.strip_prefix('.');
-    let first = visible.unwrap_or(name).split(['-', '.']).next();
-    first.is_some_and(|hash| is_hex(hash, 2 * blake3::OUT_LEN))
-        || visible.is_some_and(|number| is_hex(number, 8))
+    let first = name.split(['-', '.']).next();
+    first.is_some_and(|hash| is_hex(hash, 2 * blake3::OUT_LEN)) || temporary::is_name(name)
 }
 
 /// Returns true for a number that is written with so many hexadecimal digits.
@@ -49,7 +49,7 @@ pub(super) fn remove_unused(
             .metadata()
             .and_then(|metadata| metadata.modified())
             .unwrap_or(now);
-        if name.starts_with('.') {
+        if temporary::is_name(&name) {
             let is_left = now
                 .duration_since(used)
                 .is_ok_and(|since| since > STALE_TEMP_FILE_AGE);
@@ -98,8 +98,8 @@ fn try_remove(entry: &DirEntry) -> bool {
         return fs::remove_file(path).is_ok();
     }
     // Renamed first, so that a part of a directory is never taken for the whole.
-    let hidden = path.with_file_name(format!(".{:08x}", rand::random::<u32>()));
-    fs::rename(path, &hidden).is_ok() && fs::remove_dir_all(hidden).is_ok()
+    temporary::path_in(&path.with_file_name("."))
+        .is_ok_and(|hidden| fs::rename(path, &hidden).is_ok() && fs::remove_dir_all(&hidden).is_ok())
 }
 
 #[cfg(test)]
@@ -133,7 +133,7 @@ mod tests {
                 }
             }
         }
-        let unfinished = format!(".{}.1", hashes[0]);
+        let unfinished = ".cleave-0123456789ab.tmp".to_owned();
         let of_other_engine = format!("{}-0123456789abcdef.cwasm", hashes[4]);
         let old = now - Duration::from_secs(60 * 60 * 2);
         for (name, modified) in [(&unfinished, now), (&of_other_engine, old)] {

@@ -1,6 +1,5 @@
 //! Finds out if the disk of a database has space, by writing a temporary file next to it.
 
-use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 
@@ -9,11 +8,7 @@ const NEEDED_BYTES: usize = 256 << 10;
 
 /// Fails unless some writes would fit on the disk.
 pub(super) fn check(database: &Path) -> io::Result<()> {
-    let mut path = database.as_os_str().to_owned();
-    path.push("-room");
-    let written = File::create(&path).and_then(|mut file| file.write_all(&vec![1; NEEDED_BYTES]));
-    let removed = fs::remove_file(&path);
-    written.and(removed)
+    tempfile::tempfile_in(database.with_file_name("."))?.write_all(&vec![1; NEEDED_BYTES])
 }
 
 /// Returns true if writes fail for lack of space, and not for another reason.

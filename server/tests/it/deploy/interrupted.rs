@@ -12,8 +12,13 @@ use crate::support::{Home, adding, cleave};
 fn start_removes_unfinished_uploads_and_no_other_file() {
     let mut home = Home::with(&[]).start();
     home.kill();
-    let others = [".cart.mine.upload", ".hidden", "cart.0123abcd.upload"];
-    for name in others.iter().chain(&[".cart.0123abcd.upload"]) {
+    let others = [
+        ".cart.0123abcd.upload",
+        ".cleave-mine.tmp",
+        ".hidden",
+        "cleave-0123456789ab.tmp",
+    ];
+    for name in others.iter().chain(&[".cleave-0123456789ab.tmp"]) {
         fs::write(home.folder().join(name), "half").unwrap();
     }
 

@@ -82,7 +82,7 @@ fn node_deletes_its_own_leftovers_and_no_other_file_in_any_of_its_folders() {
     let leftovers = [
         plant(data.join(format!("code/{}.wasm", "0".repeat(64)))),
         plant(data.join("code/temporary/0123456789abcdef/a")),
-        plant(data.join("last-good/.kiosk.0123abcd")),
+        plant(data.join("last-good/.cleave-0123456789ab.tmp")),
         data.join("last-good/kiosk.wasm"),
     ];
     home.restart();

@@ -1,13 +1,14 @@
 //! `DataDirectory`: a directory of the user, or a temporary one that is deleted on drop.
 
-use std::fs::{self, DirBuilder};
+use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use cleave_common::console::print_line;
+use tempfile::Builder;
 
 use crate::data_lock::is_abandoned;
 
@@ -33,22 +34,20 @@ impl DataDirectory {
             });
         }
         let parent = std::path::absolute(std::env::temp_dir())?;
-        let path = parent.join(format!(
-            "{PREFIX}{}-{:08x}",
-            std::process::id(),
-            rand::random::<u32>()
-        ));
         // Compiled code is trusted when it is loaded, so no other user may write here.
-        let created = DirBuilder::new().mode(0o700).create(&path);
-        created.map_err(|error| {
-            anyhow!(
-                "cannot create a temporary directory in `{}`: {error}; set TMPDIR to a writable directory, or \
-                 choose one with --data",
-                parent.display()
-            )
-        })?;
+        let private = Permissions::from_mode(0o700);
+        let created = Builder::new()
+            .prefix(PREFIX)
+            .permissions(private)
+            .tempdir_in(&parent)
+            .map_err(|error| {
+                anyhow!(
+                    "cannot create a temporary directory: {error}; set TMPDIR to a writable directory, or \
+                 choose one with --data"
+                )
+            })?;
         let directory = Self {
-            path,
+            path: created.keep(),
             is_temporary: true,
         };
         delete_abandoned(&parent, &directory.path);

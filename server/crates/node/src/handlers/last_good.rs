@@ -7,10 +7,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use cleave_common::temporary;
 use cleave_protocol::HandlerName;
 use cleave_runtime::load_component::read_file;
+use tempfile::TempPath;
 
-use super::upload::TemporaryFile;
 use crate::folder::handler_name;
 use crate::former_names;
 use crate::handler_files::HandlerFiles;
@@ -26,14 +27,8 @@ pub(crate) fn last_good_file(data: &Path, name: &HandlerName) -> Option<PathBuf>
     LastGood(data.join(FOLDER)).instead_of(name, &HandlerFiles::read(data).path(name))
 }
 
-/// Returns true for the name of a copy that was prepared and never committed.
-fn is_unfinished(file: &str) -> bool {
-    let parts: Vec<&str> = file.split('.').collect();
-    matches!(parts[..], ["", _, number] if number.len() == 8 && u32::from_str_radix(number, 16).is_ok())
-}
-
 impl LastGood {
-    /// Deletes unfinished copies, and those of handlers that were removed while the node was stopped.
+    /// Deletes the copies of handlers that were removed while the node was stopped.
     pub(super) fn open(data: &Path) -> Self {
         let copies = Self(data.join(FOLDER));
         let files = HandlerFiles::read(data);
@@ -42,8 +37,7 @@ impl LastGood {
             let path = entry.path();
             let name = handler_name(&path);
             let is_copy = path == copies.path(&name) && known.contains(&name);
-            if is_unfinished(&entry.file_name().to_string_lossy()) || is_copy && files.owner(&name).is_none()
-            {
+            if is_copy && files.owner(&name).is_none() {
                 let _ = fs::remove_file(path);
             }
         }
@@ -62,29 +56,28 @@ impl LastGood {
     }
 
     /// Copies a file that was loaded, unless it has changed since `modified` or is kept already. Blocks.
-    pub(super) fn prepare(
-        &self,
-        name: &HandlerName,
-        file: &Path,
-        modified: SystemTime,
-    ) -> Option<TemporaryFile> {
+    pub(super) fn prepare(&self, name: &HandlerName, file: &Path, modified: SystemTime) -> Option<TempPath> {
         let bytes = read_file(file).ok()?;
         let has_changed = fs::metadata(file).ok()?.modified().ok()? != modified;
         if has_changed || read_file(&self.path(name)).is_ok_and(|kept| kept == bytes) {
             return None;
         }
 
-        let copy = TemporaryFile(self.0.join(format!(".{name}.{:08x}", rand::random::<u32>())));
-        if let Err(error) = fs::create_dir_all(&self.0).and_then(|()| fs::write(&copy.0, bytes)) {
-            self.give_up(name, &error);
-            return None;
-        }
-        Some(copy)
+        self.write_copy(&bytes)
+            .inspect_err(|error| self.give_up(name, error))
+            .ok()
+    }
+
+    fn write_copy(&self, bytes: &[u8]) -> std::io::Result<TempPath> {
+        fs::create_dir_all(&self.0)?;
+        let copy = temporary::path_in(&self.0)?;
+        fs::write(&copy, bytes)?;
+        Ok(copy)
     }
 
     /// Makes a prepared copy the one of its handler.
-    pub(super) fn commit(&self, name: &HandlerName, copy: &TemporaryFile) {
-        if let Err(error) = fs::rename(&copy.0, self.path(name)) {
+    pub(super) fn commit(&self, name: &HandlerName, copy: &TempPath) {
+        if let Err(error) = fs::rename(copy, self.path(name)) {
             self.give_up(name, &error);
         }
     }

@@ -14,13 +14,14 @@ use cleave_protocol::HandlerName;
 use cleave_protocol::api::event_log::EventKind;
 use cleave_runtime::compile_queue::CompileProgress;
 use cleave_runtime::load_component::{ComponentFile, read_file};
+use tempfile::TempPath;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::file_names::file_name;
 use super::parts::{InnerImport, InnerPart, terms_with};
 use super::start::Phase;
-use super::upload::{FileIdentity, TemporaryFile, modified_time};
+use super::upload::{FileIdentity, modified_time};
 use super::{Entry, HandlerTable, Handlers, MigrationState, Section, Version};
 use crate::databases::Cause;
 use crate::folder;
@@ -177,7 +178,7 @@ impl Handlers {
         name: &HandlerName,
         path: &Path,
         modified: Option<SystemTime>,
-    ) -> Option<Arc<TemporaryFile>> {
+    ) -> Option<Arc<TempPath>> {
         let copies = self.last_good.clone();
         let name = name.clone();
         let path = path.to_owned();

@@ -4,13 +4,15 @@
 //! handlers folder (`file_swap.rs`) and the versions in the table. It cannot be cancelled.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use cleave_api::{DeployError, Deployment, HandlerFile};
 use cleave_call::rejection::Rejection;
+use cleave_common::temporary;
 use cleave_protocol::HandlerName;
+use tempfile::TempPath;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::MutexGuard;
 use tokio::task::spawn_blocking;
@@ -33,7 +35,7 @@ pub(crate) struct Uploaded {
 struct Upload {
     name: HandlerName,
     version: Version,
-    file: TemporaryFile,
+    file: TempPath,
     /// A canary keeps the grants, the limits and the migrations with which it was tried.
     is_promotion: bool,
 }
@@ -62,16 +64,6 @@ impl FileIdentity {
             size_bytes: metadata.len(),
             modified: metadata.modified().ok()?,
         })
-    }
-}
-
-/// A file that is deleted on drop, unless it was renamed.
-pub(super) struct TemporaryFile(pub(super) PathBuf);
-
-impl Drop for TemporaryFile {
-    fn drop(&mut self) {
-        // A leftover has a hidden name, so it is not loaded as a handler. The next start removes it.
-        let _ = std::fs::remove_file(&self.0);
     }
 }
 
@@ -115,8 +107,8 @@ impl Handlers {
         let uploaded = self.migrate_uploads(&uploads, deployment.migrates).await?;
 
         for upload in &mut uploads {
-            let modified = modified_time(&upload.file.0).await;
-            upload.version.copy = self.prepare_copy(&upload.name, &upload.file.0, modified).await;
+            let modified = modified_time(&upload.file).await;
+            upload.version.copy = self.prepare_copy(&upload.name, &upload.file, modified).await;
         }
 
         // A blocking task goes on if the client leaves.
@@ -152,12 +144,10 @@ impl Handlers {
         name: &HandlerName,
         section: Arc<Section>,
         bytes: &[u8],
-    ) -> Result<(Version, TemporaryFile), Rejection> {
-        let temporary = TemporaryFile(folder.join(file_swap::temporary_name(name)));
-        if let Err(error) = write_durably(folder, &temporary.0, bytes).await {
-            return Err(write_rejection(&self.files.lock().path(name), &error));
-        }
-        Ok((self.load(&temporary.0, name, section, None).await?, temporary))
+    ) -> Result<(Version, TempPath), Rejection> {
+        let written = write_durably(folder, bytes).await;
+        let file = written.map_err(|error| write_rejection(&self.files.lock().path(name), &error))?;
+        Ok((self.load(&file, name, section, None).await?, file))
     }
 
     fn check_uploads(&self, uploads: &[Upload]) -> Result<Activation, DeployError> {
@@ -222,10 +212,10 @@ impl Handlers {
 
         let identities: Vec<_> = uploads
             .iter()
-            .map(|upload| FileIdentity::read(&upload.file.0))
+            .map(|upload| FileIdentity::read(&upload.file))
             .collect();
         let replacement = |upload: &Upload| Replacement {
-            source: upload.file.0.clone(),
+            source: upload.file.to_path_buf(),
             target: self.files.lock().path(&upload.name),
         };
         let replacements: Vec<_> = uploads.iter().map(replacement).collect();
@@ -259,13 +249,15 @@ impl Handlers {
     }
 }
 
-async fn write_durably(folder: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+async fn write_durably(folder: &Path, bytes: &[u8]) -> std::io::Result<TempPath> {
     tokio::fs::create_dir_all(folder).await?;
-    let mut file = tokio::fs::File::create(path).await?;
+    let path = temporary::path_in(folder)?;
+    let mut file = tokio::fs::File::create_new(&path).await?;
     file.write_all(bytes).await?;
     // Only this reports the failure of the last write.
     file.flush().await?;
-    file.sync_all().await
+    file.sync_all().await?;
+    Ok(path)
 }
 
 pub(super) async fn modified_time(path: &Path) -> Option<SystemTime> {

@@ -12,6 +12,7 @@ use cleave_common::address::Address;
 use cleave_common::console::print_line;
 use cleave_common::document::{Backup, Declaration, Document, SetAside};
 use cleave_common::shutdown_signals::ShutdownSignals;
+use cleave_common::temporary;
 use cleave_composition::request_parts;
 use cleave_config::{Config, Trial};
 use cleave_inspect::inspect;
@@ -194,7 +195,7 @@ fn link_all(files: &[GivenFile<'_>], data: &Path) -> Result<Vec<PathBuf>> {
     for GivenFile { path, name, .. } in files {
         let link = existing.path(name);
         match Existing::at(&link, path) {
-            Existing::Nothing | Existing::Copy => links.push((name, std::path::absolute(path)?, link)),
+            Existing::Nothing | Existing::Copy => links.push((std::path::absolute(path)?, link)),
             Existing::Link | Existing::CopyWithParts => {}
             Existing::OtherFile => bail!(
                 "the handler `{name}` already has the file `{}`; remove that, choose another directory with \
@@ -209,8 +210,8 @@ fn link_all(files: &[GivenFile<'_>], data: &Path) -> Result<Vec<PathBuf>> {
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot create `{}`", folder.display()))?;
     let mut added = Vec::new();
     let mut replacements = Vec::new();
-    for (name, given, target) in links {
-        let source = folder.join(file_swap::temporary_name(name));
+    for (given, target) in links {
+        let source = temporary::path_in(&folder)?.keep()?;
         symlink(given, &source).with_context(|| format!("cannot create the link `{}`", target.display()))?;
         // The place can have a copy, or a link to a file that is gone.
         added.extend((!target.is_symlink() && !target.exists()).then(|| target.clone()));

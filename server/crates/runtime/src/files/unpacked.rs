@@ -8,6 +8,8 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
+use cleave_common::temporary;
+
 use super::Sections;
 use crate::cache::CodeCache;
 
@@ -67,13 +69,10 @@ impl Sections<'_> {
         let target = directory(cache, hash);
         let code_hash = self.code_hash();
         if !is_unpacked(cache, hash) {
-            let temporary = cache
-                .directory()
-                .join(format!(".{hash}.{:08x}", rand::random::<u32>()));
+            let folder = temporary::folder_in(cache.directory())?;
             let written = self
-                .write(&temporary, &code_hash)
-                .and_then(|()| fs::rename(&temporary, &target));
-            let _ = fs::remove_dir_all(&temporary);
+                .write(folder.path(), &code_hash)
+                .and_then(|()| fs::rename(&folder, &target));
             // Another thread may have been faster.
             written.or_else(|error| if is_unpacked(cache, hash) { Ok(()) } else { Err(error) })?;
         }
@@ -89,7 +88,6 @@ impl Sections<'_> {
     }
 
     fn write(&self, directory: &Path, code_hash: &str) -> io::Result<()> {
-        fs::create_dir(directory)?;
         File::create(directory.join(code_hash))?;
         let mut index = File::create(directory.join(INDEX))?;
         for (number, (path, entries)) in self.folders.iter().enumerate() {
