@@ -254,7 +254,7 @@ fn shared_change(reference: &[&str], found: &[Vec<&str>], noise: &Noise) -> Opti
     let (first_hunks, other_hunks) = hunks.split_first()?;
     let is_shared = |hunk: &&Hunk| {
         others.iter().zip(other_hunks).all(|(found, hunks)| {
-            hunks
+            at_place_of(hunk, hunks)
                 .iter()
                 .any(|other| is_same_change((hunk, first), (other, found)))
         })
@@ -313,18 +313,23 @@ impl Noise {
     }
 }
 
-/// Returns true if two replays change the same place alike: both only remove words, or both add a common one. Values
+/// Returns those of the sorted hunks that overlap or touch a hunk.
+fn at_place_of<'h>(hunk: &Hunk, hunks: &'h [Hunk]) -> &'h [Hunk] {
+    let start = hunks.partition_point(|other| other.old.end < hunk.old.start);
+    let end = hunks.partition_point(|other| other.old.start <= hunk.old.end);
+    &hunks[start..end]
+}
+
+/// Returns true if two replays change a place alike: both only remove words, or both add a common one. Values
 /// that belong to one process differ between replays, and so have no word in common.
 fn is_same_change((a, a_text): (&Hunk, &[&str]), (b, b_text): (&Hunk, &[&str])) -> bool {
-    let is_same_place = a.old.start <= b.old.end && b.old.start <= a.old.end;
     let a_words = words(&a_text[a.new.clone()]);
     let b_words = words(&b_text[b.new.clone()]);
-    let is_alike = if a_words.is_empty() {
+    if a_words.is_empty() {
         b_words.is_empty()
     } else {
         a_words.iter().any(|word| b_words.contains(word))
-    };
-    is_same_place && is_alike
+    }
 }
 
 fn words<'t>(tokens: &[&'t str]) -> Vec<&'t str> {

@@ -4,9 +4,7 @@
 
 use std::ops::Range;
 
-/// Largest number of edits between two texts. If there are more, everything between their equal ends counts as
-/// different. The memory of a comparison grows with the square of this number.
-const EDITS_MAX: usize = 1_000;
+use similar::{Algorithm, DiffOp, DiffTag};
 
 /// A part in which two token lists differ.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,98 +56,12 @@ pub(super) fn is_word(token: &str) -> bool {
 
 /// Returns the parts in which two lists differ, in order.
 pub(super) fn diff(old: &[&str], new: &[&str]) -> Vec<Hunk> {
-    let equal = |(a, b): &(&&str, &&str)| a == b;
-    let start = old.iter().zip(new).take_while(equal).count();
-    let old_rest = &old[start..];
-    let new_rest = &new[start..];
-    let end = old_rest
+    similar::capture_diff_slices(Algorithm::Myers, old, new)
         .iter()
-        .rev()
-        .zip(new_rest.iter().rev())
-        .take_while(equal)
-        .count();
-    let old_middle = &old_rest[..old_rest.len() - end];
-    let new_middle = &new_rest[..new_rest.len() - end];
-    let mut hunks = Vec::new();
-    let mut position = (0, 0);
-    let last = (old_middle.len(), new_middle.len());
-    for (a, b) in common_tokens(old_middle, new_middle).into_iter().chain([last]) {
-        if (a, b) != position {
-            hunks.push(Hunk {
-                old: start + position.0..start + a,
-                new: start + position.1..start + b,
-            });
-        }
-        position = (a + 1, b + 1);
-    }
-    hunks
-}
-
-/// Returns the positions of a longest common subsequence, by the greedy algorithm of Myers. Returns none if there are
-/// too many edits.
-fn common_tokens(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
-    if old.is_empty() || new.is_empty() {
-        return Vec::new();
-    }
-    // `reached[k]` is the furthest position in `old` on the diagonal `k`, which is shifted to be positive.
-    let limit = EDITS_MAX.min(old.len() + new.len());
-    let shift = limit + 1;
-    let mut reached = vec![0_usize; 2 * shift + 1];
-    let mut history: Vec<Vec<usize>> = Vec::new();
-    for edits in 0..=limit {
-        history.push(reached[shift - edits..=shift + edits].to_vec());
-        for diagonal in (shift - edits..=shift + edits).step_by(2) {
-            let is_insertion = is_insertion(diagonal, (shift - edits, shift + edits), |k| reached[k]);
-            let mut a = if is_insertion { reached[diagonal + 1] } else { reached[diagonal - 1] + 1 };
-            // Positions before the start of `new` cannot occur, because the first step begins at 0.
-            let mut b = a + shift - diagonal;
-            while a < old.len() && b < new.len() && old[a] == new[b] {
-                (a, b) = (a + 1, b + 1);
-            }
-            reached[diagonal] = a;
-            if a >= old.len() && b >= new.len() {
-                return trace_back(&history, shift, (old.len(), new.len()));
-            }
-        }
-    }
-    Vec::new()
-}
-
-/// Returns true if the best path to a diagonal ends with an insertion, not with a deletion.
-fn is_insertion(
-    diagonal: usize,
-    (lowest, highest): (usize, usize),
-    reached: impl Fn(usize) -> usize,
-) -> bool {
-    diagonal == lowest || (diagonal != highest && reached(diagonal - 1) < reached(diagonal + 1))
-}
-
-/// Follows the recorded steps from the end to the start and collects the equal tokens.
-fn trace_back(history: &[Vec<usize>], shift: usize, end: (usize, usize)) -> Vec<(usize, usize)> {
-    let mut common = Vec::new();
-    let (mut a, mut b) = end;
-    for (edits, reached) in history.iter().enumerate().skip(1).rev() {
-        let diagonal = a + shift - b;
-        let at = |k: usize| reached[k + edits - shift];
-        let (from, is_insertion) = if is_insertion(diagonal, (shift - edits, shift + edits), at) {
-            (diagonal + 1, true)
-        } else {
-            (diagonal - 1, false)
-        };
-        let before = at(from);
-        let after = if is_insertion { before } else { before + 1 };
-        while a > after {
-            (a, b) = (a - 1, b - 1);
-            common.push((a, b));
-        }
-        (a, b) = (before, before + shift - from);
-    }
-    while a > 0 && b > 0 {
-        (a, b) = (a - 1, b - 1);
-        common.push((a, b));
-    }
-    common.reverse();
-    common
+        .map(DiffOp::as_tag_tuple)
+        .filter(|(tag, ..)| *tag != DiffTag::Equal)
+        .map(|(_, old, new)| Hunk { old, new })
+        .collect()
 }
 
 #[cfg(test)]
@@ -226,15 +138,5 @@ mod tests {
             assert_eq!(apply(&old, &new, &diff(&old, &new)), new, "{old:?}");
             assert_eq!(split(&new.concat()), new);
         }
-    }
-
-    #[test]
-    fn completely_different_texts_are_one_hunk() {
-        let text = |from: u32| (from..from + 3_000).map(|n| format!("{n}|")).collect::<String>();
-        let old = text(0);
-        let new = text(10_000);
-        let hunks = diff(&split(&old), &split(&new));
-        assert_eq!(hunks.len(), 1);
-        assert_eq!(hunks[0].old, 0..5_999);
     }
 }

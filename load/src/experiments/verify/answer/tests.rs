@@ -69,6 +69,17 @@ fn changes_have_kinds() {
 }
 
 #[test]
+fn change_between_many_ids_is_found() {
+    let rows: String = (0..600).map(|row| format!("<li>{{id}}-{row}</li>")).collect();
+    let page = format!("{rows}<p>21 €</p>{}", rows.replace("}-", "}-0"));
+    assert_eq!(compare_pages(&page, &page), None);
+
+    let (kind, _, found) = compare_pages(&page, &page.replace("21 €", "20 €")).unwrap();
+    assert_eq!(kind, FindingKind::Answer);
+    assert!(found.contains("20 €"), "{found}");
+}
+
+#[test]
 fn failures_are_errors() {
     let fine = page("fine");
     let broken = answer(503, &[], b"\n The office took too long.\n");
