@@ -6,11 +6,12 @@
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result, ensure};
 use flate2::{Compression, GzBuilder};
+use walkdir::{DirEntry, WalkDir};
 
 use crate::project::empty_folder;
 
@@ -80,10 +81,30 @@ impl Tree {
 
     /// Returns all entries, sorted, each folder before its content.
     pub fn entries(&self) -> Result<Vec<Entry>> {
-        let mut entries = Vec::new();
-        list(&self.root, "", &mut entries).with_context(|| format!("list {}", self.root.display()))?;
+        let found = WalkDir::new(&self.root).min_depth(1).into_iter();
+        let mut entries: Vec<Entry> = found.map(|found| self.entry(&found?)).collect::<Result<_>>()?;
         entries.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(entries)
+    }
+
+    fn entry(&self, found: &DirEntry) -> Result<Entry> {
+        let path = found.path().strip_prefix(&self.root)?;
+        let path = path
+            .to_str()
+            .with_context(|| format!("{} is not UTF-8", path.display()))?;
+        let metadata = found.metadata()?;
+        let mode = match metadata.permissions().mode() & 0o7777 {
+            MODE_SHARED_FOLDER => MODE_SHARED_FOLDER,
+            mode if mode & 0o100 != 0 => MODE_PROGRAM,
+            _ => MODE_FILE,
+        };
+
+        let (path, bytes) = if metadata.is_dir() {
+            (format!("{path}/"), 0)
+        } else {
+            (path.to_owned(), metadata.len())
+        };
+        Ok(Entry { path, mode, bytes })
     }
 
     /// Packs everything as `tar.gz`. `prefix` is put before each path and ends with `/`.
@@ -122,35 +143,6 @@ pub fn gz(content: &[u8]) -> Result<Vec<u8>> {
     let mut gzip = GzBuilder::new().write(Vec::new(), level);
     gzip.write_all(content)?;
     Ok(gzip.finish()?)
-}
-
-fn list(folder: &Path, prefix: &str, entries: &mut Vec<Entry>) -> Result<()> {
-    for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        let metadata = entry.metadata()?;
-        let name = entry
-            .file_name()
-            .into_string()
-            .map_err(|name| anyhow::anyhow!("{} is not UTF-8", name.display()))?;
-        if metadata.is_dir() {
-            let path = format!("{prefix}{name}/");
-            list(&entry.path(), &path, entries)?;
-            let is_shared = metadata.permissions().mode() & 0o7777 == MODE_SHARED_FOLDER;
-            entries.push(Entry {
-                path,
-                mode: if is_shared { MODE_SHARED_FOLDER } else { MODE_PROGRAM },
-                bytes: 0,
-            });
-        } else {
-            let is_program = metadata.permissions().mode() & 0o100 != 0;
-            entries.push(Entry {
-                path: format!("{prefix}{name}"),
-                mode: if is_program { MODE_PROGRAM } else { MODE_FILE },
-                bytes: metadata.len(),
-            });
-        }
-    }
-    Ok(())
 }
 
 /// Writes the path directly, because `Header::set_path` would remove the leading `./` of Debian's paths.

@@ -9,7 +9,6 @@ mod run;
 mod store;
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
@@ -168,13 +167,6 @@ fn postgres_run(connection: PostgresConnection, settings: &DatabaseSettings) -> 
     }
 }
 
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
-
 fn explain_sqlite(settings: &DatabaseSettings, error: &sqlx::Error) -> Error {
     match error.as_database_error() {
         Some(refusal) => {
@@ -205,7 +197,7 @@ fn read_file(folder: &Path, name: String, number: i64) -> Result<MigrationFile, 
         )
     };
     Ok(MigrationFile {
-        checksums: [&unix_text, &windows_text, &text].map(|text| to_hex(&migration(text).checksum)),
+        checksums: [&unix_text, &windows_text, &text].map(|text| hex::encode(migration(text).checksum)),
         migration: migration(&unix_text),
         name,
     })

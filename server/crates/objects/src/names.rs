@@ -3,6 +3,8 @@
 use std::ffi::OsStr;
 use std::fmt::Write as _;
 
+use cleave_protocol::url;
+
 use super::Error;
 
 /// Maximum length of a file name in bytes.
@@ -31,13 +33,7 @@ pub(super) fn escape(name: &str) -> Result<String, Error> {
 /// Returns the name of a container or an object. `None` if the file belongs to neither.
 pub(super) fn unescape(file_name: &OsStr) -> Option<String> {
     let file_name = file_name.to_str()?;
-    let mut parts = file_name.split('%');
-    let mut name = parts.next()?.to_owned();
-    for part in parts {
-        let (code, rest) = part.split_at_checked(2)?;
-        name.push(char::from(u8::from_str_radix(code, 16).ok()?));
-        name.push_str(rest);
-    }
+    let name = url::decode_literal(file_name);
     // There is only one file name for each name.
     escape(&name)
         .is_ok_and(|escaped| escaped == file_name)

@@ -3,13 +3,12 @@
 //! All parts are blobs, named after their SHA-256. `index.json` names the manifest, which names the configuration and
 //! the layer. Docker before version 25 reads `manifest.json` instead.
 
-use std::io::Write;
-use std::process::Stdio;
+use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 
-use crate::command;
 use crate::dist::tree::{Tree, gz};
 
 const NAME: &str = "cleave";
@@ -34,13 +33,14 @@ impl Image<'_> {
     /// Packs an image with these files. `stage` is an empty folder.
     pub fn pack(&self, files: &Tree, stage: &Tree) -> Result<Vec<u8>> {
         let layer = files.tar("", self.time)?;
-        let created = date(self.time)?;
+        let created =
+            humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(self.time)).to_string();
         let configuration = json!({
             "created": created,
             "architecture": self.architecture,
             "os": "linux",
             "config": self.settings,
-            "rootfs": {"type": "layers", "diff_ids": [digest(&layer)?]},
+            "rootfs": {"type": "layers", "diff_ids": [digest(&layer)]},
             "history": [{"created": created, "created_by": "cargo xtask image"}],
         });
         let layer = add_blob(stage, LAYER, &gz(&layer)?)?;
@@ -74,7 +74,7 @@ impl Image<'_> {
 
 /// Adds a blob and returns its descriptor.
 fn add_blob(stage: &Tree, media_type: &str, content: &[u8]) -> Result<Value> {
-    let descriptor = json!({"mediaType": media_type, "digest": digest(content)?, "size": content.len()});
+    let descriptor = json!({"mediaType": media_type, "digest": digest(content), "size": content.len()});
     stage.add(&blob_path(&descriptor), content)?;
     Ok(descriptor)
 }
@@ -86,31 +86,8 @@ fn blob_path(descriptor: &Value) -> String {
 }
 
 /// Returns the SHA-256 in the form `sha256:…`.
-fn digest(content: &[u8]) -> Result<String> {
-    let mut sha256sum = command::program("sha256sum")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .context("start `sha256sum`, which is part of coreutils")?;
-    // It prints nothing before the end of its input, so neither side can block the other.
-    if let Some(mut input) = sha256sum.stdin.take() {
-        input.write_all(content)?;
-    }
-    let output = sha256sum.wait_with_output()?;
-    ensure!(output.status.success(), "`sha256sum` failed ({})", output.status);
-    let text = String::from_utf8(output.stdout)?;
-    let sum = text
-        .split_whitespace()
-        .next()
-        .context("read the output of `sha256sum`")?;
-    Ok(format!("sha256:{sum}"))
-}
-
-/// Formats a time as RFC 3339.
-fn date(time: u64) -> Result<String> {
-    let mut date = command::program("date");
-    date.args(["--utc", "--date", &format!("@{time}"), "+%Y-%m-%dT%H:%M:%SZ"]);
-    Ok(command::capture_stdout(&mut date)?.trim().to_owned())
+fn digest(content: &[u8]) -> String {
+    format!("sha256:{}", hex::encode(Sha256::digest(content)))
 }
 
 #[cfg(test)]
@@ -150,7 +127,7 @@ mod tests {
         }
         let blob = |descriptor: &Value| {
             let content = &parts[&blob_path(descriptor)];
-            assert_eq!(descriptor["digest"], digest(content).unwrap());
+            assert_eq!(descriptor["digest"], digest(content));
             assert_eq!(descriptor["size"], content.len());
             content.as_slice()
         };
@@ -163,7 +140,7 @@ mod tests {
         let mut layer = Vec::new();
         let mut unpacked = flate2::read::GzDecoder::new(blob(&manifest["layers"][0]));
         unpacked.read_to_end(&mut layer).unwrap();
-        assert_eq!(configuration["rootfs"]["diff_ids"][0], digest(&layer).unwrap());
+        assert_eq!(configuration["rootfs"]["diff_ids"][0], digest(&layer));
         let mut files = Vec::new();
         for entry in tar::Archive::new(layer.as_slice()).entries().unwrap() {
             let entry = entry.unwrap();

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::{MigrationFile, Migrations, folder, store, to_hex};
+use super::{MigrationFile, Migrations, folder, store};
 use crate::{Contents, Misconfiguration};
 
 /// A row of the table: number, description, checksum and success.
@@ -41,7 +41,7 @@ impl<'d> History<'d> {
             .map(|(number, description, checksum, has_ended)| {
                 let record = Record {
                     description,
-                    checksum: to_hex(&checksum),
+                    checksum: hex::encode(&checksum),
                     has_ended,
                 };
                 (number, record)

@@ -24,8 +24,7 @@ use super::{Error, budget};
 
 pub(super) use plain::{Pairs, Plain};
 pub use scalar::decode_base64;
-pub(super) use scalar::{Id, Number, OrDefault, Scalar, decode_hex};
-pub(super) use writer::Hex;
+pub(super) use scalar::{Id, Number, OrDefault, Scalar};
 pub use writer::{JsonFormat, JsonMessage};
 
 /// Reads the body of a request. The caller resets the budget.

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::super::json::{Nested, OrDefault, Pairs, Plain, Values, decode_hex, messages};
+use super::super::json::{Nested, OrDefault, Pairs, Plain, Values, messages};
 use super::super::model::{
     AnyValue, Event, InstrumentationScope, KeyValue, Link, ResourceSpans, Span, SpanKind, Status, StatusCode,
     Value, add_span, attribute_value, resource_spans,
@@ -111,7 +111,7 @@ struct HexId<T>(T);
 impl<'de> Deserialize<'de> for HexId<Vec<u8>> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let OrDefault::<String>(text) = OrDefault::deserialize(deserializer)?;
-        let id = decode_hex(text.strip_prefix("0x").unwrap_or(&text)).unwrap_or_default();
+        let id = hex::decode(text.strip_prefix("0x").unwrap_or(&text)).unwrap_or_default();
         Ok(Self(if id.iter().all(|byte| *byte == 0) {
             Vec::new()
         } else {

@@ -10,9 +10,7 @@ use cleave_call::telemetry::fields;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::super::json::{
-    self, Fields, Groups, Json, Name, Number, OrDefault, Plain, Values, decode_hex, messages,
-};
+use super::super::json::{self, Fields, Groups, Json, Name, Number, OrDefault, Plain, Values, messages};
 use super::super::model::{
     AnyValue, Event, InstrumentationScope, KeyValue, Link, ResourceSpans, Span, SpanKind, Status, StatusCode,
     Value, add_span, attribute_value, find_text, resource_spans, take_text, text_attribute,
@@ -253,7 +251,7 @@ pub(super) fn parse_id(text: &str, digits: usize) -> Vec<u8> {
     if text.is_empty() || text.len() > digits {
         return Vec::new();
     }
-    decode_hex(&format!("{text:0>digits$}")).unwrap_or_default()
+    hex::decode(format!("{text:0>digits$}")).unwrap_or_default()
 }
 
 pub(super) fn parse_kind(kind: &str) -> SpanKind {

@@ -8,7 +8,6 @@ use cleave_call::telemetry::fields;
 use cleave_protocol::span::{Attribute, Value};
 use serde_json::{Map, Value as Json};
 
-use super::super::json::Hex;
 use super::super::model::{self, AnyValue, KeyValue};
 use crate::span_limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, truncate};
 
@@ -78,7 +77,7 @@ fn value(pair: &KeyValue) -> (Value, Option<&'static str>) {
         Some(Given::DoubleValue(value)) if value.is_finite() => (Value::Float(*value), None),
         // JSON cannot represent infinities and NaN.
         Some(Given::DoubleValue(value)) => (text_value(&value.to_string()), Some("double")),
-        Some(Given::BytesValue(bytes)) => (text_value(&Hex(bytes).to_string()), Some("bytes")),
+        Some(Given::BytesValue(bytes)) => (text_value(&hex::encode(bytes)), Some("bytes")),
         Some(Given::ArrayValue(_) | Given::KvlistValue(_)) => (
             text_value(&value_to_json(pair.value.as_ref()).to_string()),
             Some("json"),
@@ -101,7 +100,7 @@ pub(super) fn value_to_json(value: Option<&AnyValue>) -> Json {
             .map(|value| value_to_json(Some(value)))
             .collect(),
         Some(Given::KvlistValue(list)) => Json::Object(attributes_to_json(&list.values)),
-        Some(Given::BytesValue(bytes)) => Hex(bytes).to_string().into(),
+        Some(Given::BytesValue(bytes)) => hex::encode(bytes).into(),
     }
 }
 

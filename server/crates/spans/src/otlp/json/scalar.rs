@@ -178,21 +178,11 @@ impl<'de> Deserialize<'de> for Id<Vec<u8>> {
 /// Decodes an id of 16 or 8 bytes. The length tells hexadecimal digits from base64.
 fn id(text: &str) -> Vec<u8> {
     match text.len() {
-        32 | 16 => decode_hex(text).unwrap_or_default(),
+        32 | 16 => hex::decode(text).unwrap_or_default(),
         // Base64, with and without padding.
         24 | 22 | 12 | 11 => decode_base64(text).unwrap_or_default(),
         _ => Vec::new(),
     }
-}
-
-/// Decodes hexadecimal digits.
-pub(crate) fn decode_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |digit: u8| char::from(digit).to_digit(16);
-    let pair = |pair: &[u8]| match pair {
-        [high, low] => u8::try_from(digit(*high)? << 4 | digit(*low)?).ok(),
-        _ => None,
-    };
-    text.as_bytes().chunks(2).map(pair).collect()
 }
 
 /// Decodes base64 with either alphabet, with or without padding.

@@ -1,6 +1,6 @@
 //! Writes messages as JSON, in OTLP's or Tempo's format. Empty fields are omitted.
 
-use std::fmt::{self, Display};
+use std::fmt::Display;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -83,7 +83,7 @@ impl<M: SerializeMap> Object<M> {
 
     fn id(&mut self, name: &'static str, id: &[u8]) -> Result<(), M::Error> {
         match self.format {
-            JsonFormat::Otlp => self.put(name, &DisplayText(Hex(id))),
+            JsonFormat::Otlp => self.put(name, &hex::encode(id)),
             JsonFormat::Tempo => self.put(name, &BASE64.encode(id)),
         }
     }
@@ -108,14 +108,6 @@ struct DisplayText<T>(T);
 impl<T: Display> Serialize for DisplayText<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&self.0)
-    }
-}
-
-pub(crate) struct Hex<'a>(pub(crate) &'a [u8]);
-
-impl Display for Hex<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 

@@ -6,7 +6,7 @@ use cleave_protocol::span::{Attribute, Value};
 use serde_json::{Map, Value as Json};
 
 use super::super::budget;
-use super::super::json::{Plain, decode_hex};
+use super::super::json::Plain;
 use super::super::model::{self, AnyValue, Event, KeyValue, Link};
 use super::to_otlp_value;
 
@@ -102,7 +102,7 @@ impl<'a> PreservedAttributes<'a> {
         let original_type = self.original_types.get(name).and_then(Json::as_str);
         let value = match (original_type, value) {
             (Some("empty"), _) => None,
-            (Some("bytes"), Value::Text(text)) => decode_hex(text).map(model::Value::BytesValue),
+            (Some("bytes"), Value::Text(text)) => hex::decode(text).ok().map(model::Value::BytesValue),
             (Some("double"), Value::Text(text)) => text.parse().ok().map(model::Value::DoubleValue),
             (Some("json"), Value::Text(text)) => {
                 budget::reset();
@@ -141,8 +141,8 @@ fn count(value: &Value) -> u32 {
 fn link(ids: &str) -> Option<Link> {
     let (trace, span) = ids.split_once('-')?;
     Some(Link {
-        trace_id: decode_hex(trace)?,
-        span_id: decode_hex(span)?,
+        trace_id: hex::decode(trace).ok()?,
+        span_id: hex::decode(span).ok()?,
         ..Link::default()
     })
 }
