@@ -8,8 +8,9 @@ use cleave_protocol::file_kind::FileKind;
 use encoding_rs::{Decoder, DecoderResult, UTF_8};
 
 /// Reason and remedy for bytes that are no text.
-pub const UNKNOWN_ENCODING: &str =
-    "not UTF-8 text, nor UTF-16 with a byte-order mark; save the file as UTF-8";
+pub const UNKNOWN_ENCODING: &str = "not UTF-8, nor UTF-16 with a byte-order mark; save the file as UTF-8";
+const HAS_NUL: &str =
+    "it has a NUL character; remove that, or save the file as UTF-8 if it has another encoding";
 
 /// Error of reading a text.
 #[derive(Debug, thiserror::Error)]
@@ -42,15 +43,12 @@ pub fn read(reader: impl Read, bytes_max: u64) -> Result<String, Error> {
 /// Decodes a text and removes its byte-order mark. The result has no NUL character, which SQLite would take for its end.
 pub fn decode(bytes: &[u8]) -> Result<String, Error> {
     let mut text = String::new();
-    if !append(&mut UTF_8.new_decoder(), bytes, true, &mut text) {
+    if let Err(reason) = append(&mut UTF_8.new_decoder(), bytes, true, &mut text) {
         // Advice about encodings does not help with a file that is no text at all.
         let binary = FileKind::of(bytes).filter(|kind| !kind.is_text());
         return Err(Error::Encoding {
             line: 1 + text.matches('\n').count(),
-            reason: binary.map_or_else(
-                || UNKNOWN_ENCODING.to_owned(),
-                |kind| kind.instead_of("text").to_string(),
-            ),
+            reason: binary.map_or_else(|| reason.to_owned(), |kind| kind.instead_of("text").to_string()),
         });
     }
 
@@ -61,8 +59,13 @@ pub fn decode(bytes: &[u8]) -> Result<String, Error> {
     Ok(text)
 }
 
-/// Appends the next bytes of a file to its text. Returns false if some are no text, after appending those before them.
-pub(super) fn append(decoder: &mut Decoder, bytes: &[u8], is_last: bool, text: &mut String) -> bool {
+/// Appends the next bytes of a file to its text. If some are no text, it appends those before them, and returns why.
+pub(super) fn append(
+    decoder: &mut Decoder,
+    bytes: &[u8],
+    is_last: bool,
+    text: &mut String,
+) -> Result<(), &'static str> {
     let start = text.len();
     let room = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
     text.reserve(room.expect("a slice fills at most half of the address space"));
@@ -71,9 +74,12 @@ pub(super) fn append(decoder: &mut Decoder, bytes: &[u8], is_last: bool, text: &
     // UTF-32, and UTF-16 without a mark, can be valid in these encodings too, with zeros between their characters.
     if let Some(zero) = text[start..].find('\0') {
         text.truncate(start + zero);
-        return false;
+        return Err(HAS_NUL);
     }
-    result == DecoderResult::InputEmpty
+    match result {
+        DecoderResult::InputEmpty => Ok(()),
+        _ => Err(UNKNOWN_ENCODING),
+    }
 }
 
 #[cfg(test)]
@@ -106,18 +112,18 @@ mod tests {
     #[test]
     fn unknown_encoding_is_reported_with_line() {
         let surrogate = [&utf_16_of("\u{feff}a\nb", u16::to_le_bytes)[..], &[0x00, 0xd8]].concat();
-        for (file, line) in [
-            (&b"a = 1\n# Caf\xe9\n"[..], 2),
-            (b"# \x93x\x94", 1),
-            (b"a\nb\nc \xc3", 3),
-            (b"\xff\xfea\0b", 1),
-            (&surrogate, 2),
-            (&utf_16_of("a\nb", u16::to_le_bytes), 1),
-            (&utf_16_of("a\nb", u16::to_be_bytes), 1),
-            (b"\xff\xfe\0\0a\0\0\0", 1),
+        for (file, line, reason) in [
+            (&b"a = 1\n# Caf\xe9\n"[..], 2, UNKNOWN_ENCODING),
+            (b"# \x93x\x94", 1, UNKNOWN_ENCODING),
+            (b"a\nb\nc \xc3", 3, UNKNOWN_ENCODING),
+            (b"\xff\xfea\0b", 1, UNKNOWN_ENCODING),
+            (&surrogate, 2, UNKNOWN_ENCODING),
+            (&utf_16_of("a\nb", u16::to_le_bytes), 1, HAS_NUL),
+            (&utf_16_of("a\nb", u16::to_be_bytes), 1, HAS_NUL),
+            (b"\xff\xfe\0\0a\0\0\0", 1, HAS_NUL),
         ] {
             let error = decode(file).unwrap_err().to_string();
-            assert_eq!(error, format!("line {line}: {UNKNOWN_ENCODING}"), "{file:02x?}");
+            assert_eq!(error, format!("line {line}: {reason}"), "{file:02x?}");
         }
     }
 

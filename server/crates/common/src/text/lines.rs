@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Read};
 
 use encoding_rs::{Decoder, UTF_8};
 
-use super::decode::{Error, UNKNOWN_ENCODING, append};
+use super::decode::{Error, append};
 
 /// Size of the parts in which the text is read.
 const READ_BYTES: usize = 256 << 10;
@@ -25,8 +25,8 @@ pub struct Lines {
     /// Number of returned lines.
     count: usize,
     is_at_end: bool,
-    /// False if the bytes behind the buffer are no text.
-    is_valid: bool,
+    /// Why the bytes behind the buffer are no text.
+    damage: Option<&'static str>,
 }
 
 impl Lines {
@@ -41,7 +41,7 @@ impl Lines {
             line_end: '\n',
             count: 0,
             is_at_end: false,
-            is_valid: true,
+            damage: None,
         }
     }
 
@@ -77,10 +77,10 @@ impl Lines {
     /// Reads until the next line is complete or too long, or the text ends.
     fn wait_for_line(&mut self) -> Result<(), Error> {
         while !self.has_line() && self.unread().len() <= self.bytes_max + "\r\n".len() {
-            if !self.is_valid {
+            if let Some(reason) = self.damage {
                 return Err(Error::Encoding {
                     line: self.count + 1,
-                    reason: UNKNOWN_ENCODING.to_owned(),
+                    reason: reason.to_owned(),
                 });
             }
             if self.is_at_end {
@@ -97,12 +97,8 @@ impl Lines {
         match self.reader.read(&mut part) {
             Ok(length) => {
                 self.is_at_end = length == 0;
-                self.is_valid = append(
-                    &mut self.decoder,
-                    &part[..length],
-                    self.is_at_end,
-                    &mut self.buffer,
-                );
+                let bytes = &part[..length];
+                self.damage = append(&mut self.decoder, bytes, self.is_at_end, &mut self.buffer).err();
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(Error::Read(error)),
@@ -162,7 +158,7 @@ mod tests {
         for (file, expected) in [
             (&b"a\nCaf\xe9\n"[..], "line 2: not UTF-8"),
             (b"a\nb\xc3", "line 2: not UTF-8"),
-            (b"a\nb\0\n\0", "line 2: not UTF-8"),
+            (b"a\nb\0\n\0", "line 2: it has a NUL"),
             (b"a\n123456789\n", "longer than 8"),
             (b"a\n12345678901234567890", "longer than 8"),
         ] {

@@ -65,7 +65,7 @@ async fn migrations_run_once_and_name_their_problems() {
         (("2027/12_d.sql", b""), "is in a subfolder"),
         (("init.sql", b""), "has no number"),
         (("2_other.sql", b"SELECT 1"), "has the number of another one"),
-        (("12_d.sql", b"SELECT 1;\0 SELECT 2"), "line 1: not UTF-8"),
+        (("12_d.sql", b"SELECT 1;\0 SELECT 2"), "has a NUL character"),
         (("10_c.sql", b""), "the same number"),
     ] {
         let error = migrate(settings, &[second, file]).await.unwrap_err();
