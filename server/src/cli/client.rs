@@ -8,9 +8,9 @@ use std::sync::LazyLock;
 use anyhow::{anyhow, bail, ensure};
 pub(super) use cleave_client::Client;
 use cleave_client::Credentials;
+use cleave_cluster_store::Token;
 use cleave_common::address::Address;
 use cleave_node::running_nodes;
-use cleave_placement::cluster::Token;
 use http::Uri;
 
 /// Environment variable with the access token for the node of another user or machine.

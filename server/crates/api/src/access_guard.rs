@@ -14,13 +14,12 @@ use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use cleave_cluster_store::Role;
 use cleave_common::shutdown::Tasks;
 use cleave_ingress::connections::Peer;
 use cleave_ingress::forwarded;
 use cleave_ingress::session_cookie::{self, SESSION_COOKIE};
 use cleave_ingress::{IpNetwork, any_contains};
-use cleave_placement::cluster::Role;
-use cleave_placement::cluster::access::{Access, Credential, Denied, User};
 use cleave_protocol::api::endpoints;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, HOST, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -31,6 +30,7 @@ use super::route_roles::needed_role;
 use open_request::OpenRequest;
 
 use crate::ApiError;
+use crate::access::{Access, Credential, Denied, User};
 
 /// Status in the audit log if the client did not wait for the response. Other servers write the same number.
 const CLIENT_GONE: u16 = 499;

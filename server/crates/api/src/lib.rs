@@ -13,6 +13,7 @@
 //! [`Context`] has the stores and the router. For everything else the API asks [`HomeApi`], which the node
 //! implements.
 
+pub mod access;
 mod access_guard;
 mod api;
 mod assets;
@@ -64,11 +65,10 @@ use bytes::Bytes;
 use cleave_broker::queue::{Consumers, Queues};
 use cleave_call::rejection::Rejection;
 use cleave_call::telemetry::{Recorder, Sampler};
+use cleave_cluster_store::ClusterStore;
 use cleave_common::api_cpu;
 use cleave_common::shutdown::Tasks;
 use cleave_placement::PlacementController;
-use cleave_placement::cluster;
-use cleave_placement::cluster::access::Access;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::canaries::{Canary, CanarySettings};
 use cleave_protocol::api::doctor::TestedConnection;
@@ -90,6 +90,7 @@ use futures_util::future::BoxFuture;
 use hyper_util::service::TowerToHyperService;
 use tokio::net::TcpListener;
 
+use crate::access::Access;
 use crate::experiments::Experiments;
 use crate::load_tests::LoadTests;
 
@@ -268,13 +269,13 @@ pub trait MachineApi: Send + Sync + 'static {
     fn list(&self) -> Vec<Machine>;
 
     /// Returns the document with the machines and the tokens. The node follows its changes.
-    fn store(&self) -> &cluster::ClusterStore;
+    fn store(&self) -> &ClusterStore;
 
     /// Creates a token with which machines can join.
     fn create_token(
         &self,
         new: NewMachineToken,
-    ) -> BoxFuture<'_, Result<CreatedMachineToken, cluster::Error>>;
+    ) -> BoxFuture<'_, Result<CreatedMachineToken, cleave_cluster_store::Error>>;
 
     /// Tests the connections between all machines.
     fn test_connections(&self) -> BoxFuture<'_, Vec<TestedConnection>>;

@@ -11,7 +11,6 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use cleave_ingress::body;
 use cleave_ingress::session_cookie::{SESSION_COOKIE, session};
-use cleave_placement::cluster::access::{SESSION_LIFETIME, User};
 use cleave_protocol::url;
 use html_escape::encode_quoted_attribute as escape;
 use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, LOCATION, ORIGIN, SET_COOKIE};
@@ -21,6 +20,7 @@ use tokio::time::Instant;
 use super::access_guard::{LocalCookie, Visitor};
 use super::state::AppState;
 use crate::ApiError;
+use crate::access::{SESSION_LIFETIME, User};
 
 /// Maximum size of the form in bytes, several times that of a token.
 const FORM_BYTES_MAX: usize = 8 << 10;

@@ -27,7 +27,6 @@ use cleave_common::shutdown::Tasks;
 use cleave_ingress::blocking::run_blocking;
 use cleave_ingress::body;
 use cleave_ingress::connections::{self, ClientKind, Protocol};
-use cleave_placement::cluster::access::Access;
 use cleave_protocol::format::plural;
 use cleave_spans::otlp::{self, BODY_BYTES_MAX, Encoding, SpanConverter};
 use cleave_traces::Traces;
@@ -43,6 +42,7 @@ use super::access_guard::owner;
 use super::request_guard;
 use super::state::AppState;
 use crate::ApiError;
+use crate::access::Access;
 use decompress::decompress;
 
 /// Paths of OTLP over HTTP.

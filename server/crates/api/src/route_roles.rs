@@ -2,7 +2,7 @@
 //!
 //! The table of endpoints in `cleave-protocol` has those of `/api/v1`. A route that is not known needs the role `admin`.
 
-use cleave_placement::cluster::Role;
+use cleave_cluster_store::Role;
 use cleave_protocol::api::endpoints::ROUTES;
 use http::Method;
 

@@ -18,13 +18,11 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use cleave_call::telemetry::Recorder;
+use cleave_cluster_store::{ClusterData, ClusterStore, Document, DocumentStorage, FileStorage, HomeRecord};
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
 use cleave_config::Config;
 use cleave_placement::children::{NodeCommand, RestartPolicy};
-use cleave_placement::cluster::{
-    ClusterData, ClusterStore, Document, DocumentStorage, FileStorage, HomeRecord,
-};
 use cleave_placement::{ChildEvent, Children, Inventory, PlacementController, Reconciler};
 use cleave_protocol::NodeName;
 use cleave_protocol::api::placement::Placement;

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use cleave_api::access::Access;
 use cleave_api::{OtlpReceiver, serve_otlp};
 use cleave_common::clock::Clock;
 use cleave_common::connector::TlsClient;
 use cleave_common::shutdown::Tasks;
 use cleave_config::{Config, Otlp};
-use cleave_placement::cluster::access::Access;
 use cleave_protocol::api;
 use cleave_spans::otlp::SpanConverter;
 use cleave_spans::otlp::export::{Environment, ExportStats, Exporter};

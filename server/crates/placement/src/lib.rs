@@ -2,21 +2,16 @@
 //!
 //! [`PlacementController`] validates and numbers each requested placement. The [`Reconciler`] applies it: it starts and
 //! prepares new nodes, replaces the routes everywhere, and then drains old nodes. `plan`, `machines` and `routes` are
-//! pure decisions. `children` runs the child processes, and `child` is their side of the startup. [`cluster`] stores the
-//! machines and tokens of a cluster.
+//! pure decisions. `children` runs the child processes, and `child` is their side of the startup.
 //!
 //! Invariants:
 //! - A requested placement is applied completely or not at all, and no call fails because of it.
 //! - A child exits when its stdin closes, so no process outlives home.
-//! - A change of the cluster is stored completely, and never overwrites that of another home node.
-//! - An epoch is never used twice, also after a restored backup.
-//! - Only hashes of tokens are stored.
 //!
 //! Not here: communication between nodes, which is behind [`NodeManager`].
 
 pub mod child;
 pub mod children;
-pub mod cluster;
 pub mod ineffective;
 pub mod machines;
 pub mod node_manager;

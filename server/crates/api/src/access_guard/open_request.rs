@@ -10,7 +10,6 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use cleave_common::shutdown::Tasks;
-use cleave_placement::cluster::access::{Access, User};
 use futures_util::stream::poll_fn;
 use http::header::CONTENT_TYPE;
 use http_body::Body as _;
@@ -18,6 +17,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use tokio::sync::mpsc;
 
 use crate::ApiError;
+use crate::access::{Access, User};
 
 /// Time that a request has left after the end of its access. One that revokes its own token still gets its response.
 const GRACE: Duration = Duration::from_millis(250);

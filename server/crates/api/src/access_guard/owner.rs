@@ -4,13 +4,13 @@
 //! request that a proxy has forwarded is never the owner's, whoever runs the proxy.
 
 use axum::extract::Request;
+use cleave_cluster_store::Role;
 use cleave_ingress::connections::Peer;
 use cleave_ingress::forwarded;
-use cleave_placement::cluster::Role;
-use cleave_placement::cluster::access::{Access, Credential};
 
 use super::{bearer, role_problem};
 use crate::ApiError;
+use crate::access::{Access, Credential};
 
 pub(super) fn is_owner(access: &Access, request: &Request, credential: Option<Credential<'_>>) -> bool {
     let Some(peer) = request.extensions().get::<Peer>() else {

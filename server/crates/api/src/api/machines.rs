@@ -2,7 +2,7 @@
 //! of the cluster, and the tokens with which others can join.
 
 use axum::Json;
-use cleave_placement::cluster::{ClusterData, Role, TokenRecord};
+use cleave_cluster_store::{ClusterData, Role, TokenRecord};
 use cleave_protocol::MachineName;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::machines::{CreatedMachineToken, Draining, Machine, MachineToken, NewMachineToken};

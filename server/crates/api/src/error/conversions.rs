@@ -3,7 +3,6 @@
 use cleave_broker::queue;
 use cleave_call::rejection::Rejection;
 use cleave_placement as placement;
-use cleave_placement::cluster::{self, access};
 use cleave_protocol::InvalidInput;
 use cleave_protocol::api::problem::SyntaxError;
 use cleave_traces as traces;
@@ -11,6 +10,7 @@ use cleave_traces::logs;
 
 use super::ApiError;
 use crate::DeployError;
+use crate::access;
 
 impl From<InvalidInput> for ApiError {
     fn from(error: InvalidInput) -> Self {
@@ -34,9 +34,9 @@ impl From<DeployError> for ApiError {
     }
 }
 
-impl From<cluster::Error> for ApiError {
-    fn from(error: cluster::Error) -> Self {
-        use cluster::Error;
+impl From<cleave_cluster_store::Error> for ApiError {
+    fn from(error: cleave_cluster_store::Error) -> Self {
+        use cleave_cluster_store::Error;
         match error {
             Error::Storage { .. } | Error::Damaged { .. } | Error::Busy => Self::cluster_unavailable(error),
             Error::Token(_) | Error::Refused(_) => Self::cluster_refused(error),

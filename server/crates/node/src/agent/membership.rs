@@ -11,10 +11,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
+use cleave_cluster_store::Token;
 use cleave_common::atomic_file;
 use cleave_common::clock::Clock;
 use cleave_config::CLUSTER_PORT;
-use cleave_placement::cluster::Token;
 use cleave_protocol::control::Credentials;
 use cleave_protocol::frame::VERSION;
 use cleave_protocol::machine::{JoinReply, JoinRequest};

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Instant;
 
 use cleave_call::telemetry::{Propagated, unsampled_context};
-use cleave_placement::cluster::{ClusterStore, FileStorage, NewToken, Role};
+use cleave_cluster_store::{ClusterStore, FileStorage, NewToken, Role};
 use cleave_protocol::control::Credentials;
 use cleave_protocol::{HandlerName, MachineName};
 use cleave_transport::{CertificateAuthority, PeerClient};

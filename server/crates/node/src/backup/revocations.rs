@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use cleave_placement::cluster::{ClusterData, ClusterStore};
+use cleave_cluster_store::{ClusterData, ClusterStore};
 use tokio::runtime::Handle;
 
 use crate::cluster::cluster_document;

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use cleave_placement::cluster::{ClusterData, Error, HomeRecord};
+use cleave_cluster_store::{ClusterData, Error, HomeRecord};
 use cleave_protocol::frame::VERSION;
 use cleave_protocol::machine::JoinRequest;
 use cleave_protocol::{MachineName, NodeName};

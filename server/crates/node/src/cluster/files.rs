@@ -18,9 +18,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cleave_broker::queue::has_data;
+use cleave_cluster_store::{ClusterStore, Role, TokenRecord};
 use cleave_common::atomic_file;
 use cleave_common::error_chain;
-use cleave_placement::cluster::{ClusterStore, Role, TokenRecord};
 use cleave_protocol::name::file_name::wasm_stem;
 use cleave_queue_engines::postgres::home::{HomeFiles, HomeLease, StoredFile};
 use parking_lot::Mutex;

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use cleave_broker::queue::import_state;
+use cleave_cluster_store::{ClusterStore, Document, DocumentStorage};
 use cleave_common::clock::Clock;
 use cleave_common::error_chain;
 use cleave_config::{Config, Store};
 use cleave_inspect::inspect;
-use cleave_placement::cluster::{self, ClusterStore, Document, DocumentStorage};
 use cleave_queue_engines::postgres::home::{HomeFiles, HomeLease, HomeStore};
 use cleave_transport::CertificateAuthority;
 use futures_util::future::BoxFuture;
@@ -149,14 +149,14 @@ async fn compile(compiler: &ComponentReceiver, path: PathBuf) -> Result<()> {
 }
 
 impl DocumentStorage for ClusterHome {
-    fn load(&self) -> BoxFuture<'_, Result<Option<Document>, cluster::Error>> {
+    fn load(&self) -> BoxFuture<'_, Result<Option<Document>, cleave_cluster_store::Error>> {
         Box::pin(async move {
             let document = self.lease.document().await.map_err(failed)?;
             Ok(document.map(|(revision, json)| Document { revision, json }))
         })
     }
 
-    fn replace(&self, document: Document) -> BoxFuture<'_, Result<bool, cluster::Error>> {
+    fn replace(&self, document: Document) -> BoxFuture<'_, Result<bool, cleave_cluster_store::Error>> {
         Box::pin(async move {
             let replaced = self.lease.replace_document(document.revision, &document.json);
             replaced.await.map_err(failed)
@@ -164,8 +164,8 @@ impl DocumentStorage for ClusterHome {
     }
 }
 
-fn failed(error: cleave_queue_engines::Error) -> cluster::Error {
-    cluster::Error::Storage {
+fn failed(error: cleave_queue_engines::Error) -> cleave_cluster_store::Error {
+    cleave_cluster_store::Error::Storage {
         place: "the database of [store]".to_owned(),
         reason: error.to_string(),
     }

@@ -8,9 +8,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_cluster_store::{ClusterData, ClusterStore, Error, MachineRecord, NewToken, Role, Token};
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
-use cleave_placement::cluster::{ClusterData, ClusterStore, Error, MachineRecord, NewToken, Role, Token};
 use cleave_protocol::frame::VERSION;
 use cleave_protocol::machine::{JoinReply, JoinRequest};
 use cleave_protocol::{MachineName, NodeName};
@@ -237,7 +237,7 @@ fn check_address(request: &JoinRequest, home: IpAddr) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cleave_placement::cluster::FileStorage;
+    use cleave_cluster_store::FileStorage;
 
     const NOW_MS: u64 = 1_800_000_000_000;
 

@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use cleave_call::dispatch::Dispatcher;
+use cleave_cluster_store::ClusterData;
 use cleave_placement::children::{self, NodeProcess, ProcessStarter};
-use cleave_placement::cluster::ClusterData;
 use cleave_protocol::api::machines::{Machine, MachineState};
 use cleave_protocol::control::{Control, NodeBootstrap};
 use cleave_protocol::machine::{MachineReply, MachineRequest, ProcessUsage};

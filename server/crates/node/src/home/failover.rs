@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
+use cleave_cluster_store::{ClusterData, ClusterStore};
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_config::Config;
 use cleave_placement::PlacementController;
-use cleave_placement::cluster::{ClusterData, ClusterStore};
 use cleave_protocol::api::placement::Placement;
 
 use super::Home;

@@ -3,14 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use cleave_api::access::Access;
+use cleave_cluster_store::ClusterStore;
 use cleave_common::clock::Clock;
 use cleave_common::console::print_line;
 use cleave_common::shutdown::Tasks;
 use cleave_ingress::Listener;
 use cleave_ingress::https::{self, CertificateSource, HOME_NAME, IssuedCertificates, IssuedPem};
-use cleave_placement::cluster;
-use cleave_placement::cluster::ClusterStore;
-use cleave_placement::cluster::access::Access;
 use cleave_transport::CertificateAuthority;
 
 use super::Home;
@@ -28,7 +27,7 @@ pub(super) async fn start_access(
     authority: &CertificateAuthority,
     clock: &Clock,
     tasks: &Tasks,
-) -> Result<Arc<Access>, cluster::Error> {
+) -> Result<Arc<Access>, cleave_cluster_store::Error> {
     let store = match store {
         Some(store) => store,
         None => ClusterStore::open(cluster_document(data)).await?,

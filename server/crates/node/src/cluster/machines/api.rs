@@ -1,7 +1,7 @@
 //! The cluster as the API sees it.
 
 use cleave_api::MachineApi;
-use cleave_placement::cluster::{ClusterStore, Error, NewToken, Role};
+use cleave_cluster_store::{ClusterStore, Error, NewToken, Role};
 use cleave_protocol::api::doctor::TestedConnection;
 use cleave_protocol::api::machines::{CreatedMachineToken, Machine, NewMachineToken};
 use futures_util::FutureExt as _;

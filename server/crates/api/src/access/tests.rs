@@ -1,7 +1,8 @@
 //! Tests of tokens, sessions and the audit log together.
 
+use cleave_cluster_store::FileStorage;
+
 use super::*;
-use crate::cluster::FileStorage;
 
 const WATCHDOG: Duration = Duration::from_secs(60);
 

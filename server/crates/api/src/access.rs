@@ -15,13 +15,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_cluster_store::{ClusterStore, Error, NewToken, Role, Token, TokenError, TokenRecord};
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::access::{AccessToken, AuditEntry, NewAccessToken, UserRole};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::{ClusterStore, Error, NewToken, Role, Token, TokenError, TokenRecord};
 use audit_log::AuditLog;
 use failed_logins::FailedLogins;
 use repetitions::Repetitions;

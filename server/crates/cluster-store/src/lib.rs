@@ -1,11 +1,14 @@
 //! `ClusterStore`: the machines of a cluster, its tokens and its epoch, in one small document.
 //!
-//! Each change replaces the document if nobody else has replaced it meanwhile. So two home nodes never overwrite each
-//! other's changes, wherever the document is stored. Fields that a later release has added are kept.
+//! Invariants:
+//! - A change replaces the whole document, and only if nobody else has replaced it meanwhile. So two home nodes never
+//!   overwrite each other's changes, wherever the document is stored.
+//! - Fields that a later release has added are kept.
+//! - An epoch is never used twice, also after a restored backup.
+//! - Only hashes of tokens are stored.
 //!
-//! Not here: the state of machines, which only the running home node knows.
+//! Not here: logins and the audit log (`cleave-api`), and the state of machines, which only the running home node knows.
 
-pub mod access;
 mod document;
 mod file_storage;
 #[cfg(test)]
