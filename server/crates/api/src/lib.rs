@@ -32,7 +32,6 @@ mod ingress_tests;
 mod jaeger;
 pub mod load_tests;
 mod login;
-mod map;
 mod metrics;
 mod otlp;
 mod program_outputs;

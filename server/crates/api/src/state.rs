@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
+use cleave_map_layout::LayoutCache;
 use cleave_protocol::api::edge_costs::EdgeCosts;
 use http::request::Parts;
 use tokio::sync::Mutex;
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 use super::Context;
 use super::foreign_edge_cache::ForeignEdgeCache;
 use super::work_streams::WorkStreams;
-use crate::map::LayoutCache;
 
 /// Cost report of the edges, with the time at which it was computed.
 pub(super) type TimedCostReport = (Instant, Arc<EdgeCosts>);

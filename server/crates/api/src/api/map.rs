@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use cleave_ingress::blocking::run_blocking;
+use cleave_map_layout::{LayoutInput, PlacedHandler};
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::history::{History, HistoryQuery};
 use cleave_protocol::api::map::{
@@ -18,7 +19,6 @@ use super::extract::{JsonBody, QueryParams, check_range};
 use super::{AppState, JsonResult};
 use crate::ApiError;
 use crate::Context;
-use crate::map::{LayoutInput, PlacedHandler};
 
 /// Allowed widths in pixels, from a phone to a video wall.
 const WIDTHS: RangeInclusive<u32> = 200..=8_000;

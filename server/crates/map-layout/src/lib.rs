@@ -1,11 +1,15 @@
 //! Map layout: places handlers in the boxes of their nodes and draws the lines between them, as coordinates. Pure.
 //!
-//! Promises: the same input gives the same result. No line runs behind the box of a handler. Callers are to the left of
-//! their callees in every placement, except where calls form a cycle. The layout fits the width of its frame if the
-//! boxes do. A narrow frame has one column of boxes, with the lines beside it and without labels. If the nodes run on
-//! several machines, each machine has a box around its nodes. Databases and TCP servers are outside of all these boxes.
-//! [`LayoutCache`] keeps recent layouts, and extends them when handlers are added. Not here: numbers and colours, which
-//! the page adds.
+//! Invariants:
+//! - The same input gives the same result. [`LayoutCache`] keeps recent layouts, and extends them when handlers are added.
+//! - No line runs behind the box of a handler.
+//! - Callers are to the left of their callees in every placement, except where calls form a cycle.
+//! - The layout fits the width of its frame if the boxes do. A narrow frame has one column of boxes, with the lines beside
+//!   it and without labels.
+//! - If the nodes run on several machines, each machine has a box around its nodes. Databases and TCP servers are outside
+//!   of all these boxes.
+//!
+//! Not here: numbers and colours, which the page adds.
 
 mod columns;
 mod curves;
@@ -20,10 +24,10 @@ mod wide;
 
 use std::collections::BTreeMap;
 
-use cleave_protocol::{MachineName, NodeName};
-use curves::Route;
-
 use cleave_protocol::api::map::{ExternalBox, HandlerBox, MachineBox, MapLayout, MapLine, NodeBox, Rect};
+use cleave_protocol::{MachineName, NodeName};
+
+use curves::Route;
 pub use layout_cache::LayoutCache;
 pub use layout_input::{LayoutInput, PlacedHandler};
 
