@@ -11,7 +11,6 @@ pub mod http_status;
 mod log_queue;
 mod open_span;
 pub mod outgoing_time;
-pub mod percentiles;
 mod problem_budget;
 pub mod propagation;
 mod sampler;

@@ -6,12 +6,10 @@
 //! merges them. They remain when the child restarts or ends. An edge is dropped with its caller or callee. Rates cover
 //! the last ten seconds.
 //!
-//! `history` keeps the last hour, and `costs` breaks down the latency of calls. Not here: queues of edges, which the
-//! API adds.
+//! `history` keeps the last hour. Not here: queues of edges, which the API adds.
 
 mod active_routes;
 mod aggregate;
-pub mod costs;
 mod counters;
 mod history;
 mod latencies;

@@ -11,7 +11,6 @@
 //!   of its edge (`edge_policy.rs`) repeats other calls, if they are idempotent.
 //! - An unsampled call to a handler with one replica reads the clock twice, at its start and at its end.
 //! - Counting a call takes no lock. Counters only grow, also when a child restarts or ends.
-//! - A stored call belongs to one edge, and is a measurement only for the placement in which it was made.
 
 mod attempt;
 mod bound_route;

@@ -17,6 +17,7 @@ mod ingest;
 pub mod logs;
 mod numbers;
 mod query;
+mod stage_percentiles;
 mod store;
 #[cfg(test)]
 mod test_harness;
@@ -62,6 +63,7 @@ pub use store::span_columns::SpanColumns;
 use store::{StringTable, links, sample};
 pub use trace_file::TraceFile;
 use view::detail::run_blocking;
+pub use view::edge_costs::{cost_report, cost_report_for_period};
 use view::foreign_edges::ForeignSumCache;
 pub use view::foreign_traces::ForeignTraces;
 pub use view::full_trace::{FULL_TRACE_SPANS_MAX, FullTrace};

@@ -6,6 +6,7 @@ pub(super) mod analysis_cache;
 pub(super) mod critical;
 pub(super) mod detail;
 pub(super) mod diff;
+pub(super) mod edge_costs;
 pub(super) mod end_to_end_path;
 pub(super) mod facets;
 pub(super) mod foreign_edges;

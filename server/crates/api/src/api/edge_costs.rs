@@ -10,8 +10,8 @@ use cleave_protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery};
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::foreign_edges::ForeignEdgesQuery;
 use cleave_protocol::{HandlerName, edge_name};
-use cleave_router::edges::{EdgeKey, costs};
-use cleave_traces::RequestSample;
+use cleave_router::edges::EdgeKey;
+use cleave_traces::{cost_report, cost_report_for_period};
 use tokio::time::Instant;
 
 use super::extract::QueryParams;
@@ -67,7 +67,7 @@ async fn compute(context: &Context) -> Result<EdgeCosts, ApiError> {
     // Spans are stored in batches. Without this, an edge that was just called would have calls, but no sample.
     let _ = tokio::time::timeout(WRITER_TIMEOUT, context.traces.wait_for_writer()).await;
     let requests = context.traces.request_samples(search_keys(&listed)).await?;
-    let costs = run_blocking(move || costs::cost_report(listed, &stored(requests), since_unix_ns)).await?;
+    let costs = run_blocking(move || cost_report(listed, &requests, since_unix_ns)).await?;
     Ok(EdgeCosts { now_unix_ms, ..costs })
 }
 
@@ -94,7 +94,7 @@ async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<
         .traces
         .requests_of_period(query.since, query.until)
         .await?;
-    let report = run_blocking(move || costs::cost_report_for_period(listed, &stored(requests)));
+    let report = run_blocking(move || cost_report_for_period(listed, &requests));
     let mut costs = report.await?;
     for edge in &mut costs.edges {
         let key = EdgeKey::new(&edge.caller, &edge.callee, &edge.interface);
@@ -102,15 +102,4 @@ async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<
     }
     costs.now_unix_ms = context.recorder.clock().now_ms();
     Ok(costs)
-}
-
-fn stored(requests: Vec<RequestSample>) -> Vec<costs::Request> {
-    let convert = |request: RequestSample| costs::Request {
-        start_unix_ns: request.start_unix_ns,
-        duration_ns: request.duration_ns,
-        is_continuation: request.is_continuation,
-        calls: request.calls,
-        awaited: request.awaited,
-    };
-    requests.into_iter().map(convert).collect()
 }

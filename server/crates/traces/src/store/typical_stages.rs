@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cleave_call::telemetry::percentiles::stage_percentiles;
+use crate::stage_percentiles::stage_percentiles;
 use cleave_common::statistics::percentile;
 use cleave_protocol::Transport;
 use cleave_protocol::api::traces::TypicalSteps;

@@ -5,10 +5,8 @@
 //! source: calls of the edge itself, calls of other edges, or the benchmark. The caller chooses the stored requests.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
 
 use cleave_call::telemetry::fields;
-use cleave_call::telemetry::percentiles::stage_percentiles;
 use cleave_common::statistics::{median, percentile};
 use cleave_protocol::api::edge_costs::{
     CostSample, EdgeCost, EdgeCosts, EstimateSource, HandlerRequests, TransportCost,
@@ -18,6 +16,9 @@ use cleave_protocol::span::Stages;
 use cleave_protocol::{
     CallerStages, HandlerName, Span, SpanId, SpanKind, SpanStatus, Transport, TransportChoice, edge_name,
 };
+
+use super::request_samples::RequestSample;
+use crate::stage_percentiles::stage_percentiles;
 
 /// Minimum number of an edge's own calls for an estimate; fewer are not representative.
 const OWN_CALLS_MIN: usize = 5;
@@ -33,19 +34,6 @@ const BENCHMARK_ROUND_TRIP_NS: [(TransportChoice, u64); 5] = [
     (TransportChoice::Quic, 145_000),
 ];
 
-/// A stored request.
-#[derive(Debug, Clone)]
-pub struct Request {
-    pub start_unix_ns: u64,
-    pub duration_ns: u64,
-    /// True for the delivery of a message. Its calls count, but as a part of the request that sent the message.
-    pub is_continuation: bool,
-    /// Client spans.
-    pub calls: Arc<[Span]>,
-    /// Spans on its critical path. The delivery of a message has none.
-    pub awaited: Arc<BTreeSet<SpanId>>,
-}
-
 /// A stored call along an edge.
 #[derive(Clone)]
 struct StoredCall<'a> {
@@ -60,7 +48,7 @@ type CallsByTransport<'a> = BTreeMap<Transport, Vec<StoredCall<'a>>>;
 
 /// Creates the report for these edges. Requests before `since_unix_ns` are of earlier placements, and serve only for
 /// estimates.
-pub fn cost_report(edges: Vec<Edge>, requests: &[Request], since_unix_ns: u64) -> EdgeCosts {
+pub fn cost_report(edges: Vec<Edge>, requests: &[RequestSample], since_unix_ns: u64) -> EdgeCosts {
     let mut by_edge = calls_by_edge(&edges, requests);
 
     for (edge, by_transport) in edges.iter().zip(&mut by_edge) {
@@ -73,7 +61,7 @@ pub fn cost_report(edges: Vec<Edge>, requests: &[Request], since_unix_ns: u64) -
 
 /// Creates the report of a period in the past. Edges may use other transports now, so each edge gets the one that most of
 /// its stored calls used.
-pub fn cost_report_for_period(mut edges: Vec<Edge>, requests: &[Request]) -> EdgeCosts {
+pub fn cost_report_for_period(mut edges: Vec<Edge>, requests: &[RequestSample]) -> EdgeCosts {
     let by_edge = calls_by_edge(&edges, requests);
     for (edge, by_transport) in edges.iter_mut().zip(&by_edge) {
         if let Some((transport, _)) = by_transport.iter().max_by_key(|(_, calls)| calls.len()) {
@@ -84,7 +72,7 @@ pub fn cost_report_for_period(mut edges: Vec<Edge>, requests: &[Request]) -> Edg
 }
 
 /// Returns the stored calls of each edge, in the order of `edges`.
-fn calls_by_edge<'a>(edges: &[Edge], requests: &'a [Request]) -> Vec<CallsByTransport<'a>> {
+fn calls_by_edge<'a>(edges: &[Edge], requests: &'a [RequestSample]) -> Vec<CallsByTransport<'a>> {
     let names: Vec<String> = edges
         .iter()
         .map(|edge| edge_name(&edge.caller, &edge.interface))
@@ -121,10 +109,11 @@ fn calls_by_edge<'a>(edges: &[Edge], requests: &'a [Request]) -> Vec<CallsByTran
 fn report(
     edges: Vec<Edge>,
     by_edge: &[CallsByTransport<'_>],
-    requests: &[Request],
+    requests: &[RequestSample],
     since_unix_ns: u64,
 ) -> EdgeCosts {
-    let is_current = |request: &&Request| request.start_unix_ns >= since_unix_ns && !request.is_continuation;
+    let is_current =
+        |request: &&RequestSample| request.start_unix_ns >= since_unix_ns && !request.is_continuation;
     let medians = medians(by_edge);
     let durations: Vec<u64> = requests.iter().map(|request| request.duration_ns).collect();
     let sampled: Vec<&[StoredCall<'_>]> = edges

@@ -1,11 +1,12 @@
 //! Cost reports of requests with known calls.
 
-use cleave_common::clock::Clock;
+use std::sync::Arc;
+
+use cleave_protocol::api::edges::Latency;
 use cleave_protocol::span::Value;
-use cleave_protocol::{CalleeStages, NodeName, SpanId, TraceId};
+use cleave_protocol::{CalleeStages, InterfaceName, NodeName, SpanId, TraceId};
 
 use super::*;
-use crate::edges::{CallStatus, CompletedCall, EdgeKey, Edges};
 
 /// Creates a call that ran for `run` ns with an overhead of `carry` ns.
 fn call(edge: &str, transport: Transport, (start, run, overhead): (u64, u64, u64)) -> Span {
@@ -45,11 +46,11 @@ fn call(edge: &str, transport: Transport, (start, run, overhead): (u64, u64, u64
 }
 
 /// Creates a request that waits for all its calls. Their ids count from 0.
-fn request(duration_ns: u64, mut calls: Vec<Span>) -> Request {
+fn request(duration_ns: u64, mut calls: Vec<Span>) -> RequestSample {
     for (call, id) in calls.iter_mut().zip(0..) {
         call.span_id = SpanId(id);
     }
-    Request {
+    RequestSample {
         awaited: Arc::new(calls.iter().map(|call| call.span_id).collect()),
         start_unix_ns: calls.first().map_or(0, |call| call.start_unix_ns),
         duration_ns,
@@ -59,24 +60,29 @@ fn request(duration_ns: u64, mut calls: Vec<Span>) -> Request {
 }
 
 fn edges_with_calls(callees: &[(&str, Transport)]) -> Vec<Edge> {
-    let edges = Edges::new(Clock::test(1_000_000));
-    for (callee, transport) in callees {
-        let key = EdgeKey {
+    callees
+        .iter()
+        .map(|(callee, transport)| Edge {
             caller: HandlerName::parse("frontend").unwrap(),
             callee: HandlerName::parse(callee).unwrap(),
-            interface: cleave_protocol::InterfaceName::parse(&format!("shop:{callee}/{callee}@0.1.0"))
-                .unwrap(),
-        };
-        let call = CompletedCall {
+            interface: InterfaceName::parse(&format!("shop:{callee}/{callee}@0.1.0")).unwrap(),
             transport: *transport,
-            outcome: CallStatus::Ok,
-            latency_ns: 500,
+            configured_transport: None,
+            calls: 1,
+            errors: 0,
+            returned_errors: 0,
+            rate_per_s: 0.0,
+            error_rate_per_s: 0.0,
             bytes_in: 30,
             bytes_out: 70,
-        };
-        edges.counters(&key).record(call);
-    }
-    edges.snapshot()
+            latency_ns: Latency::default(),
+            placements: Vec::new(),
+            queue: None,
+            policy: None,
+            policy_status: None,
+            policy_actions: Vec::new(),
+        })
+        .collect()
 }
 
 const CART: &str = "frontend -> shop:cart/cart";
@@ -91,7 +97,7 @@ fn only_calls_on_the_critical_path_are_a_cost() {
     ];
     let mut request = request(1_000, spans);
     Arc::make_mut(&mut request.awaited).remove(&SpanId(0));
-    let costs = |request: &Request| {
+    let costs = |request: &RequestSample| {
         let edges = edges_with_calls(&[("cart", Transport::Direct)]);
         cost_report(edges, &vec![request.clone(); 5], 0)
     };
@@ -227,7 +233,7 @@ fn call_belongs_to_the_edge_of_its_callee_only() {
         ..edges[0].clone()
     });
     edges.push(Edge {
-        interface: cleave_protocol::InterfaceName::parse("shop:cart/cart@0.2.0").unwrap(),
+        interface: InterfaceName::parse("shop:cart/cart@0.2.0").unwrap(),
         rate_per_s: edges[0].rate_per_s + 1.0,
         ..edges[0].clone()
     });
@@ -248,7 +254,7 @@ fn call_belongs_to_the_edge_of_its_callee_only() {
 #[test]
 fn calls_of_earlier_placements_are_no_measurement() {
     let over = |transport, start| request(1_000, vec![call(CART, transport, (start, 60, 40 + start))]);
-    let mut requests: Vec<Request> = (0..6).map(|_| over(Transport::Direct, 1)).collect();
+    let mut requests: Vec<RequestSample> = (0..6).map(|_| over(Transport::Direct, 1)).collect();
     requests.extend((0..6).map(|_| over(Transport::Quic, 2)));
     let edges = || edges_with_calls(&[("cart", Transport::Direct)]);
     let report = cost_report(edges(), &requests, 3);
@@ -263,7 +269,7 @@ fn calls_of_earlier_placements_are_no_measurement() {
     assert_eq!((quic.basis, quic.overhead_ns), (EstimateSource::Edge, 42));
 
     requests.push(over(Transport::Direct, 3));
-    requests.push(Request {
+    requests.push(RequestSample {
         is_continuation: true,
         ..over(Transport::Direct, 3)
     });
