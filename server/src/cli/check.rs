@@ -24,10 +24,10 @@ use cleave_node::parts::read_whole;
 use cleave_node::policies::resolve_policies;
 use cleave_protocol::api::composition::Composition;
 use cleave_protocol::{HandlerName, NodeName};
-use cleave_runtime::catalog::{self, Artifacts};
 use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
 use cleave_runtime::{HandlerPolicy, Runtime};
+use cleave_wiring::Artifacts;
 
 use super::error::{Error, failed};
 use super::output::{eprint_line, print, print_json};
@@ -104,7 +104,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let known: Artifacts = valid(&checked)
         .map(|good| (good.name.clone(), Arc::clone(&good.accepted.artifact)))
         .collect();
-    let mut resolution = catalog::resolve(&known, &config.wiring());
+    let mut resolution = cleave_wiring::resolve(&known, &config.wiring());
     trial.send_requests(&runtime, &mut checked, &resolution).await;
     let routes = config.service_routes(&Default::default());
     // Without the secrets, only the reflection of a service that needs them fails.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::{EdgeName, EdgePattern, HandlerName, InterfaceName, KnownEdge, builtin, http_call};
-use cleave_runtime::catalog::{Artifacts, Resolution};
+use cleave_wiring::{Artifacts, Resolution};
 
 use super::{Config, EdgeRule, Problem, sections};
 

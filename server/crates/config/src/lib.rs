@@ -46,11 +46,11 @@ use cleave_protocol::policy::EdgePolicy;
 use cleave_protocol::{
     DatabaseName, EdgePattern, Grants, HandlerName, InterfaceName, MachineName, TransportOptions, suggest,
 };
-use cleave_runtime::catalog::Wiring;
 use cleave_runtime::files::FolderSources;
 use cleave_sqlite::Synchronous;
 use cleave_traces::Retention;
 use cleave_traces::logs;
+use cleave_wiring::Wiring;
 
 pub use cleave_common::toml_document::Problem;
 pub use cleave_protocol::EdgeName;

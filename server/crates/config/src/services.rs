@@ -9,7 +9,7 @@ use cleave_grpc::history::Histories;
 use cleave_grpc::service::Settings;
 use cleave_protocol::control::ServiceRoute;
 use cleave_protocol::{HandlerName, InterfaceName, InvalidInput, invalid};
-use cleave_runtime::catalog::Resolution;
+use cleave_wiring::Resolution;
 
 use super::grpc::{self, GrpcKeys};
 use super::{Config, Error, Problem, settings};

@@ -15,7 +15,7 @@ use cleave_protocol::HandlerName;
 use cleave_protocol::control::ServiceRoute;
 use cleave_runtime::Runtime;
 use cleave_runtime::artifact::Artifact;
-use cleave_runtime::catalog::Resolution;
+use cleave_wiring::Resolution;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

@@ -39,10 +39,10 @@ use cleave_protocol::control::EdgeProvider;
 use cleave_protocol::control::{InstancePolicy, Limits, ServiceRoute};
 use cleave_protocol::{Grants, HandlerName, InterfaceName};
 use cleave_runtime::artifact::Artifact;
-use cleave_runtime::catalog::{self, Artifacts, Incumbents, Resolution};
 use cleave_runtime::compile_queue::CompileQueue;
 use cleave_runtime::load_component::LoadedComponent;
 use cleave_runtime::{HandlerPolicy, Runtime, grants};
+use cleave_wiring::{Artifacts, Incumbents, Resolution};
 use parking_lot::{Mutex, RwLock};
 use tempfile::TempPath;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -237,7 +237,7 @@ impl HandlerTable {
     fn resolve(&mut self, config: &Config, event_log: &EventLog) {
         self.activate_compatible(config, event_log);
         self.list_parts();
-        self.resolution = catalog::resolve(&self.serving(), &self.wiring(config));
+        self.resolution = cleave_wiring::resolve(&self.serving(), &self.wiring(config));
         let Self {
             entries,
             resolution,

@@ -10,10 +10,10 @@ use cleave_protocol::builtin::websocket;
 use cleave_protocol::format::shell_word;
 use cleave_protocol::{Grants, HandlerName, InterfaceName};
 use cleave_runtime::artifact::{Artifact, ExportedFunction, ExportedInterface};
-use cleave_runtime::catalog::Resolution;
-use cleave_runtime::describe::describe_missing;
 use cleave_runtime::grants::suggested_grants;
 use cleave_runtime::message_consumer::is_consumer;
+use cleave_wiring::Resolution;
+use cleave_wiring::describe::describe_missing;
 
 /// Maximum number of interfaces that get an example call.
 const CALLS_MAX: usize = 3;

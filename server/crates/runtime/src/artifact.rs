@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use cleave_call::rejection::Rejection;
 use cleave_call::wit_type::FunctionType;
-pub(crate) use cleave_inspect::interfaces::OWN_PACKAGE;
 pub use cleave_inspect::interfaces::{PLAIN_FUNCTIONS, routed_interface};
 use cleave_inspect::interfaces::{is_build_hook, plain_functions, served_name};
 use cleave_inspect::{platforms, unserved};
@@ -153,8 +152,8 @@ impl Artifact {
             .flat_map(|import| import.functions.iter().map(|function| &*function.path))
     }
 
-    /// Returns true if [`Self::imported`] has a function.
-    pub(super) fn uses(&self, prefix: &str) -> bool {
+    /// Returns true if it imports a function from an interface whose name begins with `prefix`.
+    pub fn uses(&self, prefix: &str) -> bool {
         self.imported(prefix).next().is_some()
     }
 

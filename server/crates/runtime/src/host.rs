@@ -23,9 +23,9 @@ pub mod settings;
 mod sockets;
 pub(crate) mod sql;
 mod stdio;
-pub(crate) mod unsupported;
+pub mod unsupported;
 mod wasi;
-pub(crate) mod websocket;
+pub mod websocket;
 
 use cleave_call::rejection::Rejection;
 use cleave_inspect::unserved;

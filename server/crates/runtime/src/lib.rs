@@ -10,14 +10,13 @@
 //! - A compilation runs in a process of its own, with limits of memory and time, and ends when nobody waits for it.
 //! - No other crate uses wasmtime.
 //!
-//! Not here: reading the WIT of a file (`cleave-inspect`), routing between nodes (`cleave-router`), and the choice of files
-//! to deploy (`cleave-node`).
+//! Not here: reading the WIT of a file (`cleave-inspect`), the providers of imports (`cleave-wiring`), routing between
+//! nodes (`cleave-router`), and the choice of files to deploy (`cleave-node`).
 
 mod arguments;
 pub mod artifact;
 pub mod cache;
 mod canary;
-pub mod catalog;
 pub mod code_cleanup;
 mod codec;
 mod compilation;
@@ -25,7 +24,6 @@ pub mod compile_queue;
 mod component_store;
 mod deadlines;
 mod deployed;
-pub mod describe;
 pub mod engine;
 mod failure;
 mod fault_injection;

@@ -14,13 +14,13 @@ use std::time::Instant;
 
 use cleave_call::rejection::{FILE_BYTES_MAX, Rejection};
 use cleave_call::wit_interface;
+use cleave_inspect::Docs;
 use cleave_inspect::{Inspected, inspect_with_comments};
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::wit::Interface;
 
 use super::artifact::Artifact;
 use super::compile_queue::CompileProgress;
-use super::describe::Docs;
 use super::files::{FolderSources, add_folders};
 use super::grants::{self, HandlerPolicy};
 use super::servable::{check_servable, link_rejection};

@@ -78,3 +78,36 @@ pub(crate) fn link_rejection(artifact: &Artifact, error: &str) -> Rejection {
         ),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::unsupported::composition_warnings;
+    use crate::tests::Harness;
+
+    #[tokio::test]
+    async fn resources_between_handlers_get_the_command_that_composes_them() {
+        // Only the runtime's linker knows that the host lacks `wasi:http/handler`.
+        let harness = Harness::without_router();
+        let session = r#"(export "session" (type $session (sub resource))) (export "open" (func (result (own $session))))"#;
+        let importing = |interface: &str| {
+            let text = format!(
+                r#"(component (import "{interface}" (instance {session}))
+                    (core module $m (func (export "f"))) (core instance $c (instantiate $m))
+                    (func (export "f") (canon lift (core func $c "f"))))"#
+            );
+            harness.runtime.compile(&wat::parse_str(text).unwrap()).unwrap().0
+        };
+
+        let rejection = check_servable(&importing("acme:auth/sessions")).unwrap_err();
+        assert!(rejection.remedy.contains("wac plug"), "{rejection}");
+        for interface in ["wasmcloud:hello/sessions", "wasi:http/handler@0.3.0"] {
+            let app = importing(interface);
+            check_servable(&app).unwrap();
+            assert!(
+                composition_warnings(&app).any(|warning| warning.contains("wac plug")),
+                "{interface}"
+            );
+        }
+    }
+}

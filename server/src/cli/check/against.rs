@@ -10,9 +10,9 @@ use cleave_config::Config;
 use cleave_node::folder;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
-use cleave_runtime::catalog::changes::{Changes, Contract};
 use cleave_runtime::load_component::{ComponentFile, LoadedComponent, read_file};
 use cleave_runtime::{HandlerPolicy, Runtime, grants};
+use cleave_wiring::changes::{Changes, Contract};
 use serde_json::json;
 
 use super::{CheckArgs, Trial, terms};

@@ -15,9 +15,9 @@ use cleave_protocol::api::next_steps::describe_steps;
 use cleave_protocol::control::InstancePolicy;
 use cleave_protocol::format::plural;
 use cleave_protocol::{HandlerName, InterfaceName, QueueName};
-use cleave_runtime::catalog::Resolution;
 use cleave_runtime::message_consumer::{consumer_problem, is_consumer};
-use cleave_runtime::{HandlerPolicy, describe, grants};
+use cleave_runtime::{HandlerPolicy, grants};
+use cleave_wiring::{Resolution, describe};
 use serde_json::{Value, json};
 
 use super::{Checked, ValidComponent};

@@ -50,7 +50,7 @@ fn checks_files_and_resolves_imports_among_them() {
     .unwrap();
     let report = Report {
         checked: &checked,
-        resolution: &catalog::resolve(&known, &config.wiring()),
+        resolution: &cleave_wiring::resolve(&known, &config.wiring()),
         config: &config,
         public: &Default::default(),
     };

@@ -14,9 +14,9 @@ use cleave_config::Config;
 use cleave_protocol::builtin::settings;
 use cleave_protocol::{CallError, ErrorCode, Grants, HandlerName, InterfaceName, http_call};
 use cleave_runtime::artifact::Artifact;
-use cleave_runtime::catalog::Resolution;
 use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_runtime::{HandlerPolicy, Runtime};
+use cleave_wiring::Resolution;
 use parking_lot::Mutex;
 
 use super::Checked;

@@ -18,7 +18,7 @@ use cleave_protocol::api::deployment::DeploymentQuery;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{Handler, NextStepKind};
 use cleave_protocol::api::next_steps::describe_steps;
-use cleave_runtime::describe::describe_missing;
+use cleave_wiring::describe::describe_missing;
 
 use super::activity::Activity;
 use super::{DevArgs, load, start};

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use cleave_call::rejection::Rejection;
 use cleave_config::Config;
 use cleave_protocol::HandlerName;
-use cleave_runtime::catalog::compat;
+use cleave_wiring::compat;
 
 use super::{Entry, HandlerTable, Handlers, Version};
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::handlers::{Caller, Handler, HandlerState, RefusedFile};
 use cleave_protocol::{HandlerName, InterfaceName};
-use cleave_runtime::catalog::Resolution;
-use cleave_runtime::{HandlerPolicy, describe, grants};
+use cleave_runtime::{HandlerPolicy, grants};
+use cleave_wiring::{Resolution, describe};
 
 use super::file_names::file_name;
 use super::{Entry, Handlers, Version};

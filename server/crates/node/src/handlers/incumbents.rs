@@ -1,7 +1,7 @@
 //! Stores which providers have the calls, so that a restart, a restore or another home node changes no edge.
 
 use cleave_common::document::{Backup, Declaration, Document, Format, SetAside};
-use cleave_runtime::catalog::{Incumbents, Wiring};
+use cleave_wiring::{Incumbents, Wiring};
 
 use super::start::Phase;
 use super::{HandlerTable, Handlers};

@@ -12,7 +12,7 @@ use cleave_protocol::parts::{FileRoute, PartRoute};
 use cleave_protocol::{EdgeName, HandlerName, InterfaceName};
 use cleave_runtime::HandlerPolicy;
 use cleave_runtime::artifact::routed_interface;
-use cleave_runtime::catalog::Wiring;
+use cleave_wiring::Wiring;
 
 use super::{Entry, HandlerTable, Handlers, Version};
 

@@ -13,7 +13,7 @@ use cleave_protocol::policy::{ALL_FUNCTIONS, ConstantResult, EdgePolicy, EdgePol
 use cleave_protocol::{
     FunctionPath, HandlerName, InterfaceName, InvalidInput, TypeHash, http_call, invalid, suggest,
 };
-use cleave_runtime::catalog::{self, Artifacts, Wiring};
+use cleave_wiring::{Artifacts, Wiring};
 
 use super::constants;
 
@@ -181,7 +181,7 @@ fn public<'a>(
             "`ingress` calls only public interfaces; add [public.\"{name}\"], or write `cleave:http/exchange` for HTTP requests"
         ));
     }
-    let served = catalog::resolve(artifacts, &config.wiring()).interfaces;
+    let served = cleave_wiring::resolve(artifacts, &config.wiring()).interfaces;
     let served = served.iter().filter(|route| name.covers(&route.interface));
     let exports = served.filter_map(|route| {
         let mut exports = artifacts.get(route.providers.first()?)?.exports.iter();
@@ -286,7 +286,7 @@ impl Called<'_> {
                 }
             }
         }
-        let resolution = catalog::resolve(artifacts, wiring);
+        let resolution = cleave_wiring::resolve(artifacts, wiring);
         let mut routes = resolution.interfaces.iter();
         let route = routes.find(|route| route.interface.is_compatible_with(self.interface));
         let providers = route.iter().flat_map(|route| &route.providers);

@@ -23,7 +23,7 @@ const ESSENTIAL: [&str; 3] = ["wasi:http/types", "wasi:io/", "wasi:messaging/typ
 const MISMATCHES_MAX: usize = 32;
 
 /// Returns a warning for each unsupported import that a component probably needs: another component has it.
-pub(crate) fn composition_warnings(artifact: &Artifact) -> impl Iterator<Item = String> {
+pub fn composition_warnings(artifact: &Artifact) -> impl Iterator<Item = String> {
     let imports = artifact.imports.iter();
     imports
         .filter(|import| import.kind == ImportKind::Unsupported && !import.functions.is_empty())

@@ -34,6 +34,6 @@ impl Capability for WebSocket {
 }
 
 /// Returns true for the interface with which handlers accept connections.
-pub(crate) fn is_events(interface: &InterfaceName) -> bool {
+pub fn is_events(interface: &InterfaceName) -> bool {
     interface.unversioned() == "cleave:websocket/events"
 }

@@ -1,36 +1,5 @@
 //! Minimal guests for the tests, from WebAssembly text.
 
-use std::fmt::Write as _;
-
-/// The signature of a function that returns a constant.
-pub(crate) const U32_SIGNATURE: &str = r#"(param "x" u32) (result u32)"#;
-/// The same with another parameter type.
-pub(crate) const U64_SIGNATURE: &str = r#"(param "x" u64) (result u32)"#;
-
-/// Returns a component that imports and exports a function `f` with the given signature in each interface.
-pub(crate) fn component(imports: &[(&str, &str)], exports: &[(&str, &str)]) -> Vec<u8> {
-    let mut text = String::from("(component ");
-    for (interface, signature) in imports {
-        let _ = write!(
-            text,
-            r#"(import "{interface}" (instance (export "f" (func {signature}))))"#
-        );
-    }
-    for (index, (interface, signature)) in exports.iter().enumerate() {
-        let core = if *signature == U64_SIGNATURE { "i64" } else { "i32" };
-        let _ = write!(
-            text,
-            r#"(core module $m{index} (func (export "f") (param {core}) (result i32) i32.const 7))
-            (core instance $c{index} (instantiate $m{index}))
-            (func $f{index} {signature} (canon lift (core func $c{index} "f")))
-            (instance $i{index} (export "f" (func $f{index})))
-            (export "{interface}" (instance $i{index}))"#
-        );
-    }
-    text.push(')');
-    wat::parse_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"))
-}
-
 /// Returns a component with `test:math/math@0.1.0`, whose functions compute, trap, loop, allocate memory or return
 /// `err`.
 pub(crate) fn math() -> Vec<u8> {

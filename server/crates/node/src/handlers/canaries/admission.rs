@@ -13,9 +13,9 @@ use cleave_protocol::HandlerName;
 use cleave_protocol::api::canaries::{CanarySettings, CanaryState};
 use cleave_protocol::canary::{CanaryRoute, StickyKey};
 use cleave_runtime::artifact::Artifact;
-use cleave_runtime::catalog::changes::{Changes, Contract};
-use cleave_runtime::catalog::{self, Artifacts, compat};
 use cleave_runtime::grants;
+use cleave_wiring::changes::{Changes, Contract};
+use cleave_wiring::{Artifacts, compat};
 
 use super::{Candidate, Release};
 use crate::affinity::affinity_routes;
@@ -179,7 +179,7 @@ impl Handlers {
             return Err(rejection);
         }
         artifacts.extend(newer);
-        let promoted = catalog::resolve(&artifacts, &wiring).served_by;
+        let promoted = cleave_wiring::resolve(&artifacts, &wiring).served_by;
         for (edge, provider) in promoted.iter().filter(|((importer, _), _)| importer == name) {
             let mut routes = table.resolution.interfaces.iter();
             let route = routes.find(|route| route.interface.is_compatible_with(&edge.1));

@@ -3,12 +3,12 @@
 //! Unlike `compat`, it does not ask who uses a function, so it needs no other handlers. It compares the descriptions of
 //! the API, so that one version can be that of a running node.
 
+use cleave_inspect::Docs;
 use cleave_protocol::InterfaceName;
 use cleave_protocol::api::handlers::{Export, Function, Import, ImportKind};
+use cleave_runtime::artifact::Artifact;
 
-use super::Resolution;
-use crate::artifact::Artifact;
-use crate::describe::{self, Docs};
+use super::{Resolution, describe};
 
 /// What a version offers and needs.
 #[derive(Debug, Clone, Default)]

@@ -1,14 +1,43 @@
 //! Tests of import resolution, with components from WebAssembly text.
 
+use std::fmt::Write as _;
+
+use cleave_runtime::engine::EngineKind;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
 use super::*;
-use crate::engine::EngineKind;
-use crate::tests::guests::{U32_SIGNATURE, U64_SIGNATURE, component};
 
 const CART: &str = "shop:cart/cart@0.1.0";
 const EMAIL: &str = "shop:email/email@0.1.0";
+/// The signature of a function that returns a constant.
+const U32_SIGNATURE: &str = r#"(param "x" u32) (result u32)"#;
+/// The same with another parameter type.
+const U64_SIGNATURE: &str = r#"(param "x" u64) (result u32)"#;
+
+/// Returns a component that imports and exports a function `f` with the given signature in each interface.
+fn component(imports: &[(&str, &str)], exports: &[(&str, &str)]) -> Vec<u8> {
+    let mut text = String::from("(component ");
+    for (interface, signature) in imports {
+        let _ = write!(
+            text,
+            r#"(import "{interface}" (instance (export "f" (func {signature}))))"#
+        );
+    }
+    for (index, (interface, signature)) in exports.iter().enumerate() {
+        let core = if *signature == U64_SIGNATURE { "i64" } else { "i32" };
+        let _ = write!(
+            text,
+            r#"(core module $m{index} (func (export "f") (param {core}) (result i32) i32.const 7))
+            (core instance $c{index} (instantiate $m{index}))
+            (func $f{index} {signature} (canon lift (core func $c{index} "f")))
+            (instance $i{index} (export "f" (func $f{index})))
+            (export "{interface}" (instance $i{index}))"#
+        );
+    }
+    text.push(')');
+    wat::parse_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"))
+}
 
 fn name(text: &str) -> HandlerName {
     HandlerName::parse(text).unwrap()
@@ -387,7 +416,7 @@ fn import_is_unsupported_only_if_it_is_a_platforms_and_nobody_has_it() {
     let platforms = "wasmcloud:messaging/consumer@0.2.0";
     let kinds = |handlers: &Artifacts| {
         let app = name("app");
-        let imports = crate::describe::imports(&app, &handlers[&app], &resolve(handlers, &Wiring::default()));
+        let imports = describe::imports(&app, &handlers[&app], &resolve(handlers, &Wiring::default()));
         Vec::from_iter(imports.iter().map(|import| import.kind))
     };
 
@@ -446,27 +475,13 @@ fn export_that_cannot_be_served_is_left_out_with_a_warning() {
     assert_eq!(warnings(&resolution, "other"), "");
 }
 
-#[tokio::test]
-async fn resources_between_handlers_get_the_command_that_composes_them() {
-    // Only the runtime's linker knows that the host lacks `wasi:http/handler`.
-    let harness = crate::tests::Harness::without_router();
-    let session =
-        r#"(export "session" (type $session (sub resource))) (export "open" (func (result (own $session))))"#;
-    let importing = |interface: &str| {
-        let text = format!(
-            r#"(component (import "{interface}" (instance {session}))
-                (core module $m (func (export "f"))) (core instance $c (instantiate $m))
-                (func (export "f") (canon lift (core func $c "f"))))"#
-        );
-        harness.runtime.compile(&wat::parse_str(text).unwrap()).unwrap().0
-    };
+#[test]
+fn unsupported_import_with_resources_gets_the_command_that_composes_it() {
+    let text = r#"(component (import "wasmcloud:hello/sessions" (instance
+        (export "session" (type $session (sub resource)))
+        (export "open" (func (result (own $session)))))))"#;
+    let app = artifact(&wat::parse_str(text).unwrap());
 
-    let rejection = crate::servable::check_servable(&importing("acme:auth/sessions")).unwrap_err();
-    assert!(rejection.remedy.contains("wac plug"), "{rejection}");
-    for interface in ["wasmcloud:hello/sessions", "wasi:http/handler@0.3.0"] {
-        let app = importing(interface);
-        crate::servable::check_servable(&app).unwrap();
-        let resolution = resolve(&known([("app", app)]), &Wiring::default());
-        assert!(warnings(&resolution, "app").contains("wac plug"), "{interface}");
-    }
+    let resolution = resolve(&known([("app", app)]), &Wiring::default());
+    assert!(warnings(&resolution, "app").contains("wac plug"));
 }

@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_call::rejection::Rejection;
 use cleave_protocol::{FunctionPath, HandlerName};
+use cleave_runtime::artifact::{Artifact, ImportedInterface};
 
 use super::{Artifacts, Providers, Resolution, Wiring, edge, handler_imports, resolve};
-use crate::artifact::{Artifact, ImportedInterface};
 
 /// Returns the newer versions that must not replace the deployed ones, with the reasons.
 pub fn incompatible_versions(

@@ -2,14 +2,14 @@
 //! it.
 //!
 //! Pure. Each function has its reach (routable, or local only). Each import has its kind (host, built-in, handler or
-//! types) and its provider. The resolution of imports is in `catalog`.
+//! types) and its provider.
 
-pub use cleave_inspect::Docs;
+use cleave_inspect::Docs;
 use cleave_protocol::api::handlers::{Export, Function, Import, ImportKind, MissingImport, Remotability};
 use cleave_protocol::{HandlerName, InterfaceName};
+use cleave_runtime::artifact::{Artifact, ExportedFunction, ExportedInterface};
 
-use super::artifact::{Artifact, ExportedFunction, ExportedInterface};
-use super::catalog::Resolution;
+use super::Resolution;
 
 /// Returns the exports of a handler, without the platform's own interfaces.
 pub fn exports(name: &HandlerName, artifact: &Artifact, docs: &Docs, resolution: &Resolution) -> Vec<Export> {

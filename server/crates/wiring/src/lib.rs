@@ -1,4 +1,4 @@
-//! The catalog: resolves the imports of all handlers to the handlers that export them. Pure.
+//! Resolves the imports of all handlers to the handlers that export them. Pure.
 //!
 //! A provider exports the same interface in the same semver range. An import keeps the provider that it has, see
 //! `incumbents`. A new import gets the one that lacks the fewest of its functions. A function also counts as lacking if its
@@ -12,22 +12,23 @@
 
 pub mod changes;
 pub mod compat;
+pub mod describe;
 mod incumbents;
 mod wiring;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use cleave_inspect::interfaces::{NAMES, OWN_PACKAGE};
 use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::builtin::program::is_run;
 use cleave_protocol::control::{EdgeProvider, InterfaceRoute};
 use cleave_protocol::{EdgeName, HandlerName, InterfaceName};
+use cleave_runtime::artifact::{Artifact, ImportedFunction, ImportedInterface};
+use cleave_runtime::host::unsupported::composition_warnings;
+use cleave_runtime::host::websocket::is_events;
+use cleave_runtime::message_consumer::is_consumer;
 
-use super::artifact::{Artifact, ImportedFunction, ImportedInterface, OWN_PACKAGE};
-use super::host::names::NAMES;
-use super::host::unsupported::composition_warnings;
-use super::host::websocket::is_events;
-use super::message_consumer::is_consumer;
 pub use incumbents::Incumbents;
 pub use wiring::Wiring;
 
