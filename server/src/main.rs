@@ -1,4 +1,10 @@
 //! The binary `cleave`: sets process limits, starts logging to standard error and runs the command line.
+//!
+//! To see how:
+//! - a command finds its node: `cli/client/node_choice.rs`, from the list in `node/src/running_nodes.rs`.
+//! - a load test chooses its requests: `cli/load/requests.rs`.
+//! - a split is rehearsed: `cli/record/rehearsal.rs`, then `server/tracers/node/rehearsal.cjs` and
+//!   `load/src/reports/rehearsal.rs`.
 
 mod cli;
 mod log_filter;

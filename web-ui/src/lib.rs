@@ -5,6 +5,12 @@
 //!
 //! Reading order: `route`, then `app.rs` (shell), `app/live.rs` (data), `app/pages/`.
 //! The UI uses only public APIs, so scripts can read and do the same.
+//!
+//! To see how:
+//! - a lab becomes a picture: `examples/labs/lab/src/journal.rs` logs each step, and `labs/film.rs` and `labs/scene.rs`
+//!   read these lines.
+//! - tabs share one event stream: `web-ui/events.js`.
+//! - pages survive translation: `web-ui/text.js`.
 
 #![forbid(unsafe_code)]
 

@@ -11,6 +11,8 @@
 
 #[path = "tidy/crates.rs"]
 mod crates;
+#[path = "tidy/paths.rs"]
+mod paths;
 #[path = "tidy/rules.rs"]
 mod rules;
 #[path = "tidy/source.rs"]
@@ -66,6 +68,7 @@ fn repository_follows_the_rules() {
     }
     rules::check_examples(&tree, &mut report);
     crates::check(&tree, &mut report);
+    paths::check(&tree, &mut report);
     for note in &report.notes {
         println!("note: {note}");
     }

@@ -3,6 +3,11 @@
 //! The `engine` replays traced requests with other costs for some calls. These costs come from the measured stages of
 //! `handlers`, or from the spans of other `systems`. All that is not measured stands in `assumptions`. `advice` judges
 //! each split by rules. `headline` and `document` put the result into words.
+//!
+//! To see how:
+//! - a call gets its cost: `handlers/estimate.rs` for handlers, `systems/prices.rs` for other systems.
+//! - a recording is read: `systems/recorded.rs`; `systems/workload/marks.rs` finds what crosses a boundary.
+//! - the nearest split is found: `advice/distance.rs`.
 
 mod advice;
 mod assumptions;

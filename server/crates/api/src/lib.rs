@@ -3,8 +3,8 @@
 //! Invariants:
 //! - Every request has a limit in size and time. Connections are those of `cleave-ingress`.
 //! - Only [`ApiError`] chooses the status of a failure.
-//! - Requests to the UI's port come from the node's owner or from a token's holder (`access_guard`), and from Cleave's own pages or
-//!   from programs (`request_guard`). Only health checks are open to everyone.
+//! - Requests to the UI's port come from the node's owner or from a token's holder (`access_guard`, [`access`]), and from
+//!   Cleave's own pages or from programs (`request_guard`). Only health checks are open to everyone.
 //! - On shutdown, requests in progress finish within a time limit, and event streams end at once.
 //! - The CPU time of this listener is not the application's (`cleave_common::api_cpu`), except for calls of handlers.
 //! - [`load_tests`]: one test runs at a time, and its target is always this node's ingress.
@@ -12,6 +12,11 @@
 //!
 //! [`Context`] has the stores and the router. For everything else the API asks [`HomeApi`], which the node
 //! implements.
+//!
+//! To see how:
+//! - the owner needs no token: `access_guard/owner.rs`.
+//! - a node proposes requests for a load test: `recent_requests.rs`, then `api/proposals.rs`; `trace_effects.rs` says
+//!   which may be repeated.
 
 pub mod access;
 mod access_guard;

@@ -12,6 +12,12 @@
 //!   attempt never waits for another one that waits for it.
 //! - [`state`]: each handler has its own key space. A version is never used twice. A read sees every acknowledged write,
 //!   and no write before its commit.
+//!
+//! To see how:
+//! - an attempt and its effects are stored together: `queue/commit.rs`, then `queue/sqlite/writer/commit.rs` or
+//!   `queue-engines/src/postgres/home/writer.rs`.
+//! - a message is retried: `queue/consumer/attempt.rs`, then `queue-engines/src/backoff.rs`.
+//! - a queue moves to another engine: `queue/moves/start.rs`, then `queue/moves/copier.rs`.
 
 pub mod queue;
 pub mod state;

@@ -6,6 +6,10 @@
 //!
 //! `cleave_common::toml_document` reads keys and reports unknown ones. `sections` and the files for single sections have the
 //! keys. `listeners` reads addresses and certificates, and `quantity` reads durations, sizes and rates.
+//!
+//! To see how:
+//! - a handler gets new grants: `node/src/handlers/section.rs`, then `reload.rs`.
+//! - a temporary node or a restored copy is kept from other systems: `isolation.rs`.
 
 mod cluster;
 mod databases;

@@ -6,6 +6,11 @@
 //! - A public function whose guard or filled parameters do not fit answers nobody.
 //! - Conversion takes time and memory in proportion to the bytes, and its depth has a limit.
 //!
+//! To see how:
+//! - a handler calls a gRPC service: `service.rs`, then `channel.rs`; `metadata.rs` has its credentials.
+//! - a function survives changes of a `.proto` file: `history/choice.rs` finds its schema, and `binding/changes.rs`
+//!   compares the numbers.
+//!
 //! Not here: the listener (`cleave-ingress`), and the keys of `cleave.toml` (`cleave-node`).
 
 pub mod access;

@@ -6,6 +6,11 @@
 //! - On shutdown, requests in progress finish within a time limit.
 //! - [`https`]: unusable files never replace a certificate that works.
 //!
+//! To see how:
+//! - a WebSocket connection is served: `ingress/upgrade.rs`, then `websocket/session.rs`.
+//! - a guard is asked: `ingress/guard.rs`; the rules are in `grpc/src/access.rs`.
+//! - a load test calls a function that is not public: `ingress/functions/call_tokens.rs`.
+//!
 //! Not here: the API (`cleave-api`).
 
 pub mod blocking;

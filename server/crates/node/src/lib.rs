@@ -11,6 +11,19 @@
 //! - The key of a cluster is never in a database without encryption.
 //! - A temporary node and a restored copy reach only what `--allow` names, and no node deletes a file of the user.
 //! - No key, handler or state is replaced by that of another node without a copy.
+//!
+//! To see how:
+//! - several files are deployed in one step: `handlers/upload.rs`, then `file_swap.rs`.
+//! - a file gets the name of a handler: `protocol/src/name/file_name.rs`; `handler_files.rs` if two files have the same.
+//! - a database migrates: `databases/migrations.rs` has the rule, and `handler-sql/src/migrations/plan.rs` chooses the
+//!   files.
+//! - an edge policy reaches the nodes: `config/src/policies.rs`, then `policies/resolve.rs`.
+//! - a canary starts and ends: `home/api_backend/canaries.rs`.
+//! - a process starts on another machine: `cluster/machines/process.rs` on the home node, `agent/processes.rs` on the
+//!   machine.
+//! - a node takes over from the home node: `home/failover.rs`, then `queue-engines/src/postgres/home.rs`.
+//! - a lost store is noticed: `stores/monitor.rs`, then `stores/registry.rs`.
+//! - a copy of a node is recognized: `origin.rs` and `cluster/copies.rs`.
 
 mod access_control;
 mod affinity;

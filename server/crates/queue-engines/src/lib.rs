@@ -6,6 +6,9 @@
 //!
 //! Public functions that connect to a server, or that are rarely called, return boxed futures. The body of an `async fn`
 //! would be compiled again in each crate that awaits it, together with the client of the server.
+//!
+//! To see how:
+//! - NATS and ZooKeeper keep queues: `records.rs`; each implements the steps of `records/server.rs`.
 
 mod address;
 mod backoff;

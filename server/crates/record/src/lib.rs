@@ -7,6 +7,9 @@
 //! - A recording replaces the earlier one only when it is complete.
 //! - Nothing here prints. Notices go to a [`Say`].
 //!
+//! To see how:
+//! - the modules are chosen: `load/predict/src/systems/survey.rs`, then `modules/parts.rs` and `modules/features.rs`.
+//!
 //! Not here: the tracers (`server/tracers`), and the estimates and verdicts (`cleave-load-predict`).
 
 pub mod baseline;

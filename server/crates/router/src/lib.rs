@@ -11,6 +11,10 @@
 //!   of its edge (`edge_policy.rs`) repeats other calls, if they are idempotent.
 //! - An unsampled call to a handler with one replica reads the clock twice, at its start and at its end.
 //! - Counting a call takes no lock. Counters only grow, also when a child restarts or ends.
+//!
+//! To see how:
+//! - a call is counted: `open_call.rs`, then `edges/counters.rs`.
+//! - an unsampled call keeps its span: `keeps_span` in `edges/counters.rs`.
 
 mod attempt;
 mod bound_route;

@@ -10,6 +10,17 @@
 //! - A compilation runs in a process of its own, with limits of memory and time, and ends when nobody waits for it.
 //! - No other crate uses wasmtime.
 //!
+//! To see how:
+//! - a call gets an instance: `pool.rs`; `start_gate.rs` if the start is slow, as in Python.
+//! - an instance is replaced: `check_leaks` in `instance.rs`, then `memory_limiter.rs`.
+//! - a component gets a new instance for each call: `inspect/src/platforms.rs` and `inspect/src/marks.rs`, then `policy`
+//!   in `artifact.rs`.
+//! - a handler calls another one: `imports.rs`; by HTTP, `host/outgoing_http/to_handler.rs`.
+//! - a handler gets its files: `files.rs` for the folders in a component, `host/filesystem.rs` for their use.
+//! - the instances of the parts of a file stay together: `parts.rs`; between processes, `node/src/nodes/file_owners.rs`.
+//! - a span gets a stack, a profile and the spans of the guest: `failure.rs`, `span_details.rs` and `host/otel.rs`.
+//! - the compiler and the parsers are limited: `job.rs`; the budgets are in `engine.rs` and `node/src/screening.rs`.
+//!
 //! Not here: reading the WIT of a file (`cleave-inspect`), the providers of imports (`cleave-wiring`), routing between
 //! nodes (`cleave-router`), and the choice of files to deploy (`cleave-node`).
 

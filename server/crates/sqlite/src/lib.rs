@@ -12,7 +12,7 @@
 //! - Readers and migrations use sqlx, the writer uses rusqlite. Only the documented interface of SQLite is used.
 //! - Readers never wait for the writer. [`Health`] reports if writes succeed.
 //!
-//! Not here: statements about the tables of a store. They are in the `store.rs` of each store.
+//! Not here: statements about the tables of a store. They are in the module `store` of each.
 
 mod connection;
 pub mod drivers;

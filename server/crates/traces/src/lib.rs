@@ -10,6 +10,10 @@
 //! - The size of an answer does not grow with the trace.
 //! - Every log line is stored, whether its call is sampled or not. Only the size of all lines is limited, not their age.
 //!
+//! To see how:
+//! - a search is counted and kept current: `query/scan.rs`, then `view/search_result.rs`.
+//! - an open page reads only new traces: `view/analysis_cache.rs`.
+//!
 //! Not here: head sampling and the recording of spans (`cleave-call`), counters of all calls (`cleave-router`), and the
 //! formats of other systems (`cleave-spans`).
 

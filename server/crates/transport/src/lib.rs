@@ -9,6 +9,11 @@
 //! - Calls to a silent peer fail with `Unreachable` after the idle timeout, or at once through
 //!   [`PeerTransport::peer_down`].
 //!
+//! To see how:
+//! - a call reaches another node: `client.rs`, then `incoming_call.rs`; `call_loop.rs` chooses its task.
+//! - a packet is read and written: `driver.rs`, then `udp.rs`.
+//! - a frozen peer is noticed: `liveness.rs`; in a cluster, `quic_config.rs`.
+//!
 //! Not here: starting nodes and choosing targets. `docs/internals/wire-protocol.md` describes the bytes.
 
 mod body_frames;
