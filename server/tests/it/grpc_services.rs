@@ -460,6 +460,41 @@ fn service_without_a_file_is_found_by_reflection() {
 }
 
 #[test]
+fn reflection_follows_a_server_that_returns_with_another_encoding() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("currency.proto");
+    let write_file = |units: &str| {
+        let text = format!(
+            "syntax = 'proto3'; package bank; service Currency {{ rpc Convert(Order) returns (Money); }}
+            message Money {{ string currency = 1; {units} units = 2; int32 nanos = 3; }}
+            message Order {{ Money amount = 1; string to = 2; }}"
+        );
+        std::fs::write(&file, text).unwrap();
+    };
+    write_file("int64");
+    let mut server = Home::with(&["currency"])
+        .more_rules(&format!("[public.'{CURRENCY}']\nproto = {file:?}\n"))
+        .start();
+
+    let address = server.ingress.address();
+    let rules = format!("[service.rates]\naddress = 'http://{address}'\ninterface = '{CURRENCY}'\n");
+    let home = Home::with(&["currency"])
+        .more_rules(&rules)
+        .beside(&server)
+        .start();
+    let result = |home: &Home| convert(home, "USD").expect::<Value>()["result"].clone();
+    assert_eq!(result(&home), result(&server));
+
+    server.kill();
+    write_file("sint64");
+    // Otherwise the server itself would refuse the change.
+    std::fs::remove_file(server.data().join("public-bindings.json")).unwrap();
+    server.restart_on_same_ports();
+    server.wait_serving("currency");
+    assert_eq!(result(&home), result(&server));
+}
+
+#[test]
 fn check_says_which_functions_cannot_be_bound() {
     let server = Server::new();
     let config = server.folder.path().join("cleave.toml");

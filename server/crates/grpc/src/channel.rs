@@ -5,6 +5,7 @@
 
 use std::error::Error;
 use std::str::FromStr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
@@ -125,6 +126,8 @@ pub struct Channel {
     sender: Mutex<Option<Sender>>,
     /// The start of the first call since the last answer.
     silent_since: Mutex<Option<Instant>>,
+    /// The number of connections so far.
+    connections: AtomicU64,
     /// Locked by the call that connects.
     connecting: tokio::sync::Mutex<()>,
 }
@@ -137,6 +140,7 @@ impl Channel {
             tls,
             sender: Mutex::default(),
             silent_since: Mutex::default(),
+            connections: AtomicU64::default(),
             connecting: tokio::sync::Mutex::default(),
         }
     }
@@ -186,6 +190,12 @@ impl Channel {
         outcome.unwrap_or_else(|_| Err(stage.timeout()))
     }
 
+    /// Returns the number of the connection that the next call would use, or `None` if it needs a new one.
+    pub(crate) fn connection_number(&self) -> Option<u64> {
+        self.open_sender()
+            .map(|_| self.connections.load(Ordering::Relaxed))
+    }
+
     fn open_sender(&self) -> Option<Sender> {
         let is_silent = self
             .silent_since
@@ -228,6 +238,7 @@ impl Channel {
             .await?;
         // It ends when the channel and its calls have dropped their senders.
         Tasks::new().spawn("grpc-connection", connection);
+        self.connections.fetch_add(1, Ordering::Relaxed);
         *self.sender.lock() = Some(sender.clone());
         *self.silent_since.lock() = None;
         Ok(sender)

@@ -134,6 +134,8 @@ pub struct Service {
     descriptor: RwLock<Result<Current, InvalidInput>>,
     /// The time of the last reflection that the server answered. Locked during one.
     reflected: tokio::sync::Mutex<Option<Instant>>,
+    /// The number of the connection over which the descriptors came.
+    reflected_connection: RwLock<Option<u64>>,
     bindings: RwLock<HashMap<BindingKey, Arc<Method>>>,
 }
 
@@ -161,6 +163,7 @@ impl Service {
             callers,
             descriptor: RwLock::new(descriptor),
             reflected: tokio::sync::Mutex::default(),
+            reflected_connection: RwLock::default(),
             bindings: RwLock::default(),
         })
     }
@@ -301,14 +304,27 @@ impl Service {
         )
     }
 
-    /// Loads the descriptors from the server, unless they are from a file or younger than `age_min`.
+    /// Returns true if the descriptors are not from the present connection. A new one can lead to a server with another
+    /// schema, and the bytes of a value do not always show that its type has changed.
+    fn needs_reflection(&self) -> bool {
+        let connection = || {
+            self.client
+                .get()
+                .and_then(|(channel, _)| channel.connection_number())
+        };
+        self.uses_reflection()
+            && connection().is_none_or(|number| Some(number) != *self.reflected_connection.read())
+    }
+
+    /// Loads the descriptors from the server, unless they are from a file, or from the present connection and younger
+    /// than `age_min`.
     pub async fn reflect(&self, age_min: Duration, deadline: Instant) -> Result<(), Failure> {
         if !self.uses_reflection() {
             return Ok(());
         }
         let locked = tokio::time::timeout_at(deadline.into(), self.reflected.lock()).await;
         let mut reflected = locked.map_err(|_| Stage::Unsent.timeout())?;
-        if reflected.is_some_and(|at| at.elapsed() < age_min) {
+        if reflected.is_some_and(|at| at.elapsed() < age_min) && !self.needs_reflection() {
             return Ok(());
         }
         let service = self.settings.service.as_deref();
@@ -325,9 +341,17 @@ impl Service {
             Stage::Unsent.failure(status.code(), reason)
         })?;
         let before = std::mem::replace(&mut *descriptor, settings.current(&pool));
-        if before.as_ref().map(|one| &one.schema) != descriptor.as_ref().map(|one| &one.schema) {
+        let has_changed =
+            before.as_ref().map(|one| &one.schema) != descriptor.as_ref().map(|one| &one.schema);
+        drop(descriptor);
+
+        if has_changed {
+            // With this lock, no call is about to add a binding for the former schema.
+            let _history = self.history.write();
+            self.bindings.write().clear();
             self.schema_changed.notify_one();
         }
+        *self.reflected_connection.write() = channel.connection_number();
         *reflected = Some(Instant::now());
         Ok(())
     }
@@ -371,6 +395,11 @@ impl Service {
     }
 
     async fn call(&self, call: Call) -> Result<Reply, CallError> {
+        if self.needs_reflection() {
+            let reflected = Box::pin(self.reflect(Duration::MAX, call.deadline)).await;
+            reflected.map_err(|failure| self.failed(&call, &failure).unsent())?;
+        }
+
         let method = match self.known_binding(&call) {
             Some(method) => method,
             None => Box::pin(self.add_binding(&call)).await?,

@@ -170,6 +170,15 @@ impl Value {
 }
 
 impl Integer {
+    const BOOL: Self = Self {
+        bits: 1,
+        is_signed: false,
+    };
+    const INT_32: Self = Self {
+        bits: 32,
+        is_signed: true,
+    };
+
     fn check(self, value: i128) -> Result<i128, Error> {
         let (min, max) = if self.is_signed {
             (-1 << (self.bits - 1), (1 << (self.bits - 1)) - 1)

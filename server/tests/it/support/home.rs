@@ -339,10 +339,10 @@ impl Home {
         self.restart_with(&[]);
     }
 
-    /// Starts again at the same addresses, so that an open page can reconnect.
+    /// Starts again at the same addresses, so that clients can reconnect.
     pub(crate) fn restart_on_same_ports(&mut self) {
-        let address = self.api.address().to_string();
-        self.restart_with(&["--ui".to_owned(), address]);
+        let addresses = ["--ui", self.api.address(), "--ingress", self.ingress.address()];
+        self.restart_with(&addresses.map(str::to_owned));
     }
 
     fn restart_with(&mut self, more: &[String]) {

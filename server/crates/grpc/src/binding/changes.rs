@@ -2,7 +2,7 @@
 //!
 //! It accepts what protobuf's guide "Updating a message type" calls safe or compatible. No value gets another number or
 //! meaning. Only integers follow the later type, so that one which does not fit fails instead of being cut.
-//! They also follow to another encoding, with a warning.
+//! They follow a service to another encoding too. The clients of a public function would not, so it cannot change one.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -24,6 +24,8 @@ const REMEDY: &str = "build the handler with the WIT that `cleave wit` writes no
 pub(crate) struct Changes {
     /// The first change that is not compatible.
     pub(crate) conflict: Option<InvalidInput>,
+    /// The first change after which the values of earlier clients would be read as other ones.
+    pub(crate) misreading: Option<InvalidInput>,
     /// True if `rename` gives a value to a new field.
     pub(crate) is_overruled: bool,
     /// True if a field still exists, but another one has its former name.
@@ -136,11 +138,13 @@ impl Comparison<'_> {
             (Value::Integer(_, encoding), _) => {
                 let Some(now) = field.encoding() else { return false };
                 if !encoding.is_compatible_with(now) {
-                    self.changes.notes.push(format!(
-                        "{field} now has the type `{}`, which is encoded in another way; a peer with the former schema \
-                         gets wrong values",
-                        field.type_text()
-                    ));
+                    self.changes.misreading.get_or_insert_with(|| {
+                        invalid!(
+                            "{field} now has the type `{}`, which is encoded in another way, so existing clients would \
+                             get wrong values; restore the former type, or give the field a new number",
+                            field.type_text()
+                        )
+                    });
                 }
                 *encoding = now;
                 true

@@ -28,7 +28,7 @@ pub(super) struct Choice<'c> {
 pub(super) struct Candidate {
     pub(super) schema: Arc<Schema>,
     pub(super) binding: Binding,
-    /// The reason why the current service would misread its values.
+    /// The reason why the other side would misread its values.
     conflict: Option<InvalidInput>,
     /// True if the current names would move a value away from a field that still exists.
     has_moved_name: bool,
@@ -148,11 +148,12 @@ impl<'c> Choice<'c> {
         };
         let changes = binding.follow(&self.method, &self.rules, &newer_rules, side);
         let is_void = changes.is_overruled || side == Side::Server && changes.conflict.is_some();
+        let misreading = changes.misreading.filter(|_| side == Side::Server);
         binding.bind_details(&self.method, self.function.ty, &self.current.rules, side);
         (!is_void).then(|| Candidate {
             schema: Arc::clone(schema),
             binding,
-            conflict: changes.conflict,
+            conflict: changes.conflict.or(misreading),
             has_moved_name: changes.has_moved_name,
         })
     }

@@ -14,6 +14,8 @@ use super::{
     VARINT, Value,
 };
 
+pub(super) const OTHER_TYPE: &str = "the value has another type; both sides need the same `.proto` file";
+
 /// One occurrence of a field.
 #[derive(Clone, Copy)]
 pub(super) struct Record<'b> {
@@ -145,7 +147,9 @@ impl Decoder<'_> {
         let mut reader = Reader::new(bytes);
         let text = || str::from_utf8(bytes).map_err(|_| Error::new("the text is not UTF-8"));
         match value {
-            Value::Bool => self.out.push(u8::from(reader.leb()? != 0)),
+            Value::Bool => self
+                .out
+                .push(read_integer(Encoding::Varint(Integer::BOOL), &mut reader)? as u8),
             Value::Integer(integer, encoding) => {
                 match (integer.check(read_integer(*encoding, &mut reader)?)?, *integer) {
                     (value, Integer { bits: 8, .. }) => self.out.push(value as u8),
@@ -166,7 +170,11 @@ impl Decoder<'_> {
                 other,
                 unset,
             } => {
-                let number = if bytes.is_empty() { *unset } else { reader.leb()? as i32 };
+                let number = if bytes.is_empty() {
+                    *unset
+                } else {
+                    read_integer(Encoding::Varint(Integer::INT_32), &mut reader)? as i32
+                };
                 let case = numbers.iter().position(|known| *known == Some(number)).or(*other);
                 let unknown = || {
                     Error::new(format!(
@@ -187,25 +195,23 @@ impl Decoder<'_> {
     }
 }
 
-/// Reads an integer. Like protobuf libraries, it drops the bits that the field's own type does not have.
+/// Reads an integer. Protobuf libraries drop the bits that the field's type does not have, which gives another number.
 fn read_integer(encoding: Encoding, reader: &mut Reader<'_>) -> Result<i128, Error> {
-    let (bits, integer) = match encoding {
-        Encoding::Varint(integer) => (reader.leb()?, integer),
-        Encoding::ZigZag(integer) => {
-            let bits = reader.leb()? & u64::MAX >> (64 - integer.bits);
-            (bits >> 1 ^ (bits & 1).wrapping_neg(), integer)
+    let (bits, range) = match encoding {
+        Encoding::Varint(range) => (reader.leb()?, range),
+        Encoding::ZigZag(range) => {
+            let bits = reader.leb()?;
+            (bits >> 1 ^ (bits & 1).wrapping_neg(), range)
         }
-        Encoding::Fixed(integer @ Integer { bits: 32, .. }) => {
-            (u32::from_le_bytes(reader.array()?).into(), integer)
+        Encoding::Fixed(range @ Integer::INT_32) => (i32::from_le_bytes(reader.array()?) as u64, range),
+        Encoding::Fixed(range @ Integer { bits: 32, .. }) => {
+            (u32::from_le_bytes(reader.array()?).into(), range)
         }
-        Encoding::Fixed(integer) => (u64::from_le_bytes(reader.array()?), integer),
+        Encoding::Fixed(range) => (u64::from_le_bytes(reader.array()?), range),
     };
-    Ok(match (integer.bits, integer.is_signed) {
-        (32, true) => (bits as i32).into(),
-        (32, false) => (bits as u32).into(),
-        (_, true) => (bits as i64).into(),
-        (_, false) => bits.into(),
-    })
+
+    let value = if range.is_signed { (bits as i64).into() } else { bits.into() };
+    range.check(value).map_err(|_| Error::new(OTHER_TYPE))
 }
 
 /// Visits the elements of a repeated field. Numbers can be packed or not, whatever the descriptor says.
@@ -257,9 +263,7 @@ fn check_wire_type(record: Record<'_>, value: &Value) -> Result<(), Error> {
     if record.wire_type == value.wire_type() {
         return Ok(());
     }
-    Err(Error::new(
-        "the value has another type; both sides need the same `.proto` file",
-    ))
+    Err(Error::new(OTHER_TYPE))
 }
 
 /// Reads a field. A group, which no plan has, is skipped as a whole.

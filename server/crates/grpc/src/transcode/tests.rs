@@ -10,6 +10,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
+use super::decode::OTHER_TYPE;
 use crate::generate::{self, Changes};
 use crate::{Binding, Rules, Side, proto_file};
 use random_types::{any_field, any_fields, any_type, interface, members};
@@ -78,8 +79,14 @@ fn random_types_convert_like_prost_reflect() {
 }
 
 /// Checks that a message has the same arguments as its normal form. Returns true if both sides accept it.
+/// An integer that is too large for its field has no such form: `prost-reflect` cuts it.
 fn agrees(binding: &Binding, descriptor: &MessageDescriptor, message: &[u8], seed: u64) -> bool {
-    let own = binding.decode_request(message).ok();
+    let own = binding.decode_request(message);
+    if own.as_ref().is_err_and(|error| error.reason == OTHER_TYPE) {
+        return false;
+    }
+
+    let own = own.ok();
     let Ok(parsed) = DynamicMessage::decode(descriptor.clone(), message) else {
         return false;
     };

@@ -38,8 +38,17 @@ fn bind(service: &ServiceDescriptor, ty: &FunctionType, side: Side) -> Binding {
     Binding::new(service, "run", ty, &Rules::default(), side).unwrap_or_else(|reason| panic!("{reason}"))
 }
 
-/// Binds a function to `new` after it was bound to `old`.
 fn bind_again(old: &ServiceDescriptor, new: &ServiceDescriptor, ty: &FunctionType, side: Side) -> Binding {
+    try_bind_again(old, new, ty, side).unwrap_or_else(|reason| panic!("{reason}"))
+}
+
+/// Binds a function to `new` after it was bound to `old`.
+fn try_bind_again(
+    old: &ServiceDescriptor,
+    new: &ServiceDescriptor,
+    ty: &FunctionType,
+    side: Side,
+) -> Result<Binding, cleave_protocol::InvalidInput> {
     let [old, new] = [old, new].map(|service| Current::new(service.clone(), &Rules::default(), side));
     let handler = &"shop".parse().expect("a valid name");
     let function = Function {
@@ -50,9 +59,8 @@ fn bind_again(old: &ServiceDescriptor, new: &ServiceDescriptor, ty: &FunctionTyp
     };
     let mut history = History::default();
     history.remember(&old, &[function]);
-    history
-        .bind(&new, function)
-        .unwrap_or_else(|reason| panic!("{reason}"))
+    history.remember(&new, &[function]);
+    history.bind(&new, function)
 }
 
 fn message(service: &ServiceDescriptor, fields: &Value) -> DynamicMessage {
@@ -133,6 +141,53 @@ fn every_compatible_change_keeps_the_values_in_both_directions() {
         client.encode_request(&args, &mut request).unwrap();
         server.encode_response(&result, &mut response).unwrap();
         assert_eq!([&request, &response], [&sent; 2], "{after}");
+    }
+}
+
+#[test]
+fn integer_of_a_changed_type_is_refused_if_it_does_not_fit() {
+    for (before, after, value) in [
+        ("int32", "int64", (1_i64 << 32) + 5),
+        ("int32", "uint32", 3_000_000_000),
+        ("uint32", "int32", -5),
+        ("sint32", "sint64", 1 << 40),
+        ("bool", "int32", 2),
+        ("Size", "int64", (1 << 32) + 7),
+    ] {
+        let [old, new] = [before, after].map(|ty| service(&format!("{ty} a = 1;")));
+        let ty = written_type(&old);
+        let sent = message(&new, &json!({ "a": value })).encode_to_vec();
+
+        // Before and after Cleave has read the new schema.
+        for client in [
+            bind(&old, &ty, Side::Client),
+            bind_again(&old, &new, &ty, Side::Client),
+        ] {
+            let read = client.decode_response(&sent);
+            assert!(read.is_err(), "{before} to {after}: {read:?}");
+        }
+    }
+}
+
+#[test]
+fn other_encoding_of_an_integer_is_followed_by_a_client_and_refused_by_a_server() {
+    let old = service("int32 a = 1;");
+    let ty = written_type(&old);
+    for encoding in ["sint32", "sfixed32"] {
+        let new = service(&format!("{encoding} a = 1;"));
+        let sent = message(&new, &json!({ "a": -4 })).encode_to_vec();
+        let client = bind_again(&old, &new, &ty, Side::Client);
+        let result = json::decode_result(&ty, &client.decode_response(&sent).unwrap()).unwrap();
+        assert_eq!(result["ok"]["a"], -4);
+
+        let refusal = try_bind_again(&old, &new, &ty, Side::Server)
+            .map(drop)
+            .unwrap_err();
+        assert!(
+            refusal.reason.contains("give the field a new number"),
+            "{refusal}"
+        );
+        bind_again(&old, &service(&format!("{encoding} a = 2;")), &ty, Side::Server);
     }
 }
 
