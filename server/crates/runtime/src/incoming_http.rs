@@ -40,7 +40,9 @@ pub(super) struct Abandoned;
 
 /// The guest has returned without a complete response.
 #[derive(Debug, thiserror::Error)]
-#[error("it returned without a response, or with an incomplete body")]
+#[error(
+    "it returned without a response, or with an incomplete body; set the response, and call `outgoing-body.finish`"
+)]
 pub(super) struct Unanswered;
 
 /// What the guest answers through `response-outparam.set`.
