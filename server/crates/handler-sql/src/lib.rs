@@ -6,6 +6,8 @@
 //! - A connection returns to its pool only as it was when it was new. If that is not certain, it is closed, which also
 //!   rolls back its transaction.
 //! - Dropping the future of a statement ends the statement.
+//! - A change of rows is committed only when its whole result has arrived. The error of a statement that may have taken
+//!   effect says so.
 //! - `COMMIT` succeeds only if the transaction was committed.
 //! - A session that has lost its transaction runs no further statement before `ROLLBACK`.
 //! - A statement reaches only its own database, and its result has a limit.
@@ -70,6 +72,14 @@ impl Error {
     /// Creates the error of a database that cannot be used, without a known remedy.
     pub fn misconfigured(reason: String) -> Self {
         Self::Misconfigured(reason.into())
+    }
+
+    /// Returns true if the connection is lost, or would get the rest of a result. Closing it rolls back.
+    fn ends_connection(&self) -> bool {
+        matches!(
+            self,
+            Self::Unreachable(_) | Self::TooLarge(_) | Self::Unsupported(_)
+        )
     }
 }
 

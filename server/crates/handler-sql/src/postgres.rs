@@ -104,7 +104,7 @@ impl PostgresConnection {
         statement: &Statement,
         parameters: &[Value],
     ) -> Result<Rows, Error> {
-        let mut outcome = self.fetch(settings, statement, parameters).await;
+        let mut outcome = self.run(settings, statement, parameters).await;
         // A migration may have changed the types of a prepared statement.
         let is_unsent = matches!(outcome, Err(Error::Parameter(_)));
         let is_outdated = |code: &str| code == OUTDATED_STATEMENT || OUTDATED_PARAMETERS.contains(&code);
@@ -114,7 +114,7 @@ impl PostgresConnection {
             // An error of the server has ended a transaction, which only the handler can repeat. A procedure may have
             // committed a part of its work.
             if is_unsent || (!self.is_in_transaction && !statement.runs_procedure) {
-                outcome = Box::pin(self.fetch(settings, statement, parameters)).await;
+                outcome = Box::pin(self.run(settings, statement, parameters)).await;
             }
         }
         self.has_failed |=
@@ -142,6 +142,36 @@ impl PostgresConnection {
             })));
         }
         Ok(())
+    }
+
+    /// Runs a statement, and a change of rows in a transaction. Otherwise the server would commit it although its result
+    /// cannot be read, or its caller has just given up.
+    async fn run(
+        &mut self,
+        settings: &DatabaseSettings,
+        statement: &Statement,
+        parameters: &[Value],
+    ) -> Result<Rows, Error> {
+        let needs_transaction = statement.changes_rows() && !self.is_in_transaction;
+        let failed = |error| explain(settings, &error);
+        if needs_transaction {
+            store::begin(&mut self.driver).await.map_err(failed)?;
+        }
+
+        let outcome = self.fetch(settings, statement, parameters).await;
+        if !needs_transaction {
+            return outcome.map_err(with_unknown_effect);
+        }
+
+        match &outcome {
+            Ok(_) => {
+                let committed = store::commit(&mut self.driver).await;
+                committed.map_err(|error| with_unknown_effect(failed(error)))?;
+            }
+            Err(error) if error.ends_connection() => {}
+            Err(_) => store::roll_back(&mut self.driver).await.map_err(failed)?,
+        }
+        outcome
     }
 
     async fn fetch(
@@ -193,6 +223,18 @@ impl PostgresConnection {
             last_insert_id: 0,
         })
     }
+}
+
+/// Completes an error that is not the server's answer, and so does not tell what the server has done.
+fn with_unknown_effect(mut error: Error) -> Error {
+    if let Error::Unreachable(reason)
+    | Error::TooLarge(reason)
+    | Error::Unsupported(reason)
+    | Error::Conversion(reason) = &mut error
+    {
+        reason.push_str("; the statement may have taken effect");
+    }
+    error
 }
 
 fn column(column: &PgColumn) -> Column {

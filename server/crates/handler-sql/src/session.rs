@@ -52,8 +52,7 @@ impl Session {
         let is_in_transaction = lease.connection.is_in_transaction();
         match &outcome {
             Err(Error::Unreachable(_)) => self.database.report_lost_connection(),
-            // The database would send the rest of the result.
-            Err(Error::TooLarge(_) | Error::Unsupported(_)) => {}
+            Err(error) if error.ends_connection() => {}
             // SQLite rolls back after some errors, such as a full file.
             Err(_) if self.is_in_transaction && !is_in_transaction && !statement.ends_transaction() => {}
             _ => (self.is_in_transaction, self.lease) = (is_in_transaction, Some(lease)),

@@ -132,7 +132,14 @@ impl OpenFile {
         let mut limit = ResultLimit::new(settings);
         let mut run = |prepared: &mut rusqlite::Statement<'_>| {
             check_parameter_count(prepared.parameter_count(), parameters.len())?;
-            fetch(prepared, parameters, &mut result, &mut limit, settings)?;
+            fetch(
+                prepared,
+                parameters,
+                &mut result,
+                &mut limit,
+                settings,
+                &self.is_dropped,
+            )?;
             if !prepared.readonly() {
                 result.changes = self.driver.changes();
             }
@@ -161,6 +168,7 @@ fn fetch(
     result: &mut Rows,
     limit: &mut ResultLimit<'_>,
     settings: &DatabaseSettings,
+    is_dropped: &guard::Flag,
 ) -> Result<(), Error> {
     let failed = |error| explain(settings, &error);
     for (value, number) in parameters.iter().zip(1_usize..) {
@@ -182,7 +190,9 @@ fn fetch(
             let value = read(row.get_ref(index).map_err(failed)?);
             limit.add(value.size()).map(|()| value)
         });
-        rows.push(values.collect::<Result<_, _>>()?);
+        // SQLite would commit the changes of the statement when its cursor is closed.
+        let values: Result<_, _> = values.collect();
+        rows.push(values.inspect_err(|_| guard::give_up(is_dropped))?);
     }
     drop(cursor);
     // Only now, because SQLite prepares a statement again when it finds that its tables have changed.

@@ -114,7 +114,7 @@ impl<'s> ResultLimit<'s> {
     pub(crate) fn add(&mut self, bytes: u64) -> Result<(), Error> {
         self.bytes += VALUE_OVERHEAD_BYTES + bytes;
         if self.bytes > self.settings.result_bytes_max {
-            return Err(self.exceeded("the result of a statement, whose changes may have been made,"));
+            return Err(self.exceeded("the result of a statement"));
         }
         Ok(())
     }

@@ -26,6 +26,8 @@ pub const MIGRATIONS_TABLE: &str = "_sqlx_migrations";
 const DATA_WORDS: [&str; 8] = [
     "SELECT", "INSERT", "UPDATE", "DELETE", "REPLACE", "MERGE", "WITH", "VALUES",
 ];
+/// Words with which such a statement changes rows in Postgres.
+const CHANGE_WORDS: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "MERGE"];
 const BEGIN_WORDS: [&str; 2] = ["BEGIN", "START"];
 const COMMIT_WORDS: [&str; 2] = ["COMMIT", "END"];
 const ROLLBACK_WORDS: [&str; 2] = ["ROLLBACK", "ABORT"];
@@ -81,6 +83,8 @@ pub struct Statement {
     pub commits: bool,
     /// False if it has a `;` before its end.
     pub is_single: bool,
+    /// True if it has one of [`CHANGE_WORDS`].
+    names_change: bool,
     /// True for `CALL` and `DO`.
     pub runs_procedure: bool,
     /// True if it mentions [`MIGRATIONS_TABLE`].
@@ -96,6 +100,7 @@ impl Statement {
             transaction: None,
             commits: false,
             is_single: true,
+            names_change: false,
             runs_procedure: false,
             names_migrations: false,
         };
@@ -108,6 +113,7 @@ impl Statement {
         for token in Lexer::new(text, system) {
             statement.commits |= is_after_prepare && token.is_any(&["TRANSACTION"]);
             is_after_prepare = is_first && token.is_any(&["PREPARE"]);
+            statement.names_change |= token.is_any(&CHANGE_WORDS);
             if token.is(";") {
                 is_first = true;
             } else if std::mem::take(&mut is_first) {
@@ -153,6 +159,11 @@ impl Statement {
             self.transaction,
             Some(TransactionChange::Commits | TransactionChange::RollsBack)
         )
+    }
+
+    /// Returns true for `INSERT`, `UPDATE`, `DELETE` and `MERGE`, also within a query.
+    pub fn changes_rows(&self) -> bool {
+        self.names_change && self.effect == Effect::None && self.transaction.is_none()
     }
 
     /// Returns the length of the text in bytes.

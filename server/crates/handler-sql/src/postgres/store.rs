@@ -55,6 +55,18 @@ pub(super) async fn reset(connection: &mut PgConnection, checks_client: bool) ->
     connection.execute(script).await.map(|_| ())
 }
 
+pub(super) async fn begin(connection: &mut PgConnection) -> sqlx::Result<()> {
+    connection.execute("BEGIN").await.map(|_| ())
+}
+
+pub(super) async fn commit(connection: &mut PgConnection) -> sqlx::Result<()> {
+    connection.execute("COMMIT").await.map(|_| ())
+}
+
+pub(super) async fn roll_back(connection: &mut PgConnection) -> sqlx::Result<()> {
+    connection.execute("ROLLBACK").await.map(|_| ())
+}
+
 /// Returns a right of the user that a handler must not have, as the end of a sentence.
 pub(super) async fn privilege(connection: &mut PgConnection) -> sqlx::Result<Option<String>> {
     sqlx::query_scalar(PRIVILEGE).fetch_one(connection).await

@@ -55,7 +55,7 @@ const TUNING_PRAGMAS: [&str; 8] = [
     "wal_autocheckpoint",
 ];
 
-/// True if a connection was dropped.
+/// True if a connection was dropped, or is about to be.
 pub(super) type Flag = Arc<AtomicBool>;
 
 thread_local! {
@@ -75,8 +75,13 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
+        give_up(&self.0);
     }
+}
+
+/// Ends the statement of a connection, and lets it commit nothing any more.
+pub(super) fn give_up(is_dropped: &Flag) {
+    is_dropped.store(true, Ordering::Relaxed);
 }
 
 pub(super) fn install(

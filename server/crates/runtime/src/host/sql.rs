@@ -46,6 +46,8 @@ mod bindings {
 /// The name that Spin's SDKs open if the application names no database.
 const DEFAULT_NAME: &str = "default";
 
+const CANCELLED: &str = "the statement was cancelled at the deadline of its call, but may have taken effect";
+
 pub(super) struct Sql;
 
 impl Capability for Sql {
@@ -229,7 +231,7 @@ fn execute(
             None => run.await,
             Some(deadline) => tokio::select! {
                 biased;
-                () = deadline.passed() => return Err(ended()),
+                () = deadline.passed() => return Err(Error::Unreachable(CANCELLED.to_owned())),
                 outcome = run => outcome,
             },
         };
