@@ -39,6 +39,11 @@ impl Connector {
         &self.address.shown
     }
 
+    /// Returns true if the URL names other hosts that can take over.
+    pub fn follows_failovers(&self) -> bool {
+        self.address.hosts.len() > 1
+    }
+
     /// Returns the first host of the URL with its port.
     pub fn first_host(&self) -> (&str, u16) {
         let first = &self.address.hosts[0];

@@ -8,7 +8,7 @@
 //!
 //! - A silent server is noticed within 10 seconds, and then ends all operations. While a server is only slow, an
 //!   operation on single messages ends within 20 seconds.
-//! - An answer comes after the server has written the change to its log, as [`Guarantee`] says. With Sentinels, new
+//! - An answer comes after the server has written the change to its log, as [`Guarantee`] says. New
 //!   messages and changes by administrators also wait for the replicas. A failover can undo leases and settlements, which
 //!   only repeats attempts.
 //! - Scripts can free space and settle messages while the memory of the server is full. New messages are refused.

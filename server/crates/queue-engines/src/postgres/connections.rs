@@ -111,7 +111,11 @@ impl Connections {
 
     /// Returns the promise of the server, as last read.
     pub fn guarantee(&self) -> Guarantee {
-        guarantee(self.address(), &self.server.lock().settings)
+        self.guarantee_of(&self.server.lock().settings)
+    }
+
+    fn guarantee_of(&self, settings: &Settings) -> Guarantee {
+        guarantee(self.address(), self.connector.follows_failovers(), settings)
     }
 
     /// Makes the first connection. Fails if the server promises less than required.
@@ -306,7 +310,7 @@ impl Connections {
     }
 
     fn note_settings(&self, settings: Settings) {
-        let required = guarantee(self.address(), &settings).require(self.required);
+        let required = self.guarantee_of(&settings).require(self.required);
         let weakness = required.err().map(|error| error.to_string());
         self.health.set_connected();
         let mut server = self.server.lock();

@@ -15,8 +15,8 @@ pub(super) fn commit(settings: &Settings) -> &'static str {
     }
 }
 
-/// Returns the promise of a server.
-pub(super) fn guarantee(address: &str, settings: &Settings) -> Guarantee {
+/// Returns the promise of a server. If the engine follows failovers, a message counts only when a standby has it too.
+pub(super) fn guarantee(address: &str, follows_failovers: bool, settings: &Settings) -> Guarantee {
     let weaknesses = [
         (
             value(settings, "fsync") == "off",
@@ -28,6 +28,12 @@ pub(super) fn guarantee(address: &str, settings: &Settings) -> Guarantee {
             value(settings, "full_page_writes") == "off",
             Durability::Process,
             "set `full_page_writes = on` in postgresql.conf",
+        ),
+        (
+            follows_failovers && value(settings, "synchronous_standby_names").is_empty(),
+            Durability::Process,
+            "a failover to another host of the URL would lose the newest changes; set `synchronous_standby_names` in \
+             postgresql.conf of each host",
         ),
     ];
     let weakest = weaknesses.iter().find(|(applies, ..)| *applies);
@@ -110,7 +116,7 @@ mod tests {
                 Some("full_page_writes"),
             ),
         ] {
-            let guarantee = guarantee("db:5432/shop", &settings(&changes));
+            let guarantee = guarantee("db:5432/shop", false, &settings(&changes));
             assert_eq!(guarantee.durability, durability, "{changes:?}");
             assert_eq!(guarantee.advice.is_some(), named.is_some(), "{changes:?}");
             assert!(
@@ -121,9 +127,17 @@ mod tests {
     }
 
     #[test]
+    fn several_hosts_need_a_synchronous_standby() {
+        for (standbys, durability) in [("", Durability::Process), ("ANY 1 (*)", Durability::Disk)] {
+            let settings = settings(&[("synchronous_standby_names", standbys)]);
+            assert_eq!(guarantee("a:1,b:1/shop", true, &settings).durability, durability);
+        }
+    }
+
+    #[test]
     fn strengthened_commit_is_reported() {
         let settings = settings(&[("synchronous_commit", "off")]);
-        let guarantee = guarantee("db:5432/shop", &settings);
+        let guarantee = guarantee("db:5432/shop", false, &settings);
         assert_eq!(guarantee.durability, Durability::Disk);
         assert_eq!(guarantee.version, "17.2");
         let (_, commit) = &guarantee.settings[1];

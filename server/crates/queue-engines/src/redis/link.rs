@@ -19,7 +19,7 @@ use super::events::Events;
 use super::failure::{Consequence, explain, failed, full, temporary};
 use super::ids::Ids;
 use super::keys::{self, Keys};
-use super::replicas::{self, Replicas};
+use super::replicas;
 use super::script::{self, Call};
 use super::sentinel::FAILOVER;
 use super::server::ServerSettings;
@@ -126,7 +126,7 @@ impl ServerLink {
 
     /// Returns the reason why the server would accept new messages, but might not keep them.
     fn risk(&self, connection: &Connection) -> Option<String> {
-        if connection.replicas.as_deref().is_some_and(Replicas::is_missing) {
+        if connection.replicas.is_missing() {
             return Some(replicas::MISSING.into());
         }
         self.promise.lock().weakness.clone()
@@ -162,8 +162,8 @@ impl ServerLink {
         }
         let answer = async {
             let answer = self.send(&connection, &call).await?;
-            if needs_replicas && let Some(replicas) = &connection.replicas {
-                let confirmed = timeout(CONFIRM_TIMEOUT, replicas.confirm(&connection.calls))
+            if needs_replicas && connection.replicas.must_confirm() {
+                let confirmed = timeout(CONFIRM_TIMEOUT, connection.replicas.confirm(&connection.calls))
                     .await
                     .map_err(|_| failed(replicas::MISSING))?;
                 confirmed.map_err(|error| self.fail(connection.number, &error))?;
@@ -275,7 +275,7 @@ impl ServerLink {
             () = connection.closed.notified() => "it has closed the connection".to_owned(),
             () = self.probe_until_silent(&connection) => SILENT.to_owned(),
             obstacle = self.read_settings_until_unsuitable(&connection) => obstacle.reason(),
-            () = self.follow_sentinels(&connection) => FAILOVER.to_owned(),
+            () = self.follow_replicas(&connection) => FAILOVER.to_owned(),
         };
         self.interrupt(connection.number, &reason);
     }
@@ -340,10 +340,7 @@ impl ServerLink {
     }
 
     /// Keeps the number of needed replicas current. Ends when the Sentinels change the master.
-    async fn follow_sentinels(&self, connection: &Connection) {
-        let Some(replicas) = &connection.replicas else {
-            return std::future::pending().await;
-        };
+    async fn follow_replicas(&self, connection: &Connection) {
         loop {
             // First, so that the Sentinels already know of a failover that has taken a replica away.
             let connected = replicas::count(&mut connection.events.clone()).await;
@@ -355,7 +352,7 @@ impl ServerLink {
                 return;
             }
             if let Ok(connected) = connected {
-                replicas.update(connected, view.is_some_and(|view| view.is_certain));
+                connection.replicas.update(connected, view.as_ref());
             }
             sleep(CHECK_INTERVAL).await;
         }

@@ -1,34 +1,50 @@
-//! `Replicas`: makes a change wait until every replica that Sentinels could promote has it.
+//! `Replicas`: makes a change wait until every connected replica has it.
 //!
 //! A former master accepts changes for many seconds after a failover, and then discards them. But it loses the promoted
 //! replica at once. So a missing replica stops all confirmations, until the Sentinels are certain that the master stays.
+//!
+//! Sentinels can also promote a replica that has been disconnected, but they prefer the one with the newest data. So the
+//! durability `disk` needs a majority of the servers that they know.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use ::redis::RedisResult;
 use ::redis::aio::MultiplexedConnection;
 
+use super::sentinel::View;
+use crate::Durability;
+
 /// Time after which a change checks whether fewer replicas are enough now. The connection does nothing else meanwhile.
 const WAIT_MS: u32 = 100;
 /// Age of its last report above which a replica counts as lost. It reports each second.
 const LAG_SECONDS_MAX: u32 = 3;
 pub(super) const MISSING: &str = "a replica does not confirm changes, so a failover could lose them; check the replicas, \
-                                  and whether a majority of the Sentinels reaches the master";
+                                  and whether a majority of the Sentinels reaches the master; if a server is gone for \
+                                  good, run `SENTINEL RESET NAME` on each Sentinel";
 
 /// The replicas of one master.
 #[derive(Debug)]
 pub(super) struct Replicas {
     needed: AtomicUsize,
     is_missing: AtomicBool,
+    required: Durability,
+    has_sentinels: bool,
 }
 
 impl Replicas {
-    /// Begins with all replicas that the Sentinels know.
-    pub(super) fn new(known: usize) -> Self {
+    /// Begins with the connected replicas, or with all that the Sentinels know.
+    pub(super) fn new(connected: usize, view: Option<&View>, required: Durability) -> Self {
         Self {
-            needed: known.into(),
+            needed: view.map_or(connected, |view| view.replicas).into(),
             is_missing: false.into(),
+            required,
+            has_sentinels: view.is_some(),
         }
+    }
+
+    /// Returns false for a single server, which is not asked for new replicas at each change.
+    pub(super) fn must_confirm(&self) -> bool {
+        self.has_sentinels || self.needed.load(Ordering::Relaxed) > 0
     }
 
     /// Returns true if changes cannot be confirmed at the moment.
@@ -36,11 +52,17 @@ impl Replicas {
         self.is_missing.load(Ordering::Relaxed)
     }
 
-    /// Sets the number of connected replicas. The Sentinels must have been asked after it was counted.
-    pub(super) fn update(&self, connected: usize, is_master_certain: bool) {
+    /// Sets the number of connected replicas. `view` is what the Sentinels have answered after it was counted.
+    pub(super) fn update(&self, connected: usize, view: Option<&View>) {
+        let is_master_certain = view.map_or(!self.has_sentinels, |view| view.is_certain);
         if is_master_certain {
-            self.needed.store(connected, Ordering::Relaxed);
+            // The master is one server of the majority.
+            let for_majority = view
+                .filter(|_| self.required == Durability::Disk)
+                .map_or(0, |view| view.replicas.div_ceil(2));
+            self.needed.store(connected.max(for_majority), Ordering::Relaxed);
         }
+
         let is_missing = self.raise(connected) > connected;
         self.is_missing.store(is_missing, Ordering::Relaxed);
     }

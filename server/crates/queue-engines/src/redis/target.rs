@@ -18,7 +18,7 @@ use super::address::Address;
 use super::events::Events;
 use super::failure::{about, failed, permanent, temporary};
 use super::keys::{self, Keys};
-use super::replicas::Replicas;
+use super::replicas::{self, Replicas};
 use super::sentinel::{FAILOVER, Sentinels, View};
 use super::server::ServerSettings;
 use crate::address::Host;
@@ -44,8 +44,7 @@ pub(super) struct Connection {
     pub events: MultiplexedConnection,
     /// Notified when the server closes the connection for events.
     pub closed: Arc<Notify>,
-    /// `None` without Sentinels.
-    pub replicas: Option<Arc<Replicas>>,
+    pub replicas: Arc<Replicas>,
 }
 
 /// A new connection, and what its server has told.
@@ -103,19 +102,17 @@ impl Target {
     pub(super) async fn connect(&self, number: u64, events: &Arc<Events>) -> Result<Connected, Obstacle> {
         let Some(view) = self.ask_sentinels().await? else {
             let host = self.address.hosts.first().expect("an address has a host");
-            return self.connect_to(host, number, events).await;
+            return self.connect_to(host, None, number, events).await;
         };
-        let master = view.master.ok_or_else(|| temporary(FAILOVER))?;
-        let connected = self.connect_to(&master, number, events).await;
-        let mut connected =
-            connected.map_err(|obstacle| about(&format!("the master at {master}"), obstacle))?;
-        connected.connection.replicas = Some(Arc::new(Replicas::new(view.replicas)));
-        Ok(connected)
+        let master = view.master.as_ref().ok_or_else(|| temporary(FAILOVER))?;
+        let connected = self.connect_to(master, Some(&view), number, events).await;
+        connected.map_err(|obstacle| about(&format!("the master at {master}"), obstacle))
     }
 
     async fn connect_to(
         &self,
         host: &Host,
+        view: Option<&View>,
         number: u64,
         events: &Arc<Events>,
     ) -> Result<Connected, Obstacle> {
@@ -136,6 +133,7 @@ impl Target {
             }
             check_format(&mut calls, &self.keys.format()).await?;
             let (seconds, micros): (i64, i64) = ::redis::cmd("TIME").query_async(&mut calls).await?;
+            let replicas = Replicas::new(replicas::count(&mut calls).await?, view, self.required);
             let closed = Arc::new(Notify::new());
             let config = config
                 .set_response_timeout(Some(SILENCE_MAX))
@@ -152,7 +150,7 @@ impl Target {
                 calls,
                 events,
                 closed,
-                replicas: None,
+                replicas: Arc::new(replicas),
             };
             Ok(Connected {
                 connection,

@@ -29,6 +29,23 @@ async fn send(engine: &dyn Engine) -> i64 {
     eventually(|| async { engine.enqueue(message()).await.ok() }).await
 }
 
+/// Opens hosts that do not replicate, which needs a lower durability.
+async fn open_unreplicated(url: &str) -> Arc<dyn Engine> {
+    let opened = cleave_queue_engines::postgres::open(url, EngineOptions::default(), Durability::Process);
+    opened.await.expect("a host accepts changes")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs postgres"]
+async fn several_hosts_without_a_synchronous_standby_are_refused() {
+    let server = servers::postgres(&[]);
+    let port = server.port();
+    let url = format!("postgres://postgres@127.0.0.1:{port},127.0.0.1:{port}/postgres");
+
+    let refusal = open_url(&url).await.map(drop).unwrap_err().to_string();
+    assert!(refusal.contains("set `synchronous_standby_names`"), "{refusal}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs postgres"]
 async fn silent_server_is_reported_and_left() {
@@ -38,7 +55,7 @@ async fn silent_server_is_reported_and_left() {
     let (hosts, database) = url.rsplit_once('/').unwrap();
     let two_hosts = format!("{hosts},127.0.0.1:{}/{database}", server.port());
     let idle = open_url(&url).await.unwrap();
-    let moving = open_url(&two_hosts).await.unwrap();
+    let moving = open_unreplicated(&two_hosts).await;
     let sender = open_url(&server.url()).await.unwrap();
     assert!(moving.lease(&queue(), 1, MINUTE).await.unwrap().is_empty());
     network.cut();
@@ -64,7 +81,7 @@ async fn promoted_standby_without_the_data_continues_the_ids() {
         standby.port(),
         primary.port()
     );
-    let engine = open_url(&url).await.unwrap();
+    let engine = open_unreplicated(&url).await;
     // Far ahead of the clock, so only the memory of the engine can keep the order.
     engine.raise_ids(1 << 52).await.unwrap();
     let before = send(&*engine).await;

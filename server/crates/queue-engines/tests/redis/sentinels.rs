@@ -6,32 +6,45 @@ use cleave_queue_engines::MessageId;
 
 use super::*;
 
-/// A master, its replica and their Sentinels.
+const AT_ONCE: (&str, &str) = ("repl-diskless-sync-delay", "0");
+
+/// A master, its replicas and their Sentinels.
 struct Group {
     master: Server,
     replica: Server,
+    /// A replica that is never promoted, and keeps the majority after a failover.
+    spare: Server,
     sentinels: Vec<Server>,
+}
+
+/// Starts the replica with this index, and waits until it follows the master.
+async fn replica_of(master: &Server, index: usize, priority: &str) -> Server {
+    let replica = servers::redis(&[AT_ONCE, ("replica-priority", priority)]);
+    run(&replica, &format!("REPLICAOF 127.0.0.1 {}", master.port())).await;
+    eventually(|| has(&replica, "INFO replication", "master_link_status:up")).await;
+
+    let online = format!("slave{index}:ip=127.0.0.1,port={},state=online", replica.port());
+    eventually(|| has(master, "INFO replication", &online)).await;
+    replica
 }
 
 impl Group {
     /// Starts the servers, and waits until each Sentinel knows all of them.
     async fn start(count: usize, settings: &[(&str, &str)]) -> Self {
-        let at_once = [("repl-diskless-sync-delay", "0")];
-        let master = servers::redis(&at_once);
-        let replica = servers::redis(&at_once);
-        run(&replica, &format!("REPLICAOF 127.0.0.1 {}", master.port())).await;
-        eventually(|| has(&replica, "INFO replication", "master_link_status:up")).await;
-        eventually(|| has(&master, "INFO replication", "state=online")).await;
+        let master = servers::redis(&[AT_ONCE]);
+        let replica = replica_of(&master, 0, "100").await;
+        let spare = replica_of(&master, 1, "0").await;
         let monitor = format!("main 127.0.0.1 {} {}", master.port(), count / 2 + 1);
         let settings = [&[("sentinel monitor", monitor.as_str())], settings].concat();
         let sentinels: Vec<Server> = (0..count).map(|_| servers::redis_sentinel(&settings)).collect();
-        let known = format!("slaves=1,sentinels={count}");
+        let known = format!("slaves=2,sentinels={count}");
         for sentinel in &sentinels {
             eventually(|| has(sentinel, "INFO sentinel", &known)).await;
         }
         Self {
             master,
             replica,
+            spare,
             sentinels,
         }
     }
@@ -72,6 +85,15 @@ async fn assert_kept(server: &Server, confirmed: &[MessageId]) {
     let mut kept: HashSet<MessageId> = kept.into_iter().collect();
     let lost = confirmed.iter().filter(|id| !kept.remove(id)).count();
     assert_eq!(lost, 0, "of {} confirmed messages", confirmed.len());
+}
+
+async fn wait_for_missing_replica(engine: &dyn Engine) {
+    eventually(|| async {
+        engine
+            .problem()
+            .is_some_and(|problem| problem.contains("replica"))
+    })
+    .await;
 }
 
 /// Waits until the sending is under way.
@@ -125,16 +147,39 @@ async fn lost_replica_stops_sending_until_a_sentinel_confirms_the_master() {
     group.sentinels[0].kill();
     eventually(|| async { engine.enqueue(message("without Sentinel")).await.ok() }).await;
     group.replica.kill();
-    eventually(|| async {
-        engine
-            .problem()
-            .is_some_and(|problem| problem.contains("replica"))
-    })
-    .await;
+    wait_for_missing_replica(&*engine).await;
     engine.enqueue(message("refused")).await.unwrap_err();
     assert_eq!(process(&*engine).await, "before");
     group.sentinels[0].restart();
     eventually(|| async { engine.enqueue(message("without replica")).await.ok() }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis"]
+async fn master_without_a_majority_confirms_nothing_until_the_others_are_forgotten() {
+    let mut group = Group::start(1, &[]).await;
+    group.replica.kill();
+    group.spare.kill();
+    let engine = open(&group.url(), Durability::Disk).await.unwrap();
+    let risky = open(&group.url(), Durability::Process).await.unwrap();
+
+    eventually(|| async { risky.enqueue(message("at a risk")).await.ok() }).await;
+    wait_for_missing_replica(&*engine).await;
+    engine.enqueue(message("refused")).await.unwrap_err();
+
+    run(&group.sentinels[0], "SENTINEL RESET main").await;
+    eventually(|| async { engine.enqueue(message("alone")).await.ok() }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis"]
+async fn message_waits_for_the_replicas_without_sentinels_too() {
+    let master = servers::redis(&[AT_ONCE]);
+    let _replica = replica_of(&master, 0, "100").await;
+    let engine = open(&master.url(), Durability::Disk).await.unwrap();
+
+    engine.enqueue(message("kept")).await.unwrap();
+    assert!(has(&master, "INFO commandstats", "cmdstat_wait:").await);
 }
 
 #[tokio::test]
