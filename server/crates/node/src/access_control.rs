@@ -17,8 +17,8 @@ use cleave_protocol::{FunctionPath, HandlerName, InterfaceName, NodeName, builti
 use cleave_runtime::host::names::selects_callees;
 use cleave_transport::{PeerTransport, Permissions};
 
-/// Time for which replaced routes still grant access. It is the maximum duration of a call by those routes.
-pub(super) const ACCESS_GRACE: Duration = Duration::from_secs(60);
+/// Time for which replaced routes still grant access. Calls by those routes can reach former parts for as long.
+pub(super) const ACCESS_GRACE: Duration = cleave_runtime::FORMER_FOR_MAX;
 /// Maximum number of replaced routes. Changes come in bursts, and every change computes the permissions of all routes
 /// again.
 const OLDER_ROUTES_MAX: usize = 16;

@@ -27,7 +27,7 @@ use cleave_transport as transport;
 use cleave_transport::{Identity, PeerTransport};
 use tokio::sync::mpsc;
 
-use super::local_node::{LocalNode, RELEASE_INTERVAL};
+use super::local_node::{LocalNode, ReleaseTimer};
 use crate::cluster::CONNECTIONS_MAX;
 use metrics_timer::MetricsTimer;
 use outbox::Outbox;
@@ -121,7 +121,7 @@ impl ChildContext {
         home_gone: impl Future<Output = ()>,
     ) {
         let mut metrics_timer = MetricsTimer::new();
-        let mut next_release = tokio::time::Instant::now();
+        let mut release_timer = ReleaseTimer::new();
         tokio::pin!(home_gone);
         loop {
             tokio::select! {
@@ -133,10 +133,7 @@ impl ChildContext {
                     None => return,
                 },
                 () = metrics_timer.due(cleave_runtime::next_cold_start()) => self.send_metrics().await,
-                () = self.release_after(next_release) => {
-                    self.send_owned_instances().await;
-                    next_release = tokio::time::Instant::now() + RELEASE_INTERVAL;
-                }
+                () = release_timer.due(&self.local_node.runtime) => self.send_owned_instances().await,
                 batches = finished.due_batches() => {
                     for batch in batches {
                         self.send(batch).await;
@@ -205,14 +202,6 @@ impl ChildContext {
 
     fn prepare(&self, routes: &Routes) -> Vec<(cleave_protocol::HandlerName, String)> {
         tokio::task::block_in_place(|| self.local_node.prepare(routes))
-    }
-
-    /// Waits for the end of a file instance with parts in other processes, at least until a time. Cancel-safe.
-    async fn release_after(&self, earliest: tokio::time::Instant) {
-        if earliest > tokio::time::Instant::now() {
-            tokio::time::sleep_until(earliest).await;
-        }
-        self.local_node.runtime.next_release().await;
     }
 
     async fn send_owned_instances(&self) {

@@ -21,7 +21,7 @@ use cleave_runtime::{HandlerPolicy, Runtime};
 use cleave_transport::{CodecLoopback, ExportEntry, PeerTransport};
 use parking_lot::Mutex;
 
-pub(crate) use self::file_instances::RELEASE_INTERVAL;
+pub(crate) use self::file_instances::ReleaseTimer;
 use super::access_control::{ACCESS_GRACE, AccessControl};
 use super::affinity::exported_functions;
 use super::grpc_services::GrpcServices;

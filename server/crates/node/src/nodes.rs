@@ -18,6 +18,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use cleave_common::api_cpu;
 use cleave_common::clock::Clock;
+use cleave_placement::reconciler::DRAIN_TIMEOUT;
 use cleave_placement::{Child, ChildEvent, Children, NodeEvent, NodeManager, NodeSpec};
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::event_log::EventKind;
@@ -43,8 +44,6 @@ use crate::process_monitor::ProcessMonitor;
 
 /// Timeout for a child's reply to a control message.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
-/// Maximum time for a child to finish its calls and exit.
-const DRAIN_MAX: Duration = Duration::from_secs(15);
 
 /// Home's record of a child.
 struct ChildState {
@@ -550,7 +549,7 @@ impl NodeRegistry {
         let child =
             self.update_children(|children| children.get_mut(&node).and_then(|entry| entry.child.take()));
         if let Some(child) = child {
-            child.stop(DRAIN_MAX).await;
+            child.stop(DRAIN_TIMEOUT).await;
         }
         self.update_children(|children| children.remove(&node));
     }

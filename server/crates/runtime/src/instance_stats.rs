@@ -30,7 +30,7 @@ pub(super) enum TerminationReason {
     FreshPolicy,
     /// The instance was idle for too long.
     Idle,
-    /// There were already enough idle instances.
+    /// Nobody needs the instance: there were already enough idle ones, or its file instance has ended.
     Surplus,
     /// The memory kept growing, and came near its limit.
     MemoryGrowth,

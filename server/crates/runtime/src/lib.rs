@@ -110,6 +110,7 @@ pub use grants::HandlerPolicy;
 use instance_stats::InstanceStats;
 pub use instance_stats::next_cold_start;
 use markers::Markers;
+pub use parts::FORMER_FOR_MAX;
 use parts::{Part, Parts};
 use store_state::StoreState;
 

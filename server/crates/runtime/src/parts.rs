@@ -31,9 +31,8 @@ pub(super) use members::{Member, MemberTurn, ended_error};
 pub(super) use owned::Ownership;
 use owned::{Owned, Processes};
 
-/// The time for which calls that began on a replaced version can still start its members. The permissions of replaced
-/// routes last as long.
-const FORMER_FOR_MAX: Duration = Duration::from_secs(60);
+/// The time for which calls that began on a replaced version can still start its members.
+pub const FORMER_FOR_MAX: Duration = Duration::from_secs(60);
 
 /// The file instances of one node.
 #[derive(Default)]

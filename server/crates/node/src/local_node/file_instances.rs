@@ -10,14 +10,41 @@ use cleave_protocol::NodeName;
 use cleave_protocol::control::{NodeRoute, Routes};
 use cleave_protocol::parts::ProcessId;
 use cleave_router::table::Processes;
+use cleave_runtime::Runtime;
+use tokio::time::{Instant, sleep_until};
 
 use super::LocalNode;
 
 /// The least time between two reports of ended file instances. Their other parts keep their memory meanwhile.
-pub(crate) const RELEASE_INTERVAL: Duration = Duration::from_millis(5);
+const RELEASE_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The latest process of each node that has had a part, as far as it still runs.
 pub(super) type NodesWithParts = BTreeMap<NodeName, NodeRoute>;
+
+/// Tells when a node has to report its ended file instances.
+pub(crate) struct ReleaseTimer {
+    earliest: Instant,
+}
+
+impl ReleaseTimer {
+    pub(crate) fn new() -> Self {
+        Self {
+            earliest: Instant::now(),
+        }
+    }
+
+    /// Waits for the end of a file instance with parts in other processes, and for the time of the next report.
+    /// Cancel-safe.
+    pub(crate) async fn due(&mut self, runtime: &Runtime) {
+        // A child polls this after each of its events, which then need no timer.
+        if self.earliest > Instant::now() {
+            sleep_until(self.earliest).await;
+        }
+
+        runtime.next_release().await;
+        self.earliest = Instant::now() + RELEASE_INTERVAL;
+    }
+}
 
 impl LocalNode {
     pub(crate) fn process(&self) -> ProcessId {

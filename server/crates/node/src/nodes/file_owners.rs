@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_placement::reconciler::DRAIN_TIMEOUT;
 use cleave_protocol::NodeName;
 use cleave_protocol::control::Control;
 use cleave_protocol::parts::{OwnedInstances, ProcessId};
 
 use super::NodeRegistry;
-use crate::local_node::RELEASE_INTERVAL;
+use crate::local_node::ReleaseTimer;
 
-/// The longest wait for the calls that need a process, before it is drained. It is less than the time of a drain.
-const NEEDED_FOR_MAX: Duration = Duration::from_secs(12);
+/// The time that a child without calls needs to send its last spans and to exit.
+const EXIT_TIME: Duration = Duration::from_secs(3);
+/// The longest wait for the calls that need a process. It is a part of the drain, which must leave time for the exit.
+const NEEDED_FOR_MAX: Duration = DRAIN_TIMEOUT.saturating_sub(EXIT_TIME);
 
 /// The processes that the file instances of each process need.
 pub(super) type NeededProcesses = BTreeMap<ProcessId, Vec<ProcessId>>;
@@ -20,10 +23,10 @@ pub(super) type NeededProcesses = BTreeMap<ProcessId, Vec<ProcessId>>;
 impl NodeRegistry {
     /// Reports the ends of the file instances that home owns. Never returns.
     pub(super) async fn report_own_releases(self: Arc<Self>) {
+        let mut timer = ReleaseTimer::new();
         loop {
-            self.local_node.runtime.next_release().await;
+            timer.due(&self.local_node.runtime).await;
             self.pass_on_own();
-            tokio::time::sleep(RELEASE_INTERVAL).await;
         }
     }
 
