@@ -6,7 +6,9 @@ use serde_json::Value;
 
 use super::{DemoProcess, Workspace};
 use crate::examples::split;
-use crate::support::{UserModules, children_of, finish, is_alive, plug, remembering_pair, wait_for};
+use crate::support::{
+    UserModules, children_of, componentize, finish, is_alive, plug, remembering_pair, wait_for,
+};
 
 /// Returns a command whose home folder is that of the temporary files, so that these show all that it leaves.
 fn compare(workspace: &Workspace, arguments: &str) -> Command {
@@ -132,6 +134,44 @@ fn composed_file_with_a_callee_that_remembers_gives_the_same_answers_as_parts() 
     assert!(ran.stderr.contains("app: its 2 parts run as handlers"), "{ran:?}");
     assert!(ran.stderr.contains("same answers"), "{ran:?}");
     assert!(!ran.stdout.contains("The split changes the answers"), "{ran:?}");
+}
+
+/// Composes two components that each want 40 MiB. The answer is the number of pages that the callee has got.
+fn greedy_file() -> Vec<u8> {
+    let build = |world: &str, import: &str, export: &str, answer: &str| {
+        let wit = format!(
+            "package test:numbers; interface app {{ f: func() -> u32; }} interface pages {{ f: func() -> u32; }}
+            world module {{ {world} export {export}; }}"
+        );
+        let module = format!(
+            r#"(module {import} (memory 1) (func (export "test:numbers/{export}#f") (result i32)
+                (drop (memory.grow (i32.sub (i32.const 640) (memory.size)))) {answer}))"#
+        );
+        componentize(&module, wit_parser::Resolve::default(), &wit)
+    };
+
+    let import = r#"(import "test:numbers/pages" "f" (func $pages (result i32)))"#;
+    let caller = build("import pages;", import, "app", "(call $pages)");
+    plug(&caller, &build("", "", "pages", "(memory.size)"))
+}
+
+/// The whole file has one limit of memory, and as parts each has its own.
+#[test]
+fn changed_answers_are_reported_before_the_cost() {
+    let workspace = Workspace::new();
+    std::fs::write(workspace.work().join("app.wasm"), greedy_file()).unwrap();
+
+    let arguments = "app.wasm --rate 20 --duration 1s --call app f '[]'";
+    let ran = finish(&mut compare(&workspace, arguments)).failed(6);
+    let text = Vec::from_iter(ran.stdout.split_whitespace()).join(" ");
+    assert!(
+        text.starts_with("The split changes the answers. With app and app-pages in"),
+        "{ran:?}"
+    );
+    assert!(
+        text.contains("than in the whole file: `640` instead of `1`"),
+        "{ran:?}"
+    );
 }
 
 #[test]
