@@ -309,7 +309,7 @@ impl State {
                     "spans": { "finished": 0, "recorded": 0, "dropped": 0, "stored_bytes": 0 },
                 })
             }
-            (&Method::GET, "/api/v1/edges/bill") => {
+            (&Method::GET, "/api/v1/edges/costs") => {
                 json!({ "now_unix_ms": self.now_unix_ms(), "requests": 0, "calls": 0, "edges": [] })
             }
             (&Method::GET, "/api/v1/handlers") if self.behaviour.cold_requests > 0 => {

@@ -110,7 +110,7 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
     };
     let estimate = input.estimate();
     let mut notes = notes(&stored, &estimate, &costs, &predict.target);
-    if status.spans.sampled_out_traces.max(status.spans.let_go_traces) > 0 {
+    if status.spans.sampled_out_traces > 0 {
         notes.push(
             "`[traces] keep` deletes fast requests, so the predicted latencies are too high".to_owned(),
         );

@@ -146,7 +146,7 @@ fn api_and_map_have_exactly_the_calls_of_each_edge() {
                 _ => Transport::Quic,
             }
         };
-        let idle: EdgeCosts = home.api.get("/api/v1/edges/bill");
+        let idle: EdgeCosts = home.api.get("/api/v1/edges/costs");
         for edge in &idle.edges {
             let key = key(&edge.caller, &edge.callee, &edge.interface);
             assert_eq!(
@@ -178,7 +178,7 @@ fn api_and_map_have_exactly_the_calls_of_each_edge() {
         let expected = (requests, expected);
         for query in [format!("?since={}", idle.now_unix_ms), String::new()] {
             wait_for_equal(&format!("costs{query} of seed {seed}"), &expected, || {
-                sampled_calls(&home.api.get(&format!("/api/v1/edges/bill{query}")))
+                sampled_calls(&home.api.get(&format!("/api/v1/edges/costs{query}")))
             });
         }
         assert_map_has(&home, &since_start);

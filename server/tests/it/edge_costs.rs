@@ -18,7 +18,7 @@ fn wait_for_edge_cost(home: &Home, transport: Transport) -> EdgeCost {
     let mut visitor = home.visitor();
     wait_for("stored calls in the edge costs", || {
         visitor.get("/");
-        let costs: EdgeCosts = home.api.get("/api/v1/edges/bill");
+        let costs: EdgeCosts = home.api.get("/api/v1/edges/costs");
         let found = edge(&costs, "frontend", "currency").filter(|edge| edge.transport == transport);
         match found {
             Some(edge) if edge.sufficient_sample().is_some() => Ok(edge.clone()),
@@ -45,7 +45,7 @@ fn reports_edge_costs_before_and_after_a_split() {
     for _ in 0..2 {
         visitor.get("/");
     }
-    let first: EdgeCosts = home.api.get("/api/v1/edges/bill");
+    let first: EdgeCosts = home.api.get("/api/v1/edges/costs");
     assert!(
         edge(&first, "frontend", "currency").is_some_and(|edge| edge.sample.is_some()),
         "the first report has the requests that were just answered: {first:?}"

@@ -107,12 +107,6 @@ impl Node {
     }
 
     fn check_body(&self, route: &Route, url: &str) {
-        let deprecated = [
-            endpoints::DELETE_MESSAGES_DEPRECATED.route,
-            endpoints::RETRY_MESSAGES_DEPRECATED.route,
-        ];
-        let documented_as_all = ["", "{}", r#"{"ids":[]}"#];
-
         let mut bodies = Vec::from(["", "{}", "[]", "[true]", "null", r#""""#].map(str::to_owned));
         for name in expected_names(&self.refused(route, url, r#"{"mistyped": 1}"#)) {
             for value in [r#""""#, "[]", "[null]", "{}", "null", "false"] {
@@ -125,7 +119,6 @@ impl Node {
             }
         }
 
-        bodies.retain(|body| !(deprecated.contains(route) && documented_as_all.contains(&body.as_str())));
         for body in bodies {
             self.refused(route, url, &body);
         }
@@ -233,27 +226,15 @@ fn wrong_selectors_delete_nothing() {
 }
 
 #[test]
-fn documented_forms_select_all_messages() {
+fn all_selects_all_messages() {
     let node = Node::start();
-    for (prefix, body) in [
-        ("messages/", r#"{"all": true}"#),
-        ("", ""),
-        ("", "{}"),
-        ("", r#"{"ids": []}"#),
+    for (verb, expected) in [
+        ("count", json!({"messages": 2})),
+        ("retry", json!({"retried": 0})),
+        ("delete", json!({"messages": 2})),
     ] {
-        for (verb, expected) in [
-            ("count", json!({"messages": 2})),
-            ("retry", json!({"retried": 0})),
-            ("delete", json!({"messages": 2})),
-        ] {
-            let url = format!("/api/v1/queues/jobs/{prefix}{verb}");
-            let request = Req::new(http::Method::POST, &url).body("application/json", body);
-            assert_eq!(
-                node.home.api.send(request).expect::<Value>(),
-                expected,
-                "{url} {body}"
-            );
-        }
-        node.send_messages();
+        let url = format!("/api/v1/queues/jobs/messages/{verb}");
+        let request = Req::new(http::Method::POST, &url).json(&json!({"all": true}));
+        assert_eq!(node.home.api.send(request).expect::<Value>(), expected, "{url}");
     }
 }

@@ -243,7 +243,7 @@ fn fault_of_a_replica_spares_the_others() {
             status => Err(status.to_string()),
         });
     }
-    let events: Vec<LifecycleEvent> = home.api.list("/api/v1/chronicle?handler=catalog");
+    let events: Vec<LifecycleEvent> = home.api.list("/api/v1/event-log?handler=catalog");
     let started = events.iter().find(|event| event.kind == EventKind::FaultStarted);
     assert_eq!(started.unwrap().text, "errors 100% for 1m, replica on catalog-2");
     fault(&home, &["clear", "catalog", "--replica", "1"]).failed(1);
@@ -318,7 +318,7 @@ fn partition_has_a_fault_for_each_direction() {
     let faults: Vec<HandlerFault> = home.api.list("/api/v1/faults");
     let targets: Vec<String> = faults.iter().map(HandlerFault::target).collect();
     assert_eq!(targets, ["currency -> catalog", "catalog -> currency"]);
-    let events: Vec<LifecycleEvent> = home.api.list("/api/v1/chronicle?handler=catalog");
+    let events: Vec<LifecycleEvent> = home.api.list("/api/v1/event-log?handler=catalog");
     assert_eq!(events[0].text, "cut for 10m, calls from currency");
     assert_eq!(
         list_products(&home).status.as_u16(),
@@ -346,7 +346,7 @@ fn fault_expires_by_itself() {
         }
     });
     let texts = wait_for("its events", || {
-        let events: Vec<LifecycleEvent> = home.api.list("/api/v1/chronicle?handler=catalog");
+        let events: Vec<LifecycleEvent> = home.api.list("/api/v1/event-log?handler=catalog");
         let faults = events
             .into_iter()
             .filter(|event| matches!(event.kind, EventKind::FaultStarted | EventKind::FaultEnded));

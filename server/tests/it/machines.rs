@@ -47,7 +47,7 @@ fn machines_return_after_a_crash_and_a_freeze() {
 
     // Certificates are renewed every 10 s, also those of the agents.
     wait_for("further certificates", || {
-        let events: Vec<LifecycleEvent> = home.api.list("/api/v1/chronicle");
+        let events: Vec<LifecycleEvent> = home.api.list("/api/v1/event-log");
         let rotations = events
             .iter()
             .filter(|event| event.kind == EventKind::CertificatesRotated);

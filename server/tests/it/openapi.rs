@@ -1,4 +1,4 @@
-//! The responses of a node fit the OpenAPI document that it serves, and deprecated names keep working.
+//! The responses of a node fit the OpenAPI document that it serves.
 
 mod restart;
 
@@ -281,9 +281,7 @@ fn responses_fit_their_schemas() {
     ];
     for route in endpoints::ROUTES.iter().filter(|route| !skipped.contains(route)) {
         if route.method == "GET" && !route.path.contains('{') && !checker.read.contains(route.path) {
-            for path in route.old_path.into_iter().chain([route.path]) {
-                checker.exchange(Route { path, ..*route }, Req::get(path), &Value::Null);
-            }
+            checker.exchange(*route, Req::get(route.path), &Value::Null);
         }
     }
 
@@ -299,12 +297,4 @@ fn responses_fit_their_schemas() {
     assert_eq!(checker.fits(&schema("Problem"), &problem), Ok(()));
     problem["status"] = "404".into();
     assert!(checker.fits(&schema("Problem"), &problem).is_err());
-
-    let counts = &checker.get(&endpoints::STATUS)["spans"];
-    for (old, new) in [
-        ("let_go", "sampled_out_spans"),
-        ("let_go_traces", "sampled_out_traces"),
-    ] {
-        assert!(counts[old].is_u64() && counts[old] == counts[new], "{counts}");
-    }
 }

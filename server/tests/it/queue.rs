@@ -102,7 +102,7 @@ fn dead_messages_can_be_retried() {
     }
 
     let retry = |body: Value| {
-        let path = format!("/api/v1/queues/{QUEUE}/retry");
+        let path = format!("/api/v1/queues/{QUEUE}/messages/retry");
         home.api
             .send(Req::new(Method::POST, &path).json(&body))
             .expect::<Value>()
@@ -129,10 +129,10 @@ fn delivers_dead_messages_after_a_handler_fix() {
     assert_eq!(error.code, "trapped", "{error:?}");
 
     put_email(&home, read_component("email"));
-    let path = format!("/api/v1/queues/{QUEUE}/retry");
+    let path = format!("/api/v1/queues/{QUEUE}/messages/retry");
     let retried: Value = home
         .api
-        .send(Req::new(Method::POST, &path).json(&json!({})))
+        .send(Req::new(Method::POST, &path).json(&json!({"all": true})))
         .expect();
     assert_eq!(retried, json!({"retried": 2}));
     home.wait_queue(QUEUE, |queue| queue.done == 2 && queue.dead == 0);

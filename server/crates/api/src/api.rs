@@ -48,7 +48,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use cleave_protocol::api::handlers::HandlerAction;
-use cleave_protocol::api::queues::{MessageSelection, MessageSelector};
 use cleave_protocol::api::{Page, Status, endpoints};
 use http::HeaderValue;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -192,21 +191,9 @@ fn queue_routes() -> Router<AppState> {
         .serve(endpoints::PUBLISH_MESSAGE, send::publish)
         .serve(endpoints::MESSAGE, messages::show)
         .serve(endpoints::EDIT_MESSAGE, edit::edit)
-        .serve(endpoints::COUNT_MESSAGES, selection::count::<MessageSelector>)
-        .serve(
-            endpoints::COUNT_MESSAGES_DEPRECATED,
-            selection::count::<MessageSelection>,
-        )
-        .serve(endpoints::RETRY_MESSAGES, selection::retry::<MessageSelector>)
-        .serve(
-            endpoints::RETRY_MESSAGES_DEPRECATED,
-            selection::retry::<MessageSelection>,
-        )
-        .serve(endpoints::DELETE_MESSAGES, selection::delete::<MessageSelector>)
-        .serve(
-            endpoints::DELETE_MESSAGES_DEPRECATED,
-            selection::delete::<MessageSelection>,
-        )
+        .serve(endpoints::COUNT_MESSAGES, selection::count)
+        .serve(endpoints::RETRY_MESSAGES, selection::retry)
+        .serve(endpoints::DELETE_MESSAGES, selection::delete)
         .0
 }
 

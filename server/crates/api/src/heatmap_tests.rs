@@ -21,15 +21,15 @@ async fn heatmap_and_facets_match_snapshots() {
         let body: Value = serde_json::from_str(&text).expect("JSON");
         serde_json::json!({ "status": response.status.as_u16(), "body": body })
     };
-    insta::assert_json_snapshot!("heat", get("heat?columns=40&rows=12&handler=web-shop").await);
+    insta::assert_json_snapshot!("heat", get("heatmap?columns=40&rows=12&handler=web-shop").await);
     insta::assert_json_snapshot!(
         "heat_none",
-        get("heat?q=%7B%20handler%20%3D%20nobody%20%7D").await
+        get("heatmap?q=%7B%20handler%20%3D%20nobody%20%7D").await
     );
-    insta::assert_json_snapshot!("heat_columns", get("heat?columns=many").await);
-    insta::assert_json_snapshot!("heat_rows", get("heat?rows=61").await);
-    insta::assert_json_snapshot!("heat_pages", get("heat?limit=5").await);
-    insta::assert_json_snapshot!("heat_filter", get("heat?colour=red").await);
+    insta::assert_json_snapshot!("heat_columns", get("heatmap?columns=many").await);
+    insta::assert_json_snapshot!("heat_rows", get("heatmap?rows=61").await);
+    insta::assert_json_snapshot!("heat_pages", get("heatmap?limit=5").await);
+    insta::assert_json_snapshot!("heat_filter", get("heatmap?colour=red").await);
     insta::assert_json_snapshot!("facets", get("facets?status=error").await);
     insta::assert_json_snapshot!("facets_pages", get("facets?before=5").await);
     insta::assert_json_snapshot!(

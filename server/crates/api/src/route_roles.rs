@@ -28,11 +28,7 @@ pub(super) fn needed_role(method: &Method, route: Option<&str>) -> Option<Role> 
         return Some(Role::View);
     }
     let method = if is_read(method) { "GET" } else { method.as_str() };
-    let routes = || {
-        ROUTES
-            .iter()
-            .filter(|route| route.path == path || route.old_path == Some(path))
-    };
+    let routes = || ROUTES.iter().filter(|route| route.path == path);
     // A method that the path does not have needs its highest role, and then gets the status 405.
     let route = routes()
         .find(|route| route.method == method)
@@ -88,10 +84,11 @@ mod tests {
         }
         let mut listed: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
         for route in ROUTES {
-            for path in route.old_path.into_iter().chain([route.path]) {
-                let is_new = listed.entry(path).or_default().insert(route.method.to_owned());
-                assert!(is_new, "{route:?} is listed twice");
-            }
+            let is_new = listed
+                .entry(route.path)
+                .or_default()
+                .insert(route.method.to_owned());
+            assert!(is_new, "{route:?} is listed twice");
         }
         assert_eq!(served, listed);
     }
@@ -110,7 +107,7 @@ mod tests {
                 Some("/api/v1/queues/{name}/move"),
                 Some(Role::Admin),
             ),
-            (Method::GET, Some("/api/v1/chronicle"), Some(Role::View)),
+            (Method::GET, Some("/api/v1/event-log"), Some(Role::View)),
             (Method::GET, Some("/api/v1/new"), Some(Role::Admin)),
             (Method::GET, Some("/new"), Some(Role::Admin)),
             (Method::POST, Some("/tempo/new"), Some(Role::Admin)),

@@ -247,7 +247,12 @@ const PROBLEMS: &[(&str, &str, u16, &str)] = &[
     ("GET", "/api/v1/queues/no.queue/messages/first", 400, "invalid"),
     ("POST", "/api/v1/queues/no.queue/messages", 400, "invalid"),
     ("PUT", "/api/v1/queues/no.queue/paused", 400, "invalid"),
-    ("POST", "/api/v1/queues/no.queue/delete", 404, "not-found"),
+    (
+        "POST",
+        "/api/v1/queues/no.queue/messages/delete",
+        404,
+        "not-found",
+    ),
     ("POST", "/api/v1/queues/no.queue/consumers", 404, "not-found"),
     ("DELETE", "/api/v1/queues/no.queue/consumers/1", 404, "not-found"),
     ("PUT", "/api/v1/handlers/till", 415, "unsupported-media-type"),
@@ -677,7 +682,13 @@ async fn shows_queue_messages_with_arguments() {
             .as_u16(),
         400
     );
-    let retried = harness.json("POST", "/api/v1/queues/cart.till/retry", "").await;
+    let retried = harness
+        .json(
+            "POST",
+            "/api/v1/queues/cart.till/messages/retry",
+            r#"{"all": true}"#,
+        )
+        .await;
     assert_eq!(
         (retried.status.as_u16(), &retried.json()["retried"]),
         (200, &serde_json::json!(0))
@@ -813,7 +824,7 @@ async fn answers_503_while_starting_or_stopping() {
 #[tokio::test]
 async fn serves_map_edge_costs_and_history() {
     let harness = Harness::open().await;
-    let mut empty = harness.get("/api/v1/edges/bill").await.json();
+    let mut empty = harness.get("/api/v1/edges/costs").await.json();
     assert!(empty["now_unix_ms"].take().as_u64() > Some(0));
     assert_eq!(
         empty,
@@ -857,9 +868,9 @@ async fn serves_map_edge_costs_and_history() {
         "map?width=800&hidden=till,Till",
         "edges/history?minutes=61",
         "edges/history?hours=1",
-        "edges/bill?since=yesterday",
-        "edges/bill?since=2&until=1",
-        "edges/bill?from=1",
+        "edges/costs?since=yesterday",
+        "edges/costs?since=2&until=1",
+        "edges/costs?from=1",
     ] {
         let response = harness.get(&format!("/api/v1/{path}")).await;
         assert_eq!(response.status.as_u16(), 400, "{path}: {}", response.text());
@@ -873,11 +884,11 @@ async fn serves_event_log_and_logs_and_kills_children() {
         "GET" => harness.get(path).await.status.as_u16(),
         _ => harness.json(method, path, body).await.status.as_u16(),
     };
-    let entries = harness.get("/api/v1/chronicle?limit=2").await;
+    let entries = harness.get("/api/v1/event-log?limit=2").await;
     let entries: Page<LifecycleEvent> = serde_json::from_str(entries.text()).unwrap();
     assert_eq!(entries.items.len(), 2);
     for bad in ["limit=0", "limit=1001", "limit=many", "since=1"] {
-        let path = format!("/api/v1/chronicle?{bad}");
+        let path = format!("/api/v1/event-log?{bad}");
         assert_eq!(status("GET", &path, "").await, 400, "{bad}");
     }
     assert_eq!(status("GET", "/api/v1/handlers/till/logs", "").await, 200);

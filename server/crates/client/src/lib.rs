@@ -3,7 +3,6 @@
 //! Invariants:
 //! - It sends only requests of the table in `cleave_protocol::api::endpoints`, and a token only over TLS or on
 //!   loopback.
-//! - It works with older nodes: where an endpoint has two paths, it uses the old one.
 //! - Every response has a limit in size and time, except that a stream may last.
 //! - Generic functions only convert JSON, so that an endpoint adds little compile time.
 
@@ -166,7 +165,6 @@ impl Client {
             return Err(Error::NoNode(reason.clone()));
         }
 
-        let url = url.replacen(route.path, route.old_path.unwrap_or(route.path), 1);
         let mut request = Request::builder()
             .method(route.method)
             .header(ACCEPT, JSON)
@@ -280,9 +278,9 @@ mod tests {
     }
 
     #[test]
-    fn uses_the_path_that_all_versions_have() {
+    fn joins_the_server_with_path_and_query() {
         let request = edge_costs_request("http://127.0.0.1:7070/");
-        assert_eq!(request.uri(), "http://127.0.0.1:7070/api/v1/edges/bill?since=5");
+        assert_eq!(request.uri(), "http://127.0.0.1:7070/api/v1/edges/costs?since=5");
     }
 
     #[test]

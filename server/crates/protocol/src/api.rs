@@ -233,10 +233,4 @@ pub struct SpanCounts {
     /// Traces dropped by tail sampling.
     #[serde(default)]
     pub sampled_out_traces: u64,
-    /// Deprecated name of `sampled_out_spans`. Older servers send only this one.
-    #[serde(default)]
-    pub let_go: u64,
-    /// Deprecated name of `sampled_out_traces`. Older servers send only this one.
-    #[serde(default)]
-    pub let_go_traces: u64,
 }

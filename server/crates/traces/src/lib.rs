@@ -367,8 +367,6 @@ impl Traces {
             retention_age_s: inner.retention.age.as_secs(),
             sampled_out_spans: inner.stats.sampled_out_spans.load(Ordering::Relaxed),
             sampled_out_traces: inner.stats.sampled_out_traces.load(Ordering::Relaxed),
-            let_go: inner.stats.sampled_out_spans.load(Ordering::Relaxed),
-            let_go_traces: inner.stats.sampled_out_traces.load(Ordering::Relaxed),
         };
         let nodes = inner.nodes.lock();
         for node in nodes.values() {

@@ -148,7 +148,7 @@ async fn read_edges_without_calls_together(page: &mut Page, home: &Home) {
 /// Waits until the API has so many requests of the placement. Returns the overhead of `api → users` by HTTP and by WIT.
 fn overheads_of_users(home: &Home, requests: u32) -> [u64; 2] {
     wait_for("the calls of all requests", || {
-        let costs: EdgeCosts = run_off_thread(|| home.api.get("/api/v1/edges/bill"));
+        let costs: EdgeCosts = run_off_thread(|| home.api.get("/api/v1/edges/costs"));
         let overhead = |is_http: bool, calls: u32| {
             let mut edges = costs.edges.iter().filter(|edge| edge.callee.as_str() == "users");
             let edge = edges.find(|edge| (edge.interface.to_string() == http_call::INTERFACE) == is_http)?;

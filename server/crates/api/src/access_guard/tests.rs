@@ -110,7 +110,7 @@ async fn routes_need_their_role_with_each_credential() {
         ("GET /", 1),
         ("GET /api/v1/status", 1),
         ("GET /metrics", 1),
-        ("POST /api/v1/queues/orders/count", 1),
+        ("POST /api/v1/queues/orders/messages/count", 1),
         ("PUT /api/v1/placement", 2),
         ("POST /api/v1/call/shop:till/till/add", 2),
         ("DELETE /api/v1/faults", 2),

@@ -11,6 +11,7 @@ use cleave_common::text;
 use cleave_ingress::body;
 use cleave_protocol::QueueName;
 use cleave_protocol::api::endpoint::Route;
+use cleave_protocol::api::queues::MessageSelector;
 use http::Uri;
 use http::request::Parts;
 use serde::Deserialize;
@@ -145,9 +146,9 @@ impl<T: DeserializeOwned> FromRequest<AppState> for JsonBody<T> {
 
 /// A JSON object with conditions. Serde would take `null` for a missing condition, and `[]` for `{}`. Both would select
 /// more than the sender meant.
-pub(super) struct SelectionBody<T>(pub(super) T);
+pub(super) struct SelectionBody(pub(super) MessageSelector);
 
-impl<T: DeserializeOwned> FromRequest<AppState> for SelectionBody<T> {
+impl FromRequest<AppState> for SelectionBody {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, _: &AppState) -> Result<Self, ApiError> {

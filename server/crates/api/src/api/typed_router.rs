@@ -15,6 +15,7 @@ use cleave_protocol::api::deployment::WasmForm;
 use cleave_protocol::api::endpoint::{Endpoint, Route, Wasm};
 use cleave_protocol::api::heatmap::HeatmapQuery;
 use cleave_protocol::api::placement::Placement;
+use cleave_protocol::api::queues::MessageSelector;
 use cleave_protocol::api::queues::SendRequest;
 use cleave_protocol::api::traces::TraceQuery;
 use futures_util::future::BoxFuture;
@@ -51,7 +52,7 @@ impl TypedRouter {
         )
     }
 
-    fn route(mut self, route: Route, function: Function) -> Self {
+    fn route(self, route: Route, function: Function) -> Self {
         let service = on(
             method_filter(route),
             move |state: AppState, request: Request| async move {
@@ -61,9 +62,6 @@ impl TypedRouter {
                 Ok::<_, ApiError>(state.experiments.observe(route, uri.path(), serving).await)
             },
         );
-        if let Some(old_path) = route.old_path {
-            self.0 = self.0.route(old_path, service.clone());
-        }
         Self(self.0.route(route.path, service))
     }
 }
@@ -100,7 +98,7 @@ impl<Q, B> Reads<Q, B> for QueueItemParam {}
 impl<Q, B> Reads<Q, B> for QueryParams<Q> {}
 impl<B> Reads<(HeatmapQuery, TraceQuery), B> for RawQuery {}
 impl<Q, B> Reads<Q, B> for JsonBody<B> {}
-impl<Q, B> Reads<Q, B> for SelectionBody<B> {}
+impl<Q> Reads<Q, MessageSelector> for SelectionBody {}
 impl<Q> Reads<Q, ()> for JsonBody<EmptyBody> {}
 impl<Q> Reads<Q, Placement> for JsonBody<PlacementRequest> {}
 impl<Q> Reads<Q, SendRequest> for JsonBody<Messages> {}

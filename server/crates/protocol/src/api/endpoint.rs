@@ -22,8 +22,6 @@ pub struct Route {
     pub method: &'static str,
     /// Path, with its parameters in braces.
     pub path: &'static str,
-    /// Deprecated path with the same meaning. Older servers have only this one.
-    pub old_path: Option<&'static str>,
     /// Role that users on other machines need.
     pub role: UserRole,
     /// True if the endpoint has query parameters.

@@ -1,8 +1,7 @@
 //! The table of all endpoints below `/api/v1`. The router, the roles, the clients and the OpenAPI document come from it.
 //!
 //! A row has the name, the method, the path, the role, the types of query and body if there are any, and the type of
-//! the response. The status of a success is 200, or 204 without a response, unless `as` names another one. A summary
-//! that begins with "Deprecated" marks its endpoint as such.
+//! the response. The status of a success is 200, or 204 without a response, unless `as` names another one.
 
 use std::borrow::Cow;
 
@@ -21,11 +20,10 @@ macro_rules! or_unit {
 }
 
 macro_rules! route {
-    ($method:ident $path:literal $($old:literal)?, $role:ident $(, $query:ty)?) => {
+    ($method:ident $path:literal, $role:ident $(, $query:ty)?) => {
         Route {
             method: stringify!($method),
             path: concat!("/api/v1", $path),
-            old_path: [$(Some(concat!("/api/v1", $old)),)? None][0],
             role: access::UserRole::$role,
             has_query: !stringify!($($query)?).is_empty(),
         }
@@ -35,7 +33,7 @@ macro_rules! route {
 macro_rules! endpoints {
     ($([$resource:literal] $(
         #[doc = $summary:literal]
-        $name:ident: $method:ident $path:literal $(or $old:literal)?, $role:ident
+        $name:ident: $method:ident $path:literal, $role:ident
         $(, query $query:ty)? $(, body $body:ty)? => $response:ty $(as $status:literal)?;
     )*)*) => {
         $($(
@@ -43,13 +41,13 @@ macro_rules! endpoints {
             pub const $name: Endpoint<
                 or_unit!($($query)?), or_unit!($($body)?), $response, { parameter_count($path.as_bytes()) }
             > = Endpoint::new(
-                route!($method $path $($old)?, $role $(, $query)?),
+                route!($method $path, $role $(, $query)?),
                 Cow::Borrowed(concat!("/api/v1", $path)),
             );
         )*)*
 
         /// The routes of all endpoints.
-        pub const ROUTES: &[Route] = &[$($(route!($method $path $($old)?, $role $(, $query)?),)*)*];
+        pub const ROUTES: &[Route] = &[$($(route!($method $path, $role $(, $query)?),)*)*];
 
         /// Returns what the OpenAPI document says about each endpoint.
         #[cfg(test)]
@@ -72,7 +70,7 @@ endpoints! {
     /// Streams snapshots and new traces as server-sent events.
     EVENTS: GET "/events", View => EventStream<events::Event>;
     /// Lists lifecycle events of nodes, handlers and the placement.
-    EVENT_LOG: GET "/event-log" or "/chronicle", View, query event_log::EventLogQuery
+    EVENT_LOG: GET "/event-log", View, query event_log::EventLogQuery
         => Page<event_log::LifecycleEvent>;
     /// Searches the log lines of all handlers.
     LOGS: GET "/logs", View, query logs::LogQuery => logs::LogPage;
@@ -147,7 +145,7 @@ endpoints! {
     /// Makes the calls of an edge direct or queued, until the home node restarts.
     SET_DELIVERY: PUT "/edges/delivery", Operate, body edges::DeliveryChange => ();
     /// Returns what the calls of each edge cost.
-    EDGE_COSTS: GET "/edges/costs" or "/edges/bill", View, query edge_costs::EdgeCostsQuery
+    EDGE_COSTS: GET "/edges/costs", View, query edge_costs::EdgeCostsQuery
         => edge_costs::EdgeCosts;
     /// Returns the counters of each edge over the last hour.
     EDGE_HISTORY: GET "/edges/history", View, query history::HistoryQuery => history::History;
@@ -245,15 +243,6 @@ endpoints! {
     /// Deletes the selected messages.
     DELETE_MESSAGES: POST "/queues/{name}/messages/delete", Operate, body queues::MessageSelector
         => queues::MessageCount;
-    /// Deprecated: use `messages/count`. Without conditions, this counts all messages.
-    COUNT_MESSAGES_DEPRECATED: POST "/queues/{name}/count", View, body queues::MessageSelection
-        => queues::MessageCount;
-    /// Deprecated: use `messages/retry`. Without conditions, this retries all dead messages.
-    RETRY_MESSAGES_DEPRECATED: POST "/queues/{name}/retry", Operate, body queues::MessageSelection
-        => queues::RetryResult;
-    /// Deprecated: use `messages/delete`. Without conditions, this deletes all messages.
-    DELETE_MESSAGES_DEPRECATED: POST "/queues/{name}/delete", Operate, body queues::MessageSelection
-        => queues::MessageCount;
 
     ["Traces"]
     /// Searches the traces.
@@ -261,7 +250,7 @@ endpoints! {
     /// Returns a page of the matching traces with their number, period, heatmap and facets.
     SEARCH: GET "/search", View, query (heatmap::HeatmapQuery, traces::TraceQuery) => search::SearchResult;
     /// Returns the latency of the matching traces over time.
-    HEATMAP: GET "/heatmap" or "/heat", View, query (heatmap::HeatmapQuery, traces::TraceQuery)
+    HEATMAP: GET "/heatmap", View, query (heatmap::HeatmapQuery, traces::TraceQuery)
         => heatmap::Heatmap;
     /// Counts the matching traces by status, handler and other properties.
     FACETS: GET "/facets", View, query traces::TraceQuery => facets::Facets;

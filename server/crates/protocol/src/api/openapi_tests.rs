@@ -56,16 +56,6 @@ impl Row {
         format!("{:?}", self.route.role).to_lowercase()
     }
 
-    /// Generated clients name their methods after this. So a deprecated endpoint keeps its id, and its successor gets
-    /// another one.
-    fn operation_id(&self) -> String {
-        let is_successor = rows()
-            .iter()
-            .any(|row| row.name.strip_suffix("_DEPRECATED") == Some(self.name));
-        let id = self.name.trim_end_matches("_DEPRECATED").to_lowercase();
-        if is_successor { format!("{id}_v2") } else { id }
-    }
-
     /// Returns true if the body can also be a list, which gets a list as its response.
     fn accepts_list(&self) -> bool {
         [endpoints::SEND_MESSAGE.route, endpoints::PUBLISH_MESSAGE.route].contains(&self.route)
@@ -150,10 +140,9 @@ fn openapi() -> String {
         let body = row.request_body(&mut of_requests);
         let (status, success) = row.success(&mut of_responses);
 
-        let id = row.operation_id();
         let method = row.route.method.to_lowercase();
         let mut operation = json!({
-            "operationId": id,
+            "operationId": row.name.to_lowercase(),
             "summary": row.summary,
             "tags": [row.resource],
             "x-role": row.role(),
@@ -162,22 +151,13 @@ fn openapi() -> String {
                 "default": { "$ref": "#/components/responses/Problem" },
             },
         });
-        if row.summary.starts_with("Deprecated") {
-            operation["deprecated"] = true.into();
-        }
         if !parameters.is_empty() {
             operation["parameters"] = parameters.into();
         }
         if let Some(body) = body {
             operation["requestBody"] = body;
         }
-        paths[row.route.path][&method] = operation.clone();
-        if let Some(old_path) = row.route.old_path {
-            operation["operationId"] = format!("{id}_deprecated").into();
-            operation["description"] = format!("Use `{}`.", row.route.path).into();
-            operation["deprecated"] = true.into();
-            paths[old_path][&method] = operation;
-        }
+        paths[row.route.path][&method] = operation;
     }
     let problem = schema::<problem::Problem>(&mut of_responses);
     let mut document = json!({
@@ -212,12 +192,9 @@ fn reference_page() -> String {
         for row in rows {
             let method = row.route.method;
             let path = &row.route.path[PREFIX.len()..];
-            let old = row.route.old_path.map(|old| &old[PREFIX.len()..]);
-            let old = old.map(|old| format!(" Deprecated path: `{old}`."));
             let role = row.role();
             let summary = row.summary;
-            let old = old.unwrap_or_default();
-            writeln!(page, "| {method} | `{path}` | {role} | {summary}{old} |").unwrap();
+            writeln!(page, "| {method} | `{path}` | {role} | {summary} |").unwrap();
         }
     }
     page

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::api::message_selector::{MessageSelection, MessageSelector};
+pub use crate::api::message_selector::MessageSelector;
 use crate::api::problem::Problem;
 use crate::name::{HandlerName, QueueName};
 use crate::span::Link;

@@ -1,6 +1,4 @@
 //! `queues/{name}/messages/count`, `retry` and `delete`: operations on selected messages.
-//!
-//! The deprecated paths differ only in the type `B` of their body.
 
 use axum::Json;
 use cleave_common::clock::Clock;
@@ -16,32 +14,32 @@ use crate::api::{AppState, JsonResult};
 /// Maximum number of ids in one selection.
 const IDS_MAX: usize = 10_000;
 
-pub(in crate::api) async fn count<B: Into<MessageSelector>>(
+pub(in crate::api) async fn count(
     app: AppState,
     PathParam(queue): PathParam<QueueName>,
-    SelectionBody(request): SelectionBody<B>,
+    SelectionBody(request): SelectionBody,
 ) -> JsonResult<MessageCount> {
-    let selection = selection(&app, queue, request.into()).await?;
+    let selection = selection(&app, queue, request).await?;
     let messages = app.queues.count(&selection).await?;
     Ok(Json(MessageCount { messages }))
 }
 
-pub(in crate::api) async fn retry<B: Into<MessageSelector>>(
+pub(in crate::api) async fn retry(
     app: AppState,
     PathParam(queue): PathParam<QueueName>,
-    SelectionBody(request): SelectionBody<B>,
+    SelectionBody(request): SelectionBody,
 ) -> JsonResult<RetryResult> {
-    let selection = selection(&app, queue, request.into()).await?;
+    let selection = selection(&app, queue, request).await?;
     let retried = app.queues.retry(&selection).await?;
     Ok(Json(RetryResult { retried }))
 }
 
-pub(in crate::api) async fn delete<B: Into<MessageSelector>>(
+pub(in crate::api) async fn delete(
     app: AppState,
     PathParam(queue): PathParam<QueueName>,
-    SelectionBody(request): SelectionBody<B>,
+    SelectionBody(request): SelectionBody,
 ) -> JsonResult<MessageCount> {
-    let selection = selection(&app, queue, request.into()).await?;
+    let selection = selection(&app, queue, request).await?;
     let messages = app.queues.delete(&selection).await?;
     Ok(Json(MessageCount { messages }))
 }

@@ -103,10 +103,8 @@ pub(super) fn query_parameters<T: JsonSchema>(generator: &mut SchemaGenerator) -
             let mut parameter =
                 json!({ "name": name, "in": "query", "required": required.contains(&json!(name)) });
             let mut schema = schema.as_object().unwrap().clone();
-            for key in ["description", "deprecated"] {
-                if let Some(value) = schema.remove(key) {
-                    parameter[key] = value;
-                }
+            if let Some(description) = schema.remove("description") {
+                parameter["description"] = description;
             }
             parameter["schema"] = without_null(schema.into());
             parameters.push(parameter);
@@ -148,9 +146,6 @@ fn adapt_one(schema: &mut Schema) {
     else {
         return;
     };
-    if text.starts_with("Deprecated") {
-        schema.insert("deprecated".to_owned(), true.into());
-    }
     schema.insert("description".to_owned(), text.into());
 }
 
