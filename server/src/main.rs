@@ -7,7 +7,6 @@
 //!   `load/src/reports/rehearsal.rs`.
 
 mod cli;
-mod log_filter;
 
 use std::io::{IsTerminal, stderr};
 use std::process::ExitCode;
@@ -34,7 +33,7 @@ fn main() -> ExitCode {
     let is_quiet = command == "demo" || command == "dev" || command == "record";
     let default = if is_quiet { LOG_DEFAULT_QUIET } else { LOG_DEFAULT };
     let wanted = std::env::var(LOG_VARIABLE).unwrap_or_default();
-    let (filter, problem) = match EnvFilter::try_new(log_filter::translate(&wanted)) {
+    let (filter, problem) = match EnvFilter::try_new(&wanted) {
         _ if wanted.is_empty() => (EnvFilter::new(default), None),
         Ok(filter) => (filter, None),
         Err(error) => (EnvFilter::new(default), Some(error)),

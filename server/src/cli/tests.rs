@@ -132,7 +132,6 @@ const ACCEPTED: &[&str] = &[
     "cleave node",
     "cleave node restart catalog --timeout 5s",
     "cleave trace -f -n 5 --min-duration 500us",
-    "cleave trace --min-ms 50",
     "cleave trace ls --since 10m --export run.jsonl",
     "cleave trace show 4bf92f3577b34da6a3ce929d0e0e4736 --export one.json",
     "cleave canary rm cart",

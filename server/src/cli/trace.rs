@@ -44,8 +44,7 @@ const LIMIT: u32 = 20;
     args_conflicts_with_subcommands = true,
     mut_args(help::short_help_has("import")),
     after_help = "\
-`ls` and `show` can be left out. One option has an alias:
-  --min-ms 50  the same as --min-duration 50ms
+`ls` and `show` can be left out.
 
 EXAMPLES:
   cleave trace ls                                 the newest 20
@@ -76,12 +75,11 @@ pub(super) struct TraceArgs {
 }
 
 /// Arguments that only a list has.
-const FILTERS: [&str; 9] = [
+const FILTERS: [&str; 8] = [
     "follow",
     "handler",
     "edge",
     "min_duration",
-    "min_ms",
     "status",
     "query",
     "since",
@@ -124,10 +122,6 @@ struct ListArgs {
     /// Only traces that took at least this long, e.g. 50ms
     #[arg(long, value_name = "D", value_parser = humantime::parse_duration)]
     min_duration: Option<Duration>,
-
-    /// The same as --min-duration, in milliseconds
-    #[arg(long, value_name = "MS", hide = true, conflicts_with = "min_duration")]
-    min_ms: Option<u64>,
 
     /// Only traces with a failed span (error), or without one (ok)
     #[arg(long, value_parser = ["ok", "error"])]
@@ -306,9 +300,7 @@ impl ListArgs {
     }
 
     fn min_us(&self) -> Option<u64> {
-        let min = self
-            .min_duration
-            .or_else(|| self.min_ms.map(Duration::from_millis))?;
+        let min = self.min_duration?;
         Some(u64::try_from(min.as_micros()).unwrap_or(u64::MAX))
     }
 
