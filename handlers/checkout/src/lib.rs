@@ -148,12 +148,6 @@ impl<W: Cart + Log> CheckoutHandler<W> {
                 "another order of this cart is in progress; wait until it completes".to_owned(),
             )),
             Err(CartFault::Invalid(reason)) => Err(CheckoutFault::Invalid(reason)),
-            // An earlier version of the cart handler has no claims.
-            Err(CartFault::CallFailed(error)) if error.code == CallError::NOT_FOUND => {
-                self.0
-                    .warn(&format!("the cart is not claimed: {}", error.message));
-                Ok(())
-            }
             result => Ok(result.required("cart")?),
         }
     }

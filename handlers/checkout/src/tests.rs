@@ -371,23 +371,6 @@ fn an_order_that_cannot_claim_the_cart_charges_nothing() {
 }
 
 #[test]
-fn a_cart_of_an_earlier_version_is_sold_without_a_claim() {
-    let checkout = CheckoutHandler(Fake {
-        code: 1,
-        ..fake("cart.claim")
-    });
-    assert!(checkout.place_order(request()).is_ok());
-    assert!(checkout.0.cart.borrow().is_empty());
-    let lines = checkout.0.log.all();
-    assert!(
-        lines
-            .iter()
-            .any(|line| line.starts_with("warn the cart is not claimed")),
-        "{lines:?}"
-    );
-}
-
-#[test]
 fn failure_after_the_charge_names_the_transaction() {
     let checkout = CheckoutHandler(fake("shipment"));
     let Err(CheckoutFault::ShippingFailed(text)) = checkout.place_order(request()) else {

@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 
 use bytes::Bytes;
 use cleave_load_model::scenario::Scenario;
-use cleave_protocol::api::START_ID_HEADER;
 use cleave_protocol::api::experiments::Overlay;
 use cleave_protocol::api::handlers::HandlerStats;
 use cleave_protocol::api::placement::{Mode, Placement};
+use cleave_protocol::api::{START_ID_HEADER, SpanCounts};
 use cleave_protocol::{TraceId, Transport};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
@@ -306,7 +306,8 @@ impl State {
                     "version": "0", "data": "", "ui": self.address, "ingress": ingress, "sampling": "100/s",
                     "build": "release",
                     "started_unix_ms": 0, "start_id": self.address.port().to_string(),
-                    "spans": { "finished": 0, "recorded": 0, "dropped": 0, "stored_bytes": 0 },
+                    "handlers_folder": "", "spans": SpanCounts::default(),
+                    "requests_per_s": 0.0, "failed_requests_per_s": 0.0, "refused_requests_per_s": 0.0,
                 })
             }
             (&Method::GET, "/api/v1/edges/costs") => {
@@ -320,7 +321,8 @@ impl State {
             (&Method::GET, "/api/v1/queues") => json!({ "items": [{
                 "name": "orders", "ready": self.in_flight.load(Ordering::SeqCst), "delayed": 0, "leased": 0,
                 "dead": 0, "done": 0, "failed_attempts": 0, "oldest_ready_ms": 1, "enqueue_rate_per_s": 0.0,
-                "done_rate_per_s": 0.0, "tries": 3, "paused": false,
+                "done_rate_per_s": 0.0, "tries": 3, "paused": false, "without_consumer": false, "lag": 0,
+                "messages_max": 1_000_000,
             }] }),
             (&Method::GET, "/api/v1/nodes") => json!({ "items": [self.home()] }),
             (&Method::GET, "/api/v1/placement") => {
@@ -417,7 +419,8 @@ impl State {
         let bytes = self.quic_bytes.load(Ordering::SeqCst);
         json!({
             "name": "home", "state": "ready", "pid": std::process::id(), "incarnation": 1, "handlers": [],
-            "started_unix_ms": 0, "cpu_seconds": 0.0, "resident_bytes": 0,
+            "started_unix_ms": 0, "resident_bytes": 0,
+            "cpu_seconds": cleave_os::process_cpu_seconds(std::process::id()), "api_cpu_seconds": 0.0,
             "quic_bytes_sent": bytes, "quic_bytes_received": bytes / 2,
         })
     }

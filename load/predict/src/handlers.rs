@@ -128,7 +128,7 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
         });
     }
     let mut report = Report::new(predict, estimate, &costs);
-    report.build = status.build;
+    report.build = Some(status.build);
     report.warnings = warnings;
     report.notes = notes;
     report.set_unreached(&input.unreached());

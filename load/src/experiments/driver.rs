@@ -67,7 +67,7 @@ impl<'d> Driver<'d> {
 
     fn adopt(&mut self, status: Status) {
         self.sampling = status.sampling;
-        self.build = status.build;
+        self.build = Some(status.build);
     }
 
     async fn without_status(options: &'d Options, stop: &'d Stop, sink: &'d Sink) -> anyhow::Result<Self> {

@@ -192,9 +192,6 @@ async fn begin(api: &Api, target: &str, new: &NewExperiment) -> anyhow::Result<E
         Ok(()) => match api.client.send(&endpoints::BEGIN_EXPERIMENT, new).await {
             Ok(experiment) => return Ok(experiment),
             Err(Error::Refused(problem)) if problem.status == 409 => bail!(problem.detail),
-            Err(Error::Refused(problem)) if problem.status == 404 => Err(anyhow::anyhow!(
-                "the node runs an earlier version of Cleave; upgrade it, or measure with the `cleave` of its version"
-            )),
             Err(error) => Err(error).context("begin the experiment"),
         },
     };

@@ -24,7 +24,7 @@ use crate::node::process::Memory;
 pub struct ServerStats {
     /// CPU time of the application on the machine of the home node.
     pub cpu_seconds: Option<f64>,
-    /// CPU time of the web UI and the API, which is no part of `cpu_seconds`. Older nodes do not tell it apart.
+    /// CPU time of the web UI and the API, which is no part of `cpu_seconds`.
     pub api_cpu_seconds: Option<f64>,
     /// Nodes on other machines of the cluster, by name and incarnation.
     pub remote_nodes: Option<BTreeMap<(NodeName, u64), RemoteUsage>>,
@@ -160,11 +160,7 @@ impl Meter for StatsReader {
 
 /// Returns the CPU time that home and its children have used for the application.
 fn application_cpu_seconds(home: &Node) -> Option<f64> {
-    let own = match home.api_cpu_seconds {
-        Some(api_cpu_seconds) => home.cpu_seconds? - api_cpu_seconds,
-        // An older node reports its time in steps of 10 ms.
-        None => cleave_os::process_cpu_seconds(home.pid)?,
-    };
+    let own = home.cpu_seconds? - home.api_cpu_seconds?;
     let children = process::children_cpu_seconds(home.pid)?;
     Some(own + children - home.load_tests_cpu_seconds.unwrap_or_default())
 }

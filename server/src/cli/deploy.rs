@@ -142,8 +142,8 @@ async fn send(
     let migrate = args.migrate.then_some(true);
     if let [(name, component)] = &mut components[..] {
         let query = DeployQuery {
+            parts: Some(args.parts),
             migrate,
-            ..DeployQuery::new(args.parts)
         };
         return match upload(client, name, std::mem::take(component), &query).await {
             Err(Error::Api(error @ ApiError::Refused(_))) => {

@@ -145,7 +145,7 @@ mod tests {
     fn every_problem_has_a_remedy_or_a_reason() {
         let status = |release: &str, problem: Option<&str>| {
             json!({"release": release, "wire": [2, 3], "architecture": "x86_64", "unix_ns": 0, "cpus": 2, "cpu": 0.0,
-                   "memory_bytes": 8, "memory_free_bytes": 4, "problem": problem})
+                   "memory_bytes": 8, "memory_free_bytes": 4, "problem": problem, "leaving": false, "processes": []})
         };
         let machines: Vec<Machine> = serde_json::from_value(json!([
             {"name": "home", "is_home": true, "state": "ready", "status": status("0.3.0", None)},

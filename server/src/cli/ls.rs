@@ -16,7 +16,7 @@ use cleave_protocol::format::age;
 use cleave_protocol::{NodeName, Transport, TransportChoice, TransportOptions, TransportSetting};
 
 use super::Remote;
-use super::error::{ApiError, Error, usage};
+use super::error::{Error, usage};
 use super::moment::parse_time;
 use super::output::{Table, duration, enum_name, eprint_line, list, or_dash, prefixed, size};
 
@@ -81,14 +81,12 @@ pub(super) async fn list_edges(args: &EdgesArgs) -> Result<(), Error> {
     let foreign = remote
         .client()
         .fetch(&endpoints::FOREIGN_EDGES.query(&query))
-        .await;
-    let foreign = match foreign {
-        Ok(foreign) if args.foreign => return remote.print(&foreign, &foreign_edges::render(&foreign)),
-        Ok(foreign) => Some(foreign).filter(|foreign| !foreign.services.is_empty()),
-        // A node of an earlier version.
-        Err(ApiError::Refused(problem)) if problem.status == 404 && !args.foreign => None,
-        Err(error) => return Err(error.into()),
-    };
+        .await?;
+    if args.foreign {
+        return remote.print(&foreign, &foreign_edges::render(&foreign));
+    }
+
+    let foreign = Some(foreign).filter(|foreign| !foreign.services.is_empty());
     if remote.json && foreign.is_some() {
         eprint_line("there are also external services; add --foreign to get their edges");
     }
@@ -394,7 +392,7 @@ mod tests {
         let queue: Queue = serde_json::from_value(serde_json::json!({
             "name": "news", "ready": 2, "delayed": 0, "leased": 0, "dead": 1, "done": 0, "failed_attempts": 0,
             "oldest_ready_ms": 5, "enqueue_rate_per_s": 0.0, "done_rate_per_s": 0.0, "tries": 3, "paused": false,
-            "without_consumer": true, "consumer_problem": "set `handler`", "messages_max": 3,
+            "without_consumer": true, "consumer_problem": "set `handler`", "messages_max": 3, "lag": 0,
             "engine": {"name": "Redis 7.2.4", "address": "localhost", "durability": "disk", "settings": []},
         }))
         .unwrap();

@@ -275,12 +275,13 @@ mod tests {
         let machines: Vec<Machine> = serde_json::from_value(json!([
             {"name": "home", "is_home": true, "state": "ready", "address": "10.0.0.1:7443", "nodes": ["home", "cart"],
              "status": {"release": "0.3.0", "wire": [2, 3], "architecture": "x86_64", "unix_ns": 0, "cpus": 2,
-                        "cpu": 0.42, "memory_bytes": 4_000_000_000_u64, "memory_free_bytes": 1_500_000_000}},
+                        "cpu": 0.42, "memory_bytes": 4_000_000_000_u64, "memory_free_bytes": 1_500_000_000,
+                        "leaving": false, "processes": []}},
             {"name": "b", "is_home": false, "state": "draining", "address": "10.0.0.2:7443", "nodes": ["ad@b"],
              "clock_offset_ns": -1_500_000_000, "clock_error_ns": 200_000, "last_error": "no response within 500ms",
              "status": {"release": "0.2.0", "wire": [2, 2], "architecture": "aarch64", "unix_ns": 0, "cpus": 4,
                         "cpu": 3.0, "memory_bytes": 4_000_000_000_u64, "memory_free_bytes": 0, "problem": "disk full",
-                        "processes": [{"node": "cart@b", "cpu_seconds": 1.0, "resident_bytes": 5}]}},
+                        "leaving": false, "processes": [{"node": "cart@b", "cpu_seconds": 1.0, "resident_bytes": 5}]}},
             {"name": "c", "is_home": false, "state": "joining"},
         ]))
         .unwrap();

@@ -44,11 +44,7 @@ pub(super) async fn run(remote: &Remote) -> Result<(), Error> {
     let nodes = client.fetch(&endpoints::NODES).await?.items;
     // This fails if no engine answers, which the list below says.
     let queues = client.fetch(&endpoints::QUEUES).await.ok();
-    let attention = match client.fetch(&endpoints::ATTENTION).await {
-        Ok(concerns) => attention(concerns.items, &handlers),
-        // A node of an earlier release has no such list.
-        Err(error) => vec![format!("the state of the node is not known: {error}")],
-    };
+    let attention = attention(client.fetch(&endpoints::ATTENTION).await?.items, &handlers);
     // The placement keeps the group of a removed handler for its return, and replicas that its mode does not run.
     let is_known = |name: &HandlerName| handlers.iter().any(|handler| handler.name == *name);
     let groups = &mut placement.actual.groups;

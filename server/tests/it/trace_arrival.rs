@@ -7,12 +7,16 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use cleave_common::clock::Clock;
+use cleave_protocol::api::facets::Facets;
+use cleave_protocol::api::heatmap::Heatmap;
+use cleave_protocol::api::search::SearchSummary;
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use crate::support::cleave;
 
 const ID: &str = "0123456789abcdef0123456789abcdef";
+const SEARCH: &str = "GET /api/v1/search";
 
 /// Starts a node that answers only requests about traces, by their head. Returns its URL.
 fn node(mut answer: impl FnMut(&str) -> Option<Value> + Send + 'static) -> String {
@@ -25,7 +29,7 @@ fn node(mut answer: impl FnMut(&str) -> Option<Value> + Send + 'static) -> Strin
             let lines = BufReader::new(&stream).lines().map_while(Result::ok);
             let head: String = lines.take_while(|line| !line.is_empty()).collect();
 
-            let is_about_traces = head.starts_with("GET /api/v1/traces");
+            let is_about_traces = head.starts_with("GET /api/v1/traces") || head.starts_with(SEARCH);
             let (status, kind, body) = match is_about_traces.then(|| answer(&head)).flatten() {
                 Some(body) => (StatusCode::OK, "json", body),
                 None => (StatusCode::NOT_FOUND, "problem+json", not_found()),
@@ -65,7 +69,15 @@ fn node_with_a_trace_on_its_way() -> String {
         if head.contains(ID) {
             return new.as_ref().map(detail);
         }
-        Some(json!({"items": [new.as_ref().unwrap_or(&older)]}))
+
+        let page = json!({"items": [new.as_ref().unwrap_or(&older)]});
+        if !head.starts_with(SEARCH) {
+            return Some(page);
+        }
+        Some(json!({
+            "page": page, "summary": SearchSummary::default(), "heatmap": Heatmap::default(),
+            "facets": Facets::default(),
+        }))
     })
 }
 

@@ -96,7 +96,7 @@ mod tests {
         serde_json::from_value(serde_json::json!({
             "name": "orders", "ready": ready, "delayed": delayed, "leased": leased, "dead": 9, "done": 9,
             "failed_attempts": 0, "oldest_ready_ms": ready * 10, "enqueue_rate_per_s": 0.0, "done_rate_per_s": 0.0,
-            "tries": 3, "paused": paused,
+            "tries": 3, "paused": paused, "without_consumer": false, "lag": 0, "messages_max": 1_000_000,
         }))
         .unwrap()
     }

@@ -155,9 +155,10 @@ impl<'d> Check<'d> {
     async fn deploy(&self, composed: &[ComposedFile], as_parts: bool) -> anyhow::Result<()> {
         let server = self.driver.options.server.waiting(DEPLOY_TIMEOUT);
         for ComposedFile { handler, bytes } in composed {
-            let endpoint = endpoints::DEPLOY_HANDLER
-                .at(handler)
-                .query(&DeployQuery::new(as_parts));
+            let endpoint = endpoints::DEPLOY_HANDLER.at(handler).query(&DeployQuery {
+                parts: Some(as_parts),
+                migrate: None,
+            });
             server
                 .upload(&endpoint, "application/wasm", bytes.clone().into())
                 .await

@@ -47,6 +47,7 @@ fn is_queued(callee: &Handler, caller: &Handler, import: &Import) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use cleave_protocol::api::handlers::HandlerStats;
     use serde_json::json;
 
     use super::*;
@@ -57,10 +58,7 @@ mod tests {
             let mut handler = json!({
                 "name": name, "state": "serving", "version": "0", "size_bytes": 0, "compile_ms": 0, "http": false,
                 "exports": [], "imports": imports, "nodes": [node], "warnings": [],
-                "figures": {
-                    "calls": 0, "errors": 0, "rate_per_s": 0.0, "instances_idle": 0, "instances_busy": 0,
-                    "instances_made": 0,
-                },
+                "figures": HandlerStats::default(),
             });
             for (key, value) in more.as_object().unwrap() {
                 handler[key] = value.clone();

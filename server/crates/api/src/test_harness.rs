@@ -252,7 +252,7 @@ impl HomeState for FakeHome {
             experiment: None,
             version: "0.0.0".into(),
             data: "data".into(),
-            build: None,
+            build: cleave_protocol::api::Build::CURRENT,
             handlers_folder: "/srv/data/handlers".into(),
             ui: "127.0.0.1:7070".into(),
             ingress: "127.0.0.1:8080".into(),

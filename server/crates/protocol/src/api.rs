@@ -70,13 +70,11 @@ pub struct Page<T> {
 pub struct Status {
     /// Version of Cleave.
     pub version: String,
-    /// Kind of build of the home node. Absent in older versions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub build: Option<Build>,
+    /// Kind of build of the home node.
+    pub build: Build,
     /// Path of the data directory.
     pub data: String,
     /// Absolute path of the folder from which handlers are loaded.
-    #[serde(default)]
     pub handlers_folder: String,
     /// Address of the UI and this API, such as `127.0.0.1:7070`.
     pub ui: String,
@@ -96,16 +94,12 @@ pub struct Status {
     /// Start time of the home node.
     pub started_unix_ms: u64,
     /// Random id of this start of the home node. Unlike the start time, the ingress may show it to everybody.
-    #[serde(default)]
     pub start_id: String,
     /// Requests per second that the ingress has served in the last ten seconds.
-    #[serde(default)]
     pub requests_per_s: f64,
     /// Those of them that got a status of 500 or more, or whose call by gRPC failed.
-    #[serde(default)]
     pub failed_requests_per_s: f64,
     /// Requests per second that got a status from 400 to 499, without those for a browser's icon.
-    #[serde(default)]
     pub refused_requests_per_s: f64,
     /// Requests since the start: those to the ingress, and those to this API that call a handler or send messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -213,24 +207,17 @@ pub struct SpanCounts {
     /// Size of the trace store, in bytes.
     pub stored_bytes: u64,
     /// Traces in the store.
-    #[serde(default)]
     pub stored_traces: u64,
     /// Spans in the store.
-    #[serde(default)]
     pub stored_spans: u64,
     /// Start time of the oldest trace in the store; 0 if the store is empty.
-    #[serde(default)]
     pub oldest_unix_ns: u64,
     /// Maximum size of the store. Beyond it the oldest traces are deleted.
-    #[serde(default)]
     pub retention_bytes: u64,
     /// Maximum age of traces, in seconds.
-    #[serde(default)]
     pub retention_age_s: u64,
     /// Spans dropped by tail sampling (`[traces] keep`).
-    #[serde(default)]
     pub sampled_out_spans: u64,
     /// Traces dropped by tail sampling.
-    #[serde(default)]
     pub sampled_out_traces: u64,
 }

@@ -55,7 +55,6 @@ pub struct CanaryMetrics {
     pub stable: VersionCounts,
     pub canary: VersionCounts,
     /// Number of the canary's calls that have not ended, if none has ended for [`STALLED_AFTER`]. Otherwise 0.
-    #[serde(default)]
     pub stalled: u64,
 }
 

@@ -420,13 +420,10 @@ pub struct InstanceMetrics {
     /// Ended instances by reason.
     pub ended: InstanceEnds,
     /// Linear memory of all instances.
-    #[serde(default)]
     pub memory_bytes: u64,
     /// Time that sampled calls spent in guest code.
-    #[serde(default)]
     pub run_ns: u64,
     /// Number of these calls.
-    #[serde(default)]
     pub run_calls: u64,
 }
 
@@ -449,14 +446,11 @@ pub struct InstanceEnds {
     /// The call trapped.
     pub trap: u64,
     /// A nested call failed, and its error type has no case for that.
-    #[serde(default)]
     pub callee: u64,
     /// The arguments did not match the type of the function.
-    #[serde(default)]
     #[serde(rename = "misfit")]
     pub type_mismatch: u64,
     /// The result exceeded the maximum size.
-    #[serde(default)]
     pub result: u64,
     /// The call exceeded its deadline.
     pub deadline: u64,

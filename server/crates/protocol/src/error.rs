@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// Maximum length of a message. Longer ones are truncated.
 pub const MESSAGE_BYTES_MAX: usize = 1024;
 
-/// The detail of an error whose call was shed. Nodes of all wire versions pass it on.
+/// The detail of an error whose call was shed.
 const SHED: &str = "shed";
 
 /// Stable error code, used on the wire and in the `call-error` record of WIT.

@@ -15,7 +15,7 @@ use crate::name::{DatabaseName, InterfaceName, NameError, QueueName};
 /// Maximum length of a host: that of a domain name, and a port.
 const HOST_BYTES_MAX: usize = 253 + 6;
 
-/// Resources that a handler may access. The default of a new field must deny, because older nodes do not send it.
+/// Resources that a handler may access. The default of each field denies.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]

@@ -214,13 +214,10 @@ pub struct MachineStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_free_bytes: Option<u64>,
     /// True if the machine wants to be drained, because its agent is about to end.
-    #[serde(default)]
     pub leaving: bool,
     /// Problem that its operator has to solve, such as a full disk.
-    #[serde(default)]
     pub problem: Option<String>,
     /// Processes that the agent has started.
-    #[serde(default)]
     pub processes: Vec<ProcessUsage>,
 }
 
@@ -233,7 +230,8 @@ pub struct ProcessUsage {
     /// Absent if the operating system does not tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_seconds: Option<f64>,
-    /// Memory as the proportional set size (PSS). Older agents do not send it.
+    /// Memory as the proportional set size (PSS).
+    /// Absent if the operating system does not tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     /// Resident set size (RSS).
@@ -316,19 +314,6 @@ mod tests {
             };
             assert_eq!(ComponentPart::decode(&beyond.encode()), None);
         }
-    }
-
-    #[test]
-    fn reads_status_of_other_versions() {
-        let status = r#"{"status": {"release": "0.1.0", "wire": [2, 3], "architecture": "aarch64", "unix_ns": 1, "cpus": 4,
-            "cpu": 0.5, "memory_bytes": 2, "memory_free_bytes": 1, "a_later_field": true}}"#;
-        let MachineReply::Status(status) = serde_json::from_str(status).unwrap() else {
-            panic!("it is a status");
-        };
-        assert_eq!(
-            (status.cpus, status.leaving, status.processes.len()),
-            (4, false, 0)
-        );
     }
 
     #[test]

@@ -305,7 +305,11 @@ async fn take_apart(client: &Client, file: &Path, sink: &Sink) -> Result<Option<
 
     let bytes = deploy::read(file)?;
     if composition.can_come_apart() {
-        let deployed = deploy::upload(client, &handler, bytes.clone(), &DeployQuery::new(true)).await;
+        let query = DeployQuery {
+            parts: Some(true),
+            migrate: None,
+        };
+        let deployed = deploy::upload(client, &handler, bytes.clone(), &query).await;
         let deployed = deployed.map_err(|error| failed!("`{handler}` cannot run as parts: {error}"))?;
         composition = deployed.composition.unwrap_or(composition);
     }

@@ -112,7 +112,7 @@ pub(super) async fn of_handlers(args: &PredictArgs, deployment: &Deployment) -> 
 
     let status = args.remote.client().fetch(&endpoints::STATUS).await?;
     Ok(Prediction {
-        build: status.build,
+        build: Some(status.build),
         ..advised
     })
 }

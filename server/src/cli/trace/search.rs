@@ -21,9 +21,7 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
 pub(super) struct Found {
     #[serde(flatten)]
     pub(super) page: TracePage,
-    /// Absent if the node is too old to count a search.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    summary: Option<SearchSummary>,
+    summary: SearchSummary,
 }
 
 pub(super) async fn run(client: &Client, query: TraceQuery, limit: u32) -> Result<Found, Error> {
@@ -34,13 +32,7 @@ pub(super) async fn run(client: &Client, query: TraceQuery, limit: u32) -> Resul
     let endpoint = endpoints::SEARCH.query(&(HeatmapQuery::default(), first_page));
 
     let began = Instant::now();
-    let mut result = match client.fetch(&endpoint).await {
-        Err(cleave_client::Error::Refused(problem)) if problem.status == 404 => {
-            let page = pagination::list(client, query, limit).await?;
-            return Ok(Found { page, summary: None });
-        }
-        result => result?,
-    };
+    let mut result = client.fetch(&endpoint).await?;
     while result.summary.coverage == SearchCoverage::Searching && began.elapsed() < SEARCH_TIME_MAX {
         result = client.fetch(&endpoint).await?;
     }
@@ -52,22 +44,19 @@ pub(super) async fn run(client: &Client, query: TraceQuery, limit: u32) -> Resul
     }
     Ok(Found {
         page: result.page,
-        summary: Some(result.summary),
+        summary: result.summary,
     })
 }
 
 impl Found {
     /// Returns true if no stored trace matches.
     pub(super) fn is_nothing(&self) -> bool {
-        let is_complete = |summary: &SearchSummary| summary.coverage == SearchCoverage::Complete;
-        self.page.items.is_empty() && self.summary.as_ref().is_none_or(is_complete)
+        self.page.items.is_empty() && self.summary.coverage == SearchCoverage::Complete
     }
 
     /// Returns the text below the list.
     pub(super) fn footer(&self) -> String {
-        let Some(summary) = &self.summary else {
-            return String::new();
-        };
+        let summary = &self.summary;
         let mut text = summary.sentence(|ms| time(ms.cast_signed()));
         let mut starts = self
             .page

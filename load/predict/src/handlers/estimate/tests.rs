@@ -32,7 +32,8 @@ fn places(cart: &str, suffix: &str) -> Places {
 }
 
 fn costs(sources: &[&[Request]]) -> Costs {
-    let estimates: EdgeCosts = serde_json::from_str(r#"{"requests": 0, "calls": 0, "edges": []}"#).unwrap();
+    let estimates: EdgeCosts =
+        serde_json::from_str(r#"{"now_unix_ms": 0, "requests": 0, "calls": 0, "edges": []}"#).unwrap();
     Costs::new(
         &Vec::from_iter(sources.iter().map(|requests| (*requests, None))),
         &estimates,
@@ -179,7 +180,8 @@ fn recorded_delay_counts_once() {
     );
     let requests = vec![slow; 50];
     let current = places("cart", "2ms");
-    let estimates = serde_json::from_str(r#"{"requests": 0, "calls": 0, "edges": []}"#).unwrap();
+    let estimates =
+        serde_json::from_str(r#"{"now_unix_ms": 0, "requests": 0, "calls": 0, "edges": []}"#).unwrap();
     let past = self::requests(Transport::Direct, 10_000, 1);
     let costs = Costs::new(&[(&requests, Some(&current)), (&past, None)], &estimates);
     assert_eq!(costs.over(Transport::Quic).unwrap().round_trip_p50_ns(), QUIC_NS);

@@ -200,7 +200,7 @@ impl HomeState for Home {
         let (requests_per_s, failed_requests_per_s) = self.edges.request_rates();
         Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            build: Some(Build::CURRENT),
+            build: Build::CURRENT,
             data: self.data.display().to_string(),
             handlers_folder: folder.display().to_string(),
             ui: self.addresses.ui.to_string(),

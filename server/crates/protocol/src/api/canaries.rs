@@ -70,7 +70,6 @@ pub struct VersionStats {
     /// Calls that returned `err`, or an HTTP status from 500 on.
     pub returned_errors: u64,
     /// Calls that met a cold start, and so are not in the times.
-    #[serde(default)]
     pub cold_calls: u64,
     /// Median time on the handler's node, within 1.6 %. Absent without calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -16,16 +16,6 @@ pub struct DeployQuery {
     pub migrate: Option<bool>,
 }
 
-impl DeployQuery {
-    /// Leaves the default out, because older nodes refuse the parameter.
-    pub fn new(parts: bool) -> Self {
-        Self {
-            parts: parts.then_some(true),
-            migrate: None,
-        }
-    }
-}
-
 /// The parts of a file that was composed of several components.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -26,7 +26,6 @@ pub struct EdgeCostsQuery {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EdgeCosts {
     /// Time of the report on the clock of the home node, to which `since` and `until` refer.
-    #[serde(default)]
     pub now_unix_ms: u64,
     /// Number of stored requests of the active placement, or of the requested period, that were analysed. Deliveries of
     /// their messages do not count as further requests.
@@ -123,13 +122,10 @@ pub struct CostSample {
     /// Average number of calls in these requests.
     pub calls_per_request: f64,
     /// Average number of those on the critical path. No request waits for the calls of a queue's consumer.
-    #[serde(default)]
     pub awaited_per_request: f64,
     /// Median duration of a call.
-    #[serde(default)]
     pub duration_p50_ns: u64,
     /// 99th percentile of the duration.
-    #[serde(default)]
     pub duration_p99_ns: u64,
     /// Median of each stage.
     pub p50: CallerStages,
@@ -142,7 +138,6 @@ pub struct CostSample {
     #[serde(rename = "carried_p99_ns")]
     pub overhead_p99_ns: u64,
     /// Average overhead that one request with such calls waits for.
-    #[serde(default)]
     pub request_overhead_ns: u64,
     /// Share of the requests' time in which they waited for a call along this edge, 0 to 1.
     pub share: f64,

@@ -378,22 +378,16 @@ pub struct HandlerStats {
     #[serde(rename = "instances_made")]
     pub instances_created: u64,
     /// Number of cold starts: created instances that a call had to wait for.
-    #[serde(default)]
     pub instances_cold: u64,
     /// Median time to create an instance, on the slowest node; 0 if none was created.
-    #[serde(default)]
     pub instance_start_p50_us: u64,
     /// Ended instances by reason.
-    #[serde(default)]
     pub instances_ended: InstanceEnds,
     /// Linear memory of all instances.
-    #[serde(default)]
     pub memory_bytes: u64,
     /// Time that sampled calls spent in guest code since the start, without their nested calls.
-    #[serde(default)]
     pub run_ns: u64,
     /// Number of these calls.
-    #[serde(default)]
     pub run_calls: u64,
 }
 

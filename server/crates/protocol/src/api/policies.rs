@@ -41,8 +41,7 @@ pub struct PolicySettings {
     pub edges: Vec<EdgePolicySetting>,
     /// The routes of the ingress that have a rate limit.
     pub routes: Vec<RouteLimit>,
-    /// All routes of the ingress. Empty for a node of an older version.
-    #[serde(default)]
+    /// All routes of the ingress.
     pub route_names: Vec<String>,
 }
 

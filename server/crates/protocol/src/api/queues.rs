@@ -58,7 +58,6 @@ pub struct Queue {
     /// True if leasing is paused.
     pub paused: bool,
     /// True if no consumer processes the messages.
-    #[serde(default)]
     pub without_consumer: bool,
     /// Reason why no consumer processes the messages, with the remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -73,10 +72,8 @@ pub struct Queue {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<QueueName>,
     /// Number of messages of the topic that the queue has not received yet.
-    #[serde(default)]
     pub lag: u64,
     /// Maximum number of messages. A full queue rejects new ones.
-    #[serde(default)]
     pub messages_max: u64,
     /// True if the engine did not respond; its `problem` has the reason. Then `ready`, `delayed`, `leased`, `dead`,
     /// `oldest_ready_ms` and `lag` are unknown, and their value 0 has no meaning.
@@ -94,15 +91,11 @@ impl Queue {
                 self.name
             ));
         }
-        match &self.consumer_problem {
-            Some(problem) => obstacles.push(format!("no consumer: {problem}")),
-            // Servers of earlier versions do not send the reason.
-            None if self.without_consumer => obstacles.push("no consumer".to_owned()),
-            None => {}
+        if let Some(problem) = &self.consumer_problem {
+            obstacles.push(format!("no consumer: {problem}"));
         }
         let stored = self.ready + self.delayed + self.leased + self.dead;
-        // Servers of earlier versions do not send the maximum.
-        if self.messages_max > 0 && stored >= self.messages_max {
+        if stored >= self.messages_max {
             obstacles.push("full: new messages are refused; delete some, or raise `max_messages`".to_owned());
         }
         obstacles

@@ -47,7 +47,6 @@ pub struct SearchSummary {
     pub failed: u64,
     /// Number of these traces without a root span, because their request still runs or the span was lost. The durations
     /// and the heatmap leave them out.
-    #[serde(default)]
     pub unfinished: u64,
     /// Earliest start of a trace.
     pub first_unix_ms: u64,
